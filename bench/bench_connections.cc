@@ -75,7 +75,7 @@ struct Certificates {
 Certificates issue(Directory& directory) {
   const int64_t now = std::time(nullptr);
   const net::Validity validity{.from = now - 3600, .until = now + 3600};
-  const auto authority = net::make_authority("bench", validity);
+  const auto authority = net::make_certificate_authority("bench", validity);
   ASSERT(authority.has_value());
   const auto server = net::issue_certificate(
       *authority,

@@ -146,7 +146,7 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
   [[noreturn]] void run() {
     auto server = net::Server::listen(loop_, *this, {});
     ASSERT(server.has_value());
-    net::PeerLinksOptions options{.cluster = ClusterId(1), .self = id_of(self_), .boot = Boot(1)};
+    net::PeerLinksOptions options{.cluster = ClusterId(1), .self = id_of(self_), .boot = BootNumber(1)};
     auto links = net::PeerLinks::listen(loop_, *this, options);
     ASSERT(links.has_value());
     links_ = std::move(*links);
@@ -158,7 +158,7 @@ class FloorServer final : public net::Service, public env::NetworkReceiver {
       if (i != self_) peers.push_back({.id = id_of(i), .host = "127.0.0.1", .port = shared_.peer_ports[i]});
     }
     links_->set_peers(std::move(peers));
-    loop_.add_turn_end([&](Instant) {
+    loop_.add_turn_end_callback([&](Instant) {
       if (!batch_.empty()) replicate();
       links_->flush();
       disk_.submit();

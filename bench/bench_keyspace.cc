@@ -67,7 +67,7 @@ std::string key_of(uint64_t i) {
 
 template <class Message>
 SharedBytes command(CommandKind kind, const Message& message) {
-  return encode_command({.kind = kind, .origin = NodeId(1), .boot = Boot(1), .request = 7},
+  return encode_command({.kind = kind, .origin = NodeId(1), .boot = BootNumber(1), .request = 7},
                         message.SerializeAsString());
 }
 
@@ -125,7 +125,7 @@ class Bench {
     etcdserverpb::CompactionRequest request;
     request.set_revision(keyspace_->revision().value());
     (void)apply(command(CommandKind::kCompact, request));
-    while (keyspace_->run_background()) {
+    while (keyspace_->run_background_slice()) {
     }
   }
 
@@ -264,7 +264,7 @@ void Bench::snapshot_and_compaction() {
       reading = !reader->read(chunk);
       if (!reading) reader.reset();
     } else {
-      freeing = keyspace_->run_background();
+      freeing = keyspace_->run_background_slice();
     }
     if (!keyspace_->apply(++index_, Term(1), bytes)) std::abort();
     turns.push_back((thread_seconds() - before) * 1e3);
@@ -349,7 +349,7 @@ void Bench::watchers() {
   WatchResponse response;
   auto drain = [&] {
     uint64_t responses = 0;
-    for (WatchStream* stream : keyspace_->watches().take_ready()) {
+    for (WatchStream* stream : keyspace_->watch_hub().take_ready_streams()) {
       uint32_t units = UINT32_MAX;
       while (stream->next(units, response)) {
         ++responses;
@@ -360,7 +360,7 @@ void Bench::watchers() {
   };
   double begin = thread_seconds();
   for (uint64_t i = 0; i < keys_; ++i) {
-    if (i % 1000 == 0) streams.push_back(std::make_unique<WatchStream>(keyspace_->watches()));
+    if (i % 1000 == 0) streams.push_back(std::make_unique<WatchStream>(keyspace_->watch_hub()));
     std::string key = key_of(i);
     streams.back()->create({.key = key});
     if (i % 1000 == 999) (void)drain();
@@ -383,7 +383,7 @@ void Bench::watchers() {
       keys_, bytes, made * 1e6, dispatch_ns_, sent_ns);
   streams.clear();
   for (uint64_t i = 0; i < 10'000; ++i) {
-    if (i % 100 == 0) streams.push_back(std::make_unique<WatchStream>(keyspace_->watches()));
+    if (i % 100 == 0) streams.push_back(std::make_unique<WatchStream>(keyspace_->watch_hub()));
     streams.back()->create({.key = "hot"});
   }
   (void)drain();

@@ -32,7 +32,7 @@ class ServerThread {
     thread_ = std::thread([this, &port]() noexcept {
       auto server = net::Server::listen(loop_, service_, {});
       ASSERT(server.has_value());
-      loop_.add_turn_end([&](Instant) {
+      loop_.add_turn_end_callback([&](Instant) {
         (*server)->flush();
         ++turns_;
       });

@@ -53,9 +53,9 @@ class ThreeNodeCluster {
       Options options;
       options.group = GroupId(1);
       options.self = NodeId(id);
-      options.boot = Boot(1);
+      options.boot = BootNumber(1);
       options.seed = id;
-      Durable durable = Durable::bootstrap(options.group, options.self, membership);
+      DurableState durable = DurableState::bootstrap(options.group, options.self, membership);
       servers_.push_back(std::make_unique<Raft>(options, durable.recover()));
       outputs_.emplace_back();
       inbox_.emplace_back();
@@ -93,7 +93,7 @@ class ThreeNodeCluster {
     Output& output = outputs_[i];
     const bool wrote = output.write.has_value();
     const WriteSequence sequence = wrote ? output.write->sequence : WriteSequence();
-    for (const Outgoing& outgoing : output.messages) {
+    for (const OutgoingMessage& outgoing : output.messages) {
       const size_t to = outgoing.message.header.to.value() - 1;
       if (const auto* append = std::get_if<AppendRequest>(&outgoing.message.body);
           append != nullptr && !append->entries.empty()) {

@@ -30,7 +30,7 @@ using Listening = std::function<void(uint16_t port)>;
   EchoService service;
   auto server = net::Server::listen(loop, service, {});
   ASSERT(server.has_value());
-  loop.add_turn_end([&](Instant) { (*server)->flush(); });
+  loop.add_turn_end_callback([&](Instant) { (*server)->flush(); });
   listening((*server)->port());
   loop.run();
   std::_Exit(0);

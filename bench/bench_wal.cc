@@ -112,7 +112,7 @@ struct Bench {
     fmt::print("write path: {}\n", opened.recovery.write_path);
     direct = opened.recovery.write_path.starts_with("direct");
     log = std::move(opened.log);
-    while (must(log->maintain())) {
+    while (must(log->maintain_spare_segments())) {
     }
   }
 
@@ -188,7 +188,7 @@ Ratios compare(Bench& bench, uint64_t outstanding, int rounds, int writes) {
   Batch batch;
   bench.fill(batch, outstanding, 64);
   const uint64_t size = [&] {
-    Head head{.full = true, .number = 1};
+    BatchHead head{.full = true, .number = 1};
     GroupState state;
     state.group = kGroup;
     const std::array<const GroupState*, 1> directory = {&state};
@@ -214,7 +214,7 @@ Ratios compare(Bench& bench, uint64_t outstanding, int rounds, int writes) {
         log_times.push_back(bench.write_log(batches));
         log_sum += log_times.back();
       }
-      while (must(bench.log->maintain())) {
+      while (must(bench.log->maintain_spare_segments())) {
       }
       for (int k = 0; k < 20; ++k) {
         bare_times.push_back(bench.write_bare(size));

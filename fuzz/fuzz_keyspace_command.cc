@@ -43,7 +43,7 @@ void check_put(ByteView bytes) {
           message.ignore_lease() == parsed.ignore_lease);
 }
 
-void check_node(const Program& program, uint32_t at, const etcdserverpb::TxnRequest& message) {
+void check_node(const ParsedTxn& program, uint32_t at, const etcdserverpb::TxnRequest& message) {
   const TxnNode& node = program.txns[at];
   require(static_cast<int>(node.compares.size()) == message.compare_size());
   require(static_cast<int>(node.success.size()) == message.success_size());
@@ -57,7 +57,7 @@ void check_node(const Program& program, uint32_t at, const etcdserverpb::TxnRequ
     if (wanted.target() == etcdserverpb::Compare::LEASE) require(compare.expected_number() == wanted.lease());
   }
   for (int branch = 0; branch < 2; ++branch) {
-    Slice slice = branch == 0 ? node.success : node.failure;
+    IndexRange slice = branch == 0 ? node.success : node.failure;
     for (uint32_t i = 0; i < slice.size(); ++i) {
       const Operation& operation = program.operations[slice.begin + i];
       const etcdserverpb::RequestOp& wanted =
@@ -70,7 +70,7 @@ void check_node(const Program& program, uint32_t at, const etcdserverpb::TxnRequ
 }
 
 void check_txn(ByteView bytes) {
-  Program program;
+  ParsedTxn program;
   if (parse(bytes, program) != ErrorId::kNone || program.txns.back().depth > 40) return;
   etcdserverpb::TxnRequest message;
   require(message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())));

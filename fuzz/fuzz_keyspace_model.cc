@@ -20,7 +20,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     for (int i = 0; i < 2; ++i) value = value << 8 | (at < size ? data[at] : 0), ++at;
     return value % bound;
   });
-  Comparison comparison;
+  ModelComparison comparison;
   std::vector<Step> script;
   while (at < size && script.size() < 300) {
     script.push_back(writer.next(comparison.model()));

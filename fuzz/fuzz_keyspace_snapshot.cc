@@ -16,7 +16,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   size_t cut = size == 0 ? 0 : data[size - 1] % size;
   if (!loader.feed(bytes.substr(0, cut)) || !loader.feed(bytes.substr(cut)) || !loader.finish()) return 0;
   if (!keyspace.store().tree().check_invariants()) std::abort();
-  while (keyspace.run_background()) {
+  while (keyspace.run_background_slice()) {
   }
   return 0;
 }

@@ -34,7 +34,7 @@ void check_record(ByteView bytes) {
 void check_records(ByteView bytes) {
   check_record<ClaimRecord>(bytes);
   check_record<CandidateRecord>(bytes);
-  check_record<RequestRecord>(bytes);
+  check_record<ReleaseRequestRecord>(bytes);
   check_record<WorkerRecord>(bytes);
   check_record<ConsumerRecord>(bytes);
   check_record<TaskRecord>(bytes);
@@ -55,7 +55,7 @@ void check_records(ByteView bytes) {
             other == session);
   }
   (void)validate_name(bytes);
-  (void)keyspace::adds_nothing(bytes);
+  (void)keyspace::has_no_puts_or_grants(bytes);
   (void)node::decode_lease_checkpoint(bytes);
   (void)node::lease_of_checkpoint_key(bytes);
 }
@@ -100,7 +100,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         backend.sessions().tick(backend.now);
         break;
       case 7:
-        backend.sessions().on_state_replaced(backend.now);
+        backend.sessions().before_state_replaced(backend.now);
         break;
       case 8:
         (void)backend.step();

@@ -14,14 +14,14 @@ using namespace conclave::net;  // NOLINT(google-build-using-namespace)
 
 struct Read {
   std::vector<std::string> messages;
-  MessageReader::Next end = MessageReader::Next::kMore;
-  bool in_message = false;
+  MessageReader::Next end = MessageReader::Next::kNeedMoreInput;
+  bool has_partial_message = false;
 };
 
 Read read_in_pieces(ByteView bytes, size_t piece_bytes) {
   MessageReader reader(1000);
   Read read;
-  while (!bytes.empty() && read.end == MessageReader::Next::kMore) {
+  while (!bytes.empty() && read.end == MessageReader::Next::kNeedMoreInput) {
     reader.feed(bytes.substr(0, piece_bytes));
     bytes.remove_prefix(std::min(piece_bytes, bytes.size()));
     ByteView message;
@@ -30,7 +30,7 @@ Read read_in_pieces(ByteView bytes, size_t piece_bytes) {
       read.messages.emplace_back(message);
     }
   }
-  read.in_message = reader.in_message();
+  read.has_partial_message = reader.has_partial_message();
   return read;
 }
 

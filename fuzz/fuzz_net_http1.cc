@@ -14,7 +14,7 @@ using conclave::net::Http1Request;
 namespace {
 
 struct Body {
-  Http1ParseResult next = Http1ParseResult::kMore;
+  Http1ParseResult next = Http1ParseResult::kNeedMoreInput;
   std::string body;
   size_t used = 0;
   friend bool operator==(const Body&, const Body&) = default;
@@ -24,7 +24,7 @@ Body read_chunks(ByteView bytes, size_t piece) {
   ChunkedBody chunks;
   Body found;
   std::string input;
-  for (size_t at = 0; found.next == Http1ParseResult::kMore && at < bytes.size(); at += piece) {
+  for (size_t at = 0; found.next == Http1ParseResult::kNeedMoreInput && at < bytes.size(); at += piece) {
     const ByteView more = bytes.substr(at, piece);
     input.append(more);
     const size_t before = input.size();
@@ -49,8 +49,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const ByteView bytes(reinterpret_cast<const char*>(data), size);
   Http1Request request;
   const Http1ParseResult next = conclave::net::parse_http1(bytes, request);
-  if (next == Http1ParseResult::kRequest || next == Http1ParseResult::kChunks) judge(request);
-  if (next == Http1ParseResult::kChunks) {
+  if (next == Http1ParseResult::kRequest || next == Http1ParseResult::kChunkedBodyFollows) judge(request);
+  if (next == Http1ParseResult::kChunkedBodyFollows) {
     const ByteView rest = bytes.substr(request.bytes);
     const Body whole = read_chunks(rest, size);
     for (const size_t piece : {size_t{1}, size_t{2}, 3 + size % 50}) {
@@ -69,6 +69,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
          again.request.body == request.request.body);
   Http1Request cut;
   const size_t before = request.bytes - 1 - request.bytes / 3 % request.bytes;
-  ASSERT(conclave::net::parse_http1(bytes.substr(0, before), cut) == Http1ParseResult::kMore);
+  ASSERT(conclave::net::parse_http1(bytes.substr(0, before), cut) == Http1ParseResult::kNeedMoreInput);
   return 0;
 }

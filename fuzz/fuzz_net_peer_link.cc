@@ -14,13 +14,13 @@ using namespace conclave::net;  // NOLINT(google-build-using-namespace)
 
 struct Read {
   std::vector<std::string> frames;  // re-encoded
-  PeerFrameReader::Next end = PeerFrameReader::Next::kMore;
+  PeerFrameReader::Next end = PeerFrameReader::Next::kNeedMoreInput;
 };
 
 Read read_in_pieces(ByteView bytes, size_t piece_bytes) {
   PeerFrameReader reader;
   Read read;
-  while (!bytes.empty() && read.end == PeerFrameReader::Next::kMore) {
+  while (!bytes.empty() && read.end == PeerFrameReader::Next::kNeedMoreInput) {
     reader.feed(bytes.substr(0, piece_bytes));
     bytes.remove_prefix(std::min(piece_bytes, bytes.size()));
     PeerFrame frame;

@@ -23,7 +23,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   ASSERT(again == bytes);
 
   std::vector<NodeId> ids{NodeId(1), NodeId(2), NodeId(3)};
-  Durable durable = Durable::bootstrap(GroupId(7), NodeId(2), Membership::of_voters(ids));
+  DurableState durable = DurableState::bootstrap(GroupId(7), NodeId(2), Membership::of_voters(ids));
   for (uint64_t index = 1; index <= 4; ++index) {
     durable.entries[LogIndex(index)] = {
         .index = LogIndex(index), .term = Term(1), .type = EntryType::kCommand, .payload = SharedBytes::copy_of("p")};
@@ -32,7 +32,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   Options options;
   options.group = GroupId(7);
   options.self = NodeId(2);
-  options.boot = Boot(1);
+  options.boot = BootNumber(1);
   Raft raft(options, durable.recover());
   Output output;
   raft.step(Instant(std::chrono::seconds(1)), Start{}, output);

@@ -31,9 +31,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         const size_t covered = bytes.size() - 4;
         store_le(bytes.data() + covered, crc32c(ByteView(bytes).substr(0, covered), 1));
       }
-      Head head;
+      BatchHead head;
       if (!decode_head(bytes, 1, head)) return 0;
-      for (const GroupState& state : head.directory) ASSERT(state.terms.size() <= kBaseRowsMax);
+      for (const GroupState& state : head.directory) ASSERT(state.terms.size() <= kBaseTermStartsMax);
       for (const Change& change : head.changes) {
         GroupState state;
         state.apply(change);
@@ -41,10 +41,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       return 0;
     }
     default: {
-      const auto watermarks = decode_watermarks(bytes);
-      if (!watermarks) return 0;
+      const auto durable_watermarks = decode_watermarks(bytes);
+      if (!durable_watermarks) return 0;
       std::string again;
-      encode_watermarks(*watermarks, again);
+      encode_watermarks(*durable_watermarks, again);
       ASSERT(again == bytes);
       return 0;
     }

@@ -20,7 +20,7 @@ void repair(std::string& bytes, uint32_t seed, bool heads) {
     const uint64_t number = load_le<uint64_t>(sector) & kBatchNumberMax;
     if (number == 0) continue;
     if (heads) {
-      const auto size = head_bytes(ByteView(sector + kPayloadOffset, kHeadBytesMin));
+      const auto size = decode_head_length(ByteView(sector + kPayloadOffset, kHeadBytesMin));
       if (size && *size <= kSectorPayloadBytes) {
         store_le(sector + kPayloadOffset + *size - 4, crc32c(ByteView(sector + kPayloadOffset, *size - 4), seed));
       }
@@ -39,7 +39,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::string bytes(reinterpret_cast<const char*>(data) + 2, size - 2);
   if ((data[0] & 1) != 0) repair(bytes, seed, (data[0] & 2) != 0);
   const auto sectors = static_cast<uint32_t>(bytes.size() / kSectorBytes);
-  SegmentScanPlan plan{.use = {.seed = seed, .slot = 1, .first_batch_number = 1, .end_batch_number = 1000},
+  SegmentScanPlan plan{.segment_identity = {.seed = seed, .slot = 1, .first_batch_number = 1, .end_batch_number = 1000},
                        .sequence = 1};
   plan.sealed = (data[0] & 4) != 0;
   plan.end_sector = plan.sealed ? sectors : 0;
@@ -54,7 +54,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (!replay.status()) return 0;
   for (auto& [id, group] : replay.groups()) {
     const IntactSnapshot snapshot{.group = id, .last = {.term = Term(data[1] % 4), .index = LogIndex(data[1])}};
-    const Recovered recovered = to_recovered(group, {&snapshot, 1});
+    const RecoveredState recovered = to_recovered_state(group, {&snapshot, 1});
     for (size_t i = 1; i < recovered.entries.size(); ++i) {
       ASSERT(recovered.entries[i].index == recovered.entries[i - 1].index.next());
     }

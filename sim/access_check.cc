@@ -14,25 +14,26 @@ namespace conclave::sim {
 
 using keyspace::CommandKind;
 
-AccessCheck::AccessCheck(NodeCheck& check, RunResult& result) : check_(check), result_(result), history_(1) {
+AccessCheck::AccessCheck(NodeCheck& check, RunResult& result) : check_(check), result_(result), rule_versions_(1) {
   check.add_observer(*this);
 }
 
-std::span<const AccessCheck::Version> AccessCheck::versions_since(LogIndex index) const {
-  return {std::prev(std::ranges::upper_bound(history_, index, {}, &Version::index)), history_.end()};
+std::span<const AccessCheck::RulesVersion> AccessCheck::versions_since(LogIndex index) const {
+  return {std::prev(std::ranges::upper_bound(rule_versions_, index, {}, &RulesVersion::index)), rule_versions_.end()};
 }
 
-const AccessCheck::Owner* AccessCheck::foreign_owner(const Caller& caller, int64_t session) const {
+const AccessCheck::SessionOwnership* AccessCheck::foreign_owner(const Caller& caller, int64_t session) const {
   if (session == 0 || !rules().enabled || rules().is_root(caller)) return nullptr;
-  const auto owner = owners_.find(keyspace::session_user_key(SessionId(static_cast<uint64_t>(session))));
+  const auto owner = session_owners_.find(keyspace::session_user_key(SessionId(static_cast<uint64_t>(session))));
   const AccessRules::User* user = rules().user_of(caller);
-  return owner == owners_.end() || (user != nullptr && user->id == owner->second.user) ? nullptr : &owner->second;
+  return owner == session_owners_.end() || (user != nullptr && user->id == owner->second.user) ? nullptr
+                                                                                               : &owner->second;
 }
 
 bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& required_permissions) const {
   // Adopting a session does not change the rules. It justifies denying another user, but a server that has not applied
   // it yet may still serve a user who knows the session's secret and may access the keys.
-  if (const Owner* owner = foreign_owner(caller, required_permissions.session);
+  if (const SessionOwnership* owner = foreign_owner(caller, required_permissions.session);
       owner != nullptr && !owner->adopted_session)
     return false;
   RequiredPermissions all = required_permissions;
@@ -48,7 +49,7 @@ void AccessCheck::report_violation(const Call& call, std::string_view what) {
       fmt::format("{} with {} {}. It needs {}, and began at index {} on server {}, which was at {}. "
                   "The rules at index {}, unchanged since {}: {}",
                   call.request.path, describe(call.request.caller), what, describe(call.request.required_permissions),
-                  call.start_index, call.server, call.server_start_index, applied_index_, history_.back().index,
+                  call.start_index, call.server, call.server_start_index, applied_index_, rule_versions_.back().index,
                   describe(rules())));
 }
 
@@ -83,7 +84,7 @@ void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) 
   call->outcome = outcome;
   evaluate_against_current_state(*call);
   if (request.is_serializable) {
-    for (const Version& version : versions_since(call->server_start_index)) {
+    for (const RulesVersion& version : versions_since(call->server_start_index)) {
       if (version.rules.allows(request.caller, request.required_permissions)) call->was_allowed = true;
     }
   }
@@ -98,7 +99,7 @@ void AccessCheck::end(const std::shared_ptr<Call>& call, AccessOutcome outcome) 
     if (!call->was_allowed) report_violation(*call, "succeeded, although no state during the call allowed it");
     if (!request.entry.empty() && !call->took_effect) report_violation(*call, "succeeded without an entry");
     if (request.is_reflected_in &&
-        std::ranges::none_of(versions_since(call->start_index), request.is_reflected_in, &Version::rules)) {
+        std::ranges::none_of(versions_since(call->start_index), request.is_reflected_in, &RulesVersion::rules)) {
       report_violation(*call, "succeeded, but the rules never showed the change");
     }
   }
@@ -115,7 +116,7 @@ void AccessCheck::check_watch_event(const Call& watch, int64_t revision, LogInde
   Caller caller = watch.request.caller;
   std::optional<uint64_t> user_id;
   const LogIndex first = versions_since(entry->second).front().index;
-  for (const Version& version : versions_since(watch.server_start_index)) {
+  for (const RulesVersion& version : versions_since(watch.server_start_index)) {
     if (version.index > applied) break;
     if (const AccessRules::User* user = version.rules.find(caller.token_user)) {
       if (user->generation == caller.token_generation) user_id = user->id;
@@ -129,7 +130,7 @@ void AccessCheck::check_watch_event(const Call& watch, int64_t revision, LogInde
 std::optional<uint64_t> AccessCheck::note_login(const Call& call, const std::string& name,
                                                 const std::string& password) {
   std::set<uint64_t> generations;
-  for (const Version& version : versions_since(call.start_index)) {
+  for (const RulesVersion& version : versions_since(call.start_index)) {
     const AccessRules::User* user = version.rules.find(name);
     if (user != nullptr && user->password == password) generations.insert(user->generation);
   }
@@ -147,10 +148,10 @@ void AccessCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_entry(command);
   applied_index_ = command.index;
   for (const NodeCheck::RecordChange& change : command.records) apply_record_change(change, command.header.kind);
-  if (history_.back().index != applied_index_) return;
+  if (rule_versions_.back().index != applied_index_) return;
   if (NodeServer::is_verbose())
     std::fputs(fmt::format("rules at {}: {}\n", applied_index_, describe(rules())).c_str(), stderr);
-  if (rules_changed_) rules_changed_();
+  if (on_rules_changed_) on_rules_changed_();
 }
 
 void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
@@ -166,7 +167,7 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
   Call& call = *writer->second;
   // A session's entry that changes nothing may only use up the sequence of a refused operation.
   const bool is_answer = command.error == keyspace::ErrorId::kNone && kind != CommandKind::kInternal;
-  if (++call.entries > 1 && kind != CommandKind::kInternal) ++result_.counts["writes proposed again"];
+  if (++call.applied_entry_count > 1 && kind != CommandKind::kInternal) ++result_.counts["writes proposed again"];
   if (!command.changed && !is_answer) return;
   ++result_.counts["entries judged"];
   if (std::exchange(call.took_effect, true)) report_violation(call, "took effect twice");
@@ -186,8 +187,9 @@ void AccessCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
 }
 
 AccessRules& AccessCheck::next_rules() {
-  if (history_.back().index != applied_index_) history_.push_back({.index = applied_index_, .rules = rules()});
-  return history_.back().rules;
+  if (rule_versions_.back().index != applied_index_)
+    rule_versions_.push_back({.index = applied_index_, .rules = rules()});
+  return rule_versions_.back().rules;
 }
 
 void AccessCheck::apply_record_change(const NodeCheck::RecordChange& change, CommandKind kind) {
@@ -199,10 +201,11 @@ void AccessCheck::apply_record_change(const NodeCheck::RecordChange& change, Com
     apply_role_change(change.key.substr(access::kRoleRecordPrefix.size()), change);
   } else if (change.key.starts_with(access::kUserRecordPrefix)) {
     apply_user_change(change.key.substr(access::kUserRecordPrefix.size()), change);
-  } else if (change.key.starts_with(keyspace::kSessionUserRecords) && change.is_put) {
-    const Owner owner{.user = keyspace::decode_number_record(change.value),
-                      .adopted_session = kind != CommandKind::kSessionOpen};
-    if (!owners_.emplace(change.key, owner).second) check_.report_violation(change.key + " was given a second user");
+  } else if (change.key.starts_with(keyspace::kSessionUserRecordPrefix) && change.is_put) {
+    const SessionOwnership owner{.user = keyspace::decode_number_record(change.value),
+                                 .adopted_session = kind != CommandKind::kSessionOpen};
+    if (!session_owners_.emplace(change.key, owner).second)
+      check_.report_violation(change.key + " was given a second user");
   }
 }
 

@@ -54,7 +54,7 @@ class AccessCheck final : public NodeCheck::Observer {
     // Whether some state since then allowed the call, and whether some state forbade it.
     bool was_allowed = false;
     bool was_forbidden = false;
-    uint64_t entries = 0;
+    uint64_t applied_entry_count = 0;
     bool took_effect = false;
     AccessOutcome outcome = AccessOutcome::kUnknown;
   };
@@ -62,12 +62,12 @@ class AccessCheck final : public NodeCheck::Observer {
   AccessCheck(NodeCheck& check, RunResult& result);
 
   // --- The current state. References to rules are valid until the next entry is applied.
-  [[nodiscard]] const AccessRules& rules() const { return history_.back().rules; }
+  [[nodiscard]] const AccessRules& rules() const { return rule_versions_.back().rules; }
   [[nodiscard]] const AccessRules& rules_at(LogIndex index) const { return versions_since(index).front().rules; }
   [[nodiscard]] int64_t revision() const { return index_by_revision_.empty() ? 1 : index_by_revision_.rbegin()->first; }
   [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& required_permissions) const;
   // The callback runs while a server applies an entry, so it must only schedule work for later.
-  void on_rules_changed(std::function<void()> callback) { rules_changed_ = std::move(callback); }
+  void on_rules_changed(std::function<void()> callback) { on_rules_changed_ = std::move(callback); }
 
   // --- Calls.
   // Entries do not name their caller. They are traced to it by their body, or by their session and sequence.
@@ -89,19 +89,19 @@ class AccessCheck final : public NodeCheck::Observer {
   void on_lease_ended(LeaseId, bool) override {}
 
  private:
-  struct Version {
+  struct RulesVersion {
     LogIndex index;  // the log entry that produced these rules
     AccessRules rules;
   };
-  struct Owner {
+  struct SessionOwnership {
     uint64_t user = 0;
     bool adopted_session = false;  // the session was opened without a user
   };
 
   // Returns the session's owner if the caller may not act for that user, and null otherwise.
-  [[nodiscard]] const Owner* foreign_owner(const Caller& caller, int64_t session) const;
+  [[nodiscard]] const SessionOwnership* foreign_owner(const Caller& caller, int64_t session) const;
   // The version in force at this index, and all later ones.
-  [[nodiscard]] std::span<const Version> versions_since(LogIndex index) const;
+  [[nodiscard]] std::span<const RulesVersion> versions_since(LogIndex index) const;
   void evaluate_against_current_state(Call& call) const;
   void check_entry(const NodeCheck::AppliedCommand& command);
   // Returns the version of the rules that the current entry produces.
@@ -113,14 +113,14 @@ class AccessCheck final : public NodeCheck::Observer {
 
   NodeCheck& check_;
   RunResult& result_;
-  std::function<void()> rules_changed_;
+  std::function<void()> on_rules_changed_;
   LogIndex applied_index_;
-  std::vector<Version> history_;
+  std::vector<RulesVersion> rule_versions_;
   std::map<int64_t, LogIndex> index_by_revision_;  // maps a revision to its log index
   std::map<std::string, int64_t> lease_by_key_;    // maps a key to its lease
   std::map<std::string, access::User> user_records_;
   std::map<std::string, uint64_t> role_ids_;
-  std::map<std::string, Owner> owners_;  // keyed by the session's record key
+  std::map<std::string, SessionOwnership> session_owners_;  // keyed by the session's record key
   std::vector<std::string> passwords_;
   std::vector<std::shared_ptr<Call>> open_calls_;
   std::map<std::pair<NodeId, std::string>, std::shared_ptr<Call>> write_calls_;  // keyed by server and entry_name()

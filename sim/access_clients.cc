@@ -47,7 +47,7 @@ void AccessClients::start() {
 
 void AccessClients::schedule_repeatedly(Duration mean, void (AccessClients::*act)()) {
   cluster_.after(random_.exponential(mean), [this, mean, act] {
-    if (has_stopped_) return;
+    if (is_load_stopped_) return;
     (this->*act)();
     schedule_repeatedly(mean, act);
   });
@@ -56,7 +56,7 @@ void AccessClients::schedule_repeatedly(Duration mean, void (AccessClients::*act
 // --- Credentials.
 
 Caller AccessClients::draw_caller(const std::string& user) {
-  const std::vector<Caller>& tokens = tokens_[user];
+  const std::vector<Caller>& tokens = tokens_by_user_[user];
   const uint64_t percent = random_.below(100);
   if (percent < 2) return {};
   if (percent < 5) return {.credentials = {.certificate = random_.coin() ? user : "root", .is_member = true}};
@@ -69,7 +69,7 @@ Caller AccessClients::draw_caller(const std::string& user) {
     character = character == '0' ? '1' : '0';
     caller.token_user.clear();
   }
-  caller.credentials.as_bearer = random_.chance(1, 4);
+  caller.credentials.uses_bearer_header = random_.chance(1, 4);
   // A token, valid or not, takes precedence over a certificate.
   if (random_.chance(1, 4)) caller.credentials.certificate = "root";
   return caller;
@@ -78,7 +78,7 @@ Caller AccessClients::draw_caller(const std::string& user) {
 void AccessClients::renew_token() {
   const std::string name = draw_user(random_);
   const AccessRules::User* user = access_check_.rules().find(name);
-  const std::vector<Caller>& tokens = tokens_[name];
+  const std::vector<Caller>& tokens = tokens_by_user_[name];
   if (user == nullptr || (!tokens.empty() && tokens.back().token_generation == user->generation)) return;
   // The last password may be outdated, while a server still remembers the login with it.
   std::string& password = last_passwords_[name];
@@ -97,7 +97,7 @@ void AccessClients::log_in(size_t node, const std::string& name, const std::stri
     etcdserverpb::AuthenticateResponse response;
     if (answer.outcome != AccessOutcome::kAllowed || !response.ParseFromString(answer.message)) return;
     if (const auto generation = access_check_.note_login(*answer.call, name, password)) {
-      tokens_[name].push_back(
+      tokens_by_user_[name].push_back(
           {.credentials = {.token = response.token()}, .token_user = name, .token_generation = *generation});
     }
   });
@@ -106,12 +106,12 @@ void AccessClients::log_in(size_t node, const std::string& name, const std::stri
 // --- The rules, keys and leases.
 
 void AccessClients::run_operator_action() {
-  if (pending_changes_ >= kPendingChangesMax) return;
+  if (pending_rule_change_count_ >= kPendingChangesMax) return;
   AccessRequest request = operator_.draw();
   if (random_.coin())
     request.caller = random_.chance(1, 4) ? draw_caller() : Caller{.credentials = {.certificate = "root"}};
-  ++pending_changes_;
-  cluster_.call(std::move(request), [this](const Answer&) { --pending_changes_; });
+  ++pending_rule_change_count_;
+  cluster_.call(std::move(request), [this](const Answer&) { --pending_rule_change_count_; });
 }
 
 void AccessClients::send_key_request() {
@@ -181,12 +181,13 @@ void AccessClients::acquire(Session session) {
   std::string name;
   for (int attempts = random_.coin() ? 1 : 4; attempts > 0; --attempts) {
     name = draw_folder(random_);
-    request.required_permissions = {.reads = {keys_below(name)}, .writes = {keys_below(name)}};
+    request.required_permissions = {.reads = {span_of_folder(name)}, .writes = {span_of_folder(name)}};
     if (access_check_.allows(request.caller, request.required_permissions)) break;
   }
   // Use a lock name that is unique to this session, so that the lock is always free.
   name += fmt::format("/lock{}", session.id);
-  request.required_permissions = {.reads = {keys_below(name)}, .writes = {keys_below(name)}, .session = session.id};
+  request.required_permissions = {
+      .reads = {span_of_folder(name)}, .writes = {span_of_folder(name)}, .session = session.id};
   v1::AcquireRequest message;
   fill_session_identity(*message.mutable_identity(), session.id, session.sequence);
   message.mutable_acquire()->add_names(name);
@@ -218,7 +219,7 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
                         .message = message.SerializeAsString(),
                         .caller = random_.coin() ? draw_caller(session.user) : draw_caller(),
                         .required_permissions = {.allows_anonymous = true}};
-  const bool has_right = access_check_.allows(request.caller, {.writes = {keys_below(name)}});
+  const bool has_right = access_check_.allows(request.caller, {.writes = {span_of_folder(name)}});
   cluster_.call(std::move(request), [this, session, has_right](const Answer& answer) {
     if (answer.outcome != AccessOutcome::kAllowed) return;
     if (!has_right) cluster_.count("locks released without a right to them");
@@ -229,7 +230,7 @@ void AccessClients::release(Session session, const std::string& name, int64_t to
 // --- Liveness phase
 
 void AccessClients::begin_liveness_phase() {
-  has_stopped_ = true;
+  is_load_stopped_ = true;
   for (size_t node = 0; node < cluster_.size(); ++node) {
     servers_awaiting_liveness_.insert(node);
     check_server_liveness(node);
@@ -237,7 +238,7 @@ void AccessClients::begin_liveness_phase() {
 }
 
 void AccessClients::check_server_liveness(size_t node) {
-  const std::vector<Caller>& tokens = tokens_["root"];
+  const std::vector<Caller>& tokens = tokens_by_user_["root"];
   const Caller caller = tokens.empty() ? Caller() : tokens.back();
   cluster_.call(node, requests_.put_on_lease(caller, 0), [this, node](const Answer& answer) {
     if (answer.outcome == AccessOutcome::kAllowed) {

@@ -53,11 +53,11 @@ class AccessClients {
   Random random_;
   AccessRequests requests_;
   AccessOperator operator_;
-  std::map<std::string, std::vector<Caller>> tokens_;  // each user's tokens, oldest first
-  std::map<std::string, std::string> last_passwords_;  // keyed by user name
-  int64_t last_lease_id_ = 0;                          // the last id used for a lease or a session
-  size_t pending_changes_ = 0;
-  bool has_stopped_ = false;
+  std::map<std::string, std::vector<Caller>> tokens_by_user_;  // each user's tokens, oldest first
+  std::map<std::string, std::string> last_passwords_;          // keyed by user name
+  int64_t last_lease_id_ = 0;                                  // the last id used for a lease or a session
+  size_t pending_rule_change_count_ = 0;
+  bool is_load_stopped_ = false;
   std::set<size_t> servers_awaiting_liveness_;
 };
 

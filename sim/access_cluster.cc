@@ -88,7 +88,7 @@ std::shared_ptr<AccessCheck::Call> AccessCluster::start_call(size_t node, Access
 }
 
 void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
-  const uint64_t id = ++call_counter_;
+  const uint64_t id = ++last_call_id_;
   callbacks.path = request.path;
   callbacks.credentials = request.caller.credentials;
   // Calls come from many addresses, so that a wrong password delays few of the logins after it.

@@ -64,9 +64,9 @@ class AccessCluster final : public Host {
   NodeCheck check_;
   AccessCheck access_check_;
   Random random_;
-  std::vector<Boot> boots_;
+  std::vector<BootNumber> boots_;
   std::vector<std::unique_ptr<NodeServer>> servers_;
-  uint64_t call_counter_ = 0;
+  uint64_t last_call_id_ = 0;
 };
 
 }  // namespace conclave::sim

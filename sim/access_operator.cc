@@ -11,8 +11,8 @@ namespace conclave::sim {
 namespace {
 
 // `method` is a whole path, or the name of a method of etcd's Auth service.
-AccessRequest change(const std::string& method, const google::protobuf::MessageLite& message,
-                     std::function<bool(const AccessRules&)> is_reflected_in) {
+AccessRequest make_change_request(const std::string& method, const google::protobuf::MessageLite& message,
+                                  std::function<bool(const AccessRules&)> is_reflected_in) {
   return {.path = method.starts_with('/') ? method : "/etcdserverpb.Auth/" + method,
           .message = message.SerializeAsString(),
           .caller = {.credentials = {.is_local = true}},
@@ -50,23 +50,23 @@ std::string AccessOperator::next_password() {
 
 AccessRequest AccessOperator::draw() {
   const AccessRules& now = access_check_.rules();
-  if (!now.users.contains("root")) return initialisation_request();
+  if (!now.users.contains("root")) return init_auth_request();
   if (!now.enabled && random_.chance(1, 3)) {
-    return change("AuthEnable", etcdserverpb::AuthEnableRequest(),
-                  [](const AccessRules& rules) { return rules.enabled; });
+    return make_change_request("AuthEnable", etcdserverpb::AuthEnableRequest(),
+                               [](const AccessRules& rules) { return rules.enabled; });
   }
   if (random_.chance(1, 60)) {
-    return change("AuthDisable", etcdserverpb::AuthDisableRequest(),
-                  [](const AccessRules& rules) { return !rules.enabled; });
+    return make_change_request("AuthDisable", etcdserverpb::AuthDisableRequest(),
+                               [](const AccessRules& rules) { return !rules.enabled; });
   }
   return random_.coin() ? change_user(draw_user(random_)) : change_role(draw_role());
 }
 
-AccessRequest AccessOperator::initialisation_request() {
+AccessRequest AccessOperator::init_auth_request() {
   v1::InitAuth message;
   message.set_password(next_password());
-  return change("/conclave.v1.Auth/Init", message,
-                [](const AccessRules& rules) { return rules.enabled && has_role(rules, "root", "root"); });
+  return make_change_request("/conclave.v1.Auth/Init", message,
+                             [](const AccessRules& rules) { return rules.enabled && has_role(rules, "root", "root"); });
 }
 
 AccessRequest AccessOperator::change_user(const std::string& name) {
@@ -74,7 +74,7 @@ AccessRequest AccessOperator::change_user(const std::string& name) {
   const auto set_password = [&](const std::string& method, auto message) {
     message.set_name(name);
     message.set_password(next_password());
-    return change(method, message, [name, password = message.password()](const AccessRules& rules) {
+    return make_change_request(method, message, [name, password = message.password()](const AccessRules& rules) {
       return has_password(rules, name, password);
     });
   };
@@ -85,13 +85,15 @@ AccessRequest AccessOperator::change_user(const std::string& name) {
   if (percent < 95) {
     v1::SignOutUser message;
     message.set_name(name);
-    return change("/conclave.v1.Auth/SignOut", message, [name, before = user->generation](const AccessRules& rules) {
-      return rules.users.contains(name) && rules.users.at(name).generation != before;
-    });
+    return make_change_request("/conclave.v1.Auth/SignOut", message,
+                               [name, before = user->generation](const AccessRules& rules) {
+                                 return rules.users.contains(name) && rules.users.at(name).generation != before;
+                               });
   }
   etcdserverpb::AuthUserDeleteRequest message;
   message.set_name(name);
-  return change("UserDelete", message, [name](const AccessRules& rules) { return !rules.users.contains(name); });
+  return make_change_request("UserDelete", message,
+                             [name](const AccessRules& rules) { return !rules.users.contains(name); });
 }
 
 AccessRequest AccessOperator::change_roles_of(const std::string& name) {
@@ -103,26 +105,27 @@ AccessRequest AccessOperator::change_roles_of(const std::string& name) {
     etcdserverpb::AuthUserRevokeRoleRequest message;
     message.set_name(name);
     message.set_role(role);
-    return change("UserRevokeRole", message,
-                  [name, role](const AccessRules& rules) { return !has_role(rules, name, role); });
+    return make_change_request("UserRevokeRole", message,
+                               [name, role](const AccessRules& rules) { return !has_role(rules, name, role); });
   }
   etcdserverpb::AuthUserGrantRoleRequest message;
   message.set_user(name);
   message.set_role(role);
-  return change("UserGrantRole", message,
-                [name, role](const AccessRules& rules) { return has_role(rules, name, role); });
+  return make_change_request("UserGrantRole", message,
+                             [name, role](const AccessRules& rules) { return has_role(rules, name, role); });
 }
 
 AccessRequest AccessOperator::change_role(const std::string& name) {
   if (!access_check_.rules().roles.contains(name)) {
     etcdserverpb::AuthRoleAddRequest message;
     message.set_name(name);
-    return change("RoleAdd", message, [name](const AccessRules& rules) { return rules.roles.contains(name); });
+    return make_change_request("RoleAdd", message,
+                               [name](const AccessRules& rules) { return rules.roles.contains(name); });
   }
   if (!random_.chance(1, 30)) return change_permissions_of(name);
   etcdserverpb::AuthRoleDeleteRequest message;
   message.set_role(name);
-  return change("RoleDelete", message, [name](const AccessRules& rules) {
+  return make_change_request("RoleDelete", message, [name](const AccessRules& rules) {
     return !rules.roles.contains(name) &&
            std::ranges::none_of(rules.users, [&](const auto& user) { return user.second.roles.contains(name); });
   });
@@ -136,8 +139,9 @@ AccessRequest AccessOperator::change_permissions_of(const std::string& name) {
     message.set_role(name);
     message.set_key(permission.keys.key);
     message.set_range_end(permission.keys.end);
-    return change("RoleRevokePermission", message,
-                  [name, permission](const AccessRules& rules) { return !has_permission(rules, name, permission); });
+    return make_change_request("RoleRevokePermission", message, [name, permission](const AccessRules& rules) {
+      return !has_permission(rules, name, permission);
+    });
   }
   // A grant over the same keys replaces the permission, so it can take a right away too.
   const bool replaces = held.size() > 1 && random_.coin();
@@ -151,8 +155,9 @@ AccessRequest AccessOperator::change_permissions_of(const std::string& name) {
   message.mutable_perm()->set_permtype(type);
   message.mutable_perm()->set_key(permission.keys.key);
   message.mutable_perm()->set_range_end(permission.keys.end);
-  return change("RoleGrantPermission", message,
-                [name, permission](const AccessRules& rules) { return has_permission(rules, name, permission); });
+  return make_change_request("RoleGrantPermission", message, [name, permission](const AccessRules& rules) {
+    return has_permission(rules, name, permission);
+  });
 }
 
 }  // namespace conclave::sim

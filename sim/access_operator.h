@@ -19,7 +19,7 @@ class AccessOperator {
   [[nodiscard]] AccessRequest draw();
 
  private:
-  [[nodiscard]] AccessRequest initialisation_request();
+  [[nodiscard]] AccessRequest init_auth_request();
   [[nodiscard]] AccessRequest change_user(const std::string& name);
   [[nodiscard]] AccessRequest change_roles_of(const std::string& name);
   [[nodiscard]] AccessRequest change_role(const std::string& name);

@@ -9,7 +9,7 @@ namespace {
 
 using keyspace::CommandKind;
 
-constexpr size_t kLeasesInUse = 3;
+constexpr size_t kRecentLeaseCount = 3;
 constexpr int kNestingMax = 2;
 
 std::string draw_key(Random& random) {
@@ -34,7 +34,7 @@ std::string draw_folder(Random& random) {
   return {static_cast<char>('a' + random.below(4))};
 }
 
-KeySpan keys_below(const std::string& folder) {
+KeySpan span_of_folder(const std::string& folder) {
   return {.key = folder + "/", .end = folder + "0"};
 }
 
@@ -54,7 +54,7 @@ KeySpan draw_span(Random& random) {
     case 5:
       return {.key = one, .end = std::max(folder, draw_folder(random)) + "0"};
     default:
-      return keys_below(folder);
+      return span_of_folder(folder);
   }
 }
 
@@ -72,15 +72,15 @@ KeySpan AccessRequests::draw_keys(AccessRequest& request, KeyAccess use) {
 }
 
 int64_t AccessRequests::draw_lease() {
-  return leases_[leases_.size() - 1 - random_.below(std::min(leases_.size(), kLeasesInUse))];
+  return leases_[leases_.size() - 1 - random_.below(std::min(leases_.size(), kRecentLeaseCount))];
 }
 
-void AccessRequests::fill(AccessRequest& request, etcdserverpb::RangeRequest& range) {
+void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::RangeRequest& range) {
   set_keys(range, draw_keys(request, KeyAccess::kRead));
   range.set_serializable(request.is_serializable);
 }
 
-void AccessRequests::fill(AccessRequest& request, etcdserverpb::PutRequest& put) {
+void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::PutRequest& put) {
   const KeySpan span = draw_keys(request, KeyAccess::kPut);
   put.set_key(span.key);
   put.set_value(std::to_string(++value_counter_));
@@ -91,14 +91,14 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::PutRequest& put)
   request.required_permissions.leases_written.push_back(put.lease());
 }
 
-void AccessRequests::fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase) {
+void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase) {
   const KeySpan span = draw_keys(request, KeyAccess::kDelete);
   set_keys(erase, span);
   erase.set_prev_kv(random_.coin());
   if (erase.prev_kv()) request.required_permissions.reads.push_back(span);
 }
 
-void AccessRequests::fill(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth) {
+void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth) {
   if (random_.coin()) {
     etcdserverpb::Compare& compare = *txn.add_compare();
     set_keys(compare, draw_keys(request, KeyAccess::kRead));
@@ -107,20 +107,20 @@ void AccessRequests::fill(AccessRequest& request, etcdserverpb::TxnRequest& txn,
     compare.set_mod_revision(access_check_.revision());
   }
   for (int count = random_.chance(1, 3) ? 2 : 1; count > 0; --count) {
-    fill(request, random_.chance(2, 3) ? *txn.add_success() : *txn.add_failure(), depth);
+    fill_randomly(request, random_.chance(2, 3) ? *txn.add_success() : *txn.add_failure(), depth);
   }
 }
 
-void AccessRequests::fill(AccessRequest& request, etcdserverpb::RequestOp& operation, int depth) {
+void AccessRequests::fill_randomly(AccessRequest& request, etcdserverpb::RequestOp& operation, int depth) {
   const uint64_t draw = random_.below(depth < kNestingMax ? 10 : 7);
   if (draw < 2 || request.is_serializable) {
-    fill(request, *operation.mutable_request_range());
+    fill_randomly(request, *operation.mutable_request_range());
   } else if (draw < 6) {
-    fill(request, *operation.mutable_request_put());
+    fill_randomly(request, *operation.mutable_request_put());
   } else if (draw < 7) {
-    fill(request, *operation.mutable_request_delete_range());
+    fill_randomly(request, *operation.mutable_request_delete_range());
   } else {
-    fill(request, *operation.mutable_request_txn(), depth + 1);
+    fill_randomly(request, *operation.mutable_request_txn(), depth + 1);
   }
 }
 
@@ -128,7 +128,7 @@ template <class Message>
 AccessRequest AccessRequests::draw_write(const Caller& caller, const std::string& method, CommandKind kind) {
   AccessRequest request{.path = "/etcdserverpb.KV/" + method, .caller = caller};
   Message message;
-  fill(request, message);
+  fill_randomly(request, message);
   set_write(request, kind, message);
   return request;
 }
@@ -137,12 +137,12 @@ AccessRequest AccessRequests::draw_read(const Caller& caller) {
   AccessRequest request{.caller = caller, .is_serializable = random_.chance(1, 3)};
   if (request.is_serializable && random_.coin()) {
     etcdserverpb::TxnRequest txn;
-    fill(request, txn);
+    fill_randomly(request, txn);
     request.path = "/etcdserverpb.KV/Txn";
     request.message = txn.SerializeAsString();
   } else {
     etcdserverpb::RangeRequest range;
-    fill(request, range);
+    fill_randomly(request, range);
     request.path = random_.chance(1, 4) ? "/etcdserverpb.KV/RangeStream" : "/etcdserverpb.KV/Range";
     request.message = range.SerializeAsString();
   }

@@ -22,7 +22,7 @@ namespace conclave::sim {
 
 // Returns one of a few key prefixes ("folders"), which also serve as lock names.
 [[nodiscard]] std::string draw_folder(Random& random);
-[[nodiscard]] KeySpan keys_below(const std::string& folder);
+[[nodiscard]] KeySpan span_of_folder(const std::string& folder);
 // One key, part of a folder, a folder, several folders, or everything from a key on.
 [[nodiscard]] KeySpan draw_span(Random& random);
 
@@ -43,11 +43,11 @@ class AccessRequests {
 
   // These generate part of a request and add the permissions that it requires to `request`.
   [[nodiscard]] KeySpan draw_keys(AccessRequest& request, KeyAccess use);
-  void fill(AccessRequest& request, etcdserverpb::RangeRequest& range);
-  void fill(AccessRequest& request, etcdserverpb::PutRequest& put);
-  void fill(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase);
-  void fill(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth = 0);
-  void fill(AccessRequest& request, etcdserverpb::RequestOp& operation, int depth);
+  void fill_randomly(AccessRequest& request, etcdserverpb::RangeRequest& range);
+  void fill_randomly(AccessRequest& request, etcdserverpb::PutRequest& put);
+  void fill_randomly(AccessRequest& request, etcdserverpb::DeleteRangeRequest& erase);
+  void fill_randomly(AccessRequest& request, etcdserverpb::TxnRequest& txn, int depth = 0);
+  void fill_randomly(AccessRequest& request, etcdserverpb::RequestOp& operation, int depth);
 
   template <class Message>
   [[nodiscard]] AccessRequest draw_write(const Caller& caller, const std::string& method, keyspace::CommandKind kind);

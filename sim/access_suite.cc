@@ -12,13 +12,13 @@ namespace {
 NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
   NodeKnobs knobs = draw_node_knobs(parameters);
   knobs.runs_full_api = true;
-  knobs.spare.assign(parameters.nodes, false);
+  knobs.is_spare.assign(parameters.nodes, false);
   knobs.upgrade_at_boot = 1;
   // With the smallest queues, most calls would be rejected before they reach access control.
   knobs.replica.writes_pending_max = std::max<size_t>(knobs.replica.writes_pending_max, 32);
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 32);
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
-  knobs.replica.snapshot_log_bytes = std::min<uint64_t>(knobs.replica.snapshot_log_bytes, 16'384);
+  knobs.replica.snapshot_threshold_bytes = std::min<uint64_t>(knobs.replica.snapshot_threshold_bytes, 16'384);
   return knobs;
 }
 
@@ -33,10 +33,10 @@ void schedule_outage(World& world, Duration time) {
 
 RunResult run_access(RunContext& context) {
   const SwarmLimits limits{
-      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_percent = 0};
+      .nodes_min = 3, .nodes_max = 5, .allowed = SwarmLimits::everything().allowed, .unbounded_damage_percent = 0};
   const bool is_fault_free = context.setting("calm", 0) != 0;
   const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
-                                                   : draw_swarm(context.seed, limits);
+                                                   : draw_swarm_parameters(context.seed, limits);
   RunResult result;
   result.parameters = describe(parameters);
   NodeServer::set_verbose(context.verbose);
@@ -47,9 +47,9 @@ RunResult run_access(RunContext& context) {
   cluster.install();
   clients.start();
   if (!is_fault_free) schedule_outage(world, context.time);
-  const TwoPhases phases{
+  const RunPhases phases{
       .safety_duration = context.time,
-      .liveness_max = std::chrono::seconds(300),
+      .liveness_timeout = std::chrono::seconds(300),
       .violation = [&] { return cluster.check().violation(); },
       .on_healed = [&](const std::vector<bool>&) { clients.begin_liveness_phase(); },
       .has_converged = [&] { return clients.describe_pending_work().empty(); },
@@ -58,7 +58,7 @@ RunResult run_access(RunContext& context) {
       .should_stop_early = [&] { return cluster.check().has_silent_loss(); },
   };
   run_two_phases(world, nemesis, phases, result);
-  result.time_under_load = std::min(result.simulated, context.time);
+  result.time_under_load = std::min(result.simulated_time, context.time);
   // Stop all servers, because their counters are collected when they stop.
   for (size_t node = 0; node < world.size(); ++node) world.crash(node, CrashMode::kPowerLoss);
   return result;
@@ -91,8 +91,8 @@ void add_access_suite() {
                            "snapshots installed",
                            "watches ended by their server",
                            "writes proposed again"};
-  suite.mark_files = {"src/api/held_requests.cc", "src/api/session_adoptions.cc"};
-  suite.last_seed = 40;
+  suite.coverage_mark_files = {"src/api/held_requests.cc", "src/api/session_adoptions.cc"};
+  suite.default_last_seed = 40;
   add_suite(std::move(suite));
 }
 

@@ -57,7 +57,7 @@ void CandidateCheck::on_command(const NodeCheck::AppliedCommand& command, int64_
       if (record.campaign_index != LogIndex()) {
         // A queued claim became a candidacy again, and must keep its original age and priority.
         const Candidate& was = former_candidates_[{name, session}];
-        ++restored_candidacies_;
+        ++restored_candidacy_count_;
         candidate.campaign_index = was.campaign_index;
         if (was.priority != record.priority) {
           check_.report_violation(

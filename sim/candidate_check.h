@@ -25,7 +25,7 @@ class CandidateCheck {
   [[nodiscard]] uint64_t elections() const { return election_count_; }
   [[nodiscard]] uint64_t passed_over_count() const { return passed_over_count_; }
   // Returns how often a queued claim was turned back into a candidacy.
-  [[nodiscard]] uint64_t restored_candidacies() const { return restored_candidacies_; }
+  [[nodiscard]] uint64_t restored_candidacy_count() const { return restored_candidacy_count_; }
 
  private:
   struct Candidate {
@@ -42,7 +42,7 @@ class CandidateCheck {
   uint64_t command_count_ = 0;
   uint64_t election_count_ = 0;
   uint64_t passed_over_count_ = 0;
-  uint64_t restored_candidacies_ = 0;
+  uint64_t restored_candidacy_count_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -123,7 +123,7 @@ TEST_F(CandidateCheckTest, RestoredCandidateKeepsAgeAndPriority) {
   comes_back(10, 1);
   elect(10, 9);
   EXPECT_EQ(check.violation(), "") << "the older of the two";
-  EXPECT_EQ(candidates.restored_candidacies(), 1U);
+  EXPECT_EQ(candidates.restored_candidacy_count(), 1U);
   EXPECT_EQ(candidates.passed_over_count(), 1U);
   comes_back(10, 2);
   EXPECT_TRUE(reports_violation("candidate a of e was restored with priority 2, but originally had 1"))

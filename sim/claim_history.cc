@@ -47,7 +47,7 @@ bool ClaimHistory::holds_at(const std::string& key, int64_t revision) const {
   if (token_at(key, revision) == 0) return false;
   if (owner_at(name, revision).key == key) return true;
   std::vector<std::tuple<int64_t, std::string, uint32_t>> line;
-  for (const std::string& one : names_.at(name).keys) {
+  for (const std::string& one : history_by_name_.at(name).keys) {
     for (const ClaimLifetime& incarnation : lifetimes_.at(one)) {
       if (incarnation.created <= revision && revision < incarnation.deleted)
         line.emplace_back(incarnation.created, one, incarnation.holder_limit);
@@ -68,7 +68,7 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
   revision_ = revision;
   const std::string of = name_of(event.key);
   if (of.empty()) return;
-  NameHistory& name = names_[of];
+  NameHistory& name = history_by_name_[of];
   std::vector<ClaimLifetime>& lives = lifetimes_[event.key];
   const bool stands = !lives.empty() && lives.back().deleted == INT64_MAX;
   if (event.is_put) {
@@ -76,7 +76,7 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
       lives.push_back({.created = revision, .holder_limit = parse_max_holders(event.value)});
       name.keys.insert(event.key);
       name.claims.emplace(revision, event.key);
-      keys_[session_of(event.key)].insert(event.key);
+      claim_keys_by_session_[session_of(event.key)].insert(event.key);
     }
     lives.back().mod_revision = revision;
     lives.back().value = event.value;
@@ -105,8 +105,8 @@ void ClaimHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
 
 const std::vector<ClaimHistory::Owner>& ClaimHistory::owners(const std::string& name) const {
   static const std::vector<Owner> none = {{}};
-  const auto found = names_.find(name);
-  return found == names_.end() ? none : found->second.owners;
+  const auto found = history_by_name_.find(name);
+  return found == history_by_name_.end() ? none : found->second.owners;
 }
 
 ClaimHistory::Owner ClaimHistory::owner_at(const std::string& name, int64_t revision) const {
@@ -128,10 +128,10 @@ LeaseId ClaimHistory::lease_of(const std::string& key) const {
   return lives == lifetimes_.end() ? LeaseId() : lives->second.back().lease;
 }
 
-std::vector<std::string> ClaimHistory::keys_at(int64_t session, int64_t revision) const {
+std::vector<std::string> ClaimHistory::claim_keys_at(int64_t session, int64_t revision) const {
   std::vector<std::string> standing;
-  const auto keys = keys_.find(session);
-  if (keys == keys_.end()) return standing;
+  const auto keys = claim_keys_by_session_.find(session);
+  if (keys == claim_keys_by_session_.end()) return standing;
   for (const std::string& key : keys->second) {
     if (token_at(key, revision) != 0) standing.push_back(key);
   }

@@ -46,7 +46,7 @@ class ClaimHistory {
   [[nodiscard]] int64_t token_of(const std::string& key) const { return token_at(key, INT64_MAX - 1); }
   [[nodiscard]] LeaseId lease_of(const std::string& key) const;
   // Returns the keys of the session's claims that existed at `revision`.
-  [[nodiscard]] std::vector<std::string> keys_at(int64_t session, int64_t revision) const;
+  [[nodiscard]] std::vector<std::string> claim_keys_at(int64_t session, int64_t revision) const;
   [[nodiscard]] int64_t revision() const { return revision_; }
 
  private:
@@ -65,9 +65,9 @@ class ClaimHistory {
     std::vector<Owner> owners = {{}};
   };
 
-  std::map<std::string, NameHistory> names_;
-  std::map<std::string, std::vector<ClaimLifetime>> lifetimes_;  // keyed by claim key
-  std::map<int64_t, std::set<std::string>> keys_;                // all claim keys that each session ever had
+  std::map<std::string, NameHistory> history_by_name_;
+  std::map<std::string, std::vector<ClaimLifetime>> lifetimes_;     // keyed by claim key
+  std::map<int64_t, std::set<std::string>> claim_keys_by_session_;  // all claim keys that each session ever had
   int64_t revision_ = 1;
 };
 

@@ -63,11 +63,11 @@ TEST(ClaimHistoryTest, OverwritingAClaimKeepsItsToken) {
   EXPECT_EQ(claims.token_of("a/e"), 5);
   EXPECT_EQ(claims.lease_of("a/e"), LeaseId(77));
   EXPECT_EQ(claims.owners("a").back().mod_revision, 6);
-  EXPECT_EQ(claims.keys_at(14, 6), std::vector<std::string>{"a/e"});
+  EXPECT_EQ(claims.claim_keys_at(14, 6), std::vector<std::string>{"a/e"});
   remove(claims, 7, "a/e");
   EXPECT_EQ(claims.token_of("a/e"), 0);
   EXPECT_EQ(claims.token_at("a/e", 6), 5);
-  EXPECT_TRUE(claims.keys_at(14, 7).empty());
+  EXPECT_TRUE(claims.claim_keys_at(14, 7).empty());
   EXPECT_EQ(claims.revision(), 7);
 }
 

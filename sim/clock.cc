@@ -35,7 +35,7 @@ Instant NodeClock::to_true_time(Instant local) const {
 }
 
 int64_t NodeClock::wall_milliseconds() {
-  return kWallStartMilliseconds + to_milliseconds(scheduler_.now() - Scheduler::kStart + wall_offset_);
+  return kWallStartMilliseconds + to_milliseconds(scheduler_.now() - Scheduler::kStartTime + wall_offset_);
 }
 
 void NodeClock::set_drift(int32_t drift_ppm) {

@@ -22,11 +22,11 @@ inline constexpr uint64_t kLivenessOperations = 2;
 
 // Connects the safety and liveness phases to `cluster`, which must outlive the result.
 template <class Cluster>
-TwoPhases make_phases(Cluster& cluster, const SwarmParameters& parameters, Duration safety_duration,
-                      Duration liveness_max) {
-  TwoPhases phases{
+RunPhases make_phases(Cluster& cluster, const SwarmParameters& parameters, Duration safety_duration,
+                      Duration liveness_timeout) {
+  RunPhases phases{
       .safety_duration = safety_duration,
-      .liveness_max = liveness_max,
+      .liveness_timeout = liveness_timeout,
       .violation = [&cluster] { return cluster.check().violation(); },
       .on_healed = [&cluster](const std::vector<bool>& healed) { cluster.begin_liveness_phase(healed); },
       .describe_stall = [&cluster] { return cluster.why_not_converged(); },

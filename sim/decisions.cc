@@ -120,7 +120,7 @@ uint64_t Decisions::key_of(std::string_view site, uint64_t target) const {
 }
 
 Decisions::Stream Decisions::stream(FaultKind kind, std::string_view site, uint64_t target) {
-  Key name{std::string(site), target};
+  StreamName name{std::string(site), target};
   if (auto it = streams_by_name_.find(name); it != streams_by_name_.end()) {
     ASSERT(streams_[static_cast<size_t>(it->second)].kind == kind);
     return it->second;
@@ -137,13 +137,13 @@ bool Decisions::decide(Stream stream, uint64_t numerator, uint64_t denominator) 
   StreamState& state = streams_[static_cast<size_t>(stream)];
   const uint64_t ordinal = state.draw_count++;
   // A draw that cannot fire still uses up its ordinal, so that later draws are unaffected.
-  if (stopped_ || numerator == 0 || !enabled_[state.kind]) return false;
+  if (faults_stopped_ || numerator == 0 || !enabled_kinds_[state.kind]) return false;
   if (scale(mix(state.key + mix(ordinal)), denominator) >= numerator) return false;
   if (mode_ != ReplayMode::kAll) {
     const bool listed = state.listed != nullptr && std::ranges::binary_search(*state.listed, ordinal);
     if (listed != (mode_ == ReplayMode::kKeepOnly)) return false;
   }
-  records_.push_back({stream, ordinal, now_ == nullptr ? Instant{} : *now_});
+  fired_decisions_.push_back({stream, ordinal, now_ == nullptr ? Instant{} : *now_});
   ++counters_[state.kind];
   return true;
 }
@@ -170,8 +170,8 @@ Random Decisions::generator(std::string_view site, uint64_t target) const {
 
 std::vector<Decision> Decisions::fired() const {
   std::vector<Decision> list;
-  list.reserve(records_.size());
-  for (const FiredDecision& record : records_) {
+  list.reserve(fired_decisions_.size());
+  for (const FiredDecision& record : fired_decisions_) {
     const StreamState& state = streams_[static_cast<size_t>(record.stream)];
     list.push_back({state.site, state.target, record.ordinal, record.at});
   }

@@ -66,12 +66,12 @@ class Decisions {
   // Sets the source of timestamps for recorded decisions. It may be null, and otherwise must outlive this object.
   void set_clock(const Instant* now) { now_ = now; }
   // All kinds of fault are disabled by default.
-  void enable(const FaultSet& kinds) { enabled_ = kinds; }
-  void enable(FaultKind kind, bool on = true) { enabled_[kind] = on; }
-  [[nodiscard]] bool is_enabled(FaultKind kind) const { return enabled_[kind]; }
+  void enable(const FaultSet& kinds) { enabled_kinds_ = kinds; }
+  void enable(FaultKind kind, bool on = true) { enabled_kinds_[kind] = on; }
+  [[nodiscard]] bool is_enabled(FaultKind kind) const { return enabled_kinds_[kind]; }
   // Stops all faults, for the liveness phase of a run.
-  void stop() { stopped_ = true; }
-  [[nodiscard]] bool is_stopped() const { return stopped_; }
+  void stop() { faults_stopped_ = true; }
+  [[nodiscard]] bool is_stopped() const { return faults_stopped_; }
 
   // Returns the stream for a site and target, creating it if needed. `site` may contain letters, digits, '-' and '.'.
   Stream stream(FaultKind kind, std::string_view site, uint64_t target = 0);
@@ -92,11 +92,11 @@ class Decisions {
   // Counts a fault that resulted from another event instead of being drawn.
   void count(FaultKind kind, uint64_t times = 1) { counters_[kind] += times; }
   // Uncounts a fault that fired but found no target. The decision stays recorded.
-  void had_no_effect(FaultKind kind) { --counters_[kind]; }
+  void uncount_fault(FaultKind kind) { --counters_[kind]; }
   [[nodiscard]] const FaultCounters& counters() const { return counters_; }
   // Returns the decisions that fired, in order.
   [[nodiscard]] std::vector<Decision> fired() const;
-  [[nodiscard]] size_t fired_count() const { return records_.size(); }
+  [[nodiscard]] size_t fired_count() const { return fired_decisions_.size(); }
 
  private:
   struct StreamState {
@@ -113,20 +113,20 @@ class Decisions {
     uint64_t ordinal;
     Instant at;
   };
-  using Key = std::pair<std::string, uint64_t>;
+  using StreamName = std::pair<std::string, uint64_t>;
 
   [[nodiscard]] uint64_t key_of(std::string_view site, uint64_t target) const;
 
   const uint64_t seed_;
   const Instant* now_ = nullptr;
-  bool stopped_ = false;
-  FaultSet enabled_;
+  bool faults_stopped_ = false;
+  FaultSet enabled_kinds_;
   FaultCounters counters_;
   ReplayMode mode_ = ReplayMode::kAll;
-  std::map<Key, std::vector<uint64_t>> replay_ordinals_;
-  std::map<Key, Stream> streams_by_name_;
+  std::map<StreamName, std::vector<uint64_t>> replay_ordinals_;
+  std::map<StreamName, Stream> streams_by_name_;
   std::vector<StreamState> streams_;
-  std::vector<FiredDecision> records_;
+  std::vector<FiredDecision> fired_decisions_;
 };
 
 }  // namespace conclave::sim

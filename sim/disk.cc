@@ -29,7 +29,7 @@ class RandomCrashChooser final : public CrashChooser {
     if (crash_style_ == 1 || (crash_style_ == 3 && random_.coin())) return count;
     return random_.below(count + 1);
   }
-  bool keep_sector() override { return crash_style_ != 3 || random_.coin(); }
+  bool should_keep_sector() override { return crash_style_ != 3 || random_.coin(); }
   size_t torn_bytes() override {
     if (!decisions_.decide(torn_write_stream_, torn_per_million_, 1'000'000)) return 0;
     return 1 + decisions_.detail(torn_write_stream_).below(kSectorBytes - 1);
@@ -46,16 +46,17 @@ class RandomCrashChooser final : public CrashChooser {
 class KeepNothingChooser final : public CrashChooser {
  public:
   size_t prefix(size_t) override { return 0; }
-  bool keep_sector() override { return false; }
+  bool should_keep_sector() override { return false; }
   size_t torn_bytes() override { return 0; }
 };
 
 // Enumerates all sequences of choices like an odometer, one per call to next().
 class ExhaustiveCrashChooser final : public CrashChooser {
  public:
-  // Chooses how many of the unsynced changes to a file's size or a directory survive. keep_sector() decides on data.
+  // Chooses how many of the unsynced changes to a file's size or a directory survive. should_keep_sector() decides on
+  // data.
   size_t prefix(size_t count) override { return choose(count + 1); }
-  bool keep_sector() override { return choose(2) == 1; }
+  bool should_keep_sector() override { return choose(2) == 1; }
   size_t torn_bytes() override { return 0; }
   bool next() {
     while (!path_.empty() && path_.back().chosen + 1 == path_.back().bound) path_.pop_back();
@@ -92,7 +93,7 @@ class SimDisk::Handle final : public env::File {
 
   Status read(uint64_t offset, std::span<char> into) override {
     ASSIGN_OR_RETURN(const Call call, begin_call(false));
-    disk_.finish_call(call, disk_.options_.read_mean, into.size());
+    disk_.finish_call(call, disk_.options_.mean_read_latency, into.size());
     if (offset > inode_->size() || into.size() > inode_->size() - offset) {
       return fail(ErrorCode::kOutOfRange, "read {} at {}: past the end", path_, offset);
     }
@@ -103,21 +104,21 @@ class SimDisk::Handle final : public env::File {
     std::memcpy(into.data(), inode_->cache() + offset, into.size());
     if (disk_.faults_visible_ && !inode_->fault_overlay().empty()) {
       for (const SectorFault& fault : inode_->fault_overlay().between(first, last + 1)) {
-        if (inode_->is_pending(fault.sector)) continue;  // the cache has newer bytes
+        if (inode_->is_sector_unsynced(fault.sector)) continue;  // the cache has newer bytes
         if (fault.kind == FaultKind::kUnreadableSector) {
           return fail(ErrorCode::kUnreadable, "read {}: sector {} unreadable", path_, fault.sector);
         }
         copy_sector_into(offset, into, fault.sector, fault.content);
       }
     }
-    if (disk_.draw(FaultKind::kMisdirectedRead, disk_.streams_.misdirected_read)) {
+    if (disk_.draw_fault(FaultKind::kMisdirectedRead, disk_.streams_.misdirected_read)) {
       Random detail = disk_.decisions_.detail(disk_.streams_.misdirected_read);
       const uint64_t wanted = first + detail.below(last - first + 1);
       const uint64_t given = detail.below((inode_->size() + kSectorBytes - 1) / kSectorBytes);
       Sector content;
       std::memcpy(content.data(), inode_->cache() + given * kSectorBytes, kSectorBytes);
       copy_sector_into(offset, into, wanted, content);
-      disk_.ever_damaged_ = true;
+      disk_.was_ever_damaged_ = true;
     }
     return {};
   }
@@ -125,8 +126,8 @@ class SimDisk::Handle final : public env::File {
   Status write(uint64_t offset, ByteView bytes) override {
     ASSIGN_OR_RETURN(const Call call, begin_call(true));
     RETURN_IF_ERROR(put(call, offset, bytes));
-    disk_.finish_call(call, disk_.options_.write_mean, bytes.size());
-    if (call.crashes) return crash_error();
+    disk_.finish_call(call, disk_.options_.mean_write_latency, bytes.size());
+    if (call.should_crash) return crash_error();
     return {};
   }
 
@@ -154,16 +155,16 @@ class SimDisk::Handle final : public env::File {
     ASSIGN_OR_RETURN(const Call call, begin_call(true));
     if (options_.mode == env::OpenMode::kRead) return fail(ErrorCode::kInvalidArgument, "resize {}: read only", path_);
     RETURN_IF_ERROR(check_space(call, bytes));
-    disk_.trace(2, inode_->id(), bytes);
+    disk_.add_to_digest(2, inode_->id(), bytes);
     if (bytes != inode_->size()) inode_->resize(call.begins_at, bytes);
-    disk_.finish_call(call, disk_.options_.write_mean, 0);
-    if (call.crashes) return crash_error();
+    disk_.finish_call(call, disk_.options_.mean_write_latency, 0);
+    if (call.should_crash) return crash_error();
     return {};
   }
 
  private:
   [[nodiscard]] Status check_not_crashed() const {
-    if (disk_.crashed_ || incarnation_ != disk_.incarnation_) return crash_error();
+    if (disk_.is_crashed_ || incarnation_ != disk_.incarnation_) return crash_error();
     return {};
   }
 
@@ -180,31 +181,31 @@ class SimDisk::Handle final : public env::File {
     const uint64_t used = disk_.used_bytes();
     if (bytes - inode_->size() <= disk_.options_.capacity_bytes - std::min(used, disk_.options_.capacity_bytes))
       return {};
-    disk_.finish_call(call, disk_.options_.write_mean, 0);
-    if (call.crashes) return crash_error();
+    disk_.finish_call(call, disk_.options_.mean_write_latency, 0);
+    if (call.should_crash) return crash_error();
     return fail(ErrorCode::kNoSpace, "write {}: no space", path_);
   }
 
   Status put(const Call& call, uint64_t offset, ByteView bytes) {
     if (options_.mode == env::OpenMode::kRead) return fail(ErrorCode::kInvalidArgument, "write {}: read only", path_);
     RETURN_IF_ERROR(check_space(call, offset + bytes.size()));
-    disk_.trace(1, inode_->id() ^ (offset << 16), crc32c(bytes));
+    disk_.add_to_digest(1, inode_->id() ^ (offset << 16), crc32c(bytes));
     if (bytes.empty()) return {};
-    if (disk_.draw(FaultKind::kWriteError, disk_.streams_.write_error)) {
+    if (disk_.draw_fault(FaultKind::kWriteError, disk_.streams_.write_error)) {
       // A failed write may still have written a prefix of its bytes.
       const uint64_t part = disk_.decisions_.detail(disk_.streams_.write_error).below(bytes.size() + 1);
       inode_->write(call.begins_at, offset, bytes.substr(0, part), {});
-      disk_.finish_call(call, disk_.options_.write_mean, bytes.size());
+      disk_.finish_call(call, disk_.options_.mean_write_latency, bytes.size());
       return fail(ErrorCode::kIo, "write {}: input/output error", path_);
     }
     WriteFault fault;
     const uint64_t first = offset / kSectorBytes;
     const uint64_t sectors = (offset + bytes.size() - 1) / kSectorBytes - first + 1;
-    if (disk_.draw(FaultKind::kStaleSector, disk_.streams_.stale)) {
+    if (disk_.draw_fault(FaultKind::kStaleSector, disk_.streams_.stale)) {
       fault.kind = FaultKind::kStaleSector;
       fault.sector = first + disk_.decisions_.detail(disk_.streams_.stale).below(sectors);
-      disk_.ever_damaged_ = true;
-    } else if (disk_.draw(FaultKind::kMisdirectedWrite, disk_.streams_.misdirected_write)) {
+      disk_.was_ever_damaged_ = true;
+    } else if (disk_.draw_fault(FaultKind::kMisdirectedWrite, disk_.streams_.misdirected_write)) {
       Random detail = disk_.decisions_.detail(disk_.streams_.misdirected_write);
       fault.kind = FaultKind::kMisdirectedWrite;
       fault.sector = first + detail.below(sectors);
@@ -213,35 +214,35 @@ class SimDisk::Handle final : public env::File {
       // A target inside this same write would be overwritten, so treat the fault as a lost write.
       if (fault.misdirected_sector >= first && fault.misdirected_sector < first + sectors)
         fault.kind = FaultKind::kStaleSector;
-      disk_.ever_damaged_ = true;
+      disk_.was_ever_damaged_ = true;
     }
     inode_->write(call.begins_at, offset, bytes, fault);
     return {};
   }
 
   Status flush(const Call& call, uint64_t bytes) {
-    disk_.trace(3, inode_->id(), bytes);
-    disk_.finish_call(call, disk_.options_.sync_mean, bytes);
-    if (call.crashes) return crash_error();
-    if (disk_.draw(FaultKind::kSyncError, disk_.streams_.sync_error)) {
+    disk_.add_to_digest(3, inode_->id(), bytes);
+    disk_.finish_call(call, disk_.options_.mean_sync_latency, bytes);
+    if (call.should_crash) return crash_error();
+    if (disk_.draw_fault(FaultKind::kSyncError, disk_.streams_.sync_error)) {
       RandomCrashChooser chooser(disk_.decisions_, disk_.streams_.torn, 0,
                                  disk_.decisions_.detail(disk_.streams_.sync_error));
       inode_->drop_unsynced(call.begins_at, chooser);
       return fail(ErrorCode::kIo, "sync {}: input/output error", path_);
     }
-    const bool lie = inode_->has_unsynced() && disk_.draw(FaultKind::kLyingSync, disk_.streams_.lying_sync);
-    if (lie) disk_.ever_damaged_ = true;
+    const bool lie = inode_->has_unsynced() && disk_.draw_fault(FaultKind::kLyingSync, disk_.streams_.lying_sync);
+    if (lie) disk_.was_ever_damaged_ = true;
     inode_->sync(disk_.busy_until_, lie);
     return {};
   }
 
   // Injects latent damage into the sectors being read, as if it had been there all along.
   void inject_latent_faults(uint64_t first, uint64_t last) {
-    if (disk_.draw(FaultKind::kCorruptSector, disk_.streams_.corrupt)) {
+    if (disk_.draw_fault(FaultKind::kCorruptSector, disk_.streams_.corrupt)) {
       Random detail = disk_.decisions_.detail(disk_.streams_.corrupt);
       disk_.corrupt(path_, first + detail.below(last - first + 1), detail);
     }
-    if (disk_.draw(FaultKind::kUnreadableSector, disk_.streams_.unreadable)) {
+    if (disk_.draw_fault(FaultKind::kUnreadableSector, disk_.streams_.unreadable)) {
       Random detail = disk_.decisions_.detail(disk_.streams_.unreadable);
       disk_.make_unreadable(path_, first + detail.below(last - first + 1));
     }
@@ -300,11 +301,11 @@ std::unexpected<Error> SimDisk::crash_error() {
   return fail(ErrorCode::kCrashed, "the machine lost power");
 }
 
-bool SimDisk::draw(FaultKind kind, Decisions::Stream stream) {
-  return decisions_.decide(stream, options_.per_million[kind], 1'000'000);
+bool SimDisk::draw_fault(FaultKind kind, Decisions::Stream stream) {
+  return decisions_.decide(stream, options_.faults_per_million[kind], 1'000'000);
 }
 
-void SimDisk::trace(uint64_t what, uint64_t first, uint64_t second) {
+void SimDisk::add_to_digest(uint64_t what, uint64_t first, uint64_t second) {
   if (digest_ == nullptr) return;
   digest_->add(what);
   digest_->add(first);
@@ -312,16 +313,16 @@ void SimDisk::trace(uint64_t what, uint64_t first, uint64_t second) {
 }
 
 Result<SimDisk::Call> SimDisk::begin_call(bool mutates) {
-  if (crashed_) return crash_error();
+  if (is_crashed_) return crash_error();
   apply_synced_names(tree_, scheduler_.now());
   Call call{.begins_at = std::max(scheduler_.now(), busy_until_)};
   if (!mutates) return call;
-  ++mutations_;
-  if (crash_countdown_ == UINT64_MAX) return call;
-  if (crash_countdown_-- > 0) return call;
-  crash_countdown_ = UINT64_MAX;
-  call.crashes = true;
-  crashed_ = crashed_in_call_ = true;
+  ++mutation_count_;
+  if (mutations_until_crash_ == UINT64_MAX) return call;
+  if (mutations_until_crash_-- > 0) return call;
+  mutations_until_crash_ = UINT64_MAX;
+  call.should_crash = true;
+  is_crashed_ = has_crashed_in_call_ = true;
   crashed_at_ = call.begins_at;
   REACHED(sim_crash_in_disk_call);
   return call;
@@ -354,7 +355,7 @@ bool SimDisk::is_directory(std::string_view path) const {
 
 Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::OpenOptions options) {
   ASSIGN_OR_RETURN(const Call call, begin_call(options.mode == env::OpenMode::kCreate));
-  finish_call(call, options_.write_mean, 0);
+  finish_call(call, options_.mean_write_latency, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (options.mode != env::OpenMode::kCreate) {
     if (inode == nullptr) return fail(ErrorCode::kNotFound, "open {}: no such file", path);
@@ -362,65 +363,65 @@ Result<std::unique_ptr<env::File>> SimDisk::open(std::string_view path, env::Ope
   }
   if (inode != nullptr || is_directory(path)) return fail(ErrorCode::kAlreadyExists, "open {}: exists", path);
   if (!is_directory(parent_of(path))) return fail(ErrorCode::kNotFound, "open {}: no such directory", path);
-  trace(4, crc32c(path), 0);
+  add_to_digest(4, crc32c(path), 0);
   if (auto lost = missing_paths_.find(path); lost != missing_paths_.end()) missing_paths_.erase(lost);
-  inode = std::make_shared<Inode>(next_inode_++);
+  inode = std::make_shared<Inode>(next_inode_id_++);
   tree_.operations.push_back({call.begins_at, NameChange::kCreate, std::string(path), {}, inode});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crash_error();
+  if (call.should_crash) return crash_error();
   return std::make_unique<Handle>(*this, std::move(inode), std::string(path), options);
 }
 
 Status SimDisk::rename(std::string_view from, std::string_view to) {
   ASSIGN_OR_RETURN(const Call call, begin_call(true));
-  finish_call(call, options_.write_mean, 0);
+  finish_call(call, options_.mean_write_latency, 0);
   if (is_directory(from) || is_directory(to)) return fail(ErrorCode::kInvalidArgument, "rename {}: a directory", from);
   std::shared_ptr<Inode> inode = find(from);
   if (inode == nullptr || !is_directory(parent_of(to)))
     return fail(ErrorCode::kNotFound, "rename {}: no such file", from);
-  trace(5, crc32c(from), crc32c(to));
+  add_to_digest(5, crc32c(from), crc32c(to));
   if (auto lost = missing_paths_.find(to); lost != missing_paths_.end()) missing_paths_.erase(lost);
   if (from != to) {
     tree_.operations.push_back(
         {call.begins_at, NameChange::kRename, std::string(to), std::string(from), std::move(inode)});
     apply(tree_.operations.back(), tree_.cached);
   }
-  if (call.crashes) return crash_error();
+  if (call.should_crash) return crash_error();
   return {};
 }
 
 Status SimDisk::remove(std::string_view path) {
   ASSIGN_OR_RETURN(const Call call, begin_call(true));
-  finish_call(call, options_.write_mean, 0);
+  finish_call(call, options_.mean_write_latency, 0);
   std::shared_ptr<Inode> inode = find(path);
   if (inode == nullptr && is_directory(path)) return fail(ErrorCode::kInvalidArgument, "remove {}: a directory", path);
   if (inode == nullptr) return fail(ErrorCode::kNotFound, "remove {}: no such file", path);
-  trace(6, crc32c(path), 0);
+  add_to_digest(6, crc32c(path), 0);
   tree_.operations.push_back({call.begins_at, NameChange::kRemove, std::string(path), {}, std::move(inode)});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crash_error();
+  if (call.should_crash) return crash_error();
   return {};
 }
 
 Status SimDisk::create_directory(std::string_view path) {
   ASSIGN_OR_RETURN(const Call call, begin_call(true));
-  finish_call(call, options_.write_mean, 0);
+  finish_call(call, options_.mean_write_latency, 0);
   if (is_directory(path) || find(path) != nullptr) return fail(ErrorCode::kAlreadyExists, "mkdir {}: exists", path);
   if (!is_directory(parent_of(path))) return fail(ErrorCode::kNotFound, "mkdir {}: no such directory", path);
-  trace(7, crc32c(path), 0);
+  add_to_digest(7, crc32c(path), 0);
   tree_.operations.push_back({call.begins_at, NameChange::kCreate, std::string(path), {}, nullptr});
   apply(tree_.operations.back(), tree_.cached);
-  if (call.crashes) return crash_error();
+  if (call.should_crash) return crash_error();
   return {};
 }
 
 Status SimDisk::sync_directory(std::string_view path) {
   ASSIGN_OR_RETURN(const Call call, begin_call(true));
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "fsync {}: no such directory", path);
-  trace(8, crc32c(path), 0);
-  finish_call(call, options_.sync_mean, 0);
-  if (call.crashes) return crash_error();
-  if (draw(FaultKind::kSyncError, streams_.sync_error))
+  add_to_digest(8, crc32c(path), 0);
+  finish_call(call, options_.mean_sync_latency, 0);
+  if (call.should_crash) return crash_error();
+  if (draw_fault(FaultKind::kSyncError, streams_.sync_error))
     return fail(ErrorCode::kIo, "fsync {}: input/output error", path);
   for (size_t i = 0; i < tree_.operations.size(); ++i) {
     NameOperation& operation = tree_.operations[i];
@@ -438,7 +439,7 @@ Status SimDisk::sync_directory(std::string_view path) {
 
 Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
   ASSIGN_OR_RETURN(const Call call, begin_call(false));
-  finish_call(call, options_.read_mean, 0);
+  finish_call(call, options_.mean_read_latency, 0);
   if (!is_directory(path)) return fail(ErrorCode::kNotFound, "list {}: no such directory", path);
   std::vector<std::string> names;
   for (const auto& [name, entry] : tree_.cached) {
@@ -450,13 +451,13 @@ Result<std::vector<std::string>> SimDisk::list(std::string_view path) {
 }
 
 Result<std::unique_ptr<env::DirectoryLock>> SimDisk::lock() {
-  if (crashed_) return crash_error();
+  if (is_crashed_) return crash_error();
   if (lock_incarnation_ == incarnation_) return fail(ErrorCode::kLocked, "the data directory is in use");
   return std::make_unique<Lock>(*this);
 }
 
 Result<uint64_t> SimDisk::free_bytes() {
-  if (crashed_) return crash_error();
+  if (is_crashed_) return crash_error();
   const uint64_t used = used_bytes();
   return options_.capacity_bytes - std::min(used, options_.capacity_bytes);
 }
@@ -574,21 +575,21 @@ SimDisk::Tree SimDisk::copy_of(const Tree& tree) {
 // --- Crash and restart
 
 void SimDisk::crash_after(uint64_t calls) {
-  crash_countdown_ = calls;
+  mutations_until_crash_ = calls;
 }
 
 void SimDisk::crash(CrashMode mode) {
-  const Instant at = crashed_in_call_ ? std::max(crashed_at_, scheduler_.now()) : scheduler_.now();
+  const Instant at = has_crashed_in_call_ ? std::max(crashed_at_, scheduler_.now()) : scheduler_.now();
   if (mode == CrashMode::kPowerLoss) {
     // Losing unsynced data is legal, so it is a random choice and not a fault decision. The losses are still counted.
-    RandomCrashChooser chooser(decisions_, streams_.torn, options_.per_million[FaultKind::kTornWrite],
+    RandomCrashChooser chooser(decisions_, streams_.torn, options_.faults_per_million[FaultKind::kTornWrite],
                                Random(decisions_.choose(streams_.crash, UINT64_MAX)));
     uint64_t names_lost = 0;
     const Inode::CrashLosses losses = lose_power(tree_, at, chooser, names_lost);
     if (losses.sectors_lost > 0) decisions_.count(FaultKind::kUnsyncedLost);
     if (names_lost > 0) decisions_.count(FaultKind::kNameLost);
-    if (losses.sectors_torn > 0) ever_damaged_ = true;
-    trace(9, losses.sectors_lost, names_lost);
+    if (losses.sectors_torn > 0) was_ever_damaged_ = true;
+    add_to_digest(9, losses.sectors_lost, names_lost);
   } else {
     for (const std::shared_ptr<Inode>& inode : inodes_of(tree_)) inode->handle_process_kill(at);
     apply_synced_names(tree_, at);
@@ -598,19 +599,19 @@ void SimDisk::crash(CrashMode mode) {
       tree_.cached = tree_.durable;
       for (const NameOperation& operation : tree_.operations) apply(operation, tree_.cached);
     }
-    trace(10, begun, tree_.operations.size());
+    add_to_digest(10, begun, tree_.operations.size());
   }
-  crashed_ = true;
-  crashed_in_call_ = false;
-  crash_countdown_ = UINT64_MAX;
+  is_crashed_ = true;
+  has_crashed_in_call_ = false;
+  mutations_until_crash_ = UINT64_MAX;
   ++incarnation_;
   lock_incarnation_ = 0;
 }
 
 void SimDisk::restart() {
-  if (!crashed_) return;
-  crashed_ = crashed_in_call_ = false;
-  crash_countdown_ = UINT64_MAX;
+  if (!is_crashed_) return;
+  is_crashed_ = has_crashed_in_call_ = false;
+  mutations_until_crash_ = UINT64_MAX;
   busy_until_ = scheduler_.now();
 }
 
@@ -623,7 +624,7 @@ void SimDisk::slow_until(Instant until, uint64_t factor) {
 
 void SimDisk::clear_transient_faults() {
   hung_until_ = slow_until_ = Instant{};
-  crash_countdown_ = UINT64_MAX;
+  mutations_until_crash_ = UINT64_MAX;
 }
 
 bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
@@ -631,7 +632,7 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
   if (inode == nullptr) return false;
   inode->apply_completed_syncs(scheduler_.now());
   if (sector * kSectorBytes >= inode->durable_size()) return false;
-  SectorFault fault{.sector = sector, .kind = FaultKind::kCorruptSector, .content = inode->visible(sector)};
+  SectorFault fault{.sector = sector, .kind = FaultKind::kCorruptSector, .content = inode->sector_with_faults(sector)};
   // Corrupt one bit, a few bits or the whole sector, since checksums differ in what they detect. Stay within the file.
   const uint64_t bytes = std::min<uint64_t>(kSectorBytes, inode->durable_size() - sector * kSectorBytes);
   const uint64_t style = random.below(3);
@@ -645,7 +646,7 @@ bool SimDisk::corrupt(std::string_view path, uint64_t sector, Random& random) {
     fault.content[0] = static_cast<char>(static_cast<unsigned char>(fault.content[0]) ^ 1U);
   }
   inode->fault_overlay().put(fault);
-  ever_damaged_ = true;
+  was_ever_damaged_ = true;
   return true;
 }
 
@@ -655,11 +656,11 @@ bool SimDisk::make_unreadable(std::string_view path, uint64_t sector) {
   inode->apply_completed_syncs(scheduler_.now());
   if (sector * kSectorBytes >= inode->durable_size()) return false;
   inode->fault_overlay().put({.sector = sector, .kind = FaultKind::kUnreadableSector});
-  ever_damaged_ = true;
+  was_ever_damaged_ = true;
   return true;
 }
 
-size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
+size_t SimDisk::damage_random_sectors(FaultKind kind, size_t count, Random& random) {
   std::vector<std::pair<std::string, uint64_t>> files;  // the files that have durable sectors
   uint64_t sectors = 0;
   for (const auto& [name, entry] : tree_.cached) {
@@ -680,10 +681,10 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
       damaged += make_unreadable(path, place) ? 1 : 0;
     } else if (kind == FaultKind::kStaleSector) {
       const std::shared_ptr<Inode> inode = find(path);
-      const SectorFault fault{.sector = place, .kind = kind, .content = inode->visible(random.below(size))};
+      const SectorFault fault{.sector = place, .kind = kind, .content = inode->sector_with_faults(random.below(size))};
       if (std::memcmp(fault.content.data(), inode->durable_data() + place * kSectorBytes, kSectorBytes) == 0) continue;
       inode->fault_overlay().put(fault);
-      ever_damaged_ = true;
+      was_ever_damaged_ = true;
       ++damaged;
     } else {
       damaged += corrupt(path, place, random) ? 1 : 0;
@@ -695,31 +696,31 @@ size_t SimDisk::damage_random(FaultKind kind, size_t count, Random& random) {
 bool SimDisk::lose_file(std::string_view path) {
   if (find(path) == nullptr) return false;
   missing_paths_.emplace(path);
-  ever_damaged_ = true;
+  was_ever_damaged_ = true;
   return true;
 }
 
-void SimDisk::lose_all() {
+void SimDisk::erase_all_content() {
   tree_ = {};
   missing_paths_.clear();
-  ever_damaged_ = true;
+  was_ever_damaged_ = true;
   whole_disk_fault_ = WholeDiskFault::kLost;
 }
 
 void SimDisk::replace() {
-  lose_all();
-  ++disk_;
-  ever_damaged_ = false;
+  erase_all_content();
+  ++replacement_count_;
+  was_ever_damaged_ = false;
   whole_disk_fault_ = WholeDiskFault::kNone;
 }
 
 bool SimDisk::roll_back(const DiskImage& image) {
-  if (image.disk_ != disk_) return false;
+  if (image.replacement_count_ != replacement_count_) return false;
   Tree tree;
   tree.durable = tree.cached = image.names_;
   tree_ = copy_of(tree);
   missing_paths_.clear();
-  ever_damaged_ = true;
+  was_ever_damaged_ = true;
   whole_disk_fault_ = WholeDiskFault::kRolledBack;
   return true;
 }
@@ -737,7 +738,7 @@ std::vector<DamagedRange> SimDisk::damage() const {
       continue;
     }
     for (const SectorFault& fault : inode.fault_overlay().all()) {
-      if (inode.is_pending(fault.sector)) continue;
+      if (inode.is_sector_unsynced(fault.sector)) continue;
       const bool acknowledged = inode.is_acknowledged(fault.sector);
       const uint64_t offset = fault.sector * kSectorBytes;
       if (offset >= inode.size()) continue;
@@ -798,7 +799,7 @@ DiskImage SimDisk::durable_image() const {
   lose_power(copy, scheduler_.now(), nothing, names_lost);
   DiskImage image;
   image.names_ = std::move(copy.durable);
-  image.disk_ = disk_;
+  image.replacement_count_ = replacement_count_;
   return image;
 }
 
@@ -811,7 +812,7 @@ bool SimDisk::for_each_crash_state(size_t choices_max, const std::function<void(
     lose_power(copy, scheduler_.now(), chooser, names_lost);
     DiskImage image;
     image.names_ = std::move(copy.durable);
-    image.disk_ = disk_;
+    image.replacement_count_ = replacement_count_;
     if (seen.insert(image.fingerprint()).second) visit(image);
     if (!chooser.next()) return true;
   }

@@ -34,15 +34,15 @@ namespace conclave::sim {
 
 struct DiskOptions {
   // Mean latencies, exponentially distributed. A call also takes time in proportion to its size.
-  Duration read_mean = std::chrono::microseconds(50);
-  Duration write_mean = std::chrono::microseconds(10);
-  Duration sync_mean = std::chrono::microseconds(500);
+  Duration mean_read_latency = std::chrono::microseconds(50);
+  Duration mean_write_latency = std::chrono::microseconds(10);
+  Duration mean_sync_latency = std::chrono::microseconds(500);
   uint64_t bytes_per_microsecond = 200;
   uint64_t capacity_bytes = uint64_t{1} << 30;
   // Fault probabilities per call, in millionths. Reads use kMisdirectedRead, kUnreadableSector and kCorruptSector.
   // Writes use kStaleSector, kMisdirectedWrite and kWriteError. Syncs use kSyncError and kLyingSync. A power loss uses
   // kTornWrite.
-  PerFault<uint32_t> per_million;
+  PerFault<uint32_t> faults_per_million;
 };
 
 enum class CrashMode : uint8_t {
@@ -66,7 +66,7 @@ class DiskImage {
     std::shared_ptr<Inode> inode;  // null for a directory
   };
   std::map<std::string, Name, std::less<>> names_;
-  uint64_t disk_ = 0;
+  uint64_t replacement_count_ = 0;
 };
 
 enum class WholeDiskFault : uint8_t { kNone, kLost, kRolledBack };
@@ -100,22 +100,22 @@ class SimDisk final : public env::Disk {
   // and the owner must then call crash(). The mutating calls are write, write_durable, sync, resize, open with kCreate,
   // rename, remove, create_directory and sync_directory.
   void crash_after(uint64_t calls);
-  [[nodiscard]] bool is_crashed() const { return crashed_; }
+  [[nodiscard]] bool is_crashed() const { return is_crashed_; }
   // Returns true between crash_after() firing and the following crash().
-  [[nodiscard]] bool has_crashed_in_call() const { return crashed_in_call_; }
+  [[nodiscard]] bool has_crashed_in_call() const { return has_crashed_in_call_; }
   // Returns the number of mutating calls so far.
-  [[nodiscard]] uint64_t mutations() const { return mutations_; }
+  [[nodiscard]] uint64_t mutations() const { return mutation_count_; }
 
   // Flips bits in one sector. Returns false if the file has no such sector.
   bool corrupt(std::string_view path, uint64_t sector, Random& random);
   bool make_unreadable(std::string_view path, uint64_t sector);
   // Damages up to `count` random sectors and returns how many. `kind` is kCorruptSector, kUnreadableSector or
   // kStaleSector, which substitutes another sector's content.
-  size_t damage_random(FaultKind kind, size_t count, Random& random);
+  size_t damage_random_sectors(FaultKind kind, size_t count, Random& random);
   // Makes a file disappear permanently. Returns false if it does not exist.
   bool lose_file(std::string_view path);
   // Erases all content but keeps the capacity and fault rates. The disk must be crashed or unused.
-  void lose_all();
+  void erase_all_content();
   // Replaces the disk with an empty, undamaged one. The disk must be crashed or unused.
   void replace();
   // Restores the disk to `image`. Returns false if the image predates replace(). The disk must be crashed or unused.
@@ -129,7 +129,7 @@ class SimDisk final : public env::Disk {
   [[nodiscard]] uint64_t capacity() const { return options_.capacity_bytes; }
   [[nodiscard]] uint64_t used_bytes() const;
   // Returns the fault rates, which the caller may change.
-  PerFault<uint32_t>& per_million() { return options_.per_million; }
+  PerFault<uint32_t>& faults_per_million() { return options_.faults_per_million; }
   // Ends hangs and slowdowns and cancels crash_after(). Existing damage and calls in flight are unaffected.
   void clear_transient_faults();
 
@@ -147,7 +147,7 @@ class SimDisk final : public env::Disk {
   // Returns whether the whole disk was lost or rolled back, which damage() does not report.
   [[nodiscard]] WholeDiskFault whole_disk_fault() const { return whole_disk_fault_; }
   // Returns whether this disk ever suffered a fault that can lose or change acknowledged bytes.
-  [[nodiscard]] bool was_ever_damaged() const { return ever_damaged_; }
+  [[nodiscard]] bool was_ever_damaged() const { return was_ever_damaged_; }
 
   // Returns the content that would survive a power loss that drops everything unsynced.
   [[nodiscard]] DiskImage durable_image() const;
@@ -178,16 +178,16 @@ class SimDisk final : public env::Disk {
   // A disk call in progress, from begin_call() to finish_call(). If begin_call() fails, do not call finish_call().
   struct Call {
     Instant begins_at;
-    bool crashes = false;  // set by crash_after(): perform the call, then return kCrashed
+    bool should_crash = false;  // set by crash_after(): perform the call, then return kCrashed
   };
   Result<Call> begin_call(bool mutates);
   void finish_call(const Call& call, Duration mean, uint64_t bytes);
   static std::unexpected<Error> crash_error();
-  [[nodiscard]] bool draw(FaultKind kind, Decisions::Stream stream);
+  [[nodiscard]] bool draw_fault(FaultKind kind, Decisions::Stream stream);
   void apply_completed_syncs();
   [[nodiscard]] std::shared_ptr<Inode> find(std::string_view path) const;
   [[nodiscard]] bool is_directory(std::string_view path) const;
-  void trace(uint64_t what, uint64_t first, uint64_t second);
+  void add_to_digest(uint64_t what, uint64_t first, uint64_t second);
 
   static void apply(const NameOperation& operation, Names& names);
   static void apply_synced_names(Tree& tree, Instant now);
@@ -206,23 +206,23 @@ class SimDisk final : public env::Disk {
   } streams_;
 
   Tree tree_;
-  uint64_t next_inode_ = 1;
+  uint64_t next_inode_id_ = 1;
   std::set<std::string, std::less<>> missing_paths_;  // names of files that were lost
   bool faults_visible_ = true;
-  bool ever_damaged_ = false;
+  bool was_ever_damaged_ = false;
   WholeDiskFault whole_disk_fault_ = WholeDiskFault::kNone;
 
   Instant busy_until_;
   Instant hung_until_{};
   Instant slow_until_{};
   uint64_t slow_factor_ = 1;
-  uint64_t mutations_ = 0;
-  uint64_t crash_countdown_ = UINT64_MAX;
-  bool crashed_ = false;
-  bool crashed_in_call_ = false;
+  uint64_t mutation_count_ = 0;
+  uint64_t mutations_until_crash_ = UINT64_MAX;
+  bool is_crashed_ = false;
+  bool has_crashed_in_call_ = false;
   Instant crashed_at_{};
-  uint64_t disk_ = 0;         // incremented by replace()
-  uint64_t incarnation_ = 1;  // handles opened in an earlier incarnation are invalid
+  uint64_t replacement_count_ = 0;  // incremented by replace()
+  uint64_t incarnation_ = 1;        // handles opened in an earlier incarnation are invalid
   uint64_t lock_incarnation_ = 0;
 };
 

@@ -62,8 +62,8 @@ class SimDiskTest : public testing::Test {
     return file;
   }
   void wait_for_disk() { scheduler_.run_until(disk_.busy_until()); }
-  void always_inject(FaultKind kind) { disk_.per_million()[kind] = 1'000'000; }
-  void never_inject(FaultKind kind) { disk_.per_million()[kind] = 0; }
+  void always_inject(FaultKind kind) { disk_.faults_per_million()[kind] = 1'000'000; }
+  void never_inject(FaultKind kind) { disk_.faults_per_million()[kind] = 0; }
   void lose_power() {
     disk_.crash(CrashMode::kPowerLoss);
     disk_.restart();
@@ -479,7 +479,7 @@ TEST_F(SimDiskTest, MissingLostAndRolledBack) {
   EXPECT_EQ(read_all("f"), "one");
   EXPECT_EQ(disk_.whole_disk_fault(), WholeDiskFault::kRolledBack);
   disk_.crash(CrashMode::kPowerLoss);
-  disk_.lose_all();
+  disk_.erase_all_content();
   disk_.restart();
   EXPECT_TRUE(disk_.list("").value().empty());
   EXPECT_EQ(disk_.whole_disk_fault(), WholeDiskFault::kLost);
@@ -491,7 +491,7 @@ TEST_F(SimDiskTest, RandomDamageStaysWithinFilesAndIsAllListed) {
   durable("b", sectors(1, 'x') + sectors(2, 'y'));
   Random random(3);
   for (FaultKind kind : {FaultKind::kCorruptSector, FaultKind::kUnreadableSector, FaultKind::kStaleSector}) {
-    EXPECT_LE(disk_.damage_random(kind, 3, random), 3U);
+    EXPECT_LE(disk_.damage_random_sectors(kind, 3, random), 3U);
   }
   uint64_t bytes = 0;
   for (const DamagedRange& range : disk_.damage()) bytes += range.bytes;

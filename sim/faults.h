@@ -66,7 +66,7 @@ inline constexpr size_t kFaultKindCount = static_cast<size_t>(FaultKind::kCount)
 [[nodiscard]] std::string_view to_string(FaultKind kind);
 [[nodiscard]] std::optional<FaultKind> parse_fault_kind(std::string_view name);
 
-// Returns whether this kind of fault can lose or change acknowledged data. If SwarmParameters::bounded is set, such
+// Returns whether this kind of fault can lose or change acknowledged data. In a run with bounded damage, such
 // faults hit only a minority of the machines.
 [[nodiscard]] bool destroys_durable_data(FaultKind kind);
 

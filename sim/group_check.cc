@@ -22,11 +22,11 @@ void GroupCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const std::string group = ClaimHistory::name_of(event.key);
   if (!group.starts_with("group")) return;
   const std::string name = event.key.substr(group.size() + 1);
-  const auto known = leases_.find(event.key);
-  const int64_t before = known == leases_.end() ? 0 : known->second;
+  const auto known = lease_by_member_key_.find(event.key);
+  const int64_t before = known == lease_by_member_key_.end() ? 0 : known->second;
   const int64_t now = event.is_put ? event.lease.value() : 0;
-  check_allowed(event.key, before, now);
-  std::vector<Change>& changes = changes_[group];
+  check_member_change_allowed(event.key, before, now);
+  std::vector<Change>& changes = changes_by_group_[group];
   if (before != 0 && before != now) changes.push_back({.revision = revision, .kind_symbol = '-', .name = name});
   if (now != 0) {
     changes.push_back({.revision = revision,
@@ -34,20 +34,20 @@ void GroupCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
                        .name = name,
                        .member = {.value = event.value, .lease = now}});
   }
-  if (now != 0 && before != now) ++joins_;
-  if (now != 0 && before != 0 && before != now) ++replacements_;
+  if (now != 0 && before != now) ++join_count_;
+  if (now != 0 && before != 0 && before != now) ++replacement_count_;
   if (event.is_put) {
-    leases_[event.key] = now;
+    lease_by_member_key_[event.key] = now;
   } else {
-    leases_.erase(event.key);
+    lease_by_member_key_.erase(event.key);
   }
 }
 
 // Checks that the current command's session may change this member key from lease `before` to lease `now`.
-void GroupCheck::check_allowed(const std::string& key, int64_t before, int64_t now) {
+void GroupCheck::check_member_change_allowed(const std::string& key, int64_t before, int64_t now) {
   const auto session = static_cast<int64_t>(command_header_.session.value());
-  const auto found = operations_.find({session, command_header_.sequence});
-  if (session == 0 || found == operations_.end()) return;
+  const auto found = session_requests_.find({session, command_header_.sequence});
+  if (session == 0 || found == session_requests_.end()) return;
   const v1::SessionRequest& request = found->second;
   const bool throws_out = before != 0 && before != session;
   if (throws_out && (!request.has_join() || request.join().if_free())) {
@@ -61,10 +61,10 @@ void GroupCheck::check_allowed(const std::string& key, int64_t before, int64_t n
 
 void GroupCheck::note_request(int64_t session, const v1::SessionRequest& request) {
   const bool is_its = request.has_join() || request.has_update() || request.has_leave() || request.has_cancel();
-  if (is_its) operations_[{session, request.sequence()}] = request;
+  if (is_its) session_requests_[{session, request.sequence()}] = request;
 }
 
-void GroupCheck::note_lost(int64_t session, const std::string& member_name) {
+void GroupCheck::note_membership_lost(int64_t session, const std::string& member_name) {
   const std::optional<v1::Membership> membership = client::parse_member_name(member_name);
   if (lease_of(membership->group(), membership->member()) != session) return;
   check_.report_violation(fmt::format("session {:x} was told that it is no longer {} of {}, but it still is", session,
@@ -72,14 +72,14 @@ void GroupCheck::note_lost(int64_t session, const std::string& member_name) {
 }
 
 int64_t GroupCheck::lease_of(const std::string& group, const std::string& member) const {
-  const auto found = leases_.find(key_of(group, member));
-  return found == leases_.end() ? 0 : found->second;
+  const auto found = lease_by_member_key_.find(key_of(group, member));
+  return found == lease_by_member_key_.end() ? 0 : found->second;
 }
 
 GroupCheck::Members GroupCheck::members_at(const std::string& group, int64_t number) const {
   Members members;
-  const auto changes = changes_.find(group);
-  if (changes == changes_.end()) return members;
+  const auto changes = changes_by_group_.find(group);
+  if (changes == changes_by_group_.end()) return members;
   for (const Change& change : changes->second) {
     if (change.revision > number) break;
     if (change.kind_symbol == '-') {
@@ -92,7 +92,7 @@ GroupCheck::Members GroupCheck::members_at(const std::string& group, int64_t num
 }
 
 void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) {
-  ++changes_delivered_;
+  ++delivered_change_count_;
   const int64_t before = watcher.number;
   if (change.whole()) {
     watcher.members.clear();
@@ -103,7 +103,7 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
     }
     // The update must contain exactly the changes since the watcher's previous view.
     std::multiset<std::tuple<int64_t, char, std::string>> happened;
-    for (const Change& one : changes_[watcher.group]) {
+    for (const Change& one : changes_by_group_[watcher.group]) {
       if (one.revision > before && one.revision <= change.number())
         happened.emplace(one.revision, one.kind_symbol, one.name);
     }

@@ -34,7 +34,7 @@ class GroupCheck final : public NodeCheck::Observer {
 
   void note_request(int64_t session, const v1::SessionRequest& request);
   // Records that the session was notified of losing a membership. `member_name` is in SessionCore's format.
-  void note_lost(int64_t session, const std::string& member_name);
+  void note_membership_lost(int64_t session, const std::string& member_name);
 
   // ---- Watchers ----
   struct Watcher {
@@ -49,9 +49,9 @@ class GroupCheck final : public NodeCheck::Observer {
   [[nodiscard]] int64_t lease_of(const std::string& group, const std::string& member) const;
   // Describes what the watcher has not seen yet, or returns "" if it is up to date.
   [[nodiscard]] std::string describe_lag(const Watcher& watcher) const;
-  [[nodiscard]] uint64_t joins() const { return joins_; }
-  [[nodiscard]] uint64_t replacements() const { return replacements_; }
-  [[nodiscard]] uint64_t changes_delivered() const { return changes_delivered_; }
+  [[nodiscard]] uint64_t joins() const { return join_count_; }
+  [[nodiscard]] uint64_t replacements() const { return replacement_count_; }
+  [[nodiscard]] uint64_t changes_delivered() const { return delivered_change_count_; }
 
  private:
   struct Change {
@@ -60,17 +60,17 @@ class GroupCheck final : public NodeCheck::Observer {
     std::string name;
     Member member;
   };
-  void check_allowed(const std::string& key, int64_t before, int64_t now);
+  void check_member_change_allowed(const std::string& key, int64_t before, int64_t now);
   [[nodiscard]] Members members_at(const std::string& group, int64_t number) const;
 
   NodeCheck& check_;
   keyspace::CommandHeader command_header_;
-  std::map<std::string, std::vector<Change>> changes_;                     // keyed by group name
-  std::map<std::string, int64_t> leases_;                                  // the lease of each existing member key
-  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> operations_;  // keyed by (session, sequence)
-  uint64_t joins_ = 0;
-  uint64_t replacements_ = 0;
-  uint64_t changes_delivered_ = 0;
+  std::map<std::string, std::vector<Change>> changes_by_group_;  // keyed by group name
+  std::map<std::string, int64_t> lease_by_member_key_;           // the lease of each existing member key
+  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> session_requests_;  // keyed by (session, sequence)
+  uint64_t join_count_ = 0;
+  uint64_t replacement_count_ = 0;
+  uint64_t delivered_change_count_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -110,19 +110,20 @@ struct MutationCollector {
     add(changes, body.prev);
     add(changes, body.commit);
     add(changes, body.round);
-    changes.push_back(
-        [&body](Random& random) { body.promise = Duration(static_cast<int64_t>(random.below(4'000'000'000))); });
-    for (DurableWatermark& watermark : std::span(body.watermarks.items).first(body.watermarks.size))
+    changes.push_back([&body](Random& random) {
+      body.promise_duration = Duration(static_cast<int64_t>(random.below(4'000'000'000)));
+    });
+    for (DurableWatermark& watermark : std::span(body.durable_watermarks.items).first(body.durable_watermarks.size))
       add(changes, watermark);
     add_entries(body.entries);
   }
   void operator()(raft::AppendReply& body) const {
     add(changes, body.ok);
-    add(changes, body.promised);
+    add(changes, body.promised_not_to_vote);
     add(changes, body.round);
     add(changes, body.match);
-    add(changes, body.rejected);
-    add(changes, body.hint);
+    add(changes, body.rejected_prev_index);
+    add(changes, body.match_hint);
   }
   void operator()(raft::SnapshotChunk& body) const {
     add(changes, body.fetch_id);
@@ -147,7 +148,7 @@ struct MutationCollector {
   void operator()(raft::FetchRequest& body) const {
     add(changes, body.id);
     add(changes, body.prev);
-    add(changes, body.proof);
+    add(changes, body.position_after_gap);
   }
   void operator()(raft::FetchReply& body) const {
     add(changes, body.id);
@@ -164,7 +165,7 @@ void mutate_message(raft::Message& message, std::vector<Entry>& entries, Random&
   std::vector<Change> changes;
   add(changes, message.header.term);
   add(changes, message.header.boot);
-  add(changes, message.header.to_boot);
+  add(changes, message.header.receiver_boot);
   add(changes, message.header.incarnation);
   add(changes, message.header.identity_proven);
   std::visit(MutationCollector{.changes = changes, .entries = entries}, message.body);

@@ -7,7 +7,7 @@
 namespace conclave::sim {
 namespace {
 
-uint64_t sectors_of(uint64_t bytes) {
+uint64_t sector_count_for(uint64_t bytes) {
   return (bytes + kSectorBytes - 1) / kSectorBytes;
 }
 
@@ -17,10 +17,10 @@ void Inode::set_size(std::vector<char>& image, uint64_t& size, uint64_t wanted) 
   const uint64_t kept = std::min(size, wanted);
   if (wanted < size) {
     // The rest of the last sector is zero, so that growing again shows zeros.
-    const uint64_t end = std::min<uint64_t>(image.size(), sectors_of(wanted) * kSectorBytes);
+    const uint64_t end = std::min<uint64_t>(image.size(), sector_count_for(wanted) * kSectorBytes);
     std::fill(image.begin() + static_cast<ptrdiff_t>(kept), image.begin() + static_cast<ptrdiff_t>(end), '\0');
   }
-  image.resize(sectors_of(wanted) * kSectorBytes);
+  image.resize(sector_count_for(wanted) * kSectorBytes);
   size = wanted;
 }
 
@@ -29,35 +29,38 @@ void Inode::write(Instant begins_at, uint64_t offset, ByteView bytes, const Writ
   const uint64_t end = offset + bytes.size();
   if (end > cache_size_) resize(begins_at, end);
   std::memcpy(cache_.data() + offset, bytes.data(), bytes.size());
-  Operation operation{
-      .begins_at = begins_at, .first_sector = offset / kSectorBytes, .content = content_.size(), .fault = fault};
-  operation.sectors = sectors_of(end) - operation.first_sector;
-  content_.append(cache_.data() + operation.first_sector * kSectorBytes, operation.sectors * kSectorBytes);
-  operations_.push_back(operation);
+  Operation operation{.begins_at = begins_at,
+                      .first_sector = offset / kSectorBytes,
+                      .content = unsynced_write_data_.size(),
+                      .fault = fault};
+  operation.sectors = sector_count_for(end) - operation.first_sector;
+  unsynced_write_data_.append(cache_.data() + operation.first_sector * kSectorBytes, operation.sectors * kSectorBytes);
+  unsynced_operations_.push_back(operation);
 }
 
 void Inode::resize(Instant begins_at, uint64_t bytes) {
   const bool is_truncation = bytes < cache_size_;
   set_size(cache_, cache_size_, bytes);
-  operations_.push_back({.begins_at = begins_at, .is_resize = true, .is_truncation = is_truncation, .size = bytes});
+  unsynced_operations_.push_back(
+      {.begins_at = begins_at, .is_resize = true, .is_truncation = is_truncation, .size = bytes});
 }
 
 void Inode::sync(Instant completes_at, bool is_lying) {
-  if (!operations_.empty()) {
-    pending_syncs_.push_back({operations_.size(), completes_at, is_lying});
+  if (!unsynced_operations_.empty()) {
+    pending_syncs_.push_back({unsynced_operations_.size(), completes_at, is_lying});
   } else {
-    acknowledged_.assign(sectors_of(durable_size_), true);
+    acknowledged_sectors_.assign(sector_count_for(durable_size_), true);
   }
 }
 
-bool Inode::is_pending(uint64_t sector) const {
-  return std::ranges::any_of(operations_, [sector](const Operation& operation) {
+bool Inode::is_sector_unsynced(uint64_t sector) const {
+  return std::ranges::any_of(unsynced_operations_, [sector](const Operation& operation) {
     return !operation.is_resize && sector >= operation.first_sector &&
            sector < operation.first_sector + operation.sectors;
   });
 }
 
-Sector Inode::visible(uint64_t sector) const {
+Sector Inode::sector_with_faults(uint64_t sector) const {
   Sector content;
   if (const SectorFault* fault = fault_overlay_.find(sector);
       fault != nullptr && fault->kind != FaultKind::kUnreadableSector) {
@@ -67,28 +70,28 @@ Sector Inode::visible(uint64_t sector) const {
   return content;
 }
 
-void Inode::apply_size(const Operation& operation) {
+void Inode::apply_resize(const Operation& operation) {
   set_size(durable_data_, durable_size_, operation.size);
-  fault_overlay_.clear_from(sectors_of(operation.size));
-  const uint64_t sectors = sectors_of(operation.size);
-  if (acknowledged_.size() > sectors) acknowledged_.resize(sectors);
+  fault_overlay_.clear_from(sector_count_for(operation.size));
+  const uint64_t sectors = sector_count_for(operation.size);
+  if (acknowledged_sectors_.size() > sectors) acknowledged_sectors_.resize(sectors);
 }
 
 // The caller has checked that the sector lies inside the platter's size.
-void Inode::put_on_platter(uint64_t sector, const char* content) {
+void Inode::write_durable_sector(uint64_t sector, const char* content) {
   const uint64_t at = sector * kSectorBytes;
   const uint64_t bytes = std::min<uint64_t>(kSectorBytes, durable_size_ - at);
   std::memcpy(durable_data_.data() + at, content, bytes);
 }
 
-void Inode::apply_sector(const Operation& operation, uint64_t index) {
+void Inode::apply_sector_write(const Operation& operation, uint64_t index) {
   const uint64_t sector = operation.first_sector + index;
   if (sector * kSectorBytes >= durable_size_) return;  // the resize that added this sector was lost
-  const char* content = content_.data() + operation.content + index * kSectorBytes;
+  const char* content = unsynced_write_data_.data() + operation.content + index * kSectorBytes;
   const WriteFault& fault = operation.fault;
   if (fault.kind != FaultKind::kCount && fault.sector == sector) {
-    SectorFault stale{.sector = sector, .kind = fault.kind, .content = visible(sector)};
-    put_on_platter(sector, content);
+    SectorFault stale{.sector = sector, .kind = fault.kind, .content = sector_with_faults(sector)};
+    write_durable_sector(sector, content);
     fault_overlay_.put(stale);
     if (fault.kind == FaultKind::kMisdirectedWrite && fault.misdirected_sector * kSectorBytes < durable_size_) {
       SectorFault hit{.sector = fault.misdirected_sector, .kind = fault.kind};
@@ -97,7 +100,7 @@ void Inode::apply_sector(const Operation& operation, uint64_t index) {
     }
     return;
   }
-  put_on_platter(sector, content);
+  write_durable_sector(sector, content);
   fault_overlay_.clear(sector);
 }
 
@@ -112,64 +115,66 @@ void Inode::apply_completed_syncs(Instant now) {
     if (!barrier.is_lying) {
       done = std::max(done, barrier.operations);
     } else {
-      for (size_t i = 0; i < barrier.operations; ++i) operations_[i].acknowledged = true;
+      for (size_t i = 0; i < barrier.operations; ++i) unsynced_operations_[i].acknowledged = true;
     }
     return true;
   });
   for (size_t i = 0; i < done; ++i) {
-    const Operation& operation = operations_[i];
+    const Operation& operation = unsynced_operations_[i];
     if (operation.is_resize) {
-      apply_size(operation);
+      apply_resize(operation);
       continue;
     }
-    for (uint64_t k = 0; k < operation.sectors; ++k) apply_sector(operation, k);
+    for (uint64_t k = 0; k < operation.sectors; ++k) apply_sector_write(operation, k);
   }
   // A sync covers the whole file, including data written by earlier processes.
-  if (done > 0) acknowledged_.assign(sectors_of(durable_size_), true);
+  if (done > 0) acknowledged_sectors_.assign(sector_count_for(durable_size_), true);
   drop_oldest_operations(done);
 }
 
 void Inode::drop_oldest_operations(size_t count) {
   if (count == 0) return;
-  operations_.erase(operations_.begin(), operations_.begin() + static_cast<ptrdiff_t>(count));
+  unsynced_operations_.erase(unsynced_operations_.begin(),
+                             unsynced_operations_.begin() + static_cast<ptrdiff_t>(count));
   for (PendingSync& barrier : pending_syncs_) barrier.operations -= std::min(barrier.operations, count);
-  size_t first = content_.size();
-  for (const Operation& operation : operations_) {
+  size_t first = unsynced_write_data_.size();
+  for (const Operation& operation : unsynced_operations_) {
     if (!operation.is_resize) {
       first = operation.content;
       break;
     }
   }
-  content_.erase(0, first);
-  for (Operation& operation : operations_) {
+  unsynced_write_data_.erase(0, first);
+  for (Operation& operation : unsynced_operations_) {
     if (!operation.is_resize) operation.content -= first;
   }
 }
 
-void Inode::drop_begun_after(Instant at) {
-  while (!operations_.empty() && operations_.back().begins_at > at) operations_.pop_back();
-  std::erase_if(pending_syncs_, [this](const PendingSync& barrier) { return barrier.operations > operations_.size(); });
+void Inode::drop_operations_begun_after(Instant at) {
+  while (!unsynced_operations_.empty() && unsynced_operations_.back().begins_at > at) unsynced_operations_.pop_back();
+  std::erase_if(pending_syncs_,
+                [this](const PendingSync& barrier) { return barrier.operations > unsynced_operations_.size(); });
 }
 
 Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
   CrashLosses losses;
   undo_failed_syncs_after(at);
   apply_completed_syncs(at);
-  drop_begun_after(at);
-  const size_t considered = chooser.prefix(operations_.size());
+  drop_operations_begun_after(at);
+  const size_t considered = chooser.prefix(unsynced_operations_.size());
   size_t size_changes = 0;
-  for (size_t i = 0; i < considered; ++i) size_changes += operations_[i].is_resize ? 1 : 0;
+  for (size_t i = 0; i < considered; ++i) size_changes += unsynced_operations_[i].is_resize ? 1 : 0;
   size_t sizes_left = chooser.prefix(size_changes);
   bool cut_lost = false;
-  for (size_t i = 0; i < operations_.size(); ++i) {
-    const Operation& operation = operations_[i];
+  for (size_t i = 0; i < unsynced_operations_.size(); ++i) {
+    const Operation& operation = unsynced_operations_[i];
     if (operation.is_resize) {
       // A lying sync loses only data. Size changes go through the file system's journal and survive.
       if (operation.acknowledged) {
-        apply_size(operation);
+        apply_resize(operation);
       } else if (i < considered && sizes_left > 0) {
         --sizes_left;
-        apply_size(operation);
+        apply_resize(operation);
       } else {
         cut_lost = cut_lost || operation.is_truncation;
       }
@@ -177,23 +182,23 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
     }
     for (uint64_t k = 0; k < operation.sectors; ++k) {
       const uint64_t sector = operation.first_sector + k;
-      const bool kept = i < considered && !cut_lost && chooser.keep_sector();
+      const bool kept = i < considered && !cut_lost && chooser.should_keep_sector();
       if (kept) {
-        apply_sector(operation, k);
+        apply_sector_write(operation, k);
         if (operation.acknowledged) {
-          acknowledged_.resize(std::max<size_t>(acknowledged_.size(), sector + 1));
-          acknowledged_[sector] = true;
+          acknowledged_sectors_.resize(std::max<size_t>(acknowledged_sectors_.size(), sector + 1));
+          acknowledged_sectors_[sector] = true;
         }
         continue;
       }
       if (sector * kSectorBytes >= durable_size_) continue;
       if (operation.acknowledged) {
         // Store the acknowledged bytes as the true content, and overlay the old bytes as a fault.
-        const SectorFault stale{.sector = sector, .kind = FaultKind::kLyingSync, .content = visible(sector)};
-        put_on_platter(sector, content_.data() + operation.content + k * kSectorBytes);
+        const SectorFault stale{.sector = sector, .kind = FaultKind::kLyingSync, .content = sector_with_faults(sector)};
+        write_durable_sector(sector, unsynced_write_data_.data() + operation.content + k * kSectorBytes);
         fault_overlay_.put(stale);
-        acknowledged_.resize(std::max<size_t>(acknowledged_.size(), sector + 1));
-        acknowledged_[sector] = true;
+        acknowledged_sectors_.resize(std::max<size_t>(acknowledged_sectors_.size(), sector + 1));
+        acknowledged_sectors_[sector] = true;
         ++losses.sectors_lost;
         continue;
       }
@@ -202,16 +207,16 @@ Inode::CrashLosses Inode::lose_power(Instant at, CrashChooser& chooser) {
       if (i > considered || cut_lost) continue;
       if (const size_t torn = std::min(chooser.torn_bytes(), kSectorBytes); torn > 0) {
         ++losses.sectors_torn;
-        SectorFault half{.sector = sector, .kind = FaultKind::kTornWrite, .content = visible(sector)};
+        SectorFault half{.sector = sector, .kind = FaultKind::kTornWrite, .content = sector_with_faults(sector)};
         const uint64_t bytes = std::min<uint64_t>(torn, durable_size_ - sector * kSectorBytes);
-        std::memcpy(half.content.data(), content_.data() + operation.content + k * kSectorBytes, bytes);
+        std::memcpy(half.content.data(), unsynced_write_data_.data() + operation.content + k * kSectorBytes, bytes);
         fault_overlay_.put(half);
       }
     }
   }
-  operations_.clear();
+  unsynced_operations_.clear();
   pending_syncs_.clear();
-  content_.clear();
+  unsynced_write_data_.clear();
   cache_ = durable_data_;
   cache_size_ = durable_size_;
   return losses;
@@ -234,7 +239,7 @@ void Inode::drop_unsynced(Instant begins_at, CrashChooser& chooser) {
   lose_power(Instant::max(), chooser);
   // Only data pages are dropped. The file size survives.
   if (durable_size_ != shown_size) {
-    apply_size({.begins_at = {}, .is_resize = true, .is_truncation = shown_size < durable_size_, .size = shown_size});
+    apply_resize({.begins_at = {}, .is_resize = true, .is_truncation = shown_size < durable_size_, .size = shown_size});
   }
   cache_ = std::move(shown);
   cache_size_ = shown_size;
@@ -245,31 +250,31 @@ void Inode::drop_unsynced(Instant begins_at, CrashChooser& chooser) {
 void Inode::handle_process_kill(Instant at) {
   undo_failed_syncs_after(at);
   apply_completed_syncs(at);
-  if (operations_.empty() || operations_.back().begins_at <= at) return;
-  drop_begun_after(at);
+  if (unsynced_operations_.empty() || unsynced_operations_.back().begins_at <= at) return;
+  drop_operations_begun_after(at);
   rebuild_cache();
 }
 
 void Inode::rebuild_cache() {
   cache_ = durable_data_;
   cache_size_ = durable_size_;
-  for (const Operation& operation : operations_) {
+  for (const Operation& operation : unsynced_operations_) {
     if (operation.is_resize) {
       set_size(cache_, cache_size_, operation.size);
     } else {
-      std::memcpy(cache_.data() + operation.first_sector * kSectorBytes, content_.data() + operation.content,
-                  operation.sectors * kSectorBytes);
+      std::memcpy(cache_.data() + operation.first_sector * kSectorBytes,
+                  unsynced_write_data_.data() + operation.content, operation.sectors * kSectorBytes);
     }
   }
 }
 
 void Inode::mark_all_durable() {
-  operations_.clear();
+  unsynced_operations_.clear();
   pending_syncs_.clear();
-  content_.clear();
+  unsynced_write_data_.clear();
   durable_data_ = cache_;
   durable_size_ = cache_size_;
-  acknowledged_.assign(sectors_of(durable_size_), true);
+  acknowledged_sectors_.assign(sector_count_for(durable_size_), true);
 }
 
 }  // namespace conclave::sim

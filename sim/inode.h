@@ -21,7 +21,7 @@ class CrashChooser {
   // Returns how many of `count` ordered operations may survive. The later ones are lost.
   virtual size_t prefix(size_t count) = 0;
   // Returns whether the next unsynced sector write survives.
-  virtual bool keep_sector() = 0;
+  virtual bool should_keep_sector() = 0;
   // Returns how many bytes of a lost sector write reached the disk anyway, or 0 if it is not torn.
   virtual size_t torn_bytes() = 0;
 };
@@ -66,15 +66,15 @@ class Inode {
   // Marks the whole content as durable and acknowledged. Used when loading a disk image.
   void mark_all_durable();
 
-  [[nodiscard]] bool has_unsynced() const { return !operations_.empty(); }
-  [[nodiscard]] bool is_pending(uint64_t sector) const;
+  [[nodiscard]] bool has_unsynced() const { return !unsynced_operations_.empty(); }
+  [[nodiscard]] bool is_sector_unsynced(uint64_t sector) const;
   [[nodiscard]] uint64_t durable_size() const { return durable_size_; }
   [[nodiscard]] const char* durable_data() const { return durable_data_.data(); }
   [[nodiscard]] bool is_acknowledged(uint64_t sector) const {
-    return sector < acknowledged_.size() && acknowledged_[sector];
+    return sector < acknowledged_sectors_.size() && acknowledged_sectors_[sector];
   }
   // Returns a durable sector with its faults applied. The sector must lie within durable_size().
-  [[nodiscard]] Sector visible(uint64_t sector) const;
+  [[nodiscard]] Sector sector_with_faults(uint64_t sector) const;
   FaultOverlay& fault_overlay() { return fault_overlay_; }
   [[nodiscard]] const FaultOverlay& fault_overlay() const { return fault_overlay_; }
 
@@ -87,7 +87,7 @@ class Inode {
     uint64_t first_sector = 0;
     uint64_t sectors = 0;
     uint64_t size = 0;   // for a resize, the new size
-    size_t content = 0;  // for a write, the offset of its sectors in content_
+    size_t content = 0;  // for a write, the offset of its sectors in unsynced_write_data_
     WriteFault fault{};
   };
   struct PendingSync {
@@ -96,11 +96,11 @@ class Inode {
     bool is_lying = false;
   };
 
-  void apply_size(const Operation& operation);
-  void apply_sector(const Operation& operation, uint64_t index);
-  void put_on_platter(uint64_t sector, const char* content);
+  void apply_resize(const Operation& operation);
+  void apply_sector_write(const Operation& operation, uint64_t index);
+  void write_durable_sector(uint64_t sector, const char* content);
   void drop_oldest_operations(size_t count);
-  void drop_begun_after(Instant at);
+  void drop_operations_begun_after(Instant at);
   void undo_failed_syncs_after(Instant at);
   void rebuild_cache();
   static void set_size(std::vector<char>& image, uint64_t& size, uint64_t wanted);
@@ -110,10 +110,10 @@ class Inode {
   uint64_t cache_size_ = 0;
   std::vector<char> durable_data_;
   uint64_t durable_size_ = 0;
-  std::vector<Operation> operations_;
-  std::string content_;
+  std::vector<Operation> unsynced_operations_;
+  std::string unsynced_write_data_;
   std::vector<PendingSync> pending_syncs_;
-  std::vector<bool> acknowledged_;  // whether each sector was ever reported durable
+  std::vector<bool> acknowledged_sectors_;  // whether each sector was ever reported durable
   // The state before a failed sync that begins in the future. It is restored if the process crashes before then.
   std::shared_ptr<const Inode> before_failed_sync_;
   Instant failed_sync_at_{};

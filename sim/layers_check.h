@@ -70,9 +70,9 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   // Registers a session. Call this before reporting any of its requests or responses below.
   void note_session(int64_t session, const ClientView& client_view);
   // Records that the client retries opening the session under a new id.
-  void note_renamed(int64_t session, int64_t renamed);
+  void note_session_id_changed(int64_t session, int64_t renamed);
   // Records that the client has discarded its state for the session.
-  void note_forgotten(int64_t session);
+  void note_session_forgotten(int64_t session);
   void note_requested(int64_t session, uint64_t operation, const OperationSpec& spec);
   // Records that the session moved to a new stream.
   void note_connected(int64_t session) { sessions_.at(session).min_attach_revisions.clear(); }
@@ -80,36 +80,36 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   void note_request(int64_t session, const v1::SessionRequest& request);
   void note_response(int64_t session, const v1::SessionResponse& response);
   void note_reported_gone(int64_t session);  // a keep-alive response said that the session is gone
-  void note_observing(int64_t session, const std::string& name) { leaders_.note_observing(session, name); }
+  void note_observing(int64_t session, const std::string& name) { leader_check_.note_observing(session, name); }
   void note_stopped_observing(int64_t session, const std::string& name) {
-    leaders_.note_stopped_observing(session, name);
+    leader_check_.note_stopped_observing(session, name);
   }
   void note_received(int64_t session, const client::SessionEvent& event, Instant now);
   // Checks the client's current beliefs. Call this after each of its actions and events.
   void check_client_beliefs(int64_t session, Instant now);
 
   // --- Operator requests and their results
-  [[nodiscard]] OperatorCheck& operators() { return operators_; }
-  void note_killed(int64_t session);
-  void note_forced(const std::string& key, int64_t token);
+  [[nodiscard]] OperatorCheck& operators() { return operator_check_; }
+  void note_session_killed(int64_t session);
+  void note_force_released(const std::string& key, int64_t token);
 
   // Describes a client that has not learned that its session ended, or returns "".
   [[nodiscard]] std::string describe_unnotified_client() const;
   // Describes an unfinished operation, a leftover of a session or a lagging observer. Must return "" at the end of a
   // run.
   [[nodiscard]] std::string describe_unfinished_work() const;
-  [[nodiscard]] const LeaderCheck& leaders() const { return leaders_; }
-  [[nodiscard]] const CandidateCheck& candidates() const { return candidates_; }
-  [[nodiscard]] const OperatorCheck& operators() const { return operators_; }
+  [[nodiscard]] const LeaderCheck& leaders() const { return leader_check_; }
+  [[nodiscard]] const CandidateCheck& candidates() const { return candidate_check_; }
+  [[nodiscard]] const OperatorCheck& operators() const { return operator_check_; }
   [[nodiscard]] uint64_t granted() const { return grant_count_; }
-  [[nodiscard]] uint64_t delayed_locks() const { return delayed_lock_count_; }
+  [[nodiscard]] uint64_t delayed_lock_count() const { return delayed_lock_count_; }
 
  private:
   struct Operation {
     OperationSpec spec;
     std::optional<client::Outcome> outcome;
-    bool sent = false;
-    bool written = false;  // the operation's value has been written
+    bool was_sent = false;
+    bool is_value_written = false;  // the operation's value has been written
     // Returns whether the operation may still create or change a claim.
     [[nodiscard]] bool may_take_effect() const;
     [[nodiscard]] bool has_failed() const;
@@ -121,20 +121,20 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     bool was_opened = false;                  // the client has seen the session open
     bool expired = false;                     // the session ended by expiry
     bool client_knows_ended = false;          // the client closed the session or learned of its end
-    int64_t ended_at = 0;                     // the revision at which the session ended
-    int64_t attached_at = 0;                  // the revision of the last attach response
+    int64_t end_revision = 0;                 // the revision at which the session ended
+    int64_t attach_revision = 0;              // the revision of the last attach response
     // For each unanswered attach request on this stream, the highest revision that any client had seen when it was
     // sent.
     std::deque<int64_t> min_attach_revisions;
     std::map<uint64_t, Operation> operations;
     std::map<uint64_t, uint64_t> operation_by_sequence;  // covers acquires and campaigns only
-    std::set<uint64_t> transfers;                        // the sequence numbers of transfer requests
+    std::set<uint64_t> transfer_sequences;               // the sequence numbers of transfer requests
     std::map<std::string, int64_t> held;  // the tokens of the locks granted and not yet released by the client
     std::set<std::pair<std::string, int64_t>> relied_on_claims;  // each (name, token) that the client has relied on
     std::set<uint64_t> changed;                                  // the sequence numbers that changed the state
   };
   // The operation that created a claim.
-  struct Origin {
+  struct ClaimOrigin {
     int64_t session = 0;
     uint64_t operation = 0;
     int64_t token = 0;
@@ -145,20 +145,20 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     int64_t exclusive = 0;  // the highest token of an exclusive holder
   };
 
-  void on_record(const NodeCheck::RecordChange& change);
+  void on_record_changed(const NodeCheck::RecordChange& change);
   void on_claim_put(Session& session, int64_t id, int64_t revision, const NodeCheck::Event& event, bool tail);
   [[nodiscard]] uint64_t find_creating_operation(const Session& session, int64_t id,
                                                  const NodeCheck::Event& event) const;
   void check_withdrawal(int64_t id, const std::string& key, int64_t token, bool manually);
   void on_claim_deleted(int64_t id, const std::string& name, const std::string& key, int64_t token);
-  void check_value(const NodeCheck::Event& event);
+  void check_claim_value(const NodeCheck::Event& event);
   void check_reported_claim(int64_t session, const std::string& name, int64_t token, bool granted, int64_t revision);
   void check_attached(int64_t session, const v1::SessionAttached& attached, int64_t revision);
   void check_reported_end(int64_t session, const std::string& how);
   void check_session_existed(int64_t session, const v1::SessionResponse& response) const;
-  void on_ended(int64_t session, const client::OperationEnded& ended, Instant now);
+  void on_operation_ended(int64_t session, const client::OperationEnded& ended, Instant now);
   void on_granted(int64_t session, const client::HeldClaim& claim, Instant now);
-  void check_nothing_left(int64_t session, uint64_t number, const Operation& operation);
+  void check_no_claims_left_behind(int64_t session, uint64_t number, const Operation& operation);
   void check_mutual_exclusion(const std::string& name, int64_t session, int64_t token, Instant now);
   void check_claims_after_attach(int64_t id, Session& session);
   void check_token_increases(const std::string& name, int64_t token, const std::string& holder_label, bool exclusive);
@@ -167,37 +167,37 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   }
   [[nodiscard]] bool believes_it_holds(const Session& session, const std::string& name, int64_t token) const;
   [[nodiscard]] bool was_forcibly_removed(const std::string& name, int64_t token) const {
-    return forcibly_removed_.contains({name, token});
+    return forcibly_removed_claims_.contains({name, token});
   }
 
   NodeCheck& check_;
   LockCheck& etcd_lock_check_;
   const Options options_;
   ClaimHistory claims_;
-  LeaderCheck leaders_;
-  CandidateCheck candidates_;
-  OperatorCheck operators_;
+  LeaderCheck leader_check_;
+  CandidateCheck candidate_check_;
+  OperatorCheck operator_check_;
   std::map<int64_t, Session> sessions_;
-  std::map<std::string, std::set<int64_t>> holders_;     // the sessions that hold each name
-  std::map<std::string, HighestTokens> highest_tokens_;  // the highest token that a client has relied on, per name
-  std::map<std::string, Origin> claim_origins_;          // keyed by claim key
+  std::map<std::string, std::set<int64_t>> holders_by_name_;  // the sessions that hold each name
+  std::map<std::string, HighestTokens> highest_tokens_;       // the highest token that a client has relied on, per name
+  std::map<std::string, ClaimOrigin> claim_origins_;          // keyed by claim key
   // maps a value to the (session, operation) that wrote it
   std::map<std::string, std::pair<int64_t, uint64_t>> value_writers_;
   // Maps the (name, token) of an expired holder to the end of its lock delay.
   std::map<std::pair<std::string, int64_t>, Instant> lock_delay_deadlines_;
   // claims deleted manually, or by revoking or killing their session
-  std::set<std::pair<std::string, int64_t>> forcibly_removed_;
-  std::set<std::string> records_;          // the keys of existing session records
-  int64_t highest_reported_revision_ = 0;  // the highest revision in any response so far
+  std::set<std::pair<std::string, int64_t>> forcibly_removed_claims_;
+  std::set<std::string> session_record_keys_;  // the keys of existing session records
+  int64_t highest_reported_revision_ = 0;      // the highest revision in any response so far
   uint64_t grant_count_ = 0;
   uint64_t delayed_lock_count_ = 0;
 
   // --- State for the log entry being checked
-  NodeCheck::AppliedCommand command_;
-  int64_t revision_before_ = 0;
+  NodeCheck::AppliedCommand current_command_;
+  int64_t revision_before_command_ = 0;
   struct DeletedClaim {
     std::string name;
-    bool delayed = false;  // the owner relied on the claim and had requested a lock delay
+    bool has_lock_delay = false;  // the owner relied on the claim and had requested a lock delay
   };
   std::multimap<int64_t, DeletedClaim> deleted_claims_;  // keyed by session id
 };

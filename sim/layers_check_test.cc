@@ -34,7 +34,7 @@ class LayersCheckTest : public testing::Test {
     command({.kind = CommandKind::kSessionOpen}, {LeaseId(10), LeaseId(11)});
   }
   static std::string key(int64_t session, const std::string& name = "a") { return ClaimHistory::key_of(name, session); }
-  static Instant at(int64_t time_ms) { return Scheduler::kStart + milliseconds(time_ms); }
+  static Instant at(int64_t time_ms) { return Scheduler::kStartTime + milliseconds(time_ms); }
   static keyspace::CommandHeader session_header(int64_t session, uint64_t sequence) {
     return {.kind = CommandKind::kInternal, .session = SessionId(static_cast<uint64_t>(session)), .sequence = sequence};
   }
@@ -527,7 +527,7 @@ TEST_F(LayersCheckTest, KillExcusesAStaleHolderAndSkipsLockDelay) {
   layers.on_lease_ended(LeaseId(10), true);
   grant(11, 1, 6);
   layers.check_client_beliefs(10, at(0));
-  layers.note_killed(10);
+  layers.note_session_killed(10);
   EXPECT_EQ(check.violation(), "");
 }
 
@@ -552,7 +552,7 @@ TEST_F(LayersCheckTest, DetectsAKillThatIsToldAsDoneAndWasNot) {
   v1::SessionResponse response;
   response.mutable_opened();
   layers.note_response(10, response);
-  layers.note_killed(10);
+  layers.note_session_killed(10);
   EXPECT_TRUE(reports_violation("the operator who killed session a got a success response, but it still exists"))
       << check.violation();
 }
@@ -582,9 +582,9 @@ TEST_F(LayersCheckTest, ForcedReleaseMayRemoveAGrantedClaim) {
   remove(7, key(10));
   grant(11, 1, 6);
   layers.check_client_beliefs(10, at(0));
-  layers.note_forced(key(10), 5);
+  layers.note_force_released(key(10), 5);
   EXPECT_EQ(check.violation(), "");
-  layers.note_forced(key(11), 6);
+  layers.note_force_released(key(11), 6);
   EXPECT_TRUE(
       reports_violation("the operator who force-released a/b with token 6 got a success response, but it still exists"))
       << check.violation();
@@ -633,7 +633,7 @@ TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
   layers.note_session(12, twelve);
   request_operation(12, 1, {.kind = OperationSpec::Kind::kProclaim, .value = "=1"});
   layers.note_observing(12, "e");
-  layers.note_renamed(12, 13);
+  layers.note_session_id_changed(12, 13);
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(12)});
   command({.kind = CommandKind::kSessionOpen}, {LeaseId(13)});
   request_operation(13, 2, {});
@@ -643,7 +643,7 @@ TEST_F(LayersCheckTest, TracksASessionAcrossIdChanges) {
   end(13, 1, Outcome::kDone);
   layers.note_received(13, client::LeaderSeen{.name = "e"}, at(0));
   EXPECT_EQ(check.violation(), "");
-  layers.note_renamed(13, 14);
+  layers.note_session_id_changed(13, 14);
   EXPECT_TRUE(reports_violation("session d was opened, but is being reopened as e")) << check.violation();
 }
 
@@ -686,7 +686,7 @@ TEST_F(LayersCheckTest, ALockIsHeldBackForItsDelay) {
   put(6, key(10), "", 77);
   layers.on_lease_ended(LeaseId(10), true);
   EXPECT_EQ(check.violation(), "");
-  EXPECT_EQ(layers.delayed_locks(), 1U);
+  EXPECT_EQ(layers.delayed_lock_count(), 1U);
   command(leader_header(CommandKind::kLeaseExpire), {}, 1'100);
   remove(7, key(10));
   EXPECT_EQ(check.violation(), "");
@@ -745,7 +745,7 @@ TEST_F(LayersCheckTest, ReportsUnfinishedWork) {
   end(10, 1, Outcome::kLost);
   EXPECT_EQ(layers.describe_unfinished_work(), "");
   request_operation(11, 1, {});
-  layers.note_forgotten(11);
+  layers.note_session_forgotten(11);
   EXPECT_EQ(layers.describe_unfinished_work(), "");
 }
 

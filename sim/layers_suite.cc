@@ -17,9 +17,9 @@ enum class WorkloadFocus : uint8_t { kAll, kLocks, kGroups, kPools, kQueues };
 RunResult run(RunContext& context, WorkloadFocus focus) {
   const bool is_fault_free = context.setting("calm", 0) != 0;
   const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
-                                                   : draw_swarm(context.seed, SwarmLimits::everything());
+                                                   : draw_swarm_parameters(context.seed, SwarmLimits::everything());
   NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
-  if (is_fault_free) knobs.spare.assign(parameters.nodes, false);
+  if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
   Random random(parameters.knobs_seed ^ 0x7072696d);
   knobs.clients = 4;
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
@@ -70,19 +70,19 @@ Suite make_suite(std::string name, std::string description) {
           .description = std::move(description),
           .run = [](RunContext& context) { return run(context, kFocus); },
           .expected = SwarmLimits::everything().allowed,
-          .last_seed = 300};
+          .default_last_seed = 300};
 }
 
 }  // namespace
 
 void add_layers_suite() {
   Suite suite = make_suite<WorkloadFocus::kAll>("layers", "sessions, locks, elections, groups, pools and queues");
-  suite.mark_files = {"src/layers/", "src/client/"};
-  suite.rare_marks = {"candidate_has_a_key",     "client_claim_lost_while_away",
-                      "client_orphan_released",  "pool_item_not_given_back",
-                      "queue_task_buried",       "session_attached_after_large_entry",
-                      "session_operation_again", "session_refused_before"};
-  suite.last_seed = 60;
+  suite.coverage_mark_files = {"src/layers/", "src/client/"};
+  suite.rare_coverage_marks = {"candidate_has_a_key",     "client_claim_lost_while_away",
+                               "client_orphan_released",  "pool_item_not_given_back",
+                               "queue_task_buried",       "session_attached_after_large_entry",
+                               "session_operation_again", "session_refused_before"};
+  suite.default_last_seed = 60;
   add_suite(std::move(suite));
   add_suite(make_suite<WorkloadFocus::kLocks>("locks", "like layers, with a focus on shared locks"));
   add_suite(make_suite<WorkloadFocus::kGroups>("groups", "like layers, with a focus on group members and watchers"));

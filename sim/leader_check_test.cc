@@ -51,7 +51,7 @@ TEST_F(LeaderCheckTest, AcceptsAllLeadersInOrder) {
   EXPECT_EQ(leaders.describe_lagging_observer(), "");
   EXPECT_EQ(leaders.leaders_seen(), 4U);
   EXPECT_EQ(leaders.vacancies_seen(), 1U);
-  EXPECT_EQ(leaders.skips(), 0U);
+  EXPECT_EQ(leaders.skip_count(), 0U);
 }
 
 TEST_F(LeaderCheckTest, LateObserverMayStartAnywhere) {
@@ -70,7 +70,7 @@ TEST_F(LeaderCheckTest, AcceptsAnnouncedSkips) {
   report_leader_seen(5, "b", 7);
   report_leader_seen(10, "c", 10, true);
   EXPECT_EQ(check.violation(), "");
-  EXPECT_EQ(leaders.skips(), 1U);
+  EXPECT_EQ(leaders.skip_count(), 1U);
 }
 
 TEST_F(LeaderCheckTest, DetectsDuplicateNotification) {

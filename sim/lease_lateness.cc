@@ -17,18 +17,18 @@ Duration lateness_max(Duration ttl) {
   return std::max<Duration>(milliseconds(100), ttl / 20);
 }
 
-std::string LeaseLateness::check(const Sample& sample) {
+std::string LeaseLatenessCheck::check(const Sample& sample) {
   if (!sample.can_propose) can_propose_since_ = sample.now;
   const auto is_due = [](const Lease& lease) { return lease.remaining_ms && *lease.remaining_ms == 0; };
   const auto due = static_cast<size_t>(std::ranges::count_if(sample.leases, is_due));
-  std::map<LeaseId, State> known = std::exchange(leases_, {});
+  std::map<LeaseId, TrackedLease> known = std::exchange(leases_, {});
   for (const Lease& lease : sample.leases) {
     if (!lease.remaining_ms) continue;
     // Allow one extra millisecond for rounding.
     if (*lease.remaining_ms > lease.ttl_ms + lease.ttl_ms * 21 / 1000 + 1) {
       return fmt::format("lease {} of {} ms has {} ms to go", lease.id, lease.ttl_ms, *lease.remaining_ms);
     }
-    State& state = leases_[lease.id];
+    TrackedLease& state = leases_[lease.id];
     if (*lease.remaining_ms > 0) {
       state = {.deadline = sample.now + milliseconds(*lease.remaining_ms + 1)};
       continue;

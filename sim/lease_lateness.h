@@ -21,7 +21,7 @@ namespace conclave::sim {
 // Returns how late a lease may expire, not counting the rate limit.
 [[nodiscard]] Duration lateness_max(Duration ttl);
 
-class LeaseLateness {
+class LeaseLatenessCheck {
  public:
   struct Lease {
     LeaseId id;
@@ -34,13 +34,13 @@ class LeaseLateness {
     std::vector<Lease> leases;
   };
 
-  explicit LeaseLateness(const node::LeaseClock::Options& options) : options_(options) {}
+  explicit LeaseLatenessCheck(const node::LeaseClock::Options& options) : options_(options) {}
 
   // Returns a violation, or "". Samples must be passed in time order.
   [[nodiscard]] std::string check(const Sample& sample);
 
  private:
-  struct State {
+  struct TrackedLease {
     Instant deadline = kNever;  // an upper bound derived from the samples
     bool due = false;
     size_t queue_position = 0;  // the number of leases due when this one became due, including itself
@@ -48,7 +48,7 @@ class LeaseLateness {
 
   node::LeaseClock::Options options_;
   Instant can_propose_since_{};
-  std::map<LeaseId, State> leases_;
+  std::map<LeaseId, TrackedLease> leases_;
 };
 
 }  // namespace conclave::sim

@@ -13,7 +13,7 @@ class LeaseLatenessTest : public testing::Test {
   // Checks a sample taken `time_ms` after the start. All leases have a TTL of one second.
   std::string check(int64_t time_ms, const std::vector<std::pair<int64_t, std::optional<int64_t>>>& remaining,
                     bool can_propose = true) {
-    LeaseLateness::Sample sample{.now = begin + milliseconds(time_ms), .can_propose = can_propose};
+    LeaseLatenessCheck::Sample sample{.now = begin + milliseconds(time_ms), .can_propose = can_propose};
     for (const auto& [id, remaining_ms] : remaining) {
       sample.leases.push_back({.id = LeaseId(id), .ttl_ms = ttl_ms, .remaining_ms = remaining_ms});
     }
@@ -21,7 +21,7 @@ class LeaseLatenessTest : public testing::Test {
   }
   const Instant begin{seconds(1000)};
   int64_t ttl_ms = 1'000;
-  LeaseLateness lateness{node::LeaseClock::Options{}};
+  LeaseLatenessCheck lateness{node::LeaseClock::Options{}};
 };
 
 TEST_F(LeaseLatenessTest, ATenthOfASecondIsInTime) {
@@ -61,7 +61,7 @@ TEST_F(LeaseLatenessTest, FrozenLeaderIsNotLate) {
 }
 
 TEST_F(LeaseLatenessTest, RateLimitExtendsTheAllowance) {
-  lateness = LeaseLateness({.expiries_per_second = 100, .inherited_expiries_per_second = 10});
+  lateness = LeaseLatenessCheck({.expiries_per_second = 100, .inherited_expiries_per_second = 10});
   EXPECT_EQ(check(0, {{1, 0}, {2, 0}, {3, 0}}), "");
   EXPECT_EQ(check(400, {{2, 0}, {3, 0}}), "");
   EXPECT_EQ(check(500, {{3, 0}}), "");

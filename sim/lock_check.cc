@@ -54,7 +54,7 @@ std::vector<LeaseId> LockCheck::current_holders(const std::string& name, Instant
   return leases;
 }
 
-int64_t LockCheck::deleted_after(const std::string& key, int64_t from_revision) const {
+int64_t LockCheck::first_deletion_revision(const std::string& key, int64_t from_revision) const {
   const auto lives = lifetimes_.find(key);
   if (lives == lifetimes_.end()) return INT64_MAX;
   for (const ClaimLifetime& incarnation : lives->second) {
@@ -66,8 +66,8 @@ int64_t LockCheck::deleted_after(const std::string& key, int64_t from_revision) 
 // --- Responses to clients
 
 // The holder's clock may run 1% slow, so it may rely on the lease 1% longer.
-Instant LockCheck::validity_end(const LeaseValidity& trust) {
-  return trust.sent + trust.ttl + trust.ttl / 100;
+Instant LockCheck::validity_end(const LeaseValidity& validity) {
+  return validity.sent + validity.ttl + validity.ttl / 100;
 }
 
 void LockCheck::check_mutual_exclusion(const std::string& name, const Lock& lock, LeaseId lease, Instant now) {
@@ -82,7 +82,7 @@ void LockCheck::check_mutual_exclusion(const std::string& name, const Lock& lock
 }
 
 void LockCheck::note_lock_held(const std::string& name, LeaseId lease, int64_t token, int64_t revision, Instant now,
-                               const LeaseValidity& trust) {
+                               const LeaseValidity& validity) {
   Lock& lock = locks_[name];
   const std::string key = key_of(name, lease);
   const auto after = lock.oldest.upper_bound(revision);
@@ -101,15 +101,15 @@ void LockCheck::note_lock_held(const std::string& name, LeaseId lease, int64_t t
   lock.token = token;
   lock.expired = false;
   std::erase_if(lock.holders, [&](const Holder& holder) { return holder.lease == lease; });
-  lock.holders.push_back({.lease = lease, .token = token, .valid_until = validity_end(trust)});
+  lock.holders.push_back({.lease = lease, .token = token, .valid_until = validity_end(validity)});
   check_mutual_exclusion(name, lock, lease, now);
 }
 
-void LockCheck::note_renewed(LeaseId lease, Instant now, const LeaseValidity& trust) {
+void LockCheck::note_renewed(LeaseId lease, Instant now, const LeaseValidity& validity) {
   for (auto& [name, lock] : locks_) {
     const auto own = std::ranges::find(lock.holders, lease, &Holder::lease);
     if (own == lock.holders.end()) continue;
-    own->valid_until = std::max(own->valid_until, validity_end(trust));
+    own->valid_until = std::max(own->valid_until, validity_end(validity));
     check_mutual_exclusion(name, lock, lease, now);
   }
 }
@@ -132,13 +132,13 @@ void LockCheck::note_claim_missing(const std::string& key, int64_t revision) {
 }
 
 void LockCheck::note_waiting(LeaseId waiter, const std::string& key, int64_t from_revision) {
-  waiting_[waiter] = {.key = key, .from_revision = from_revision};
+  waits_by_lease_[waiter] = {.key = key, .from_revision = from_revision};
 }
 
-void LockCheck::note_deletion(LeaseId waiter, int64_t revision) {
-  const auto wait = waiting_.find(waiter);
-  if (wait == waiting_.end()) return;
-  const int64_t deleted = deleted_after(wait->second.key, wait->second.from_revision);
+void LockCheck::note_deletion_seen(LeaseId waiter, int64_t revision) {
+  const auto wait = waits_by_lease_.find(waiter);
+  if (wait == waits_by_lease_.end()) return;
+  const int64_t deleted = first_deletion_revision(wait->second.key, wait->second.from_revision);
   if (deleted != revision) {
     check_.report_violation(fmt::format(
         "the client waiting for {} from revision {} was told that it was deleted at {}, but the true revision is {}",
@@ -147,8 +147,8 @@ void LockCheck::note_deletion(LeaseId waiter, int64_t revision) {
 }
 
 std::string LockCheck::describe_stuck_waiter() const {
-  for (const auto& [waiter, wait] : waiting_) {
-    const int64_t deleted = deleted_after(wait.key, wait.from_revision);
+  for (const auto& [waiter, wait] : waits_by_lease_) {
+    const int64_t deleted = first_deletion_revision(wait.key, wait.from_revision);
     if (deleted == INT64_MAX) continue;
     return fmt::format("lease {} waits for {}, which is gone since revision {}", waiter, wait.key, deleted);
   }

@@ -56,17 +56,17 @@ class LockCheck final : public NodeCheck::Observer {
   };
   // Records that a response at `revision` granted the lock to the claim with create revision `token`.
   void note_lock_held(const std::string& lock, LeaseId lease, int64_t token, int64_t revision, Instant now,
-                      const LeaseValidity& trust);
+                      const LeaseValidity& validity);
   // Extends the time for which the holder relies on its lock. Ignored if the lease holds no lock.
-  void note_renewed(LeaseId lease, Instant now, const LeaseValidity& trust);
+  void note_renewed(LeaseId lease, Instant now, const LeaseValidity& validity);
   // Records that the client stops relying on its lock. Call this before sending the release.
   void note_released(LeaseId lease);
   // Records that a response at `revision` reported the claim as missing.
   void note_claim_missing(const std::string& key, int64_t revision);
   // Records that a waiter watches `key` for deletion, starting at `from_revision`.
   void note_waiting(LeaseId waiter, const std::string& key, int64_t from_revision);
-  void note_deletion(LeaseId waiter, int64_t revision);
-  void note_wait_ended(LeaseId waiter) { waiting_.erase(waiter); }
+  void note_deletion_seen(LeaseId waiter, int64_t revision);
+  void note_wait_ended(LeaseId waiter) { waits_by_lease_.erase(waiter); }
 
   // Describes a client that still waits for a deleted key, or returns "". That is normal while events are in flight,
   // but not at the end of a run.
@@ -100,14 +100,14 @@ class LockCheck final : public NodeCheck::Observer {
     int64_t token = 0;                                 // the most recent holder's token
     bool expired = false;                              // whether the most recent holder's lease expired
   };
-  struct Wait {
+  struct DeletionWait {
     std::string key;
     int64_t from_revision = 0;
   };
 
-  [[nodiscard]] static Instant validity_end(const LeaseValidity& trust);
+  [[nodiscard]] static Instant validity_end(const LeaseValidity& validity);
   // Returns the first revision >= `from_revision` that deleted the key, or INT64_MAX.
-  [[nodiscard]] int64_t deleted_after(const std::string& key, int64_t from_revision) const;
+  [[nodiscard]] int64_t first_deletion_revision(const std::string& key, int64_t from_revision) const;
   void check_mutual_exclusion(const std::string& name, const Lock& lock, LeaseId lease, Instant now);
 
   NodeCheck& check_;
@@ -115,7 +115,7 @@ class LockCheck final : public NodeCheck::Observer {
   Listener* listener_ = nullptr;
   std::map<std::string, Lock> locks_;
   std::map<std::string, std::vector<ClaimLifetime>> lifetimes_;  // keyed by claim key
-  std::map<LeaseId, Wait> waiting_;
+  std::map<LeaseId, DeletionWait> waits_by_lease_;
   uint64_t grant_count_ = 0;
   uint64_t grants_after_expiry_ = 0;
 };

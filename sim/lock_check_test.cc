@@ -25,7 +25,7 @@ class LockCheckTest : public testing::Test {
     locks.on_event(revision, {.key = name, .value = std::to_string(revision), .lease = lease, .is_put = true});
   }
   void remove(int64_t revision, const std::string& name) { locks.on_event(revision, {.key = name}); }
-  static Instant at(int64_t time_ms) { return Scheduler::kStart + milliseconds(time_ms); }
+  static Instant at(int64_t time_ms) { return Scheduler::kStartTime + milliseconds(time_ms); }
   static LockCheck::LeaseValidity validity_from(int64_t sent_ms) { return {.sent = at(sent_ms), .ttl = seconds(2)}; }
   [[nodiscard]] bool reports_violation(const std::string& what) const {
     return check.violation().find(what) != std::string::npos;
@@ -46,7 +46,7 @@ TEST_F(LockCheckTest, AcceptsAValidHandover) {
   EXPECT_EQ(locks.describe_stuck_waiter(), "");
   locks.note_released(LeaseId(10));
   remove(8, key(10));
-  locks.note_deletion(LeaseId(11), 8);
+  locks.note_deletion_seen(LeaseId(11), 8);
   locks.note_wait_ended(LeaseId(11));
   locks.note_lock_held("a", LeaseId(11), 6, 8, at(700), validity_from(500));
   locks.note_claim_missing(key(10), 8);
@@ -153,7 +153,7 @@ TEST_F(LockCheckTest, WaiterOnRecreatedKeyIsNotStuck) {
 
 TEST_F(LockCheckTest, DetectsADeletionThatDidNotHappen) {
   locks.note_waiting(LeaseId(11), key(10), 7);
-  locks.note_deletion(LeaseId(11), 8);
+  locks.note_deletion_seen(LeaseId(11), 8);
   EXPECT_TRUE(reports_violation("was told that it was deleted at 8, but the true revision is 0")) << check.violation();
 }
 
@@ -162,7 +162,7 @@ TEST_F(LockCheckTest, DetectsADeletionThatWasPassedOver) {
   remove(8, key(10));
   put(9, key(10));
   remove(12, key(10));
-  locks.note_deletion(LeaseId(11), 12);
+  locks.note_deletion_seen(LeaseId(11), 12);
   EXPECT_TRUE(reports_violation("was told that it was deleted at 12, but the true revision is 8")) << check.violation();
 }
 

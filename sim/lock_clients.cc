@@ -13,7 +13,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 constexpr Duration kMeanHoldTime = milliseconds(300);
-constexpr Duration kPauseMean = milliseconds(300);
+constexpr Duration kMeanPause = milliseconds(300);
 constexpr Duration kWatchRetryDelay = milliseconds(100);
 
 }  // namespace
@@ -33,17 +33,17 @@ class LockClients::Client final : public WatchSink {
   }
   // Moves the client's watch, if it has one, to another server.
   void switch_server() {
-    if (!attached_) return;
-    detach();
-    schedule_attach(kWatchRetryDelay);
+    if (!is_watch_attached_) return;
+    detach_watch();
+    schedule_watch_attach(kWatchRetryDelay);
   }
   [[nodiscard]] bool is_idle() const { return stage_ == Stage::kIdle; }
-  [[nodiscard]] bool is_attached() const { return attached_; }
+  [[nodiscard]] bool is_watch_attached() const { return is_watch_attached_; }
   [[nodiscard]] size_t server() const { return server_; }
   [[nodiscard]] std::string describe() const {
     static constexpr std::string_view kStages[] = {"rests", "asks for a lease",    "claims", "looks at", "waits for",
                                                    "holds", "deletes its claim on"};
-    return fmt::format("lease {} {} {}", lease_, kStages[static_cast<size_t>(stage_)], lock_);
+    return fmt::format("lease {} {} {}", lease_, kStages[static_cast<size_t>(stage_)], lock_name_);
   }
 
   void on_response(const keyspace::WatchResponse& response) override {
@@ -54,19 +54,19 @@ class LockClients::Client final : public WatchSink {
     }
     if (decoded.canceled() && decoded.compact_revision() == 0) {
       parent_.check_.report_violation(
-          fmt::format("the client waiting for {} was canceled: {}", predecessor_, decoded.cancel_reason()));
+          fmt::format("the client waiting for {} was canceled: {}", predecessor_key_, decoded.cancel_reason()));
     }
     if (decoded.canceled()) ++parent_.result_.counts["lock waits that met a compaction"];
     bool looks = decoded.canceled();
     for (const mvccpb::Event& event : decoded.events()) {
       // Ignore events after the awaited deletion, since the key may be created and deleted again.
       if (watch_fired_ || looks) break;
-      if (event.kv().key() != predecessor_) {
+      if (event.kv().key() != predecessor_key_) {
         parent_.check_.report_violation(
-            fmt::format("the client waiting for {} was told of {}", predecessor_, event.kv().key()));
+            fmt::format("the client waiting for {} was told of {}", predecessor_key_, event.kv().key()));
       }
       if (event.type() != mvccpb::Event::DELETE) continue;
-      parent_.locks_.note_deletion(lease_, event.kv().mod_revision());
+      parent_.lock_check_.note_deletion_seen(lease_, event.kv().mod_revision());
       looks = true;
     }
     if (!looks) return;
@@ -75,8 +75,8 @@ class LockClients::Client final : public WatchSink {
     schedule_next_step(Duration(), [this] { read_lock(); });
   }
   void on_watch_lost() override {
-    attached_ = false;
-    if (stage_ == Stage::kWaiting) schedule_attach(kWatchRetryDelay);
+    is_watch_attached_ = false;
+    if (stage_ == Stage::kWaiting) schedule_watch_attach(kWatchRetryDelay);
   }
 
  private:
@@ -91,17 +91,17 @@ class LockClients::Client final : public WatchSink {
 
   // Schedules the client's next step and cancels any step scheduled before.
   void schedule_next_step(Duration pause, std::function<void()> step) {
-    parent_.world_.scheduler().schedule(now() + pause, [this, number = ++step_, step = std::move(step)] {
-      if (step_ == number) step();
+    parent_.world_.scheduler().schedule(now() + pause, [this, number = ++step_generation_, step = std::move(step)] {
+      if (step_generation_ == number) step();
     });
   }
   // Sends a request to a server and passes the response to the callback. A timeout gives an unknown outcome.
   void send_request(Stage stage, SendRequest request_sender, const ResponseCallback& take) {
     stage_ = stage;
-    const uint64_t number = ++step_;
+    const uint64_t number = ++step_generation_;
     const auto once = [this, number, take](const NodeResponse& answer) {
-      if (step_ != number) return;
-      ++step_;
+      if (step_generation_ != number) return;
+      ++step_generation_;
       next_server_ = answer.outcome == NodeOutcome::kDone ? next_server_ : parent_.cluster_.pick_server(next_server_);
       take(answer);
     };
@@ -118,7 +118,7 @@ class LockClients::Client final : public WatchSink {
   }
 
   void start_attempt() {
-    if (parent_.closing_) return;
+    if (parent_.in_liveness_phase_) return;
     lease_ = parent_.cluster_.next_lease();
     validity_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
     renews_lease_ = true;
@@ -140,11 +140,11 @@ class LockClients::Client final : public WatchSink {
   }
   // Abandons the lease and lets it expire.
   void abandon_lease() {
-    detach();
-    parent_.locks_.note_released(lease_);
-    parent_.locks_.note_wait_ended(lease_);
+    detach_watch();
+    parent_.lock_check_.note_released(lease_);
+    parent_.lock_check_.note_wait_ended(lease_);
     lease_ = LeaseId();
-    begin_after(random().exponential(kPauseMean));
+    begin_after(random().exponential(kMeanPause));
   }
   // Handles a response that says that the client's lease or claim is gone.
   void on_lease_lost() {
@@ -158,7 +158,7 @@ class LockClients::Client final : public WatchSink {
   void extend_lease_validity(Instant sent) {
     parent_.check_.note_lease_acknowledged(lease_, sent, validity_.ttl);
     validity_.sent = std::max(validity_.sent, sent);
-    parent_.locks_.note_renewed(lease_, now(), validity_);
+    parent_.lock_check_.note_renewed(lease_, now(), validity_);
   }
   void schedule_renewal() {
     parent_.world_.scheduler().schedule(now() + validity_.ttl / 3, [this, lease = lease_] {
@@ -192,12 +192,12 @@ class LockClients::Client final : public WatchSink {
   // --- etcd's lock recipe
 
   void choose_lock() {
-    lock_ = fmt::format("lock{}", random().below(parent_.knobs_.locks));
+    lock_name_ = fmt::format("lock{}", random().below(parent_.knobs_.locks));
     // Elections use the same recipe, so sometimes compete in one.
     if (parent_.knobs_.elections > 0 && random().chance(1, 4)) {
-      lock_ = fmt::format("election{}", random().below(parent_.knobs_.elections));
+      lock_name_ = fmt::format("election{}", random().below(parent_.knobs_.elections));
     }
-    key_ = LockCheck::key_of(lock_, lease_);
+    claim_key_ = LockCheck::key_of(lock_name_, lease_);
     token_ = 0;
     if (random().chance(1, 16)) renews_lease_ = false;
     claim();
@@ -205,8 +205,10 @@ class LockClients::Client final : public WatchSink {
   void claim() {
     send_request(
         Stage::kClaiming,
-        [prefix = LockCheck::prefix_of(lock_), key = key_, value = parent_.cluster_.next_value(), lease = lease_](
-            NodeServer& server, NodeServer::Done done) { server.claim(prefix, key, value, lease, std::move(done)); },
+        [prefix = LockCheck::prefix_of(lock_name_), key = claim_key_, value = parent_.cluster_.next_value(),
+         lease = lease_](NodeServer& server, NodeServer::Done done) {
+          server.claim(prefix, key, value, lease, std::move(done));
+        },
         [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
             retry_later([this] { claim(); });
@@ -225,22 +227,22 @@ class LockClients::Client final : public WatchSink {
         });
   }
   void read_lock() {
-    detach();
-    parent_.locks_.note_wait_ended(lease_);
+    detach_watch();
+    parent_.lock_check_.note_wait_ended(lease_);
     send_request(
         Stage::kReadingLock,
-        [prefix = LockCheck::prefix_of(lock_), key = key_](NodeServer& server, NodeServer::Done done) {
+        [prefix = LockCheck::prefix_of(lock_name_), key = claim_key_](NodeServer& server, NodeServer::Done done) {
           server.read_lock(prefix, key, std::move(done));
         },
         [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
             retry_later([this] { read_lock(); });
           } else if (answer.lock.own_claim_revision == 0) {
-            parent_.locks_.note_claim_missing(key_, answer.revision);
+            parent_.lock_check_.note_claim_missing(claim_key_, answer.revision);
             on_lease_lost();
           } else if (answer.lock.own_claim_revision != token_) {
             parent_.check_.report_violation(fmt::format("{} was created at {}, but is reported with create revision {}",
-                                                        key_, token_, answer.lock.own_claim_revision));
+                                                        claim_key_, token_, answer.lock.own_claim_revision));
           } else if (answer.lock.oldest == token_) {
             hold_lock(answer.revision);
           } else {
@@ -250,29 +252,29 @@ class LockClients::Client final : public WatchSink {
   }
   void wait_for_predecessor(const std::string& predecessor, int64_t revision) {
     stage_ = Stage::kWaiting;
-    predecessor_ = predecessor;
-    from_revision_ = revision;
+    predecessor_key_ = predecessor;
+    watch_from_revision_ = revision;
     ++parent_.result_.counts["lock waits"];
-    parent_.locks_.note_waiting(lease_, predecessor_, from_revision_);
+    parent_.lock_check_.note_waiting(lease_, predecessor_key_, watch_from_revision_);
     // Sometimes delay the watch, so that the deletion has already happened and is delivered from history.
-    schedule_attach(random().coin() ? Duration() : random().exponential(kWatchRetryDelay));
+    schedule_watch_attach(random().coin() ? Duration() : random().exponential(kWatchRetryDelay));
   }
-  void schedule_attach(Duration pause) {
-    schedule_next_step(pause, [this] { attach(); });
+  void schedule_watch_attach(Duration pause) {
+    schedule_next_step(pause, [this] { attach_watch(); });
   }
-  void attach() {
+  void attach_watch() {
     server_ = parent_.cluster_.pick_server();
     NodeServer* server = parent_.cluster_.server(server_);
     if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
-      schedule_attach(kWatchRetryDelay);
+      schedule_watch_attach(kWatchRetryDelay);
       return;
     }
-    attached_ = true;
+    is_watch_attached_ = true;
     watch_fired_ = false;
-    server->watch_key(*this, predecessor_, from_revision_);
+    server->watch_key(*this, predecessor_key_, watch_from_revision_);
   }
-  void detach() {
-    if (!std::exchange(attached_, false)) return;
+  void detach_watch() {
+    if (!std::exchange(is_watch_attached_, false)) return;
     if (NodeServer* server = parent_.cluster_.server(server_)) server->unwatch(*this);
   }
   void hold_lock(int64_t revision) {
@@ -283,7 +285,7 @@ class LockClients::Client final : public WatchSink {
       return;
     }
     stage_ = Stage::kHolding;
-    parent_.locks_.note_lock_held(lock_, lease_, token_, revision, now(), validity_);
+    parent_.lock_check_.note_lock_held(lock_name_, lease_, token_, revision, now(), validity_);
     schedule_next_step(random().exponential(kMeanHoldTime), [this] { release_claim(); });
   }
   void release_claim() {
@@ -291,7 +293,7 @@ class LockClients::Client final : public WatchSink {
     if (way < 5) {
       release();
     } else if (way < 7) {
-      parent_.locks_.note_released(lease_);
+      parent_.lock_check_.note_released(lease_);
       parent_.cluster_.call(parent_.cluster_.pick_server(),
                             [lease = lease_](NodeServer& server) { server.revoke(lease, [](const NodeResponse&) {}); });
       abandon_lease();
@@ -310,13 +312,13 @@ class LockClients::Client final : public WatchSink {
     }
   }
   void release() {
-    parent_.locks_.note_released(lease_);
+    parent_.lock_check_.note_released(lease_);
     send_request(
         Stage::kReleasing,
-        [key = key_](NodeServer& server, NodeServer::Done done) { server.erase(key, std::move(done)); },
+        [key = claim_key_](NodeServer& server, NodeServer::Done done) { server.erase(key, std::move(done)); },
         [this](const NodeResponse& answer) {
           // Reuse the lease only if the deletion is confirmed. Otherwise a late deletion could remove the new claim.
-          if (answer.outcome == NodeOutcome::kDone && renews_lease_ && !parent_.closing_ && random().coin()) {
+          if (answer.outcome == NodeOutcome::kDone && renews_lease_ && !parent_.in_liveness_phase_ && random().coin()) {
             choose_lock();
           } else {
             abandon_lease();
@@ -326,16 +328,16 @@ class LockClients::Client final : public WatchSink {
 
   LockClients& parent_;
   Stage stage_ = Stage::kIdle;
-  uint64_t step_ = 0;
+  uint64_t step_generation_ = 0;
   LeaseId lease_;
   LockCheck::LeaseValidity validity_;
   bool renews_lease_ = true;
-  std::string lock_;
-  std::string key_;
+  std::string lock_name_;
+  std::string claim_key_;
   int64_t token_ = 0;
-  std::string predecessor_;
-  int64_t from_revision_ = 0;
-  bool attached_ = false;
+  std::string predecessor_key_;
+  int64_t watch_from_revision_ = 0;
+  bool is_watch_attached_ = false;
   bool watch_fired_ = false;  // the watch has fired, and the lock is about to be reread
   size_t next_server_ = SIZE_MAX;
   size_t server_ = 0;
@@ -348,7 +350,7 @@ LockClients::LockClients(World& world, NodeCluster& cluster, NodeCheck& check, c
       check_(check),
       knobs_(knobs),
       result_(result),
-      locks_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      lock_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
       random_(world.decisions().generator("node.locks")) {
   for (uint64_t i = 0; i < knobs.lock_clients; ++i) clients_.push_back(std::make_unique<Client>(*this));
 }
@@ -356,32 +358,32 @@ LockClients::LockClients(World& world, NodeCluster& cluster, NodeCheck& check, c
 LockClients::~LockClients() = default;
 
 void LockClients::start() {
-  for (const auto& client : clients_) client->begin_after(random_.exponential(kPauseMean));
+  for (const auto& client : clients_) client->begin_after(random_.exponential(kMeanPause));
 }
 
 void LockClients::begin_liveness_phase() {
-  closing_ = true;
+  in_liveness_phase_ = true;
   for (const auto& client : clients_) client->begin_liveness_phase();
 }
 
 void LockClients::reconnect_stranded_clients() {
   for (const auto& client : clients_) {
-    if (client->is_attached() && !cluster_.is_caught_up(client->server())) client->switch_server();
+    if (client->is_watch_attached() && !cluster_.is_caught_up(client->server())) client->switch_server();
   }
 }
 
 std::string LockClients::describe_pending_work() const {
   for (const auto& client : clients_) {
     if (client->is_idle()) continue;
-    const std::string vain = locks_.describe_stuck_waiter();
+    const std::string vain = lock_check_.describe_stuck_waiter();
     return vain.empty() ? client->describe() : vain;
   }
   return {};
 }
 
 void LockClients::count(RunResult& result) const {
-  result.counts["locks held"] = locks_.held();
-  result.counts["locks handed over by expiry"] = locks_.grants_after_expiry();
+  result.counts["locks held"] = lock_check_.held();
+  result.counts["locks handed over by expiry"] = lock_check_.grants_after_expiry();
 }
 
 }  // namespace conclave::sim

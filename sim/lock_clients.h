@@ -33,7 +33,7 @@ class LockClients {
   void reconnect_stranded_clients();
   [[nodiscard]] std::string describe_pending_work() const;
   void count(RunResult& result) const;
-  [[nodiscard]] LockCheck& check() { return locks_; }
+  [[nodiscard]] LockCheck& check() { return lock_check_; }
 
  private:
   class Client;
@@ -43,9 +43,9 @@ class LockClients {
   NodeCheck& check_;
   const NodeKnobs& knobs_;
   RunResult& result_;
-  LockCheck locks_;
+  LockCheck lock_check_;
   Random random_;
-  bool closing_ = false;
+  bool in_liveness_phase_ = false;
   std::vector<std::unique_ptr<Client>> clients_;
 };
 

@@ -68,7 +68,7 @@ std::vector<bool> choose_quorums_to_heal(std::span<const Membership> configurati
       size_t voters = 0;
       size_t inside = 0;
       for (const Member& member : membership.members()) {
-        if ((before ? member.role_before : member.role) != MemberRole::kVoter) continue;
+        if ((before ? member.old_role : member.role) != MemberRole::kVoter) continue;
         const size_t node = machine_of(member.id);
         ++voters;
         inside += core[node] && ids[node] == member.id && !parameters.damageable[node] ? 1 : 0;

@@ -10,13 +10,13 @@
 namespace conclave::sim {
 namespace {
 
-constexpr std::string_view kPath = "log";
+constexpr std::string_view kLogFilePath = "log";
 // Recovery and initialization access the file in chunks of this many sectors.
 constexpr uint64_t kChunkSectors = 256;
 // A sector counts as damaged only after this many reads, because a read of a good sector can be misdirected.
 constexpr int kReadAttempts = 3;
 // Simulated corruption either flips at most this many bits or garbles the whole sector.
-constexpr int kBitsChangedMax = 8;
+constexpr int kFlippedBitsMax = 8;
 // A bound on how many batch numbers recoveries may have skipped.
 constexpr uint64_t kSkippedBatchesMax = 16;
 
@@ -49,7 +49,7 @@ Result<Entry> entry_of(ByteView payload) {
 Term LogDirectory::term_at(LogIndex index) const {
   if (index == last.index) return last.term;
   Term term;
-  for (const TermRun& run : runs) {
+  for (const TermRun& run : term_runs) {
     if (run.first > index) break;
     term = run.term;
   }
@@ -62,7 +62,7 @@ std::string LogDirectory::encode(size_t bytes_max, size_t term_runs_max) const {
   writer.varint(vote.term.value());
   writer.varint(vote.candidate.value());
   writer.varint(vote.incarnation.value());
-  writer.fixed(static_cast<uint8_t>(vote.promises));
+  writer.fixed(static_cast<uint8_t>(vote.has_promised_not_to_vote));
   writer.varint(first.value());
   writer.varint(last.term.value());
   writer.varint(last.index.value());
@@ -72,16 +72,16 @@ std::string LogDirectory::encode(size_t bytes_max, size_t term_runs_max) const {
   std::string membership;
   if (!snapshot.membership.empty()) snapshot.membership.encode(membership);
   writer.sized(membership);
-  const size_t kept = std::min(runs.size(), term_runs_max);
+  const size_t kept = std::min(term_runs.size(), term_runs_max);
   writer.varint(kept);
-  for (const TermRun& run : std::span(runs).last(kept)) {
+  for (const TermRun& run : std::span(term_runs).last(kept)) {
     writer.varint(run.first.value());
     writer.varint(run.term.value());
   }
   // The peers' watermarks are optional, so omit those that do not fit.
   std::string all;
   uint8_t count = 0;
-  for (const DurableWatermark& watermark : watermarks) {
+  for (const DurableWatermark& watermark : durable_watermarks) {
     std::string one;
     ByteWriter floor_writer(one);
     for (uint64_t number : {watermark.node.value(), watermark.boot.value(), watermark.incarnation.value(),
@@ -103,7 +103,7 @@ Result<LogDirectory> LogDirectory::decode(ByteView bytes) {
   directory.vote.term = Term(reader.varint());
   directory.vote.candidate = NodeId(reader.varint());
   directory.vote.incarnation = Incarnation(reader.varint());
-  directory.vote.promises = reader.fixed<uint8_t>() == 1;
+  directory.vote.has_promised_not_to_vote = reader.fixed<uint8_t>() == 1;
   directory.first = LogIndex(reader.varint());
   directory.last.term = Term(reader.varint());
   directory.last.index = LogIndex(reader.varint());
@@ -113,21 +113,21 @@ Result<LogDirectory> LogDirectory::decode(ByteView bytes) {
   if (const ByteView membership = reader.sized(); !membership.empty()) {
     ASSIGN_OR_RETURN(directory.snapshot.membership, Membership::decode(membership));
   }
-  const uint64_t runs = reader.varint();
-  for (uint64_t i = 0; i < runs && reader.ok(); ++i) {
+  const uint64_t term_runs = reader.varint();
+  for (uint64_t i = 0; i < term_runs && reader.ok(); ++i) {
     const LogIndex at(reader.varint());
-    directory.runs.push_back({.first = at, .term = Term(reader.varint())});
+    directory.term_runs.push_back({.first = at, .term = Term(reader.varint())});
   }
-  const auto watermarks = reader.fixed<uint8_t>();
-  for (uint8_t i = 0; i < watermarks && reader.ok(); ++i) {
+  const auto durable_watermarks = reader.fixed<uint8_t>();
+  for (uint8_t i = 0; i < durable_watermarks && reader.ok(); ++i) {
     DurableWatermark watermark;
     watermark.node = NodeId(reader.varint());
-    watermark.boot = Boot(reader.varint());
+    watermark.boot = BootNumber(reader.varint());
     watermark.incarnation = Incarnation(reader.varint());
     watermark.term = Term(reader.varint());
     watermark.last.term = Term(reader.varint());
     watermark.last.index = LogIndex(reader.varint());
-    directory.watermarks.push_back(watermark);
+    directory.durable_watermarks.push_back(watermark);
   }
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "directory of {} bytes", bytes.size());
   return directory;
@@ -147,9 +147,9 @@ std::string MinimalLog::encode_blank_ring(const MinimalLogOptions& options) {
 
 Status MinimalLog::initialize_disk(env::Disk& disk, const MinimalLogOptions& options, const Vote& vote,
                                    const Membership& membership) {
-  auto opened = disk.open(kPath, {.mode = env::OpenMode::kCreate});
+  auto opened = disk.open(kLogFilePath, {.mode = env::OpenMode::kCreate});
   if (!opened && opened.error().code == ErrorCode::kAlreadyExists) {
-    opened = disk.open(kPath, {.mode = env::OpenMode::kWrite});
+    opened = disk.open(kLogFilePath, {.mode = env::OpenMode::kWrite});
   }
   if (!opened) return std::unexpected(opened.error());
   const std::string ring = encode_blank_ring(options);
@@ -158,11 +158,11 @@ Status MinimalLog::initialize_disk(env::Disk& disk, const MinimalLogOptions& opt
   }
   RETURN_IF_ERROR((*opened)->sync());
   RETURN_IF_ERROR(disk.sync_directory(""));
-  MinimalLog log(std::move(*opened), options, Boot(0));
-  log.position_ = log.oldest_live_position_ = options.sectors;
+  MinimalLog log(std::move(*opened), options, BootNumber(0));
+  log.next_sector_position_ = log.oldest_live_position_ = options.sectors;
   log.next_batch_ = 1;
   log.directory_ = {.vote = vote, .snapshot = {.membership = membership}, .first = LogIndex(1)};
-  return log.put_batch({});
+  return log.write_batch_sectors({});
 }
 
 // --- Recovery.
@@ -172,7 +172,7 @@ enum class SectorState : uint8_t {
   kDamaged,  // corrupt, torn or unreadable
 };
 
-struct MinimalLog::Scan {
+struct MinimalLog::SectorScan {
   struct Slot {
     SectorState state = SectorState::kDamaged;
     DecodedSector read;
@@ -184,8 +184,8 @@ struct MinimalLog::Scan {
   uint64_t foreign_sectors = 0;
 };
 
-MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& options) {
-  Scan scan;
+MinimalLog::SectorScan MinimalLog::scan(env::File& file, const MinimalLogOptions& options) {
+  SectorScan scan;
   scan.slots.resize(options.sectors);
   std::string piece(kChunkSectors * kSectorBytes, '\0');
   for (uint64_t at = 0; at < options.sectors; ++at) {
@@ -193,7 +193,7 @@ MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& opti
       // One unreadable sector fails the whole chunk. The sectors are then retried individually.
       if (!file.read(at * kSectorBytes, std::span<char>(piece))) piece.assign(piece.size(), '\0');
     }
-    Scan::Slot& slot = scan.slots[at];
+    SectorScan::Slot& slot = scan.slots[at];
     auto look = [&](ByteView bytes) {
       slot.read = decode_sector(bytes);
       return slot.read.valid && slot.read.sector.stamp.position % options.sectors == at &&
@@ -227,10 +227,10 @@ MinimalLog::Scan MinimalLog::scan(env::File& file, const MinimalLogOptions& opti
   return scan;
 }
 
-Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOptions& options, Boot boot,
+Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOptions& options, BootNumber boot,
                                             const std::vector<SnapshotMetadata>& snapshots) {
   Opened opened;
-  auto file = disk.open(kPath, {.mode = env::OpenMode::kWrite});
+  auto file = disk.open(kLogFilePath, {.mode = env::OpenMode::kWrite});
   uint64_t bytes = 0;
   if (file) {
     // Sync first, so that recovery does not rely on data that is only in the page cache.
@@ -239,40 +239,40 @@ Result<MinimalLog::Opened> MinimalLog::open(env::Disk& disk, const MinimalLogOpt
   } else if (file.error().code != ErrorCode::kNotFound) {
     return std::unexpected(file.error());
   }
-  Scan found;
+  SectorScan found;
   if (bytes == options.sectors * kSectorBytes) found = scan(**file, options);
   if (found.newest == 0) {
     if (found.foreign_sectors > 0) return fail(ErrorCode::kForeign, "the log of another server");
     REACHED(sim_log_empty);
     file = {};
     RETURN_IF_ERROR(initialize_disk(disk, options, {}, {}));
-    ASSIGN_OR_RETURN(auto again, disk.open(kPath, {.mode = env::OpenMode::kWrite}));
+    ASSIGN_OR_RETURN(auto again, disk.open(kLogFilePath, {.mode = env::OpenMode::kWrite}));
     opened.log.reset(new MinimalLog(std::move(again), options, boot));
     MinimalLog& log = *opened.log;
     // Continue after the batch that initialization wrote.
-    log.position_ = log.oldest_live_position_ = options.sectors + 2;
+    log.next_sector_position_ = log.oldest_live_position_ = options.sectors + 2;
     log.previous_batch_ = 1;
     log.next_batch_ = 2;
     log.directory_.first = LogIndex(1);
     opened.recovered.group = options.group;
-    opened.recovered.certainty = Certainty::kEmpty;
-    RETURN_IF_ERROR(log.put_batch({}));
+    opened.recovered.certainty = StateCertainty::kEmpty;
+    RETURN_IF_ERROR(log.write_batch_sectors({}));
     return opened;
   }
   opened.log.reset(new MinimalLog(std::move(*file), options, boot));
   opened.log->recover(found, snapshots, opened);
-  RETURN_IF_ERROR(opened.log->put_batch({}));
+  RETURN_IF_ERROR(opened.log->write_batch_sectors({}));
   return opened;
 }
 
-void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& snapshots, Opened& opened) {
+void MinimalLog::recover(const SectorScan& scan, const std::vector<SnapshotMetadata>& snapshots, Opened& opened) {
   const uint64_t ring = options_.sectors;
   // Collect the directories by batch, and locate the newest batch.
   std::map<uint64_t, LogDirectory> directories;
   uint64_t start = 0;
   uint64_t count = 0;
   uint64_t previous_batch = 0;
-  for (const Scan::Slot& slot : scan.slots) {
+  for (const SectorScan::Slot& slot : scan.slots) {
     if (slot.state != SectorState::kValid) continue;
     const LogSector& sector = slot.read.sector;
     if (sector.stamp.batch == scan.newest) {
@@ -286,12 +286,12 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
     }
   }
   // A slot is torn if all of it, or its trailer, still belongs to an older batch (see log_sector.h).
-  const auto is_torn = [&](const Scan::Slot& slot, uint64_t position, uint64_t batch) {
+  const auto is_torn = [&](const SectorScan::Slot& slot, uint64_t position, uint64_t batch) {
     if (slot.state == SectorState::kValid) return slot.read.sector.stamp.batch < batch;
     if (!slot.readable) return false;
     const DecodedSector& read = slot.read;
     if (read.trailer_is_intact) return read.trailer_position % ring == position % ring && read.trailer_batch < batch;
-    return read.front.position == position && read.front.batch == batch && read.trailer_hash_distance > kBitsChangedMax;
+    return read.front.position == position && read.front.batch == batch && read.trailer_hash_distance > kFlippedBitsMax;
   };
   bool torn = false;
   for (uint64_t at = start; at < start + count; ++at) {
@@ -302,7 +302,7 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   // Look for traces of a later batch without any valid sector, which is either torn or damaged.
   const uint64_t end = start + count;
   for (uint64_t at = end; at < end + ring / 2; ++at) {
-    const Scan::Slot& slot = scan.slots[at % ring];
+    const SectorScan::Slot& slot = scan.slots[at % ring];
     if (slot.state == SectorState::kValid) continue;
     if (!slot.readable) {
       uncertain = uncertain || at == end;
@@ -334,27 +334,27 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   if (torn) REACHED(sim_log_torn);
   if (uncertain) REACHED(sim_log_uncertain);
 
-  Recovered& recovered = opened.recovered;
+  RecoveredState& recovered = opened.recovered;
   recovered.group = options_.group;
   // Ignore the directory of a torn batch.
   auto newest = directories.upper_bound(kept);
   // Resume writing after the surviving data, with an unused batch number.
   next_batch_ = newest_seen + 1;
-  position_ = torn ? start : end;
+  next_sector_position_ = torn ? start : end;
   if (newest == directories.begin()) {
     // Without a directory the remaining sectors cannot be interpreted.
-    recovered.certainty = Certainty::kEmpty;
+    recovered.certainty = StateCertainty::kEmpty;
     directory_ = {.first = LogIndex(1)};
     previous_batch_ = 0;
-    oldest_live_position_ = position_;
+    oldest_live_position_ = next_sector_position_;
     return;
   }
   --newest;
   directory_ = newest->second;
   previous_batch_ = newest->first;
-  recovered.certainty =
-      uncertain ? (scan.newest > newest->first && !torn ? Certainty::kVoteUncertain : Certainty::kLastUncertain)
-                : Certainty::kCertain;
+  recovered.certainty = uncertain ? (scan.newest > newest->first && !torn ? StateCertainty::kVoteUncertain
+                                                                          : StateCertainty::kLastBatchUncertain)
+                                  : StateCertainty::kCertain;
 
   // Choose the newest snapshot from which the log continues without a gap.
   SnapshotMetadata snapshot = directory_.snapshot;
@@ -367,10 +367,10 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
     if (usable == snapshots.rend()) {
       // Without a usable snapshot the entries that follow it are useless.
       REACHED(sim_log_no_snapshot);
-      recovered.certainty = Certainty::kEmpty;
+      recovered.certainty = StateCertainty::kEmpty;
       recovered.vote = directory_.vote;
       directory_ = {.vote = directory_.vote, .first = LogIndex(1)};
-      oldest_live_position_ = position_;
+      oldest_live_position_ = next_sector_position_;
       return;
     }
     if (usable->last != snapshot.last) REACHED(sim_log_older_snapshot);
@@ -380,14 +380,14 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   // Collect all copies of each entry, by index.
   std::vector<std::vector<std::pair<Entry, uint64_t>>> found;
   if (directory_.last.index >= directory_.first) found.resize(directory_.last.index - directory_.first + 1);
-  for (const Scan::Slot& slot : scan.slots) {
+  for (const SectorScan::Slot& slot : scan.slots) {
     if (slot.state != SectorState::kValid || slot.read.sector.type != SectorType::kEntry) continue;
     if (slot.read.sector.stamp.batch > kept) continue;
     Result<Entry> entry = entry_of(slot.read.sector.payload);
     if (!entry || entry->index < directory_.first || entry->index > directory_.last.index) continue;
     found[entry->index - directory_.first].emplace_back(std::move(*entry), slot.read.sector.stamp.position);
   }
-  oldest_live_position_ = position_;
+  oldest_live_position_ = next_sector_position_;
   for (size_t i = 0; i < found.size(); ++i) {
     const LogIndex index = directory_.first + i;
     const Term term = directory_.term_at(index);
@@ -412,24 +412,24 @@ void MinimalLog::recover(const Scan& scan, const std::vector<SnapshotMetadata>& 
   recovered.last =
       std::max(directory_.last.index, snapshot.last.index) == directory_.last.index ? directory_.last : snapshot.last;
   recovered.commit = directory_.commit;
-  recovered.watermarks = directory_.watermarks;
+  recovered.durable_watermarks = directory_.durable_watermarks;
   for (const StoredEntry& each : entries_) recovered.entries.push_back(each.entry);
   directory_.snapshot = snapshot;
 }
 
 // --- Writing.
 
-void MinimalLog::submit(const raft::Write& write, std::vector<DurableWatermark> watermarks) {
-  PendingWrite& copy = submitted_.emplace_back();
+void MinimalLog::submit(const raft::Write& write, std::vector<DurableWatermark> durable_watermarks) {
+  PendingWrite& copy = queued_writes_.emplace_back();
   copy.sequence = write.sequence;
   copy.vote = write.vote;
   for (size_t i = 0; i < write.entries.size(); ++i) copy.entries.push_back(write.entries[i]);
-  for (size_t i = 0; i < write.fills.size(); ++i) copy.fills.push_back(write.fills[i]);
+  for (size_t i = 0; i < write.repaired_entries.size(); ++i) copy.repaired_entries.push_back(write.repaired_entries[i]);
   copy.snapshot = write.snapshot;
   copy.discard_log = write.discard_log;
   copy.keep_from = write.keep_from;
   copy.commit = write.commit;
-  copy.watermarks = std::move(watermarks);
+  copy.durable_watermarks = std::move(durable_watermarks);
 }
 
 // Applies a write in the order that raft/step.h specifies. `changed` collects the slots of entries_ to be written.
@@ -452,7 +452,7 @@ void MinimalLog::apply(PendingWrite& write, std::vector<size_t>& changed) {
       entries_.push_back({.entry = std::move(entry)});
     }
   }
-  for (Entry& entry : write.fills) {
+  for (Entry& entry : write.repaired_entries) {
     // A repaired entry must lie within the log.
     ASSERT_CMP(entry.index, >=, directory_.first);
     ASSERT_CMP(entry.index, <, directory_.first + entries_.size());
@@ -474,7 +474,7 @@ void MinimalLog::apply(PendingWrite& write, std::vector<size_t>& changed) {
   }
   if (write.vote) directory_.vote = *write.vote;
   directory_.commit = std::max(directory_.commit, write.commit);
-  directory_.watermarks = std::move(write.watermarks);
+  directory_.durable_watermarks = std::move(write.durable_watermarks);
   const Position snapshot = directory_.snapshot.last;
   directory_.last =
       entries_.empty() ? snapshot : Position{.term = entries_.back().entry.term, .index = entries_.back().entry.index};
@@ -482,34 +482,35 @@ void MinimalLog::apply(PendingWrite& write, std::vector<size_t>& changed) {
 }
 
 void MinimalLog::rebuild_term_runs() {
-  directory_.runs.clear();
+  directory_.term_runs.clear();
   Term term;
   for (const StoredEntry& each : entries_) {
     // A hole may have an unknown term. Drop the earlier runs, which would otherwise appear to cover it.
     if (each.entry.term.value() == 0) {
-      directory_.runs.clear();
+      directory_.term_runs.clear();
       term = Term();
       continue;
     }
     if (each.entry.term == term) continue;
     term = each.entry.term;
-    directory_.runs.push_back({.first = each.entry.index, .term = term});
+    directory_.term_runs.push_back({.first = each.entry.index, .term = term});
   }
 }
 
 Result<WriteSequence> MinimalLog::write_batch() {
-  ASSERT(!submitted_.empty());
+  ASSERT(!queued_writes_.empty());
   std::vector<size_t> changed;
   WriteSequence sequence;
-  while (!submitted_.empty()) {
+  while (!queued_writes_.empty()) {
     // Limit a batch to a quarter of the ring. The remaining writes go into the next batch.
-    if (changed.size() + submitted_.front().entries.size() + submitted_.front().fills.size() > options_.sectors / 4 &&
+    if (changed.size() + queued_writes_.front().entries.size() + queued_writes_.front().repaired_entries.size() >
+            options_.sectors / 4 &&
         sequence.value() != 0) {
       break;
     }
-    apply(submitted_.front(), changed);
-    sequence = submitted_.front().sequence;
-    submitted_.pop_front();
+    apply(queued_writes_.front(), changed);
+    sequence = queued_writes_.front().sequence;
+    queued_writes_.pop_front();
   }
   rebuild_term_runs();
   RETURN_IF_ERROR(write_entries(std::move(changed)));
@@ -524,14 +525,14 @@ Status MinimalLog::write_empty_batch() {
 // behind the write position. Older ones are rewritten in this batch, which then fills at most half the ring.
 Status MinimalLog::write_entries(std::vector<size_t> slots) {
   const uint64_t reach = options_.sectors / 8 * 3;
-  if (position_ > oldest_live_position_ + reach) {
-    oldest_live_position_ = position_;
+  if (next_sector_position_ > oldest_live_position_ + reach) {
+    oldest_live_position_ = next_sector_position_;
     std::vector<bool> written(entries_.size());
     for (size_t slot : slots) written[slot] = true;
     for (size_t i = 0; i < entries_.size(); ++i) {
       const uint64_t at = entries_[i].position;
       if (at == kNoSector || written[i]) continue;
-      if (at + reach >= position_) {
+      if (at + reach >= next_sector_position_) {
         oldest_live_position_ = std::min(oldest_live_position_, at);
       } else if (entries_[i].entry.type != EntryType::kHole) {
         REACHED(sim_log_relocated);
@@ -541,14 +542,14 @@ Status MinimalLog::write_entries(std::vector<size_t> slots) {
   }
   ASSERT_CMP(slots.size() + 2, <=, options_.sectors / 8 * 5);
   std::ranges::sort(slots);
-  return put_batch(slots);
+  return write_batch_sectors(slots);
 }
 
-Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
+Status MinimalLog::write_batch_sectors(const std::vector<size_t>& slots) {
   LogSector sector{.type = SectorType::kHead,
                    .group = options_.group,
                    .node = options_.self,
-                   .stamp = {.position = position_, .batch = next_batch_, .boot = boot_.value()},
+                   .stamp = {.position = next_sector_position_, .batch = next_batch_, .boot = boot_.value()},
                    .previous_batch = previous_batch_,
                    .count = static_cast<uint16_t>(slots.size() + 2)};
   const std::string directory = directory_.encode(LogSector::kPayloadMax, options_.term_runs_max);
@@ -568,8 +569,8 @@ Status MinimalLog::put_batch(const std::vector<size_t>& slots) {
   sector.type = SectorType::kTail;
   sector.payload = directory;
   sector.encode(bytes);
-  last_batch_start_ = position_;
-  position_ = sector.stamp.position + 1;
+  last_batch_start_ = next_sector_position_;
+  next_sector_position_ = sector.stamp.position + 1;
   previous_batch_ = next_batch_++;
   // Split the write if it wraps around the end of the ring.
   const uint64_t ring = options_.sectors * kSectorBytes;

@@ -56,8 +56,8 @@ struct LogDirectory {
   LogIndex first;  // the index of the first retained entry
   Position last;
   LogIndex commit;
-  std::vector<TermRun> runs;  // ascending; only the newest are stored on disk
-  std::vector<DurableWatermark> watermarks;
+  std::vector<TermRun> term_runs;  // ascending; only the newest are stored on disk
+  std::vector<DurableWatermark> durable_watermarks;
 
   // Returns zero if the term is unknown.
   [[nodiscard]] Term term_at(LogIndex index) const;
@@ -69,7 +69,7 @@ class MinimalLog {
  public:
   struct Opened {
     std::unique_ptr<MinimalLog> log;
-    Recovered recovered;
+    RecoveredState recovered;
     // Recovery statistics, for diagnostics and tests.
     uint64_t damaged_sectors = 0;
     bool torn = false;
@@ -80,12 +80,12 @@ class MinimalLog {
                                 const Membership& membership);
   // Syncs and recovers the log, then writes the first batch of this boot. `snapshots` lists the valid snapshot files in
   // ascending order. Fails with kForeign for another server's log; any other error must end the process.
-  static Result<Opened> open(env::Disk& disk, const MinimalLogOptions& options, Boot boot,
+  static Result<Opened> open(env::Disk& disk, const MinimalLogOptions& options, BootNumber boot,
                              const std::vector<SnapshotMetadata>& snapshots);
 
   // Queues a copy of `write` for the next batch.
-  void submit(const raft::Write& write, std::vector<DurableWatermark> watermarks);
-  [[nodiscard]] bool has_submitted() const { return !submitted_.empty(); }
+  void submit(const raft::Write& write, std::vector<DurableWatermark> durable_watermarks);
+  [[nodiscard]] bool has_queued_writes() const { return !queued_writes_.empty(); }
   // Writes and syncs the queued writes as one batch, and returns the last sequence number included. The previous batch
   // must be durable.
   Result<WriteSequence> write_batch();
@@ -101,7 +101,7 @@ class MinimalLog {
 
   // Returns the two sectors that hold the copies of the newest directory.
   [[nodiscard]] std::pair<uint64_t, uint64_t> directory_sectors() const {
-    return {last_batch_start_ % options_.sectors, (position_ - 1) % options_.sectors};
+    return {last_batch_start_ % options_.sectors, (next_sector_position_ - 1) % options_.sectors};
   }
 
   // Returns the directory of the last batch written, which may not be durable yet.
@@ -118,35 +118,35 @@ class MinimalLog {
     WriteSequence sequence;
     std::optional<Vote> vote;
     std::vector<Entry> entries;
-    std::vector<Entry> fills;
+    std::vector<Entry> repaired_entries;
     std::optional<SnapshotMetadata> snapshot;
     bool discard_log = false;
     LogIndex keep_from;
     LogIndex commit;
-    std::vector<DurableWatermark> watermarks;
+    std::vector<DurableWatermark> durable_watermarks;
   };
-  struct Scan;
+  struct SectorScan;
 
-  MinimalLog(std::unique_ptr<env::File> file, const MinimalLogOptions& options, Boot boot)
+  MinimalLog(std::unique_ptr<env::File> file, const MinimalLogOptions& options, BootNumber boot)
       : file_(std::move(file)), options_(options), boot_(boot) {}
 
   static std::string encode_blank_ring(const MinimalLogOptions& options);
-  static Scan scan(env::File& file, const MinimalLogOptions& options);
-  void recover(const Scan& scan, const std::vector<SnapshotMetadata>& snapshots, Opened& opened);
+  static SectorScan scan(env::File& file, const MinimalLogOptions& options);
+  void recover(const SectorScan& scan, const std::vector<SnapshotMetadata>& snapshots, Opened& opened);
   void apply(PendingWrite& write, std::vector<size_t>& changed);
   void rebuild_term_runs();
   Status write_entries(std::vector<size_t> slots);
-  Status put_batch(const std::vector<size_t>& slots);
+  Status write_batch_sectors(const std::vector<size_t>& slots);
 
   std::unique_ptr<env::File> file_;
   MinimalLogOptions options_;
-  Boot boot_;
+  BootNumber boot_;
   LogDirectory directory_;
   std::deque<StoredEntry> entries_;  // starts at index directory_.first
-  std::deque<PendingWrite> submitted_;
-  uint64_t position_ = 0;          // where the next sector is written
-  uint64_t last_batch_start_ = 0;  // the position of the last batch's first sector
-  uint64_t next_batch_ = 0;        // the number of the next batch
+  std::deque<PendingWrite> queued_writes_;
+  uint64_t next_sector_position_ = 0;  // where the next sector is written
+  uint64_t last_batch_start_ = 0;      // the position of the last batch's first sector
+  uint64_t next_batch_ = 0;            // the number of the next batch
   uint64_t previous_batch_ = 0;
   uint64_t oldest_live_position_ = 0;  // no live sector has a lower position
   size_t scrub_cursor_ = 0;

@@ -25,7 +25,7 @@ class MinimalLogTest : public testing::Test {
   // Advances time until all writes are durable.
   void wait_for_disk() { scheduler_.run_until(disk_->busy_until()); }
   MinimalLog::Opened open(SimDisk& disk) {
-    auto opened = MinimalLog::open(disk, options_, Boot(++boots_), snapshots_);
+    auto opened = MinimalLog::open(disk, options_, BootNumber(++boots_), snapshots_);
     EXPECT_TRUE(opened.has_value()) << (opened ? "" : opened.error().message);
     return opened ? std::move(*opened) : MinimalLog::Opened();
   }
@@ -49,7 +49,7 @@ class MinimalLogTest : public testing::Test {
                  {});
     ASSERT_TRUE(log_->write_batch());
   }
-  static bool is_content(const Entry& entry) {
+  static bool has_expected_payload(const Entry& entry) {
     return entry.payload.view() == fmt::format("{}:{}", entry.term, entry.index);
   }
   SimDisk& disk() { return *disk_; }
@@ -76,15 +76,15 @@ TEST_F(MinimalLogTest, ReportsWhatWasWritten) {
   append(3, 2, 2);
   wait_for_disk();
   crash_and_open(CrashMode::kPowerLoss);
-  const Recovered recovered = open(disk()).recovered;
-  EXPECT_EQ(recovered.certainty, Certainty::kCertain);
+  const RecoveredState recovered = open(disk()).recovered;
+  EXPECT_EQ(recovered.certainty, StateCertainty::kCertain);
   EXPECT_EQ(recovered.vote, (Vote{.term = Term(2), .incarnation = Incarnation(1)}));
   EXPECT_EQ(recovered.snapshot.membership, membership_);
   EXPECT_EQ(recovered.last, (Position{.term = Term(2), .index = LogIndex(4)}));
   ASSERT_EQ(recovered.entries.size(), 4);
   EXPECT_EQ(recovered.entries[1].term, Term(1));
   EXPECT_EQ(recovered.entries[2].term, Term(2));
-  EXPECT_TRUE(std::ranges::all_of(recovered.entries, is_content));
+  EXPECT_TRUE(std::ranges::all_of(recovered.entries, has_expected_payload));
 }
 
 TEST_F(MinimalLogTest, GoesRoundItsRingAndKeepsWhatIsLive) {
@@ -95,11 +95,11 @@ TEST_F(MinimalLogTest, GoesRoundItsRingAndKeepsWhatIsLive) {
     wait_for_disk();
   }
   crash_and_open(CrashMode::kPowerLoss);
-  const Recovered recovered = open(disk()).recovered;
-  EXPECT_EQ(recovered.certainty, Certainty::kCertain);
+  const RecoveredState recovered = open(disk()).recovered;
+  EXPECT_EQ(recovered.certainty, StateCertainty::kCertain);
   ASSERT_EQ(recovered.entries.size(), 21);
   EXPECT_EQ(recovered.last, (Position{.term = Term(401), .index = LogIndex(21)}));
-  EXPECT_TRUE(std::ranges::all_of(recovered.entries, is_content));
+  EXPECT_TRUE(std::ranges::all_of(recovered.entries, has_expected_payload));
 }
 
 // After a power loss, a batch in flight is either complete or absent, and recovery is certain.
@@ -115,9 +115,9 @@ TEST_F(MinimalLogTest, ALossOfPowerDuringABatchLeavesItWholeOrNotAtAll) {
     Decisions decisions(2);
     SimDisk copy(scheduler, decisions, 0, DiskOptions{});
     copy.roll_back(image);
-    const Recovered recovered = open(copy).recovered;
-    ASSERT_EQ(recovered.certainty, Certainty::kCertain);
-    ASSERT_TRUE(std::ranges::all_of(recovered.entries, is_content));
+    const RecoveredState recovered = open(copy).recovered;
+    ASSERT_EQ(recovered.certainty, StateCertainty::kCertain);
+    ASSERT_TRUE(std::ranges::all_of(recovered.entries, has_expected_payload));
     if (recovered.last == Position{.term = Term(1), .index = LogIndex(2)}) {
       EXPECT_EQ(recovered.vote.term, Term(1));
       EXPECT_EQ(recovered.entries.size(), 2);
@@ -156,7 +156,7 @@ TEST_F(MinimalLogTest, ATornRecordIsCut) {
     const size_t bytes = first * kSectorBytes + cut;
     ASSERT_TRUE((*file)->write(0, newer.substr(0, bytes) + whole.substr(bytes)));
     const MinimalLog::Opened opened = open(copy);
-    ASSERT_EQ(opened.recovered.certainty, Certainty::kCertain) << cut;
+    ASSERT_EQ(opened.recovered.certainty, StateCertainty::kCertain) << cut;
     // A tear inside the last sector's trailer loses no information, so the batch may count as complete.
     const uint64_t last = opened.recovered.last.index.value();
     if (cut < 3 * kSectorBytes - 24) {
@@ -194,8 +194,8 @@ TEST_F(MinimalLogTest, DamageIsNeverTakenForATear) {
       }
       ASSERT_FALSE(copy.damage().empty());
       const MinimalLog::Opened opened = open(copy);
-      const Recovered& recovered = opened.recovered;
-      if (recovered.certainty != Certainty::kCertain) {
+      const RecoveredState& recovered = opened.recovered;
+      if (recovered.certainty != StateCertainty::kCertain) {
         // Only an unreadable sector may cause uncertainty, since it could have started a further batch.
         ASSERT_EQ(way, 0) << sector;
         continue;
@@ -209,7 +209,7 @@ TEST_F(MinimalLogTest, DamageIsNeverTakenForATear) {
         if (recovered.entries[i].type == EntryType::kHole) {
           ++holes;
         } else {
-          ASSERT_TRUE(is_content(recovered.entries[i]));
+          ASSERT_TRUE(has_expected_payload(recovered.entries[i]));
         }
       }
     }
@@ -226,7 +226,7 @@ TEST_F(MinimalLogTest, BothDirectoriesOfTheLastBatchDamagedIsUncertain) {
   ASSERT_TRUE(disk().corrupt("log", entry - 1, random));
   ASSERT_TRUE(disk().corrupt("log", entry + 1, random));
   crash_and_open(CrashMode::kPowerLoss);
-  EXPECT_EQ(open(disk()).recovered.certainty, Certainty::kVoteUncertain);
+  EXPECT_EQ(open(disk()).recovered.certainty, StateCertainty::kVoteUncertain);
 }
 
 TEST_F(MinimalLogTest, EmptyBatchConfirmsTheLastBatch) {
@@ -240,8 +240,8 @@ TEST_F(MinimalLogTest, EmptyBatchConfirmsTheLastBatch) {
   ASSERT_TRUE(disk().corrupt("log", entry - 1, random));
   ASSERT_TRUE(disk().corrupt("log", entry + 1, random));
   crash_and_open(CrashMode::kPowerLoss);
-  const Recovered recovered = open(disk()).recovered;
-  EXPECT_EQ(recovered.certainty, Certainty::kCertain);
+  const RecoveredState recovered = open(disk()).recovered;
+  EXPECT_EQ(recovered.certainty, StateCertainty::kCertain);
   EXPECT_EQ(recovered.last.index, LogIndex(1));
 }
 
@@ -249,11 +249,11 @@ TEST_F(MinimalLogTest, RecognizesEmptyAndForeignDisks) {
   open();
   crash_and_open(CrashMode::kPowerLoss);
   options_.self = NodeId(2);
-  const auto foreign = MinimalLog::open(disk(), options_, Boot(1), {});
+  const auto foreign = MinimalLog::open(disk(), options_, BootNumber(1), {});
   ASSERT_FALSE(foreign);
   EXPECT_EQ(foreign.error().code, ErrorCode::kForeign);
   disk().replace();
-  EXPECT_EQ(open(disk()).recovered.certainty, Certainty::kEmpty);
+  EXPECT_EQ(open(disk()).recovered.certainty, StateCertainty::kEmpty);
   wait_for_disk();
   // The reinitialized log works normally.
   crash_and_open(CrashMode::kPowerLoss);
@@ -279,8 +279,8 @@ TEST_F(MinimalLogTest, WithoutItsSnapshotTheLogIsEmptyAndWithTheOlderItIsNot) {
     snapshots_.clear();
     if (valid > 0) snapshots_.push_back(older);
     if (valid > 1) snapshots_.push_back(newer);
-    const Recovered recovered = open(disk()).recovered;
-    EXPECT_EQ(recovered.certainty, valid == 0 ? Certainty::kEmpty : Certainty::kCertain);
+    const RecoveredState recovered = open(disk()).recovered;
+    EXPECT_EQ(recovered.certainty, valid == 0 ? StateCertainty::kEmpty : StateCertainty::kCertain);
     EXPECT_EQ(recovered.vote.term, Term(1));
     if (valid > 0) {
       EXPECT_EQ(recovered.snapshot, valid == 1 ? older : newer);
@@ -299,8 +299,8 @@ TEST_F(MinimalLogTest, AFailedWriteIsTheEndAndAProcessThatDiedLeavesTheCache) {
   // Everything that the first recovery returned must survive a power loss.
   disk().crash(CrashMode::kPowerLoss);
   disk().restart();
-  const Recovered again = open(disk()).recovered;
-  EXPECT_EQ(again.certainty, Certainty::kCertain);
+  const RecoveredState again = open(disk()).recovered;
+  EXPECT_EQ(again.certainty, StateCertainty::kCertain);
 }
 
 TEST_F(MinimalLogTest, ScrubbingFindsWhatIsDamagedAndNothingElse) {

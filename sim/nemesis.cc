@@ -39,11 +39,11 @@ constexpr FaultKind kInjectedFaults[] = {
 };
 
 // The number of earlier images kept of each disk.
-constexpr size_t kImagesMax = 4;
+constexpr size_t kSavedDiskImagesMax = 4;
 
 }  // namespace
 
-Nemesis::Nemesis(World& world) : world_(world), disk_images_(world.size()) {
+Nemesis::Nemesis(World& world) : world_(world), saved_disk_images_(world.size()) {
   Decisions& decisions = world.decisions();
   for (FaultKind kind : kInjectedFaults) {
     streams_[static_cast<size_t>(kind)] = decisions.stream(kind, fmt::format("nemesis.{}", to_string(kind)));
@@ -52,25 +52,26 @@ Nemesis::Nemesis(World& world) : world_(world), disk_images_(world.size()) {
 }
 
 void Nemesis::start() {
-  running_ = true;
+  is_injecting_ = true;
   tick();
 }
 
 void Nemesis::stop() {
-  running_ = false;
+  is_injecting_ = false;
   world_.decisions().stop();
 }
 
 void Nemesis::tick() {
-  if (!running_) return;
+  if (!is_injecting_) return;
   for (FaultKind kind : kInjectedFaults) {
     if (!should_inject(kind)) continue;
     if (!inject(kind, world_.decisions().detail(streams_[static_cast<size_t>(kind)]))) {
-      world_.decisions().had_no_effect(kind);
+      world_.decisions().uncount_fault(kind);
     }
   }
   save_disk_image();
-  const Duration pause = world_.decisions().exponential(tick_delay_stream_, world_.parameters().nemesis.tick_mean);
+  const Duration pause =
+      world_.decisions().exponential(tick_delay_stream_, world_.parameters().nemesis.mean_tick_interval);
   world_.scheduler().schedule(world_.now() + pause, [this] { tick(); });
 }
 
@@ -94,10 +95,10 @@ void Nemesis::save_disk_image() {
   Decisions& decisions = world_.decisions();
   if (!decisions.is_enabled(FaultKind::kRolledBackDisk) || decisions.choose(tick_delay_stream_, 8) != 0) return;
   const size_t node = decisions.choose(tick_delay_stream_, world_.size());
-  const size_t place = decisions.choose(tick_delay_stream_, kImagesMax);
+  const size_t place = decisions.choose(tick_delay_stream_, kSavedDiskImagesMax);
   if (!world_.parameters().damageable[node]) return;
-  std::vector<DiskImage>& images = disk_images_[node];
-  if (images.size() < kImagesMax) {
+  std::vector<DiskImage>& images = saved_disk_images_[node];
+  if (images.size() < kSavedDiskImagesMax) {
     images.push_back(world_.machine(node).disk.durable_image());
   } else {
     images[place] = world_.machine(node).disk.durable_image();
@@ -123,7 +124,7 @@ bool Nemesis::inject_network_fault(FaultKind kind, Random& detail, Duration last
     case FaultKind::kLinkCut:
       network.set_open(CutLayer::kCut, from, to, false);
       scheduler.schedule(until, [this, from, to] {
-        if (running_) world_.network().set_open(CutLayer::kCut, from, to, true);
+        if (is_injecting_) world_.network().set_open(CutLayer::kCut, from, to, true);
       });
       return true;
     case FaultKind::kLinkFlapping:
@@ -132,13 +133,13 @@ bool Nemesis::inject_network_fault(FaultKind kind, Random& detail, Duration last
     case FaultKind::kLinkHalfOpen:
       network.set_half_open(from, to, true);
       scheduler.schedule(until, [this, from, to] {
-        if (running_) world_.network().set_half_open(from, to, false);
+        if (is_injecting_) world_.network().set_half_open(from, to, false);
       });
       return true;
     default: {
       network.set_topology(CutLayer::kPartition, make_partition(kind, network.size(), detail));
       scheduler.schedule(until, [this, epoch = ++partition_epoch_] {
-        if (running_ && epoch == partition_epoch_) world_.network().clear(CutLayer::kPartition);
+        if (is_injecting_ && epoch == partition_epoch_) world_.network().clear(CutLayer::kPartition);
       });
       return true;
     }
@@ -150,7 +151,7 @@ bool Nemesis::crash(size_t node, CrashMode mode, Duration down) {
   world_.crash(node, mode);
   const uint64_t incarnation = world_.machine(node).gate.incarnation();
   world_.scheduler().schedule(world_.now() + down, [this, node, incarnation] {
-    if (running_ && !world_.is_running(node) && world_.machine(node).gate.incarnation() == incarnation)
+    if (is_injecting_ && !world_.is_running(node) && world_.machine(node).gate.incarnation() == incarnation)
       world_.start(node);
   });
   return true;
@@ -180,7 +181,7 @@ bool Nemesis::inject_process_fault(FaultKind kind, Random& detail, Duration last
       world_.freeze(node);
       const uint64_t incarnation = machine.gate.incarnation();
       world_.scheduler().schedule(world_.now() + lasting, [this, node, incarnation] {
-        if (running_ && world_.machine(node).gate.incarnation() == incarnation) world_.thaw(node);
+        if (is_injecting_ && world_.machine(node).gate.incarnation() == incarnation) world_.thaw(node);
       });
       return true;
     }
@@ -188,7 +189,7 @@ bool Nemesis::inject_process_fault(FaultKind kind, Random& detail, Duration last
     case FaultKind::kDriftBeyondBound: {
       const bool beyond = kind == FaultKind::kDriftBeyondBound;
       // Each machine gets half the bound, so that the rates of any two differ by at most the bound.
-      const int32_t most = beyond ? options.drift_beyond_ppm : kDriftBoundPpm / 2;
+      const int32_t most = beyond ? options.excessive_drift_ppm : kDriftBoundPpm / 2;
       const auto drift = static_cast<int32_t>(detail.below(2 * static_cast<uint64_t>(most) + 1)) - most;
       machine.clock.set_drift(drift);
       return true;
@@ -228,14 +229,14 @@ bool Nemesis::inject_disk_fault(FaultKind kind, Random& detail, Duration lasting
       const uint64_t capacity = world_.parameters().disk.capacity_bytes;
       machine.disk.set_capacity(machine.disk.used_bytes() + detail.below(4096));
       world_.scheduler().schedule(until, [this, node, capacity] {
-        if (running_) world_.machine(node).disk.set_capacity(capacity);
+        if (is_injecting_) world_.machine(node).disk.set_capacity(capacity);
       });
       return true;
     }
     case FaultKind::kCorruptSector:
     case FaultKind::kStaleSector:
     case FaultKind::kUnreadableSector:
-      return machine.disk.damage_random(kind, 1 + detail.below(4), detail) > 0;
+      return machine.disk.damage_random_sectors(kind, 1 + detail.below(4), detail) > 0;
     case FaultKind::kMissingFile: {
       // The file disappears while the machine is down.
       crash(node, CrashMode::kPowerLoss, down);
@@ -244,10 +245,10 @@ bool Nemesis::inject_disk_fault(FaultKind kind, Random& detail, Duration lasting
     }
     case FaultKind::kLostDisk:
       crash(node, CrashMode::kPowerLoss, down);
-      machine.disk.lose_all();
+      machine.disk.erase_all_content();
       return true;
     case FaultKind::kRolledBackDisk: {
-      const std::vector<DiskImage>& images = disk_images_[node];
+      const std::vector<DiskImage>& images = saved_disk_images_[node];
       if (images.empty()) return false;
       crash(node, CrashMode::kPowerLoss, down);
       return machine.disk.roll_back(images[detail.below(images.size())]);

@@ -42,11 +42,11 @@ class Nemesis {
   bool pick_damageable_node(Random& random, size_t& node) const;
 
   World& world_;
-  bool running_ = false;
+  bool is_injecting_ = false;
   uint64_t partition_epoch_ = 0;  // counts partitions, so that the timer of an old one cannot heal a newer one
   std::array<Decisions::Stream, kFaultKindCount> streams_{};
   Decisions::Stream tick_delay_stream_{};
-  std::vector<std::vector<DiskImage>> disk_images_;  // earlier images of each disk, for rollback faults
+  std::vector<std::vector<DiskImage>> saved_disk_images_;  // earlier images of each disk, for rollback faults
 };
 
 }  // namespace conclave::sim

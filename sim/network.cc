@@ -29,23 +29,23 @@ SimNetwork::SimNetwork(Scheduler& scheduler, Decisions& decisions, size_t nodes,
 // --- Frames.
 
 uint32_t SimNetwork::allocate_frame() {
-  if (free_frame_ == UINT32_MAX) {
+  if (first_free_frame_ == UINT32_MAX) {
     frames_.emplace_back();
     return static_cast<uint32_t>(frames_.size() - 1);
   }
-  const uint32_t index = free_frame_;
-  free_frame_ = frames_[index].next_free;
+  const uint32_t index = first_free_frame_;
+  first_free_frame_ = frames_[index].next_free;
   return index;
 }
 
 void SimNetwork::release_frame(uint32_t index) {
   Frame& frame = frames_[index];
   Link& on = link(frame.from, frame.to);
-  --on.frames;
+  --on.frames_in_flight;
   on.bytes -= frame.bytes.size();
   frame.bytes.clear();
-  frame.next_free = free_frame_;
-  free_frame_ = index;
+  frame.next_free = first_free_frame_;
+  first_free_frame_ = index;
 }
 
 void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string bytes) {
@@ -59,14 +59,14 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
   }
   Link& on = link(from, to);
   if (on.cut_layer_bits != 0 || on.half_open) {
-    ++counters_.dropped_closed;
+    ++counters_.dropped_link_closed;
     return;
   }
-  if (decisions_.decide(on.streams.lost, options_.per_million[FaultKind::kMessageLost], 1'000'000)) {
+  if (decisions_.decide(on.streams.lost, options_.faults_per_million[FaultKind::kMessageLost], 1'000'000)) {
     ++counters_.lost;
     return;
   }
-  if (on.frames >= options_.queue_frames_max || on.bytes + bytes.size() > options_.queue_bytes_max) {
+  if (on.frames_in_flight >= options_.queue_frames_max || on.bytes + bytes.size() > options_.queue_bytes_max) {
     ++counters_.dropped_queue_full;
     decisions_.count(FaultKind::kQueueFull);
     return;
@@ -78,39 +78,40 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
   frame.lane = lane;
   frame.checksum = crc32c(bytes);
   frame.incarnation = nodes_[to]->incarnation;
-  frame.sequence = ++sequence_;
+  frame.sequence = ++frame_sequence_;
   frame.bytes = std::move(bytes);
   frame.next_free = UINT32_MAX;
-  ++on.frames;
+  ++on.frames_in_flight;
   on.bytes += frame.bytes.size();
 
   Duration delay = options_.delay_min + decisions_.exponential(on.streams.lost, options_.delay_mean);
-  if (decisions_.decide(on.streams.delayed, options_.per_million[FaultKind::kMessageDelayed], 1'000'000)) {
+  if (decisions_.decide(on.streams.delayed, options_.faults_per_million[FaultKind::kMessageDelayed], 1'000'000)) {
     delay += decisions_.detail(on.streams.delayed).between(Duration(0), options_.long_delay_max);
   }
-  Instant at = scheduler_.now() + delay;
-  if (at < on.clogged_until) at = on.clogged_until + delay;
+  Instant arrives_at = scheduler_.now() + delay;
+  if (arrives_at < on.clogged_until) arrives_at = on.clogged_until + delay;
   Instant& last_arrival = on.last_arrival[static_cast<size_t>(lane)];
-  if (!decisions_.decide(on.streams.reordered, options_.per_million[FaultKind::kMessageReordered], 1'000'000)) {
-    at = std::max(at, last_arrival);
-    last_arrival = at;
+  if (!decisions_.decide(on.streams.reordered, options_.faults_per_million[FaultKind::kMessageReordered], 1'000'000)) {
+    arrives_at = std::max(arrives_at, last_arrival);
+    last_arrival = arrives_at;
   } else {
     // Delay only this frame, so that later frames overtake it.
-    at += decisions_.detail(on.streams.reordered).between(Duration(0), 4 * (options_.delay_min + options_.delay_mean));
+    arrives_at +=
+        decisions_.detail(on.streams.reordered).between(Duration(0), 4 * (options_.delay_min + options_.delay_mean));
   }
-  if (decisions_.decide(on.streams.replayed, options_.per_million[FaultKind::kMessageReplayed], 1'000'000)) {
+  if (decisions_.decide(on.streams.replayed, options_.faults_per_million[FaultKind::kMessageReplayed], 1'000'000)) {
     Random detail = decisions_.detail(on.streams.replayed);
     const Duration most = detail.chance(1, 4) ? options_.replay_delay_max : 4 * options_.delay_mean;
     const uint32_t again = allocate_frame();
     const Frame& original = frames_[index];
     frames_[again] = original;
     if (options_.replay_across_restarts) frames_[again].incarnation = 0;
-    ++on.frames;
+    ++on.frames_in_flight;
     on.bytes += original.bytes.size();
     ++counters_.replayed;
-    dispatch(again, at + detail.between(Duration(0), most));
+    schedule_arrival(again, arrives_at + detail.between(Duration(0), most));
   }
-  if (decisions_.decide(on.streams.corrupted, options_.per_million[FaultKind::kMessageCorrupted], 1'000'000)) {
+  if (decisions_.decide(on.streams.corrupted, options_.faults_per_million[FaultKind::kMessageCorrupted], 1'000'000)) {
     std::string& changed = frames_[index].bytes;
     Random detail = decisions_.detail(on.streams.corrupted);
     if (changed.empty()) {
@@ -121,14 +122,14 @@ void SimNetwork::send(size_t from, NodeId to_id, env::Lane lane, std::string byt
       byte = static_cast<char>(static_cast<unsigned char>(byte) ^ (1 + detail.below(255)));
     }
   }
-  dispatch(index, at);
+  schedule_arrival(index, arrives_at);
 }
 
-void SimNetwork::dispatch(uint32_t index, Instant at) {
+void SimNetwork::schedule_arrival(uint32_t index, Instant arrives_at) {
   Frame& frame = frames_[index];
   frame.in_flight = true;
-  frame.at = at;
-  frame.event = scheduler_.schedule(at, [this, index] { on_frame_arrived(index); });
+  frame.arrives_at = arrives_at;
+  frame.event = scheduler_.schedule(arrives_at, [this, index] { on_frame_arrived(index); });
 }
 
 void SimNetwork::expedite_frames(size_t from, size_t to) {
@@ -136,14 +137,15 @@ void SimNetwork::expedite_frames(size_t from, size_t to) {
   std::vector<uint32_t> late;
   for (uint32_t index = 0; index < frames_.size(); ++index) {
     const Frame& frame = frames_[index];
-    if (frame.in_flight && frame.from == from && frame.to == to && frame.at > soon) late.push_back(index);
+    if (frame.in_flight && frame.from == from && frame.to == to && frame.arrives_at > soon) late.push_back(index);
   }
   std::ranges::sort(late, [this](uint32_t a, uint32_t b) {
-    return frames_[a].at != frames_[b].at ? frames_[a].at < frames_[b].at : frames_[a].sequence < frames_[b].sequence;
+    return frames_[a].arrives_at != frames_[b].arrives_at ? frames_[a].arrives_at < frames_[b].arrives_at
+                                                          : frames_[a].sequence < frames_[b].sequence;
   });
   for (uint32_t index : late) {
     scheduler_.cancel(frames_[index].event);
-    dispatch(index, soon);
+    schedule_arrival(index, soon);
   }
   for (Instant& last_arrival : link(from, to).last_arrival) last_arrival = std::min(last_arrival, soon);
 }
@@ -155,16 +157,16 @@ void SimNetwork::on_frame_arrived(uint32_t index) {
   Node& node = *nodes_[frame.to];
   const Link& on = link(frame.from, frame.to);
   if (on.cut_layer_bits != 0 || on.half_open) {
-    ++counters_.dropped_closed;
+    ++counters_.dropped_link_closed;
     release_frame(index);
   } else if (node.receiver == nullptr || (frame.incarnation != 0 && frame.incarnation != node.incarnation)) {
-    ++counters_.dropped_dead;
+    ++counters_.dropped_receiver_down;
     release_frame(index);
   } else if (node.gate->is_frozen() || !node.frames_awaiting_thaw.empty()) {
     // A single event delivers all buffered frames in order when the node thaws.
     if (node.frames_awaiting_thaw.empty()) {
       const size_t to = frame.to;
-      scheduler_.schedule(*node.gate, scheduler_.now(), [this, to] { drain(to); });
+      scheduler_.schedule(*node.gate, scheduler_.now(), [this, to] { deliver_deferred_frames(to); });
     }
     node.frames_awaiting_thaw.push_back(index);
   } else {
@@ -172,7 +174,7 @@ void SimNetwork::on_frame_arrived(uint32_t index) {
   }
 }
 
-void SimNetwork::drain(size_t to) {
+void SimNetwork::deliver_deferred_frames(size_t to) {
   Node& node = *nodes_[to];
   // A delivery may end the process, which empties the list.
   while (!node.frames_awaiting_thaw.empty()) {
@@ -221,14 +223,14 @@ void SimNetwork::detach(size_t node) {
   detached.receiver = nullptr;
   detached.gate = nullptr;
   ++detached.incarnation;
-  counters_.dropped_dead += detached.frames_awaiting_thaw.size();
+  counters_.dropped_receiver_down += detached.frames_awaiting_thaw.size();
   for (uint32_t index : detached.frames_awaiting_thaw) release_frame(index);
   detached.frames_awaiting_thaw.clear();
   for (size_t peer = 0; peer < size(); ++peer) {
     if (peer == node) continue;
     Link& pair = link(std::min(node, peer), std::max(node, peer));
-    ++pair.pair_epoch;
-    pair.connecting = false;
+    ++pair.connection_epoch;
+    pair.is_connecting = false;
     if (!pair.up) continue;
     pair.up = false;
     // The kernel closes a dead process's sockets, so a reachable peer notices after one network delay.
@@ -245,7 +247,8 @@ void SimNetwork::notify_link_broken(size_t to, size_t peer, Duration delay) {
   Node& node = *nodes_[to];
   if (node.receiver == nullptr) return;
   const Link& on = link(peer, to);
-  if (decisions_.decide(on.streams.break_hidden, options_.per_million[FaultKind::kLinkBreakHidden], 1'000'000)) return;
+  if (decisions_.decide(on.streams.break_hidden, options_.faults_per_million[FaultKind::kLinkBreakHidden], 1'000'000))
+    return;
   scheduler_.schedule(*node.gate, scheduler_.now() + delay, [this, to, peer] {
     if (digest_ != nullptr) digest_->add(0xb0 + (peer << 8) + (to << 16));
     nodes_[to]->receiver->on_link_broken(id_of(peer));
@@ -260,13 +263,13 @@ void SimNetwork::update_connection(size_t a, size_t b) {
   const bool connected = alive && is_open(a, b) && is_open(b, a);
   if (connected == pair.up) {
     // The reported state already matches the connectivity, so cancel any scheduled change.
-    if (pair.up || pair.connecting) ++pair.pair_epoch;
-    pair.connecting = false;
+    if (pair.up || pair.is_connecting) ++pair.connection_epoch;
+    pair.is_connecting = false;
     return;
   }
-  if (connected && pair.connecting) return;
-  const uint64_t epoch = ++pair.pair_epoch;
-  pair.connecting = connected;
+  if (connected && pair.is_connecting) return;
+  const uint64_t epoch = ++pair.connection_epoch;
+  pair.is_connecting = connected;
   const Duration most = connected ? options_.connect_delay_max : options_.break_delay_max;
   const auto nanoseconds = static_cast<uint64_t>(most.count()) + 1;
   const Duration delay(static_cast<int64_t>(decisions_.choose(pair.streams.break_hidden, nanoseconds)));
@@ -281,8 +284,8 @@ void SimNetwork::update_connection(size_t a, size_t b) {
 
 void SimNetwork::connect(size_t a, size_t b, uint64_t epoch) {
   Link& pair = link(a, b);
-  if (pair.pair_epoch != epoch) return;
-  pair.connecting = false;
+  if (pair.connection_epoch != epoch) return;
+  pair.is_connecting = false;
   pair.up = true;
   for (const auto& [to, peer] : {std::pair(a, b), std::pair(b, a)}) {
     Node& node = *nodes_[to];
@@ -295,7 +298,7 @@ void SimNetwork::connect(size_t a, size_t b, uint64_t epoch) {
 
 void SimNetwork::break_pair_connection(size_t a, size_t b, uint64_t epoch) {
   Link& pair = link(a, b);
-  if (pair.pair_epoch != epoch) return;
+  if (pair.connection_epoch != epoch) return;
   pair.up = false;
   notify_link_broken(a, b, Duration(0));
   notify_link_broken(b, a, Duration(0));

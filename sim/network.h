@@ -31,7 +31,7 @@ struct NetworkOptions {
   Duration delay_mean = std::chrono::milliseconds(1);  // the mean of an exponential delay added to delay_min
   // Fault probabilities in millionths. The kMessage kinds apply per frame, and kLinkBreakHidden per end of a broken
   // link.
-  PerFault<uint32_t> per_million;
+  PerFault<uint32_t> faults_per_million;
   Duration long_delay_max = std::chrono::seconds(5);
   Duration replay_delay_max = std::chrono::seconds(10);
   // Whether a duplicated frame may reach the receiver after it has restarted.
@@ -47,8 +47,8 @@ struct NetworkCounters {
   uint64_t sent = 0;
   uint64_t delivered = 0;
   uint64_t lost = 0;
-  uint64_t dropped_closed = 0;  // the link was half open, or closed at sending or arrival
-  uint64_t dropped_dead = 0;    // the receiver was not running
+  uint64_t dropped_link_closed = 0;    // the link was half open, or closed at sending or arrival
+  uint64_t dropped_receiver_down = 0;  // the receiver was not running
   uint64_t dropped_queue_full = 0;
   uint64_t dropped_corrupt = 0;
   uint64_t replayed = 0;
@@ -100,13 +100,13 @@ class SimNetwork {
   // If a filter is set, frames for which it returns false are dropped and counted.
   using Filter = std::function<bool(size_t from, size_t to, env::Lane lane, ByteView frame)>;
   void set_filter(Filter filter) { filter_ = std::move(filter); }
-  PerFault<uint32_t>& per_million() { return options_.per_million; }
+  PerFault<uint32_t>& faults_per_million() { return options_.faults_per_million; }
   // Returns whether the connection between the two nodes has been reported as up.
   [[nodiscard]] bool is_up(size_t a, size_t b) const { return link(a < b ? a : b, a < b ? b : a).up; }
   [[nodiscard]] const NetworkCounters& counters() const { return counters_; }
 
  private:
-  static constexpr size_t kLanes = 3;
+  static constexpr size_t kLaneCount = 3;
   class Endpoint final : public env::Network {
    public:
     Endpoint(SimNetwork& network, size_t node) : network_(network), node_(node) {}
@@ -129,14 +129,14 @@ class SimNetwork {
   struct Link {
     uint8_t cut_layer_bits = 0;  // one bit per CutLayer
     bool half_open = false;
-    bool up = false;          // whether the pair is connected; stored in the link from the lower to the higher node
-    uint64_t pair_epoch = 0;  // incremented to cancel a scheduled connect or break; stored like `up`
-    bool connecting = false;
+    bool up = false;  // whether the pair is connected; stored in the link from the lower to the higher node
+    uint64_t connection_epoch = 0;  // incremented to cancel a scheduled connect or break; stored like `up`
+    bool is_connecting = false;
     Instant clogged_until{};
     uint64_t flap_epoch = 0;
-    size_t frames = 0;
+    size_t frames_in_flight = 0;
     size_t bytes = 0;
-    std::array<Instant, kLanes> last_arrival{};
+    std::array<Instant, kLaneCount> last_arrival{};
     struct Streams {
       Decisions::Stream lost, delayed, replayed, reordered, corrupted, break_hidden;
     } streams{};
@@ -148,7 +148,7 @@ class SimNetwork {
     uint32_t checksum = 0;
     uint64_t incarnation = 0;  // the receiver's incarnation when the frame was sent
     bool in_flight = false;
-    Instant at{};  // the arrival time
+    Instant arrives_at{};  // the arrival time
     EventHandle event{};
     uint64_t sequence = 0;  // the send order
     std::string bytes;
@@ -158,10 +158,10 @@ class SimNetwork {
   Link& link(size_t from, size_t to) { return links_[from * nodes_.size() + to]; }
   [[nodiscard]] const Link& link(size_t from, size_t to) const { return links_[from * nodes_.size() + to]; }
   void send(size_t from, NodeId to, env::Lane lane, std::string frame);
-  void dispatch(uint32_t index, Instant at);
+  void schedule_arrival(uint32_t index, Instant arrives_at);
   void on_frame_arrived(uint32_t index);
   void deliver(uint32_t index);
-  void drain(size_t to);
+  void deliver_deferred_frames(size_t to);
   uint32_t allocate_frame();
   void release_frame(uint32_t index);
   // Reschedules the frames in flight to arrive within a normal delay, keeping their order.
@@ -180,8 +180,8 @@ class SimNetwork {
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<Link> links_;
   std::vector<Frame> frames_;
-  uint32_t free_frame_ = UINT32_MAX;
-  uint64_t sequence_ = 0;
+  uint32_t first_free_frame_ = UINT32_MAX;
+  uint64_t frame_sequence_ = 0;
   Filter filter_;
   NetworkCounters counters_;
 };

@@ -35,7 +35,7 @@ class SimNetworkTest : public testing::Test {
     network_.endpoint(from).send(SimNetwork::id_of(to), lane, std::move(frame));
   }
   void advance_time(Duration time = seconds(20)) { scheduler_.run_until(scheduler_.now() + time); }
-  void always_inject(FaultKind kind) { network_.per_million()[kind] = 1'000'000; }
+  void always_inject(FaultKind kind) { network_.faults_per_million()[kind] = 1'000'000; }
 
   Scheduler scheduler_;
   Decisions decisions_{3};
@@ -65,7 +65,7 @@ TEST_F(SimNetworkTest, CutIsOneWayAndDropsFramesInFlight) {
   advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
   EXPECT_EQ(receivers_[0].trace, "2:back ");
-  EXPECT_EQ(network_.counters().dropped_closed, 2U);
+  EXPECT_EQ(network_.counters().dropped_link_closed, 2U);
   network_.set_open(CutLayer::kCut, 0, 1, true);
   send(0, 1, "again");
   advance_time();
@@ -78,7 +78,7 @@ TEST_F(SimNetworkTest, ADirectionIsOpenOnlyIfEveryLayerIs) {
   network_.clear(CutLayer::kGraph);
   EXPECT_FALSE(network_.is_open(0, 1));
   EXPECT_TRUE(network_.is_open(1, 0));
-  EXPECT_EQ(network_.connectivity().closed_count(), 1U);
+  EXPECT_EQ(network_.connectivity().closed_link_count(), 1U);
   network_.heal({false, true, true});
   EXPECT_FALSE(network_.is_open(0, 1));
   network_.heal({true, true, false});
@@ -124,7 +124,7 @@ TEST_F(SimNetworkTest, FramesToACrashedProcessAreDropped) {
   start(1);
   advance_time();
   EXPECT_EQ(receivers_[1].trace, "");
-  EXPECT_EQ(network_.counters().dropped_dead, 1U);
+  EXPECT_EQ(network_.counters().dropped_receiver_down, 1U);
 }
 
 TEST_F(SimNetworkTest, AFrozenNodeHearsLaterInOrder) {
@@ -194,7 +194,7 @@ TEST_F(SimNetworkTest, ReplayedFramesComeTwice) {
 }
 
 TEST_F(SimNetworkTest, LostFramesAreLostAndReorderedFramesOvertake) {
-  network_.per_million()[FaultKind::kMessageReordered] = 300'000;
+  network_.faults_per_million()[FaultKind::kMessageReordered] = 300'000;
   std::string expected;
   for (int i = 0; i < 50; ++i) {
     send(0, 1, fmt::format("{}", i));

@@ -19,7 +19,7 @@ namespace {
 constexpr Duration kCommitSlack = std::chrono::milliseconds(50);
 
 // Returns whether the recovered state is behind `kept` or contradicts it.
-bool has_lost_state(const Recovered& recovered, const NodeCheck::PersistentState& kept) {
+bool has_lost_state(const RecoveredState& recovered, const NodeCheck::PersistentState& kept) {
   if (recovered.vote.incarnation != kept.vote.incarnation) return recovered.vote.incarnation < kept.vote.incarnation;
   if (recovered.vote.term != kept.vote.term) return recovered.vote.term < kept.vote.term;
   if (kept.vote.candidate.is_set() && recovered.vote.candidate != kept.vote.candidate) return true;
@@ -33,17 +33,17 @@ void NodeCheck::note_written(uint64_t server, WriteSequence sequence, const Pers
 }
 
 void NodeCheck::note_durable(uint64_t server, WriteSequence sequence) {
-  Disk& disk = disks_[server];
+  ServerDiskState& disk = disks_[server];
   while (!disk.written.empty() && disk.written.front().first <= sequence) {
     disk.durable = disk.written.front().second;
     disk.written.pop_front();
   }
 }
 
-void NodeCheck::note_recovered(uint64_t server, const Recovered& recovered, bool damaged) {
-  Disk& disk = disks_[server];
-  disk.lost = false;
-  if (recovered.certainty != Certainty::kCertain) {
+void NodeCheck::note_recovered(uint64_t server, const RecoveredState& recovered, bool damaged) {
+  ServerDiskState& disk = disks_[server];
+  disk.has_undetected_loss = false;
+  if (recovered.certainty != StateCertainty::kCertain) {
     const bool had_something = disk.durable.vote.term.value() > 0 || disk.durable.last.index.value() > 0;
     if (!damaged && had_something) {
       report_violation(
@@ -60,8 +60,8 @@ void NodeCheck::note_recovered(uint64_t server, const Recovered& recovered, bool
           server, disk.durable.vote.term, disk.durable.last.term, disk.durable.last.index, recovered.vote.term,
           recovered.last.term, recovered.last.index));
     }
-    disk.lost = !remembers;
-    disk.lost_identity = recovered.vote.incarnation;
+    disk.has_undetected_loss = !remembers;
+    disk.incarnation_at_loss = recovered.vote.incarnation;
     const bool has_hole = std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
       return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
     });
@@ -72,31 +72,31 @@ void NodeCheck::note_recovered(uint64_t server, const Recovered& recovered, bool
 }
 
 void NodeCheck::note_started(uint64_t server) {
-  Disk& disk = disks_[server];
+  ServerDiskState& disk = disks_[server];
   disk.durable = disk.found;
   disk.written.clear();
 }
 
 void NodeCheck::note_status(uint64_t server, const raft::Status& status) {
-  Disk& disk = disks_[server];
-  if (!disk.lost || !status.identity_proven) return;
-  if (status.incarnation == disk.lost_identity) {
+  ServerDiskState& disk = disks_[server];
+  if (!disk.has_undetected_loss || !status.identity_proven) return;
+  if (status.incarnation == disk.incarnation_at_loss) {
     REACHED(sim_node_silent_loss);
-    silent_loss_ = true;
+    has_silent_loss_ = true;
   }
-  disk.lost = false;
+  disk.has_undetected_loss = false;
 }
 
-void NodeCheck::note_state(uint64_t server, LogIndex index, uint64_t digest) {
-  const auto [known, first] = digests_.emplace(index, digest);
+void NodeCheck::note_state_digest(uint64_t server, LogIndex index, uint64_t digest) {
+  const auto [known, first] = digest_by_index_.emplace(index, digest);
   if (!first && known->second != digest) {
     report_violation(fmt::format("server {} at index {} differs from the first server that applied it", server, index));
   }
 }
 
 void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace) {
-  const bool first = !digests_.contains(entry.index);
-  note_state(server, entry.index, keyspace.digest());
+  const bool first = !digest_by_index_.contains(entry.index);
+  note_state_digest(server, entry.index, keyspace.digest());
   if (!first || entry.type != EntryType::kCommand) return;
   keyspace::Command command;
   if (!keyspace::decode_command(entry.payload.view(), command)) {
@@ -104,7 +104,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     return;
   }
   const int64_t revision = keyspace.revision().value();
-  compacted_revision_ = keyspace.compacted();
+  compacted_revision_ = keyspace.compacted_revision();
   const keyspace::Effects& effects = keyspace.effects();
   const keyspace::KeyspaceView view(keyspace);
   AppliedCommand commanded{.now = now,
@@ -116,7 +116,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
                            .index = entry.index,
                            .error = keyspace.reply().error};
   for (const keyspace::RecordChange& change : effects.records) {
-    const keyspace::Record* record = change.deleted ? nullptr : view.record(change.key);
+    const keyspace::Record* record = change.deleted ? nullptr : view.system_record(change.key);
     commanded.records.push_back(
         {.key = change.key, .value = record == nullptr ? "" : record->value, .is_put = record != nullptr});
   }
@@ -129,7 +129,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     }
     // Values must be unique, except for the claims of shared locks (which start with a zero byte) and reserved keys.
     if (event.is_put && !event.value.empty() && event.value.front() != kRepeatableValuePrefix &&
-        event.value.front() != '\0' && !event.key.starts_with(layers::kReservedKeys)) {
+        event.value.front() != '\0' && !event.key.starts_with(layers::kReservedKeyPrefix)) {
       const auto [known, once] = revision_by_value_.emplace(event.value, version.mod);
       if (!once) {
         report_violation(
@@ -137,9 +137,9 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
       }
     }
     for (Observer* observer : observers_) observer->on_event(version.mod, event);
-    events_[version.mod].push_back(std::move(event));
+    events_by_revision_[version.mod].push_back(std::move(event));
   });
-  if (!events_.empty() && events_.rbegin()->first > revision) {
+  if (!events_by_revision_.empty() && events_by_revision_.rbegin()->first > revision) {
     report_violation(fmt::format("entry {} has events after the revision {} it led to", entry.index, revision));
   }
   // A leader expires a session that has a lock delay with an internal command instead of kLeaseExpire.
@@ -162,8 +162,8 @@ std::string NodeCheck::leased_key(LeaseId lease) {
 // The holder's clock may run 1% slow, so it may rely on the lease 1% longer.
 void NodeCheck::check_not_expired_early(LeaseId lease) {
   const auto ended = expired_at_.find(lease);
-  const auto trust = validity_.find(lease);
-  if (options_.unbounded_clock_drift || ended == expired_at_.end() || trust == validity_.end()) return;
+  const auto trust = lease_validity_.find(lease);
+  if (options_.unbounded_clock_drift || ended == expired_at_.end() || trust == lease_validity_.end()) return;
   const Instant until = trust->second.sent + trust->second.ttl + trust->second.ttl / 100;
   if (ended->second < until) {
     report_violation(fmt::format("lease {} ended {} us before its holder's TTL ran out", lease,
@@ -172,7 +172,7 @@ void NodeCheck::check_not_expired_early(LeaseId lease) {
 }
 
 void NodeCheck::note_lease_acknowledged(LeaseId lease, Instant sent, Duration ttl) {
-  LeaseValidity& trust = validity_[lease];
+  LeaseValidity& trust = lease_validity_[lease];
   if (sent > trust.sent) trust = {.sent = sent, .ttl = ttl};
   check_not_expired_early(lease);
 }
@@ -194,8 +194,8 @@ void NodeCheck::check_not_expired_late(LeaseId lease, Instant now) {
 }
 
 void NodeCheck::note_reported_gone(LeaseId lease, Instant now) {
-  const auto trust = validity_.find(lease);
-  if (options_.unbounded_clock_drift || trust == validity_.end() || expired_at_.contains(lease)) return;
+  const auto trust = lease_validity_.find(lease);
+  if (options_.unbounded_clock_drift || trust == lease_validity_.end() || expired_at_.contains(lease)) return;
   // The expiry may be proposed but not yet applied. Even so, the holder's TTL must have run out.
   const Instant until = trust->second.sent + trust->second.ttl;
   if (now < until) {
@@ -207,19 +207,20 @@ void NodeCheck::note_reported_gone(LeaseId lease, Instant now) {
 void NodeCheck::note_event(const std::string& watcher, WatchPosition& place, int64_t revision, const Event& event) {
   if (revision != place.revision) {
     // The watcher must have received all of the previous revision and skipped no revision with events.
-    const auto before = events_.find(place.revision);
-    const size_t of_it = before == events_.end() ? 0 : before->second.size();
-    const auto next = events_.upper_bound(place.revision);
-    if (revision < place.revision || (place.events != 0 && place.events != of_it) || next == events_.end() ||
-        next->first != revision) {
+    const auto before = events_by_revision_.find(place.revision);
+    const size_t of_it = before == events_by_revision_.end() ? 0 : before->second.size();
+    const auto next = events_by_revision_.upper_bound(place.revision);
+    if (revision < place.revision || (place.events != 0 && place.events != of_it) ||
+        next == events_by_revision_.end() || next->first != revision) {
       report_violation(fmt::format("watcher {} got revision {} after event {} of revision {}", watcher, revision,
                                    place.events, place.revision));
       return;
     }
     place = {.revision = revision};
   }
-  const auto written = events_.find(revision);
-  if (written == events_.end() || place.events >= written->second.size() || written->second[place.events] != event) {
+  const auto written = events_by_revision_.find(revision);
+  if (written == events_by_revision_.end() || place.events >= written->second.size() ||
+      written->second[place.events] != event) {
     report_violation(fmt::format("watcher {} got '{}' = '{}' as event {} of revision {}, which is not what happened",
                                  watcher, event.key, event.value, place.events, revision));
     return;
@@ -239,7 +240,7 @@ std::string NodeCheck::check_operations(const std::vector<NodeOperation>& operat
   using Kind = NodeOperation::Kind;
   // Index the events by key, in revision order.
   std::map<std::string, std::vector<std::pair<int64_t, const Event*>>> by_key;
-  for (const auto& [revision, events] : events_) {
+  for (const auto& [revision, events] : events_by_revision_) {
     for (const Event& event : events) by_key[event.key].emplace_back(revision, &event);
   }
   std::vector<const NodeOperation*> done;

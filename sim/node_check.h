@@ -61,9 +61,9 @@ class NodeCheck {
   // Returns the first violation, or "". Later violations are ignored, since they usually follow from the first.
   [[nodiscard]] const std::string& violation() const { return violation_; }
   void report_violation(std::string what) {
-    if (violation_.empty() && !silent_loss_) violation_ = std::move(what);
+    if (violation_.empty() && !has_silent_loss_) violation_ = std::move(what);
   }
-  [[nodiscard]] bool has_silent_loss() const { return silent_loss_; }
+  [[nodiscard]] bool has_silent_loss() const { return has_silent_loss_; }
 
   // The persistent Raft state that a server may have acknowledged.
   struct PersistentState {
@@ -74,7 +74,7 @@ class NodeCheck {
   void note_written(uint64_t server, WriteSequence sequence, const PersistentState& kept);
   void note_durable(uint64_t server, WriteSequence sequence);
   // Checks the state that a restarted server recovered. `damaged` says whether its disk may have lost durable data.
-  void note_recovered(uint64_t server, const Recovered& recovered, bool damaged);
+  void note_recovered(uint64_t server, const RecoveredState& recovered, bool damaged);
   // Records that the recovered state is durable and the server has started from it.
   void note_started(uint64_t server);
   // Call this after each iteration of the server's event loop.
@@ -83,7 +83,7 @@ class NodeCheck {
   // Call this right after a server's `keyspace` has applied `entry`.
   void note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace);
   // Checks the digest of a state that a server loaded from a snapshot.
-  void note_state(uint64_t server, LogIndex index, uint64_t digest);
+  void note_state_digest(uint64_t server, LogIndex index, uint64_t digest);
 
   // Records an acknowledged grant or renewal: the holder relies on the lease for `ttl` after `sent`.
   void note_lease_acknowledged(LeaseId lease, Instant sent, Duration ttl);
@@ -146,7 +146,7 @@ class NodeCheck {
   [[nodiscard]] std::string check_operations(const std::vector<NodeOperation>& operations) const;
   // Returns the key that the lease's holder attaches to it.
   [[nodiscard]] static std::string leased_key(LeaseId lease);
-  [[nodiscard]] uint64_t entries_applied() const { return digests_.size(); }
+  [[nodiscard]] uint64_t entries_applied() const { return digest_by_index_.size(); }
   [[nodiscard]] uint64_t leases_expired() const { return expired_at_.size(); }
 
  private:
@@ -155,12 +155,12 @@ class NodeCheck {
     Duration ttl{};
   };
   // A server's durable state and its writes in flight.
-  struct Disk {
+  struct ServerDiskState {
     PersistentState durable;
     std::deque<std::pair<WriteSequence, PersistentState>> written;
     PersistentState found;
-    bool lost = false;  // recovery lost durable data without noticing
-    Incarnation lost_identity;
+    bool has_undetected_loss = false;  // recovery lost durable data without noticing
+    Incarnation incarnation_at_loss;
   };
   void check_not_expired_early(LeaseId lease);
   void check_not_expired_late(LeaseId lease, Instant now);
@@ -168,13 +168,13 @@ class NodeCheck {
   const Options options_;
   std::vector<Observer*> observers_;
   std::string violation_;
-  bool silent_loss_ = false;
-  std::map<uint64_t, Disk> disks_;
-  std::map<LogIndex, uint64_t> digests_;
-  std::map<int64_t, std::vector<Event>> events_;  // the complete history, keyed by revision
+  bool has_silent_loss_ = false;
+  std::map<uint64_t, ServerDiskState> disks_;
+  std::map<LogIndex, uint64_t> digest_by_index_;
+  std::map<int64_t, std::vector<Event>> events_by_revision_;  // the complete history, keyed by revision
   int64_t compacted_revision_ = 0;
   std::map<std::string, int64_t> revision_by_value_;  // the revision that wrote each value
-  std::map<LeaseId, LeaseValidity> validity_;
+  std::map<LeaseId, LeaseValidity> lease_validity_;
   std::map<LeaseId, LeaseValidity> last_renewal_requests_;
   std::map<LeaseId, Instant> expired_at_;  // when each lease's expiry was first applied
 };

@@ -54,7 +54,7 @@ class NodeCluster::Watcher final : public WatchSink {
  public:
   Watcher(NodeCluster& cluster, size_t number) : cluster_(cluster), name_(std::to_string(number)) {}
   void attach() {
-    scheduled_ = false;
+    is_attach_scheduled_ = false;
     const size_t node = cluster_.pick_server();
     NodeServer* server = cluster_.server(node);
     if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
@@ -62,7 +62,7 @@ class NodeCluster::Watcher final : public WatchSink {
       return;
     }
     server_ = node;
-    attached_ = true;
+    is_attached_ = true;
     // If a revision was only partly received, resume from its beginning.
     if (position_.events == 0) {
       server->watch(*this, position_.revision + 1);
@@ -97,12 +97,12 @@ class NodeCluster::Watcher final : public WatchSink {
     }
   }
   void on_watch_lost() override {
-    attached_ = false;
+    is_attached_ = false;
     schedule_attach();
   }
   // Reconnects to another server.
   void switch_server() {
-    if (!attached_) return;
+    if (!is_attached_) return;
     NodeServer* server = cluster_.server(server_);
     if (server != nullptr) server->unwatch(*this);
     on_watch_lost();
@@ -113,15 +113,15 @@ class NodeCluster::Watcher final : public WatchSink {
 
  private:
   void schedule_attach() {
-    if (std::exchange(scheduled_, true)) return;
+    if (std::exchange(is_attach_scheduled_, true)) return;
     cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchRetryDelay, [this] { attach(); });
   }
   NodeCluster& cluster_;
   const std::string name_;
   NodeCheck::WatchPosition position_;
   size_t server_ = 0;
-  bool attached_ = false;
-  bool scheduled_ = false;
+  bool is_attached_ = false;
+  bool is_attach_scheduled_ = false;
 };
 
 NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result)
@@ -132,10 +132,10 @@ NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_fre
               .is_fault_free = is_fault_free}),
       random_(world.decisions().generator("node.cluster")),
       machines_(world.size()),
-      locks_(world, *this, check_, knobs_, result),
-      sessions_(world, *this, check_, locks_.check(), knobs_, result) {
+      lock_clients_(world, *this, check_, knobs_, result),
+      session_clients_(world, *this, check_, lock_clients_.check(), knobs_, result) {
   world_.set_host(this);
-  for (size_t node = 0; node < machines_.size(); ++node) ids_.push_back(SimNetwork::id_of(node));
+  for (size_t node = 0; node < machines_.size(); ++node) node_ids_.push_back(SimNetwork::id_of(node));
 }
 
 NodeCluster::~NodeCluster() {
@@ -154,7 +154,7 @@ void NodeCluster::on_start(size_t node) {
   machine.server->start();
 }
 
-void NodeCluster::note_counters(NodeServer& server) {
+void NodeCluster::add_server_counters(NodeServer& server) {
   if (server.replica() == nullptr) return;
   const node::ReplicaCounters& counters = server.replica()->counters();
   result_.counts["snapshots taken"] += counters.snapshots_taken;
@@ -164,22 +164,22 @@ void NodeCluster::note_counters(NodeServer& server) {
 
 void NodeCluster::on_stop(size_t node) {
   if (machines_[node].server == nullptr) return;
-  note_counters(*machines_[node].server);
+  add_server_counters(*machines_[node].server);
   if (const node::Replica* replica = machines_[node].server->replica()) {
     machines_[node].last_membership = replica->raft().membership();
   }
   machines_[node].server.reset();
-  machines_[node].lateness.reset();
+  machines_[node].lateness_check.reset();
 }
 
 void NodeCluster::count(RunResult& result) {
   for (MachineState& machine : machines_) {
-    if (machine.server != nullptr) note_counters(*machine.server);
+    if (machine.server != nullptr) add_server_counters(*machine.server);
   }
   result.counts["entries applied"] = check_.entries_applied();
   result.counts["leases expired"] = check_.leases_expired();
-  locks_.count(result);
-  sessions_.count(result);
+  lock_clients_.count(result);
+  session_clients_.count(result);
   for (const auto& watcher : watchers_)
     result.counts["revisions watched"] += static_cast<uint64_t>(watcher->last() - 1);
 }
@@ -196,7 +196,7 @@ size_t NodeCluster::pick_server(size_t except) {
 
 bool NodeCluster::is_member(size_t node) {
   const size_t leads = leader();
-  return leads == SIZE_MAX || machines_[leads].server->replica()->raft().membership().contains(ids_[node]);
+  return leads == SIZE_MAX || machines_[leads].server->replica()->raft().membership().contains(node_ids_[node]);
 }
 
 bool NodeCluster::is_caught_up(size_t node) {
@@ -227,16 +227,16 @@ void NodeCluster::start_clients() {
     clients_[i].server = pick_server();
     schedule_operation(i, random_.exponential(knobs_.mean_think_time));
   }
-  holders_.resize(knobs_.lease_clients);
-  for (size_t i = 0; i < holders_.size(); ++i) schedule_holder(i, random_.exponential(milliseconds(500)));
+  lease_holders_.resize(knobs_.lease_clients);
+  for (size_t i = 0; i < lease_holders_.size(); ++i) schedule_lease_holder(i, random_.exponential(milliseconds(500)));
   for (size_t i = 0; i < knobs_.watchers; ++i) {
     watchers_.push_back(std::make_unique<Watcher>(*this, i));
     watchers_.back()->attach();
   }
-  locks_.start();
-  sessions_.start();
+  lock_clients_.start();
+  session_clients_.start();
   check_lease_expiry();
-  change_members();
+  run_admin_action();
 }
 
 void NodeCluster::schedule_operation(size_t client, Duration after) {
@@ -245,7 +245,7 @@ void NodeCluster::schedule_operation(size_t client, Duration after) {
 
 void NodeCluster::begin_operation(size_t at) {
   Client& client = clients_[at];
-  if (!healed_machines_.empty() && client.done_since_heal >= kLivenessOperations) return;
+  if (!healed_machines_.empty() && client.operations_since_heal >= kLivenessOperations) return;
   if (!world_.is_running(client.server) || (!healed_machines_.empty() && !healed_machines_[client.server]))
     client.server = pick_server();
   using Kind = NodeOperation::Kind;
@@ -256,7 +256,7 @@ void NodeCluster::begin_operation(size_t at) {
                      : draw < knobs_.swap_percent + knobs_.delete_percent ? Kind::kDelete
                                                                           : Kind::kPut;
   }
-  if (operation.kind == Kind::kSwap) operation.expected = client.newest_seen[operation.key];
+  if (operation.kind == Kind::kSwap) operation.expected = client.newest_revisions[operation.key];
   if (operation.kind == Kind::kPut || operation.kind == Kind::kSwap) {
     operation.value = fmt::format("{}", ++value_counter_);
     operation.value.resize(std::max(operation.value.size(), knobs_.value_bytes), ' ');
@@ -307,7 +307,9 @@ void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& a
     }
     if (operation.outcome == NodeOutcome::kDone) {
       const bool gone = operation.kind == NodeOperation::Kind::kDelete;
-      client.newest_seen[operation.key] = gone ? 0 : operation.changed ? operation.revision : operation.mod_revision;
+      client.newest_revisions[operation.key] = gone                ? 0
+                                               : operation.changed ? operation.revision
+                                                                   : operation.mod_revision;
     }
   }
   if (late) return;
@@ -319,8 +321,8 @@ void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& a
     return;
   }
   ++result_.operations_acknowledged;
-  if (operation.kind != NodeOperation::Kind::kGet) ++writes_done_;
-  ++client.done_since_heal;
+  if (operation.kind != NodeOperation::Kind::kGet) ++completed_write_count_;
+  ++client.operations_since_heal;
   client.consecutive_rejections = 0;
   end_operation(at, NodeOutcome::kDone, random_.exponential(knobs_.mean_think_time));
 }
@@ -335,12 +337,12 @@ void NodeCluster::end_operation(size_t at, NodeOutcome outcome, Duration pause) 
 
 // --- Holders of leases.
 
-void NodeCluster::schedule_holder(size_t holder, Duration after) {
-  world_.scheduler().schedule(world_.now() + after, [this, holder] { step_holder(holder); });
+void NodeCluster::schedule_lease_holder(size_t holder, Duration after) {
+  world_.scheduler().schedule(world_.now() + after, [this, holder] { step_lease_holder(holder); });
 }
 
-void NodeCluster::step_holder(size_t at) {
-  LeaseHolder& holder = holders_[at];
+void NodeCluster::step_lease_holder(size_t at) {
+  LeaseHolder& holder = lease_holders_[at];
   if (!healed_machines_.empty()) return;  // leases are left to expire in the liveness phase
   holder.server = pick_server();
   holder.sent = world_.now();
@@ -368,14 +370,14 @@ void NodeCluster::step_holder(size_t at) {
       call(holder.server, [lease = holder.lease, done](NodeServer& server) { server.revoke(lease, done); });
     }
     holder.lease = LeaseId();
-    schedule_holder(at, random_.exponential(milliseconds(1000)));
+    schedule_lease_holder(at, random_.exponential(milliseconds(1000)));
     return;
   }
-  schedule_holder(at, holder.ttl / 3);
+  schedule_lease_holder(at, holder.ttl / 3);
 }
 
 void NodeCluster::handle_lease_response(size_t at, uint64_t request_number, bool grants, const NodeResponse& answer) {
-  LeaseHolder& holder = holders_[at];
+  LeaseHolder& holder = lease_holders_[at];
   if (holder.request_number != request_number || !holder.lease.is_set() || answer.outcome != NodeOutcome::kDone) return;
   if (grants) {
     if (answer.error != keyspace::ErrorId::kNone) return;
@@ -406,16 +408,16 @@ void NodeCluster::check_lease_expiry_on(size_t node) {
   MachineState& machine = machines_[node];
   node::Replica* replica = machine.server == nullptr ? nullptr : machine.server->replica();
   if (replica == nullptr || machine.server->is_dead() || !replica->lease_clock().is_leading()) {
-    machine.lateness.reset();
+    machine.lateness_check.reset();
     return;
   }
   const raft::Status status = replica->raft().status();
-  if (!machine.lateness || machine.leader_term != status.term) {
-    machine.lateness.emplace(knobs_.replica.leases);
+  if (!machine.lateness_check || machine.leader_term != status.term) {
+    machine.lateness_check.emplace(knobs_.replica.leases);
     machine.leader_term = status.term;
   }
   const Instant now = world_.machine(node).clock.now();
-  LeaseLateness::Sample sample{.now = now};
+  LeaseLatenessCheck::Sample sample{.now = now};
   for (const keyspace::LeaseInfo& lease : replica->keyspace().leases(LeaseId(INT64_MIN), kLeasesCheckedMax)) {
     sample.leases.push_back(
         {.id = lease.id, .ttl_ms = lease.ttl_ms, .remaining_ms = replica->lease_clock().remaining_ms(lease.id, now)});
@@ -427,13 +429,13 @@ void NodeCluster::check_lease_expiry_on(size_t node) {
   }
   sample.can_propose = !world_.machine(node).gate.is_frozen() && !status.transferring &&
                        !replica->keyspace().is_busy() && bytes <= knobs_.replica.raft.uncommitted_bytes_max;
-  const std::string wrong = machine.lateness->check(sample);
-  if (!wrong.empty()) check_.report_violation(fmt::format("server {}: {}", ids_[node], wrong));
+  const std::string wrong = machine.lateness_check->check(sample);
+  if (!wrong.empty()) check_.report_violation(fmt::format("server {}: {}", node_ids_[node], wrong));
 }
 
 // --- The administrator.
 
-void NodeCluster::change_members() {
+void NodeCluster::run_admin_action() {
   if (!healed_machines_.empty()) return;
   if (random_.chance(knobs_.transfer_per_thousand, 1000)) {
     for (size_t node = 0; node < machines_.size(); ++node) {
@@ -447,7 +449,7 @@ void NodeCluster::change_members() {
   }
   if (random_.chance(knobs_.membership_per_thousand, 1000)) {
     const size_t leads = leader();
-    if (leads != SIZE_MAX && world_.now() >= next_change_at_) change_membership(leads);
+    if (leads != SIZE_MAX && world_.now() >= next_membership_change_at_) change_membership(leads);
   }
   if (random_.chance(knobs_.clock_lease_per_thousand, 1000)) {
     const bool on = random_.chance(2, 3);
@@ -458,32 +460,32 @@ void NodeCluster::change_members() {
     // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
     int64_t revision = 0;
-    for (const auto& [key, newest_seen] : client.newest_seen) revision = std::max(revision, newest_seen);
+    for (const auto& [key, newest_revisions] : client.newest_revisions) revision = std::max(revision, newest_revisions);
     revision += random_.chance(1, 16) ? 1000 : 0;
     ++result_.counts["compactions asked"];
     call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeResponse&) {}); });
   }
   if (random_.chance(1, 8) && !watchers_.empty()) watchers_[random_.below(watchers_.size())]->switch_server();
-  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { change_members(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { run_admin_action(); });
 }
 
 // Sends a random change of the leader's membership to any server. Only one change is in flight at a time, because a
 // delayed change could give the machines that may lose data a majority.
 void NodeCluster::change_membership(size_t leads) {
   const Membership& current = machines_[leads].server->replica()->raft().membership();
-  const auto target = draw_membership_change(current, ids_, world_.parameters(), random_);
+  const auto target = draw_membership_change(current, node_ids_, world_.parameters(), random_);
   if (!target) return;
   const auto change = member_change_between(current, *target);
   if (!change) return;
   const size_t node = pick_server();
   ++result_.counts["membership changes asked"];
-  next_change_at_ = world_.now() + 3 * knobs_.replica.request_timeout;
+  next_membership_change_at_ = world_.now() + 3 * knobs_.replica.request_timeout;
   auto done = with_response_delay([this, node, change = *change](const NodeResponse& answer) {
     if (answer.outcome == NodeOutcome::kUnknown) {
       ++result_.counts["membership changes unknown"];
       return;
     }
-    next_change_at_ = world_.now();
+    next_membership_change_at_ = world_.now();
     const bool made = answer.outcome == NodeOutcome::kDone;
     ++result_.counts[made ? "membership changes made" : "membership changes refused"];
     if (made) check_membership_change(node, change);
@@ -519,18 +521,18 @@ std::vector<bool> NodeCluster::choose_machines_to_heal() {
     const node::Replica* replica = machine.server == nullptr ? nullptr : machine.server->replica();
     configurations.push_back(replica != nullptr ? replica->raft().membership() : machine.last_membership);
   }
-  return choose_quorums_to_heal(configurations, ids_, world_.parameters(), random_);
+  return choose_quorums_to_heal(configurations, node_ids_, world_.parameters(), random_);
 }
 
 void NodeCluster::begin_liveness_phase(const std::vector<bool>& core) {
   healed_machines_ = core;
   for (Client& client : clients_) {
-    client.done_since_heal = 0;
+    client.operations_since_heal = 0;
     client.consecutive_rejections = 0;
   }
   for (const auto& watcher : watchers_) watcher->switch_server();
-  locks_.begin_liveness_phase();
-  sessions_.begin_liveness_phase();
+  lock_clients_.begin_liveness_phase();
+  session_clients_.begin_liveness_phase();
   reconnect_stranded_clients();
 }
 
@@ -539,8 +541,8 @@ void NodeCluster::reconnect_stranded_clients() {
   for (const auto& watcher : watchers_) {
     if (!is_member(watcher->server()) || !healed_machines_[watcher->server()]) watcher->switch_server();
   }
-  locks_.reconnect_stranded_clients();
-  sessions_.reconnect_stranded_clients();
+  lock_clients_.reconnect_stranded_clients();
+  session_clients_.reconnect_stranded_clients();
   world_.scheduler().schedule(world_.now() + seconds(1), [this] { reconnect_stranded_clients(); });
 }
 
@@ -582,7 +584,7 @@ Duration NodeCluster::catch_up_time() {
   }
   const NetworkOptions& network = world_.parameters().network;
   const raft::Options& raft = knobs_.replica.raft;
-  const Duration round_trip = 2 * (network.delay_min + network.delay_mean) + world_.parameters().disk.sync_mean;
+  const Duration round_trip = 2 * (network.delay_min + network.delay_mean) + world_.parameters().disk.mean_sync_latency;
   const size_t chunks = bytes / knobs_.storage.chunk_bytes;
   // Assume that at most half of the network queue is in flight.
   const size_t messages = std::clamp<size_t>(network.queue_frames_max / 2, 1, raft.inflight_messages_max);
@@ -595,12 +597,12 @@ Duration NodeCluster::catch_up_time() {
 
 std::string NodeCluster::why_not_converged() {
   for (size_t i = 0; i < clients_.size(); ++i) {
-    if (clients_[i].done_since_heal < kLivenessOperations || clients_[i].operation != SIZE_MAX) {
-      return fmt::format("client {} has {} answers", i, clients_[i].done_since_heal);
+    if (clients_[i].operations_since_heal < kLivenessOperations || clients_[i].operation != SIZE_MAX) {
+      return fmt::format("client {} has {} answers", i, clients_[i].operations_since_heal);
     }
   }
-  if (std::string why = locks_.describe_pending_work(); !why.empty()) return why;
-  if (std::string why = sessions_.describe_pending_work(); !why.empty()) return why;
+  if (std::string why = lock_clients_.describe_pending_work(); !why.empty()) return why;
+  if (std::string why = session_clients_.describe_pending_work(); !why.empty()) return why;
   const size_t leads = leader();
   if (leads == SIZE_MAX) return "no leader";
   NodeServer& first = *machines_[leads].server;
@@ -615,7 +617,7 @@ std::string NodeCluster::why_not_converged() {
   size_t even = 0;
   size_t voters = 0;
   for (size_t node = 0; node < machines_.size(); ++node) {
-    const Member* member = membership.find(ids_[node]);
+    const Member* member = membership.find(node_ids_[node]);
     if (member == nullptr) continue;
     const bool votes = member->role == MemberRole::kVoter;
     voters += votes ? 1 : 0;

@@ -54,7 +54,7 @@ class NodeCluster final : public Host {
   // Returns the machine of the leader with the highest term, or SIZE_MAX if there is none.
   [[nodiscard]] size_t leader();
   // Returns the number of writes completed by the key-value clients.
-  [[nodiscard]] uint64_t writes_done() const { return writes_done_; }
+  [[nodiscard]] uint64_t completed_write_count() const { return completed_write_count_; }
   // Returns the highest latency of the requests made after `since`. An unanswered request counts until now.
   [[nodiscard]] Duration max_latency(Instant since) const;
 
@@ -72,19 +72,19 @@ class NodeCluster final : public Host {
 
  private:
   struct MachineState {
-    Boot boot;
+    BootNumber boot;
     std::unique_ptr<NodeServer> server;
     Membership last_membership;  // the server's membership when it last stopped
     // The lease expiry checker while this server is the leader, and the term that it belongs to.
-    std::optional<LeaseLateness> lateness;
+    std::optional<LeaseLatenessCheck> lateness_check;
     Term leader_term;
   };
   struct Client {
     size_t server = 0;
     size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
-    uint64_t done_since_heal = 0;
-    int consecutive_rejections = 0;              // consecutive rejected requests
-    std::map<std::string, int64_t> newest_seen;  // the newest revision that the client has seen of each key
+    uint64_t operations_since_heal = 0;
+    int consecutive_rejections = 0;                   // consecutive rejected requests
+    std::map<std::string, int64_t> newest_revisions;  // the newest revision that the client has seen of each key
   };
   // A client that repeatedly grants a lease, renews it for a while, and then revokes it or lets it expire.
   struct LeaseHolder {
@@ -101,18 +101,18 @@ class NodeCluster final : public Host {
   void begin_operation(size_t client);
   void handle_response(size_t client, size_t operation, const NodeResponse& answer);
   void end_operation(size_t client, NodeOutcome outcome, Duration pause);
-  void schedule_holder(size_t holder, Duration after);
-  void step_holder(size_t holder);
+  void schedule_lease_holder(size_t holder, Duration after);
+  void step_lease_holder(size_t holder);
   void reconnect_stranded_clients();
   void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
-  void change_members();
+  void run_admin_action();
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);
   // Returns false if the node is not in the leader's membership.
   [[nodiscard]] bool is_member(size_t node);
   void check_lease_expiry();
   void check_lease_expiry_on(size_t node);
-  void note_counters(NodeServer& server);
+  void add_server_counters(NodeServer& server);
 
   World& world_;
   const NodeKnobs knobs_;
@@ -120,17 +120,17 @@ class NodeCluster final : public Host {
   NodeCheck check_;
   Random random_;
   std::vector<MachineState> machines_;
-  std::vector<NodeId> ids_;  // the node id of each machine
+  std::vector<NodeId> node_ids_;  // the node id of each machine
   std::vector<Client> clients_;
-  std::vector<LeaseHolder> holders_;
+  std::vector<LeaseHolder> lease_holders_;
   std::vector<std::unique_ptr<Watcher>> watchers_;
   std::vector<NodeOperation> operations_;
-  LockClients locks_;
-  SessionClients sessions_;
+  LockClients lock_clients_;
+  SessionClients session_clients_;
   std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
   // No new membership change starts before this time, because an unanswered one may still take effect.
-  Instant next_change_at_{};
-  uint64_t writes_done_ = 0;
+  Instant next_membership_change_at_{};
+  uint64_t completed_write_count_ = 0;
   uint64_t value_counter_ = 0;
   int64_t last_lease_id_ = 0;
 };

@@ -36,18 +36,18 @@ std::string prefix_range_end(const std::string& prefix) {
 
 node::StorageOptions storage_options(const NodeKnobs& knobs, size_t node) {
   node::StorageOptions options = knobs.storage;
-  options.owner = {.cluster = kNodeCluster, .node = SimNetwork::id_of(node)};
+  options.owner = {.cluster = kNodeClusterId, .node = SimNetwork::id_of(node)};
   return options;
 }
 
 }  // namespace
 
-NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, Boot boot)
+NodeServer::NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber boot)
     : world_(world), check_(check), knobs_(knobs), node_(node), id_(SimNetwork::id_of(node)), boot_(boot) {}
 
 NodeServer::~NodeServer() {
   if (verbose_logging) log_verbose("ends: " + describe());
-  dead_ = true;  // keeps the calls cancelled below from scheduling more work
+  is_dead_ = true;  // keeps the calls cancelled below from scheduling more work
   service_.reset();
   for (Watch& watch : watches_) watch.sink->on_watch_lost();
   for (const auto& [stream, sink] : session_sinks_) sink->on_stream_lost();
@@ -63,13 +63,13 @@ bool NodeServer::is_verbose() {
 }
 
 void NodeServer::log_verbose(const std::string& what) const {
-  const int64_t at = (world_.now() - Scheduler::kStart).count() / 1000;
+  const int64_t at = (world_.now() - Scheduler::kStartTime).count() / 1000;
   std::fputs(fmt::format("{:>12} {}/{} {}\n", at, id_, boot_, what).c_str(), stderr);
 }
 
 void NodeServer::crash_and_restart() {
-  if (dead_) return;
-  dead_ = true;
+  if (is_dead_) return;
+  is_dead_ = true;
   // Crash only when the failed disk call completes, so that the calls before it take effect.
   world_.schedule_after_disk(node_, [this] { world_.request_crash(node_, CrashMode::kPowerLoss, kRestartDelay); });
 }
@@ -88,7 +88,7 @@ bool NodeServer::continue_or_crash(const Error& error) {
 void NodeServer::install_cluster(World& world, NodeCheck& check, const NodeKnobs& knobs) {
   std::vector<NodeId> voters;
   for (size_t node = 0; node < world.size(); ++node) {
-    if (!knobs.spare[node]) voters.push_back(SimNetwork::id_of(node));
+    if (!knobs.is_spare[node]) voters.push_back(SimNetwork::id_of(node));
   }
   const Membership membership = Membership::of_voters(voters);
   for (const NodeId voter : voters) initialize_disk(world, check, knobs, SimNetwork::index_of(voter), membership);
@@ -100,19 +100,19 @@ void NodeServer::initialize_disk(World& world, NodeCheck& check, const NodeKnobs
                                  const Membership& membership) {
   SimDisk& disk = world.machine(node).disk;
   // Disable disk faults during initialization.
-  const PerFault<uint32_t> rates = disk.per_million();
-  disk.per_million() = {};
+  const PerFault<uint32_t> rates = disk.faults_per_million();
+  disk.faults_per_million() = {};
   auto opened = node::Storage::open(disk, world.machine(node).clock, storage_options(knobs, node));
   ASSERT_MSG(opened.has_value(), "{}", opened.error().message);
   opened->storage->add(
-      node::PersistJob{.group = kNodeGroup,
+      node::PersistJob{.group = kNodeGroupId,
                        .sequence = WriteSequence(1),
-                       .batch = node::Storage::bootstrap_batch(kNodeGroup, SimNetwork::id_of(node), membership)});
+                       .batch = node::Storage::bootstrap_batch(kNodeGroupId, SimNetwork::id_of(node), membership)});
   std::vector<node::StorageResult> results;
   const Status worked = opened->storage->work(results);
   ASSERT_MSG(worked.has_value(), "{}", worked.error().message);
-  disk.per_million() = rates;
-  const Recovered state = node::Storage::bootstrap_state(kNodeGroup, SimNetwork::id_of(node), membership);
+  disk.faults_per_million() = rates;
+  const RecoveredState state = node::Storage::bootstrap_state(kNodeGroupId, SimNetwork::id_of(node), membership);
   check.note_written(SimNetwork::id_of(node).value(), WriteSequence(1), {.vote = state.vote, .last = state.last});
   check.note_durable(SimNetwork::id_of(node).value(), WriteSequence(1));
 }
@@ -125,8 +125,8 @@ void NodeServer::start() {
     return;
   }
   storage_ = std::move(opened->storage);
-  node::RecoveredReplica found{.recovered = {.group = kNodeGroup}};
-  const auto at = opened->replicas.find(kNodeGroup);
+  node::RecoveredReplica found{.recovered = {.group = kNodeGroupId}};
+  const auto at = opened->replicas.find(kNodeGroupId);
   if (at != opened->replicas.end()) {
     found = std::move(at->second);
   } else {
@@ -138,8 +138,8 @@ void NodeServer::start() {
                             to_string(found.recovered.certainty), found.recovered.vote.term,
                             raft::describe(found.recovered.last), raft::describe(found.recovered.snapshot.last),
                             recovery.segments, recovery.batches, recovery.created ? ", new" : "",
-                            opened->discarded ? ", discarded: " + opened->discard_reason : ""));
-    for (const wal::Finding& finding : recovery.findings) {
+                            opened->data_discarded ? ", discarded: " + opened->discard_reason : ""));
+    for (const wal::DamageFinding& finding : recovery.findings) {
       log_verbose(fmt::format("  segment {} slot {} sectors {}-{}: {}", finding.sequence, finding.slot,
                               finding.from_sector, finding.to_sector, finding.what));
     }
@@ -152,24 +152,24 @@ void NodeServer::start() {
 void NodeServer::start_replica(node::RecoveredReplica found) {
   check_.note_started(id_.value());
   node::ReplicaOptions options = knobs_.replica;
-  options.raft.group = kNodeGroup;
+  options.raft.group = kNodeGroupId;
   options.raft.self = id_;
   options.raft.boot = boot_;
   options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? node::kFeatureLevelMax : 1;
   options.raft.seed = world_.decisions().generator("node.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (found.keyspace->applied().value() > 0) {
-    check_.note_state(id_.value(), found.keyspace->applied(), found.keyspace->digest());
+    check_.note_state_digest(id_.value(), found.keyspace->applied(), found.keyspace->digest());
   }
   node::ReplicaHost& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
-  const api::ServiceOptions service{.cluster = kNodeCluster, .self = id_, .seed = options.raft.seed};
+  const api::ServiceOptions service{.cluster = kNodeClusterId, .self = id_, .seed = options.raft.seed};
   if (knobs_.runs_full_api) {
     service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { schedule_turn(); });
   } else {
     replica_->set_clients(*this);
     context_ = std::make_unique<api::Context>(service, *replica_, world_.machine(node_).clock);
-    sessions_ = std::make_unique<api::SessionsHost>(*context_, knobs_.sessions);
-    groups_ = std::make_unique<api::GroupFeeds>(*context_);
+    sessions_host_ = std::make_unique<api::SessionsHost>(*context_, knobs_.sessions);
+    group_feeds_ = std::make_unique<api::GroupFeeds>(*context_);
   }
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   replica_->start(now());
@@ -179,7 +179,7 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
 // --- Event loop
 
 void NodeServer::schedule_turn(Duration after) {
-  if (turn_scheduled_ || dead_ || replica_ == nullptr) return;
+  if (turn_scheduled_ || is_dead_ || replica_ == nullptr) return;
   turn_scheduled_ = true;
   world_.scheduler().schedule(world_.machine(node_).gate, world_.now() + after, [this] {
     turn_scheduled_ = false;
@@ -188,18 +188,18 @@ void NodeServer::schedule_turn(Duration after) {
 }
 
 void NodeServer::run_loop_turn() {
-  if (dead_) return;
+  if (is_dead_) return;
   replica_->tick(now());
   replica_->flush(now());
-  if (state_replaced_) {
-    state_replaced_ = false;
-    check_.note_state(id_.value(), replica_->applied(), replica_->keyspace().digest());
+  if (needs_digest_check_) {
+    needs_digest_check_ = false;
+    check_.note_state_digest(id_.value(), replica_->applied(), replica_->keyspace().digest());
   }
   check_.note_status(id_.value(), replica_->raft().status());
   bool more = serve_clients();
   more = replica_->has_work() || more;
-  if (!replica_->keyspace().is_busy()) more = replica_->keyspace().run_background() || more;
-  if (replica_->keyspace().watches().has_ready()) more = true;
+  if (!replica_->keyspace().is_busy()) more = replica_->keyspace().run_background_slice() || more;
+  if (replica_->keyspace().watch_hub().has_ready_streams()) more = true;
   for (const Watch& watch : watches_) more |= watch.needs_poll;
   if (more) schedule_turn(kBusyTurnDuration);
   arm_timer();
@@ -210,8 +210,8 @@ bool NodeServer::serve_clients() {
     run_storage_jobs();
     return service_->turn_end(now());
   }
-  sessions_->turn_end(now());
-  const bool more = sessions_->has_work();
+  sessions_host_->turn_end(now());
+  const bool more = sessions_host_->has_work();
   run_storage_jobs();
   send_watch_responses();
   serve_groups();
@@ -235,7 +235,7 @@ void NodeServer::arm_timer() {
 
 Instant NodeServer::next_deadline() const {
   if (service_ != nullptr) return std::min(replica_->next_deadline(), service_->next_deadline());
-  const Instant next = std::min(replica_->next_deadline(), sessions_->next_deadline());
+  const Instant next = std::min(replica_->next_deadline(), sessions_host_->next_deadline());
   return group_calls_.empty() ? next : std::min(next, context_->next_deadline());
 }
 
@@ -251,7 +251,7 @@ void NodeServer::store(node::StorageJob job) {
 }
 
 void NodeServer::run_storage_jobs() {
-  if (disk_busy_ || dead_) return;
+  if (disk_busy_ || is_dead_) return;
   for (node::StorageJob& job : std::exchange(pending_jobs_, {})) storage_->add(std::move(job));
   if (!storage_->has_work()) {
     schedule_idle_work(kIdleDelay);
@@ -277,7 +277,7 @@ void NodeServer::run_storage_jobs() {
 }
 
 void NodeServer::on_disk_jobs_done(std::vector<node::StorageResult> results) {
-  if (dead_) return;
+  if (is_dead_) return;
   for (node::StorageResult& result : results) {
     if (const auto* persisted = std::get_if<node::WritePersisted>(&result)) {
       check_.note_durable(id_.value(), persisted->sequence);
@@ -293,9 +293,9 @@ void NodeServer::schedule_idle_work(Duration after) {
   idle_work_scheduled_ = true;
   world_.schedule_at_local_time(node_, now() + after, [this, works = storage_run_count_] {
     idle_work_scheduled_ = false;
-    if (dead_ || disk_busy_) return;
+    if (is_dead_ || disk_busy_) return;
     std::vector<node::StorageResult> results;
-    const Result<bool> more = storage_->idle(works == storage_run_count_, results);
+    const Result<bool> more = storage_->run_idle_work(works == storage_run_count_, results);
     if (!more) {
       (void)continue_or_crash(more.error());
       return;
@@ -305,7 +305,7 @@ void NodeServer::schedule_idle_work(Duration after) {
     world_.schedule_after_disk(node_, [this, shared, again = *more] {
       disk_busy_ = false;
       on_disk_jobs_done(std::move(*shared));
-      if (again || storage_->wants_idle_mark()) {
+      if (again || storage_->needs_idle_mark()) {
         schedule_idle_work(kIdleDelay);
       } else if (const auto pause = storage_->space_retry_delay()) {
         schedule_idle_work(*pause);
@@ -329,19 +329,19 @@ void NodeServer::on_unsupported_feature_level(uint64_t level) {
 }
 
 void NodeServer::on_frame(NodeId from, ByteView frame) {
-  if (dead_) return;
+  if (is_dead_) return;
   replica_->on_frame(now(), from, frame);
   schedule_turn();
 }
 
 void NodeServer::on_link_up(NodeId peer) {
-  if (dead_) return;
+  if (is_dead_) return;
   replica_->on_link_up(now(), peer);
   schedule_turn();
 }
 
 void NodeServer::on_link_broken(NodeId peer) {
-  if (dead_) return;
+  if (is_dead_) return;
   replica_->on_link_broken(now(), peer);
   schedule_turn();
 }
@@ -364,7 +364,7 @@ void NodeServer::deliver_response(node::RequestId request_id, const NodeResponse
 }
 
 void NodeServer::write(const keyspace::CommandHeader& header, const std::string& body, Done done, Request::Kind kind) {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   const node::RequestId request_id = add_request({.kind = kind, .done = std::move(done)});
   replica_->write(now(), request_id, header, body);
 }
@@ -414,7 +414,7 @@ void NodeServer::claim(const std::string& prefix, const std::string& key, const 
 }
 
 void NodeServer::read_lock(const std::string& prefix, const std::string& key, Done done) {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->read(
       now(), add_request({.kind = Request::Kind::kReadLock, .key = key, .prefix = prefix, .done = std::move(done)}));
 }
@@ -435,7 +435,7 @@ void NodeServer::compact(int64_t revision, Done done) {
 void NodeServer::set_clock_lease_reads(bool on) {
   keyspace::InternalCommand command;
   command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut,
-                                .key = node::kClockLeaseReadsRecord,
+                                .key = node::kClockLeaseReadsSettingKey,
                                 .value = on ? node::kSettingOn : node::kSettingOff});
   std::string body;
   keyspace::encode(command, body);
@@ -457,37 +457,37 @@ void NodeServer::revoke(LeaseId lease, Done done) {
 }
 
 void NodeServer::get(const std::string& key, Done done) {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->read(now(), add_request({.kind = Request::Kind::kRead, .key = key, .done = std::move(done)}));
 }
 
 void NodeServer::keep_alive(LeaseId lease, Done done) {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->keep_alive(now(), add_request({.kind = Request::Kind::kKeepAlive, .done = std::move(done)}), {lease});
 }
 
 void NodeServer::inspect(std::function<void(const keyspace::View&)> callback) {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->read(now(), add_request({.kind = Request::Kind::kInspect,
                                      .inspect_callback = std::move(callback),
                                      .done = [](const NodeResponse&) {}}));
 }
 
 void NodeServer::transfer() {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   (void)replica_->transfer(now(), NodeId());
   schedule_turn();
 }
 
 void NodeServer::retire() {
-  if (dead_ || replica_ == nullptr) return;
+  if (is_dead_ || replica_ == nullptr) return;
   replica_->prepare_shutdown(now());
   schedule_turn();
 }
 
 void NodeServer::change_members(const node::MemberChange& change, Done done) {
-  if (dead_ || replica_ == nullptr) return;
-  replica_->change_members(now(), add_request({.kind = Request::Kind::kChange, .done = std::move(done)}), change);
+  if (is_dead_ || replica_ == nullptr) return;
+  replica_->change_members(now(), add_request({.kind = Request::Kind::kMemberChange, .done = std::move(done)}), change);
 }
 
 void NodeServer::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
@@ -561,9 +561,10 @@ void NodeServer::on_keep_alive_refused(node::RequestId request_id, node::Request
   if (reject_api_request(request_id, api::error_of(refusal))) return;
   deliver_response(request_id, {.outcome = NodeOutcome::kRefused});
 }
-void NodeServer::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+void NodeServer::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
   if (is_api_request(request_id)) {
-    if (api::Waiter* waiter = context_->requests().take_waiter(request_id)) waiter->on_kept_alive(request_id, ttl_ms);
+    if (api::Waiter* waiter = context_->requests().take_waiter(request_id))
+      waiter->on_keep_alive_done(request_id, ttl_ms);
     return;
   }
   deliver_response(request_id, {.outcome = NodeOutcome::kDone, .ttl_ms = ttl_ms.front()});
@@ -631,49 +632,49 @@ std::pair<int64_t, std::string> NodeServer::first_claim_in(const keyspace::Range
 void NodeServer::on_applied(const keyspace::Effects&) {
   keyspace::Keyspace& keyspace = replica_->keyspace();
   check_.note_applied(id_.value(), world_.now(), replica_->raft().entry(keyspace.applied()), keyspace);
-  sessions_->on_entry();
+  sessions_host_->on_entry_applied();
 }
 
 // --- Sessions.
 
 layers::StreamId NodeServer::open_session_stream(std::shared_ptr<SessionSink> sink) {
-  if (dead_ || sessions_ == nullptr) return 0;
-  const std::optional<layers::StreamId> stream = sessions_->open(*sink);
+  if (is_dead_ || sessions_host_ == nullptr) return 0;
+  const std::optional<layers::StreamId> stream = sessions_host_->open(*sink);
   if (!stream) return 0;
   session_sinks_.emplace(*stream, std::move(sink));
   return *stream;
 }
 
 void NodeServer::send_session_request(layers::StreamId stream, const v1::SessionRequest& request) {
-  if (dead_ || !session_sinks_.contains(stream)) return;
-  sessions_->request(stream, request);
+  if (is_dead_ || !session_sinks_.contains(stream)) return;
+  sessions_host_->request(stream, request);
   schedule_turn();
 }
 
 void NodeServer::identify_session(layers::StreamId stream, const v1::SessionIdentity& identity) {
-  if (dead_ || !session_sinks_.contains(stream)) return;
-  sessions_->attach_for_call(stream, identity);
+  if (is_dead_ || !session_sinks_.contains(stream)) return;
+  sessions_host_->attach_for_call(stream, identity);
   schedule_turn();
 }
 
 void NodeServer::withdraw_session_request(layers::StreamId stream, SessionId session, uint64_t sequence) {
-  if (dead_ || !session_sinks_.contains(stream)) return;
-  sessions_->withdraw(stream, session, sequence);
+  if (is_dead_ || !session_sinks_.contains(stream)) return;
+  sessions_host_->withdraw(stream, session, sequence);
   schedule_turn();
 }
 
 void NodeServer::close_session_stream(layers::StreamId stream) {
-  if (dead_ || session_sinks_.erase(stream) == 0) return;
-  sessions_->close(stream);
+  if (is_dead_ || session_sinks_.erase(stream) == 0) return;
+  sessions_host_->close(stream);
   schedule_turn();
 }
 
 // --- Groups.
 
 bool NodeServer::watch_group(const std::shared_ptr<GroupCall>& call, const v1::WatchGroup& request) {
-  if (dead_ || groups_ == nullptr) return false;
+  if (is_dead_ || group_feeds_ == nullptr) return false;
   group_calls_.push_back(call);
-  call->begin(api::make_group_call(*context_, *groups_, *call, api::Method::kGroupsWatch), request);
+  call->begin(api::make_group_call(*context_, *group_feeds_, *call, api::Method::kGroupsWatch), request);
   schedule_turn();
   return true;
 }
@@ -686,7 +687,7 @@ void NodeServer::unwatch_group(const std::shared_ptr<GroupCall>& call) {
 void NodeServer::serve_groups() {
   if (group_calls_.empty()) return;
   context_->turn_end(now());
-  groups_->turn_end();
+  group_feeds_->turn_end();
   std::erase_if(group_calls_, [](const std::shared_ptr<GroupCall>& call) {
     if (!call->is_finished()) return false;
     call->end();
@@ -706,13 +707,13 @@ void NodeServer::watch_key(WatchSink& sink, const std::string& key, int64_t from
   watch(sink, {.key = key, .start_revision = from_revision});
 }
 
-void NodeServer::watch(WatchSink& sink, const keyspace::WatchCreate& create) {
-  if (dead_ || replica_ == nullptr) {
+void NodeServer::watch(WatchSink& sink, const keyspace::WatchCreateParams& create) {
+  if (is_dead_ || replica_ == nullptr) {
     sink.on_watch_lost();
     return;
   }
   Watch& watch = watches_.emplace_back(
-      Watch{.sink = &sink, .stream = std::make_unique<keyspace::WatchStream>(replica_->keyspace().watches())});
+      Watch{.sink = &sink, .stream = std::make_unique<keyspace::WatchStream>(replica_->keyspace().watch_hub())});
   watch.stream->create(create);
   schedule_turn();
 }
@@ -731,10 +732,10 @@ void NodeServer::on_state_loaded() {
   }
 }
 
-void NodeServer::on_state_replaced() {
-  state_replaced_ = true;
-  context_->on_state_replaced();
-  sessions_->on_state_replaced();
+void NodeServer::before_state_replaced() {
+  needs_digest_check_ = true;
+  context_->before_state_replaced();
+  sessions_host_->before_state_replaced();
   for (Watch& watch : std::exchange(watches_, {})) {
     watch.stream.reset();
     watch.sink->on_watch_lost();
@@ -744,7 +745,7 @@ void NodeServer::on_state_replaced() {
 void NodeServer::send_watch_responses() {
   // As in a real server, a stream is polled when it is new, when the hub reports it ready, and while it has more to
   // send.
-  for (const keyspace::WatchStream* named : replica_->keyspace().watches().take_ready()) {
+  for (const keyspace::WatchStream* named : replica_->keyspace().watch_hub().take_ready_streams()) {
     if (context_->streams().wake(*named)) continue;
     for (Watch& watch : watches_)
       if (watch.stream.get() == named) watch.needs_poll = true;

@@ -24,8 +24,8 @@ namespace conclave::sim {
 
 class ServiceHost;
 
-inline constexpr GroupId kNodeGroup{1};
-inline constexpr ClusterId kNodeCluster{77};
+inline constexpr GroupId kNodeGroupId{1};
+inline constexpr ClusterId kNodeClusterId{77};
 
 // The state of a lock under etcd's recipe, as one client sees it.
 struct LockView {
@@ -94,7 +94,7 @@ struct NodeKnobs {
   uint64_t upgrade_at_boot =
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;
-  std::vector<bool> spare;  // machines outside the first configuration
+  std::vector<bool> is_spare;  // machines outside the first configuration
   // Servers run the whole api::Service. Clients then call NodeServer::service(), and none of the other entry points.
   bool runs_full_api = false;
 };
@@ -103,7 +103,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
  public:
   using Done = std::function<void(const NodeResponse&)>;
 
-  NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, Boot boot);
+  NodeServer(World& world, NodeCheck& check, const NodeKnobs& knobs, size_t node, BootNumber boot);
   ~NodeServer() override;
 
   // Recovers from the disk. The replica starts once the simulated disk calls complete.
@@ -160,7 +160,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   [[nodiscard]] node::Replica* replica() { return replica_.get(); }
   // Returns null until the server has started, and always unless NodeKnobs::runs_full_api is set.
   [[nodiscard]] ServiceHost* service() { return service_.get(); }
-  [[nodiscard]] bool is_dead() const { return dead_; }
+  [[nodiscard]] bool is_dead() const { return is_dead_; }
   [[nodiscard]] std::string describe() const;
   // Makes all servers in this process log their starts and recovered state to stderr.
   static void set_verbose(bool verbose);
@@ -181,7 +181,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
       kReadLock,
       kInspect,
       kKeepAlive,
-      kChange
+      kMemberChange
     } kind = Kind::kWrite;
     std::string key;
     std::string prefix;  // used by kReadLock
@@ -205,13 +205,13 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   void on_write_unknown(node::RequestId request_id) override;
   void on_read_ready(node::RequestId request_id) override;
   void on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
   void on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
   void on_change_done(node::RequestId request_id) override;
   void on_change_refused(node::RequestId request_id, node::ChangeRefusal refusal) override;
   void on_change_unknown(node::RequestId request_id) override;
   void on_applied(const keyspace::Effects& effects) override;
-  void on_state_replaced() override;
+  void before_state_replaced() override;
   void on_state_loaded() override;
   void on_role_changed(const raft::Status& status) override { context_->role().update(context_->now(), status); }
 
@@ -238,7 +238,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   node::RequestId add_request(Request request);
   void write(const keyspace::CommandHeader& header, const std::string& body, Done done,
              Request::Kind kind = Request::Kind::kWrite);
-  void watch(WatchSink& sink, const keyspace::WatchCreate& create);
+  void watch(WatchSink& sink, const keyspace::WatchCreateParams& create);
   void read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer);
   [[nodiscard]] LockView read_lock_view(const Request& request);
   // The create revision and key of the first claim in this range; zero if there is none.
@@ -249,8 +249,8 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   const NodeKnobs& knobs_;
   const size_t node_;
   const NodeId id_;
-  const Boot boot_;
-  bool dead_ = false;
+  const BootNumber boot_;
+  bool is_dead_ = false;
 
   std::unique_ptr<node::Storage> storage_;
   std::vector<node::StorageJob> pending_jobs_;  // jobs that wait for the disk to become idle
@@ -258,12 +258,12 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   bool idle_work_scheduled_ = false;
   uint64_t storage_run_count_ = 0;
   std::unique_ptr<node::Replica> replica_;
-  bool state_replaced_ = false;  // a snapshot replaced the state, and its digest has not been checked yet
+  bool needs_digest_check_ = false;  // a snapshot replaced the state, and its digest has not been checked yet
   // The parts of the real API layer that serve sessions and groups, and their open streams.
   std::unique_ptr<api::Context> context_;
-  std::unique_ptr<api::SessionsHost> sessions_;
+  std::unique_ptr<api::SessionsHost> sessions_host_;
   std::map<layers::StreamId, std::shared_ptr<SessionSink>> session_sinks_;
-  std::unique_ptr<api::GroupFeeds> groups_;
+  std::unique_ptr<api::GroupFeeds> group_feeds_;
   std::vector<std::shared_ptr<GroupCall>> group_calls_;
   std::unique_ptr<ServiceHost> service_;  // takes the place of the context, sessions and groups
 

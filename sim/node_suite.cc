@@ -29,7 +29,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   static constexpr uint64_t kPerDigest[] = {1, 16, 1024};
   knobs.replica.entries_per_digest = kPerDigest[random.below(3)];
   static constexpr uint64_t kLogBytes[] = {2048, 16'384, 131'072};
-  knobs.replica.snapshot_log_bytes = kLogBytes[random.below(3)];
+  knobs.replica.snapshot_threshold_bytes = kLogBytes[random.below(3)];
   static constexpr size_t kPending[] = {1, 4096, 65'536};
   knobs.replica.snapshot_bytes_pending_max = kPending[random.below(3)];
   knobs.storage.segment_bytes = wal::kSegmentBytesMin << (2 * random.below(3));
@@ -68,7 +68,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
     knobs.replica.leases.expiries_per_second = random.between(uint64_t{10}, 100);
     knobs.replica.leases.inherited_expiries_per_second = random.between(uint64_t{2}, 20);
   }
-  knobs.spare = draw_knobs(parameters).spare;
+  knobs.is_spare = draw_knobs(parameters).is_spare;
   if (random.coin()) knobs.membership_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   if (random.chance(2, 3)) knobs.transfer_per_thousand = static_cast<uint32_t>(random.between(uint64_t{10}, 200));
   // Leader lease reads are safe only if clock drift is bounded.
@@ -90,7 +90,7 @@ std::string describe(const NodeKnobs& knobs) {
       " | election={}ms uncommitted={} per-turn={} snapshot={} segment={} chunk={} clients={} leases={} "
       "lock-clients={} locks={} session-clients={}x{}",
       to_milliseconds(knobs.replica.raft.election_timeout), knobs.replica.raft.uncommitted_bytes_max,
-      knobs.replica.entries_per_turn, knobs.replica.snapshot_log_bytes, knobs.storage.segment_bytes,
+      knobs.replica.entries_per_turn, knobs.replica.snapshot_threshold_bytes, knobs.storage.segment_bytes,
       knobs.storage.chunk_bytes, knobs.clients, knobs.lease_clients, knobs.lock_clients, knobs.locks,
       knobs.session_clients, knobs.sessions_per_client);
 }
@@ -107,14 +107,14 @@ RunResult run_node_cluster(RunContext& context, const SwarmParameters& parameter
   Nemesis nemesis(world);
   cluster.install();
   cluster.start_clients();
-  TwoPhases phases = make_phases(cluster, parameters, context.time,
+  RunPhases phases = make_phases(cluster, parameters, context.time,
                                  std::max<Duration>(seconds(60), 30 * knobs.replica.raft.election_timeout));
   phases.extra_liveness_time = [&] { return cluster.catch_up_time(); };
   if (options.heals_all_nodes) {
     phases.choose_machines_to_heal = [&] { return std::vector<bool>(cluster.choose_machines_to_heal().size(), true); };
   }
   run_two_phases(world, nemesis, phases, result);
-  result.time_under_load = std::min(result.simulated, context.time);
+  result.time_under_load = std::min(result.simulated_time, context.time);
   cluster.count(result);
   if (cluster.check().has_silent_loss()) {
     count_silent_loss(parameters, result);
@@ -131,13 +131,13 @@ RunResult run_node(RunContext& context) {
     // Use default settings without faults, for measuring the simulator's speed.
     const SwarmParameters parameters = fault_free_parameters(context.seed, context.setting("nodes", 3));
     NodeKnobs knobs;
-    knobs.spare.assign(parameters.nodes, false);
+    knobs.is_spare.assign(parameters.nodes, false);
     knobs.mean_think_time = milliseconds(80);
     // Use small segments, or zero-filling them on the simulated disk would dominate the measurement.
     knobs.storage.segment_bytes = uint64_t{1} << 20;
     return run_node_cluster(context, parameters, knobs, {.is_fault_free = true});
   }
-  const SwarmParameters parameters = draw_swarm(context.seed, SwarmLimits::everything());
+  const SwarmParameters parameters = draw_swarm_parameters(context.seed, SwarmLimits::everything());
   return run_node_cluster(context, parameters, draw_node_knobs(parameters), {});
 }
 
@@ -156,13 +156,13 @@ FaultSet damage_faults() {
 // Damages one replica's disk at random under load, and cuts the power of one or all machines. No data may be lost, and
 // every server must repair itself by the end.
 RunResult run_damage(RunContext& context) {
-  SwarmParameters parameters =
-      draw_swarm(context.seed, {.nodes_min = 3, .nodes_max = 5, .allowed = damage_faults(), .unbounded_percent = 0});
+  SwarmParameters parameters = draw_swarm_parameters(
+      context.seed, {.nodes_min = 3, .nodes_max = 5, .allowed = damage_faults(), .unbounded_damage_percent = 0});
   const size_t victim = context.seed % parameters.nodes;
   for (size_t node = 0; node < parameters.nodes; ++node) parameters.damageable[node] = node == victim;
   NodeKnobs knobs = draw_node_knobs(parameters);
   knobs.membership_per_thousand = 0;
-  knobs.spare.assign(parameters.nodes, false);
+  knobs.is_spare.assign(parameters.nodes, false);
   return run_node_cluster(context, parameters, knobs, {.heals_all_nodes = true});
 }
 
@@ -172,20 +172,20 @@ void add_node_suite() {
   Suite suite{
       .name = "node", .description = "full servers and etcd clients under every kind of fault", .run = &run_node};
   suite.expected = SwarmLimits::everything().allowed;
-  suite.mark_files = {"src/node/"};
-  suite.rare_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
-                      // This suite has no sessions, long leases or API-only reads. The layers suite and node_test cover
-                      // them.
-                      "lingering_end_again", "long_lease_renewed", "read_here_without_leader", "storage_discarded",
-                      "storage_older_snapshot_serves", "storage_transfer_was_bad", "storage_snapshot_without_space",
-                      "storage_transfer_without_space"};
-  suite.last_seed = 100;
+  suite.coverage_mark_files = {"src/node/"};
+  suite.rare_coverage_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
+                               // This suite has no sessions, long leases or API-only reads. The layers suite and
+                               // node_test cover them.
+                               "lingering_end_again", "long_lease_renewed", "read_here_without_leader",
+                               "storage_discarded", "storage_older_snapshot_serves", "storage_transfer_was_bad",
+                               "storage_snapshot_without_space", "storage_transfer_without_space"};
+  suite.default_last_seed = 100;
   add_suite(std::move(suite));
   Suite damage{.name = "node-damage",
                .description = "full servers, one of which has a disk that loses and corrupts data",
                .run = &run_damage};
   damage.expected = damage_faults();
-  damage.last_seed = 100;
+  damage.default_last_seed = 100;
   add_suite(std::move(damage));
 }
 

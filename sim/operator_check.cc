@@ -10,9 +10,9 @@ namespace conclave::sim {
 
 void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
   // A real expiry carries the leader's term. An operator's kill does not.
-  is_kill_ = command.header.kind == keyspace::CommandKind::kLeaseExpire && command.header.term == Term();
+  was_last_command_kill_ = command.header.kind == keyspace::CommandKind::kLeaseExpire && command.header.term == Term();
   std::vector<LeaseId> leases;
-  if (is_kill_ && !keyspace::decode_expire(command.body, leases))
+  if (was_last_command_kill_ && !keyspace::decode_expire(command.body, leases))
     check_.report_violation("a lease expiry command cannot be decoded");
   for (const LeaseId lease : leases) {
     ++killed_session_count_;
@@ -20,9 +20,9 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
       check_.report_violation(fmt::format("{} was killed without an operator request", lease));
   }
   for (const NodeCheck::RecordChange& change : command.records) {
-    layers::RequestRecord record;
-    if (!change.is_put || !change.key.starts_with(layers::kRequestRecordPrefix)) continue;
-    const std::string key = change.key.substr(layers::kRequestRecordPrefix.size());
+    layers::ReleaseRequestRecord record;
+    if (!change.is_put || !change.key.starts_with(layers::kReleaseRequestRecordPrefix)) continue;
+    const std::string key = change.key.substr(layers::kReleaseRequestRecordPrefix.size());
     const std::string name = ClaimHistory::name_of(key);
     if (!layers::decode(change.value, record)) {
       check_.report_violation(fmt::format("the record of a request of {} cannot be read", key));
@@ -46,10 +46,10 @@ void OperatorCheck::on_command(const NodeCheck::AppliedCommand& command) {
   }
 }
 
-void OperatorCheck::check_lost(int64_t session, const client::ClaimLost& lost) {
+void OperatorCheck::check_claim_lost(int64_t session, const client::ClaimLost& lost) {
   const auto forced = forced_release_reasons_.find({lost.name, lost.token});
   const bool is_caught_up = lost.reason == v1::Lost::FORCED;
-  if (is_caught_up) ++force_notifications_;
+  if (is_caught_up) ++force_notification_count_;
   if (is_caught_up != (forced != forced_release_reasons_.end()) || (is_caught_up && forced->second != lost.note)) {
     check_.report_violation(
         fmt::format("session {:x} was told that it lost {} with token {} as {} '{}', and it was {}", session, lost.name,

@@ -28,18 +28,18 @@ class OperatorCheck {
   // Checks the next committed command.
   void on_command(const NodeCheck::AppliedCommand& command);
   // Returns whether the last command killed sessions before they expired.
-  [[nodiscard]] bool is_kill() const { return is_kill_; }
+  [[nodiscard]] bool was_last_command_kill() const { return was_last_command_kill_; }
   [[nodiscard]] bool is_force_requested(const std::string& name, int64_t token) const {
     return force_requests_.contains({name, token});
   }
 
   // --- Notifications received by clients
-  void check_lost(int64_t session, const client::ClaimLost& lost);
+  void check_claim_lost(int64_t session, const client::ClaimLost& lost);
   void check_release_request(int64_t session, const client::ReleaseWanted& wanted);
 
-  [[nodiscard]] uint64_t killed() const { return killed_session_count_; }
+  [[nodiscard]] uint64_t killed_session_count() const { return killed_session_count_; }
   [[nodiscard]] uint64_t forced() const { return forced_release_reasons_.size(); }
-  [[nodiscard]] uint64_t force_notifications() const { return force_notifications_; }
+  [[nodiscard]] uint64_t force_notification_count() const { return force_notification_count_; }
 
  private:
   using Claim = std::pair<std::string, int64_t>;  // (name, token)
@@ -50,9 +50,9 @@ class OperatorCheck {
   std::set<std::pair<std::string, std::string>> release_requests_;
   std::map<Claim, std::string> forced_release_reasons_;                // force-released claims and their reasons
   std::set<std::pair<Claim, std::string>> recorded_release_requests_;  // committed release requests and their notes
-  bool is_kill_ = false;
+  bool was_last_command_kill_ = false;
   uint64_t killed_session_count_ = 0;
-  uint64_t force_notifications_ = 0;
+  uint64_t force_notification_count_ = 0;
 };
 
 }  // namespace conclave::sim

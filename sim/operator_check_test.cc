@@ -18,13 +18,13 @@ class OperatorCheckTest : public testing::Test {
     operators.on_command({.header = {.kind = keyspace::CommandKind::kLeaseExpire, .term = term}, .body = body});
   }
   void apply_operator_record(int64_t token, bool forced, const std::string& note) {
-    operators.on_command(
-        {.records = {{.key = layers::request_record_key(ClaimHistory::key_of("a", 10)),
-                      .value = layers::encode(layers::RequestRecord{.token = token, .forced = forced, .note = note}),
-                      .is_put = true}}});
+    operators.on_command({.records = {{.key = layers::release_request_record_key(ClaimHistory::key_of("a", 10)),
+                                       .value = layers::encode(layers::ReleaseRequestRecord{
+                                           .token = token, .forced = forced, .note = note}),
+                                       .is_put = true}}});
   }
   void report_claim_lost(int64_t token, v1::Lost::Reason reason, const std::string& note = "") {
-    operators.check_lost(10, {.name = "a", .token = token, .reason = reason, .note = note});
+    operators.check_claim_lost(10, {.name = "a", .token = token, .reason = reason, .note = note});
   }
   [[nodiscard]] bool reports_violation(const std::string& what) const {
     return check.violation().find(what) != std::string::npos;
@@ -37,7 +37,7 @@ class OperatorCheckTest : public testing::Test {
 TEST_F(OperatorCheckTest, AcceptsRequestedActions) {
   operators.note_kill_request(10);
   end_sessions({LeaseId(10)});
-  EXPECT_TRUE(operators.is_kill());
+  EXPECT_TRUE(operators.was_last_command_kill());
   operators.note_request("a", "please");
   apply_operator_record(5, false, "please");
   operators.check_release_request(10, {.name = "a", .token = 5, .note = "please"});
@@ -49,14 +49,14 @@ TEST_F(OperatorCheckTest, AcceptsRequestedActions) {
   report_claim_lost(5, v1::Lost::FORCED, "now");
   report_claim_lost(6, v1::Lost::DELETED);
   EXPECT_EQ(check.violation(), "");
-  EXPECT_EQ(operators.killed(), 1U);
+  EXPECT_EQ(operators.killed_session_count(), 1U);
   EXPECT_EQ(operators.forced(), 1U);
-  EXPECT_EQ(operators.force_notifications(), 1U);
+  EXPECT_EQ(operators.force_notification_count(), 1U);
 }
 
 TEST_F(OperatorCheckTest, ExpiryIsNotAKill) {
   end_sessions({LeaseId(10)}, Term(3));
-  EXPECT_FALSE(operators.is_kill());
+  EXPECT_FALSE(operators.was_last_command_kill());
   EXPECT_EQ(check.violation(), "");
 }
 

@@ -22,7 +22,7 @@ Connectivity Connectivity::undirected(size_t size, uint64_t bits) {
   Connectivity graph(size, false);
   for (size_t a = 0; a < size; ++a) {
     for (size_t b = a + 1; b < size; ++b) {
-      graph.set_both(a, b, (bits & 1) != 0);
+      graph.set_both_directions(a, b, (bits & 1) != 0);
       bits >>= 1;
     }
   }
@@ -42,7 +42,7 @@ bool Connectivity::has_node_reaching_quorum() const {
   return false;
 }
 
-size_t Connectivity::closed_count() const {
+size_t Connectivity::closed_link_count() const {
   size_t closed = 0;
   for (size_t from = 0; from < size_; ++from) {
     for (size_t to = 0; to < size_; ++to) closed += open(from, to) ? 0 : 1;
@@ -58,7 +58,7 @@ Connectivity make_partition(FaultKind kind, size_t size, Random& random) {
   random.shuffle(std::span<size_t>(nodes));
   const auto cut_groups = [&](size_t first, size_t first_end, size_t second, size_t second_end) {
     for (size_t i = first; i < first_end; ++i) {
-      for (size_t k = second; k < second_end; ++k) graph.set_both(nodes[i], nodes[k], false);
+      for (size_t k = second; k < second_end; ++k) graph.set_both_directions(nodes[i], nodes[k], false);
     }
   };
   if (size < 3 && kind != FaultKind::kPartition) kind = FaultKind::kIsolation;
@@ -86,7 +86,7 @@ Connectivity make_partition(FaultKind kind, size_t size, Random& random) {
         for (size_t k = i + 1; k < size; ++k) {
           const bool neighbours = k == i + 1 || (i == 0 && k == size - 1);
           // A ring of three is fully connected, so remove one edge.
-          if (!neighbours || (size == 3 && i == 0 && k == 2)) graph.set_both(nodes[i], nodes[k], false);
+          if (!neighbours || (size == 3 && i == 0 && k == 2)) graph.set_both_directions(nodes[i], nodes[k], false);
         }
       }
       return graph;

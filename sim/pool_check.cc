@@ -20,7 +20,7 @@ constexpr uint32_t kOwnerLossesMax = 5;
 
 void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_ended_ownerships();
-  command_ = command;
+  current_command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
     const std::optional<layers::WorkerName> worker = layers::parse_worker_record_key(change.key);
     if (!worker) continue;
@@ -36,34 +36,35 @@ void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
   if (key.starts_with(layers::kOwnershipKeyPrefix)) {
     if (const auto name = parse_item_key("pool", key.substr(layers::kOwnershipKeyPrefix.size())))
-      on_owner(revision, *name, event);
+      on_owner_key_event(revision, *name, event);
     return;
   }
   const auto name = parse_item_key("pool", key);
   if (!name) return;
-  if (name->first.ends_with(layers::kWorkersSuffix)) {
-    const Name worker{name->first.substr(0, name->first.size() - layers::kWorkersSuffix.size()), name->second};
+  if (name->first.ends_with(layers::kWorkerGroupSuffix)) {
+    const Name worker{name->first.substr(0, name->first.size() - layers::kWorkerGroupSuffix.size()), name->second};
     worker_leases_[worker] = event.is_put ? event.lease : LeaseId();
   } else if (!event.is_put || event.lease.is_set()) {
-    items_.erase(*name);
+    item_create_revisions_.erase(*name);
   } else {
-    items_.try_emplace(*name, revision);
+    item_create_revisions_.try_emplace(*name, revision);
   }
 }
 
-void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event) {
+void PoolCheck::on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event) {
   const auto before = owners_.find(name);
-  if (command_.header.term.value() != 0) last_decision_ = command_.now;
+  if (current_command_.header.term.value() != 0) last_leader_write_at_ = current_command_.now;
   if (!event.is_put) {
     if (before == owners_.end()) return;
     ended_ownerships_.insert(*before);
     owners_.erase(before);
     return;
   }
-  const bool by_leader = command_.header.kind == keyspace::CommandKind::kInternal;
+  const bool by_leader = current_command_.header.kind == keyspace::CommandKind::kInternal;
   if (!by_leader) check_.report_violation(fmt::format("a client wrote the owner of {} of {}", name.second, name.first));
   if (before == owners_.end()) {
-    const Owner owner{.token = revision, .lease = event.lease, .value = event.value, .granted_at = command_.now};
+    const Owner owner{
+        .token = revision, .lease = event.lease, .value = event.value, .granted_at = current_command_.now};
     owners_[name] = owner;
     on_grant(name, owner);
     return;
@@ -74,26 +75,26 @@ void PoolCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Ev
     check_.report_violation(fmt::format("{} of {} was {}'s and is taken by {}", name.second, name.first,
                                         before->second.value, event.value));
   }
-  if (was.next.empty() && !is.next.empty()) ++return_requests_;
+  if (was.next.empty() && !is.next.empty()) ++return_request_count_;
   before->second.value = event.value;
 }
 
 void PoolCheck::on_grant(const Name& name, const Owner& owner) {
-  ++grants_;
+  ++grant_count_;
   const auto complain = [&](const std::string& what) {
     check_.report_violation(fmt::format("{} of {} was given to {}, {}", name.second, name.first, owner.value, what));
   };
-  if (command_.header.term.value() == 0) complain("but not by a leader");
-  if (!items_.contains(name)) complain("and there is no such item");
+  if (current_command_.header.term.value() == 0) complain("but not by a leader");
+  if (!item_create_revisions_.contains(name)) complain("and there is no such item");
   const Name worker{name.first, owner.value};
   const auto lease = worker_leases_.find(worker);
   if (!workers_.contains(worker)) complain("which is not an active worker");
   if (lease != worker_leases_.end() && lease->second.is_set() && lease->second != owner.lease)
     complain("which has been replaced");
-  if (held_by(name.first, owner.lease) > capacity_of(worker)) complain("which is at capacity");
+  if (count_owned_by(name.first, owner.lease) > capacity_of(worker)) complain("which is at capacity");
   const auto expired = owner_expired_at_.find(name);
   if (!options_.unbounded_clock_drift && expired != owner_expired_at_.end() &&
-      command_.now < expired->second + options_.delay - options_.delay / 50) {
+      current_command_.now < expired->second + options_.delay - options_.delay / 50) {
     complain("before the delay was over");
   }
   owner_expired_at_.erase(name);
@@ -107,7 +108,7 @@ void PoolCheck::on_grant(const Name& name, const Owner& owner) {
 // Checks that each ownership ended by the last command was ended legitimately.
 void PoolCheck::check_ended_ownerships() {
   for (const auto& [name, owner] : std::exchange(ended_ownerships_, {})) {
-    const keyspace::CommandHeader& by = command_.header;
+    const keyspace::CommandHeader& by = current_command_.header;
     const auto asked = pending_returns_.find({static_cast<int64_t>(by.session.value()), by.sequence});
     const bool is_returned = asked != pending_returns_.end() && asked->second.pool() == name.first &&
                              asked->second.item() == name.second && asked->second.token() == owner.token;
@@ -116,23 +117,23 @@ void PoolCheck::check_ended_ownerships() {
                                           name.second, name.first, owner.value, owner.token));
     }
     const bool was_asked = !layers::owner_value_of(owner.value).next.empty();
-    const bool is_soon = command_.now < owner.granted_at + kQuickLossWindow;
-    losses_[name] = is_soon && !was_asked ? losses_[name] + 1 : 0;
+    const bool is_soon = current_command_.now < owner.granted_at + kQuickLossWindow;
+    quick_loss_counts_[name] = is_soon && !was_asked ? quick_loss_counts_[name] + 1 : 0;
   }
 }
 
 void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
   // An operator's kill uses the expiry command, but without a term.
-  const bool is_revoked = !expired || command_.header.term.value() == 0;
+  const bool is_revoked = !expired || current_command_.header.term.value() == 0;
   if (is_revoked) revoked_leases_.insert(lease);
   for (auto at = ended_ownerships_.begin(); at != ended_ownerships_.end();) {
     if (at->second.lease != lease) {
       ++at;
       continue;
     }
-    const bool is_soon = command_.now < at->second.granted_at + kQuickLossWindow;
-    losses_[at->first] = is_soon ? losses_[at->first] + 1 : 0;
-    if (expired) owner_expired_at_[at->first] = command_.now;
+    const bool is_soon = current_command_.now < at->second.granted_at + kQuickLossWindow;
+    quick_loss_counts_[at->first] = is_soon ? quick_loss_counts_[at->first] + 1 : 0;
+    if (expired) owner_expired_at_[at->first] = current_command_.now;
     at = ended_ownerships_.erase(at);
   }
 }
@@ -143,7 +144,7 @@ uint32_t PoolCheck::capacity_of(const Name& worker) const {
   return found->second.capacity;
 }
 
-size_t PoolCheck::held_by(const std::string& pool, LeaseId lease) const {
+size_t PoolCheck::count_owned_by(const std::string& pool, LeaseId lease) const {
   return static_cast<size_t>(std::ranges::count_if(
       owners_, [&](const auto& each) { return each.first.first == pool && each.second.lease == lease; }));
 }
@@ -170,16 +171,16 @@ void PoolCheck::note_work_stopped(const std::string& pool, const std::string& it
 }
 
 void PoolCheck::note_write(const std::string& pool, const std::string& item, int64_t token, int64_t session) {
-  Resource& resource = resources_[{pool, item}];
+  FencedResource& resource = fenced_resources_[{pool, item}];
   if (token < resource.highest_token) {
-    ++refused_writes_;
+    ++refused_write_count_;
     return;
   }
-  if (token == resource.highest_token && resource.writer != session) {
-    check_.report_violation(
-        fmt::format("sessions {:x} and {:x} wrote to {} of {} under one token", session, resource.writer, item, pool));
+  if (token == resource.highest_token && resource.writer_session != session) {
+    check_.report_violation(fmt::format("sessions {:x} and {:x} wrote to {} of {} under one token", session,
+                                        resource.writer_session, item, pool));
   }
-  resource = {.highest_token = token, .writer = session};
+  resource = {.highest_token = token, .writer_session = session};
 }
 
 // ---- End-of-run checks ----
@@ -190,7 +191,7 @@ std::string PoolCheck::describe_pending_assignment() const {
   for (const auto& [worker, record] : workers_) {
     const auto lease = worker_leases_.find(worker);
     if (lease == worker_leases_.end() || !lease->second.is_set()) continue;
-    const size_t held = held_by(worker.first, lease->second);
+    const size_t held = count_owned_by(worker.first, lease->second);
     if (held > capacity_of(worker)) {
       return fmt::format("worker {} of {} has {} items, more than its capacity", worker.second, worker.first, held);
     }
@@ -204,10 +205,10 @@ std::string PoolCheck::describe_pending_assignment() const {
     for (const auto& [worker, held] : workers) {
       const uint64_t weight = workers_.at(worker).weight;
       if (held >= capacity_of(worker)) continue;
-      for (const auto& [item, revision] : items_) {
-        const auto losses = losses_.find(item);
+      for (const auto& [item, revision] : item_create_revisions_) {
+        const auto losses = quick_loss_counts_.find(item);
         if (item.first != pool || owners_.contains(item)) continue;
-        if (losses != losses_.end() && losses->second >= kOwnerLossesMax) continue;
+        if (losses != quick_loss_counts_.end() && losses->second >= kOwnerLossesMax) continue;
         return fmt::format("{} of {} has no owner, and worker {} has room", item.second, pool, worker.second);
       }
       for (const auto& [other, others] : workers) {

@@ -47,10 +47,10 @@ class PoolCheck final : public NodeCheck::Observer {
   // Describes an assignable item without an owner, or an imbalance between workers. Returns "" if there is neither.
   [[nodiscard]] std::string describe_pending_assignment() const;
   // Returns the time of the leader's last write for any pool.
-  [[nodiscard]] Instant last_decision() const { return last_decision_; }
-  [[nodiscard]] uint64_t grants() const { return grants_; }
-  [[nodiscard]] uint64_t return_requests() const { return return_requests_; }
-  [[nodiscard]] uint64_t refused_writes() const { return refused_writes_; }
+  [[nodiscard]] Instant last_leader_write_at() const { return last_leader_write_at_; }
+  [[nodiscard]] uint64_t grants() const { return grant_count_; }
+  [[nodiscard]] uint64_t return_request_count() const { return return_request_count_; }
+  [[nodiscard]] uint64_t refused_write_count() const { return refused_write_count_; }
 
  private:
   using Name = OwnershipBeliefs::Name;  // also used for (pool, worker)
@@ -60,34 +60,34 @@ class PoolCheck final : public NodeCheck::Observer {
     std::string value;
     Instant granted_at{};
   };
-  struct Resource {
+  struct FencedResource {
     int64_t highest_token = 0;
-    int64_t writer = 0;  // the session that wrote with the highest token
+    int64_t writer_session = 0;  // the session that wrote with the highest token
   };
-  void on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event);
+  void on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event);
   void on_grant(const Name& name, const Owner& owner);
   void check_ended_ownerships();
   [[nodiscard]] uint32_t capacity_of(const Name& worker) const;
-  [[nodiscard]] size_t held_by(const std::string& pool, LeaseId lease) const;
+  [[nodiscard]] size_t count_owned_by(const std::string& pool, LeaseId lease) const;
 
   NodeCheck& check_;
   const Options options_;
-  NodeCheck::AppliedCommand command_;
-  std::map<Name, int64_t> items_;  // the create revision of each existing item
+  NodeCheck::AppliedCommand current_command_;
+  std::map<Name, int64_t> item_create_revisions_;  // the create revision of each existing item
   std::map<Name, Owner> owners_;
   std::map<Name, layers::WorkerRecord> workers_;
   std::map<Name, LeaseId> worker_leases_;
   std::map<Name, Owner> ended_ownerships_;  // ownerships that the last command ended and that are still to be checked
   std::map<Name, Instant> owner_expired_at_;
-  std::map<Name, uint32_t> losses_;
+  std::map<Name, uint32_t> quick_loss_counts_;
   std::set<LeaseId> revoked_leases_;  // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, v1::GiveBack> pending_returns_;
   OwnershipBeliefs beliefs_;
-  std::map<Name, Resource> resources_;
-  Instant last_decision_{};
-  uint64_t grants_ = 0;
-  uint64_t return_requests_ = 0;
-  uint64_t refused_writes_ = 0;
+  std::map<Name, FencedResource> fenced_resources_;
+  Instant last_leader_write_at_{};
+  uint64_t grant_count_ = 0;
+  uint64_t return_request_count_ = 0;
+  uint64_t refused_write_count_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -16,20 +16,20 @@ constexpr Duration kMeanWriteDelay = milliseconds(400);
 
 PoolWorker::~PoolWorker() {
   // The process has ended, so it stops working on all its items.
-  for (const auto& [name, item] : items_.owned()) check_.note_work_stopped(pool_, name, item.token);
+  for (const auto& [name, item] : items_.owned()) check_.note_work_stopped(pool_name_, name, item.token);
 }
 
 bool PoolWorker::is_safe() const {
   return owner_.session_core().is_safe(owner_.now());
 }
 
-bool PoolWorker::is_worker(const std::string& name) {
+bool PoolWorker::is_worker_claim(const std::string& name) {
   const std::optional<v1::Membership> membership = client::parse_member_name(name);
-  return membership && membership->group().ends_with(layers::kWorkersSuffix);
+  return membership && membership->group().ends_with(layers::kWorkerGroupSuffix);
 }
 
 void PoolWorker::do_random_action(uint64_t pools) {
-  if (token_ == 0 && join_operation_ == 0) {
+  if (membership_token_ == 0 && join_operation_ == 0) {
     // Return all items of the previous pool first. The server lists an item until it is returned, so a worker that
     // rejoined too early would mistake the item for a new assignment.
     if (!items_.owned().empty() || !stale_item_returns_.empty()) return;
@@ -37,13 +37,14 @@ void PoolWorker::do_random_action(uint64_t pools) {
     const bool if_free = random_.chance(1, 3);
     const std::string worker = fmt::format("w{}", random_.below(kWorkerNameCount));
     serve(fmt::format("pool{}", random_.below(pools)), worker, if_free);
-  } else if (token_ == 0) {
+  } else if (membership_token_ == 0) {
     if (random_.chance(1, 8)) owner_.session_core().cancel(owner_.now(), join_operation_);
   } else if (random_.chance(1, 3)) {
-    serve(pool_, worker_, false);
+    serve(pool_name_, worker_name_, false);
   } else if (random_.chance(1, 8)) {
-    const std::string name = client::worker_name(pool_, worker_);
-    owner_.note_pool_operation(owner_.session_core().stop_serving(owner_.now(), name, std::exchange(token_, 0)), name);
+    const std::string name = client::worker_name(pool_name_, worker_name_);
+    owner_.note_pool_operation(
+        owner_.session_core().stop_serving(owner_.now(), name, std::exchange(membership_token_, 0)), name);
   } else if (!items_.owned().empty() && random_.chance(1, 8)) {
     const client::PoolItem item = items_.owned().begin()->second;
     give_back(item.name, item.token);
@@ -58,8 +59,8 @@ void PoolWorker::serve(const std::string& pool, const std::string& worker, bool 
   serve.set_if_free(if_free);
   if (random_.coin()) serve.set_capacity(static_cast<uint32_t>(random_.below(12)));
   if (random_.chance(1, 3)) serve.set_weight(1 + static_cast<uint32_t>(random_.below(4)));
-  pool_ = pool;
-  worker_ = worker;
+  pool_name_ = pool;
+  worker_name_ = worker;
   join_operation_ = owner_.session_core().serve(owner_.now(), std::move(serve));
   owner_.note_pool_operation(join_operation_, client::worker_name(pool, worker));
 }
@@ -67,7 +68,7 @@ void PoolWorker::serve(const std::string& pool, const std::string& worker, bool 
 void PoolWorker::handle_event(const client::SessionEvent& event) {
   if (const auto* told = std::get_if<client::ItemsUpdated>(&event)) {
     if (!told->items.pool().starts_with("pool")) return;
-    if (told->items.pool() == pool_) {
+    if (told->items.pool() == pool_name_) {
       apply_item_changes(items_.apply_update(told->items));
       return;
     }
@@ -76,16 +77,16 @@ void PoolWorker::handle_event(const client::SessionEvent& event) {
       const uint64_t operation =
           owner_.session_core().give_back(owner_.now(), told->items.pool(), item.item(), item.token());
       stale_item_returns_.insert(operation);
-      owner_.note_pool_operation(operation, client::worker_name(told->items.pool(), worker_));
+      owner_.note_pool_operation(operation, client::worker_name(told->items.pool(), worker_name_));
     }
   } else if (const auto* state = std::get_if<client::StateChanged>(&event)) {
     const bool is_over =
         state->state == client::SessionState::kExpired || state->state == client::SessionState::kClosed;
     if (is_over) apply_item_changes(items_.lose_all());
   } else if (const auto* lost = std::get_if<client::ClaimLost>(&event)) {
-    if (is_worker(lost->name)) token_ = 0;
+    if (is_worker_claim(lost->name)) membership_token_ = 0;
     // The worker keeps its items after losing its name, and may wait for the name to become free.
-    if (is_worker(lost->name) && !is_cooperative_ && random_.coin()) serve(pool_, worker_, true);
+    if (is_worker_claim(lost->name) && !is_cooperative_ && random_.coin()) serve(pool_name_, worker_name_, true);
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
     stale_item_returns_.erase(ended->operation);
     if (const auto back = pending_returns_.find(ended->operation); back != pending_returns_.end()) {
@@ -93,7 +94,7 @@ void PoolWorker::handle_event(const client::SessionEvent& event) {
       pending_returns_.erase(back);
     }
     if (ended->operation != join_operation_) return;
-    if (ended->outcome == Outcome::kDone && !ended->claims.empty()) token_ = ended->claims.front().token;
+    if (ended->outcome == Outcome::kDone && !ended->claims.empty()) membership_token_ = ended->claims.front().token;
     join_operation_ = 0;
   }
 }
@@ -102,9 +103,9 @@ void PoolWorker::apply_item_changes(const std::vector<client::OwnedItems::Change
   using Kind = client::OwnedItems::Change::Kind;
   for (const auto& [kind, item] : changes) {
     if (kind == Kind::kLost) {
-      check_.note_work_stopped(pool_, item.name, item.token);
+      check_.note_work_stopped(pool_name_, item.name, item.token);
     } else if (kind == Kind::kAssigned) {
-      check_.note_work_started(pool_, item.name, item.token, owner_.session_core().id(), *this);
+      check_.note_work_started(pool_name_, item.name, item.token, owner_.session_core().id(), *this);
       work_on_item(item);
     } else if (is_cooperative_ || !random_.chance(1, 20)) {
       owner_.schedule(random_.exponential(kMeanWorkTime),
@@ -119,9 +120,8 @@ void PoolWorker::work_on_item(const client::PoolItem& item) {
   if (is_safe()) {
     world_.scheduler().schedule(
         world_.now() + random_.exponential(kMeanWriteDelay),
-        [&check = check_, pool = pool_, name = item.name, token = item.token, session = owner_.session_core().id()] {
-          check.note_write(pool, name, token, session);
-        });
+        [&check = check_, pool = pool_name_, name = item.name, token = item.token,
+         session = owner_.session_core().id()] { check.note_write(pool, name, token, session); });
   }
   owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work_on_item(item); });
 }
@@ -129,10 +129,10 @@ void PoolWorker::work_on_item(const client::PoolItem& item) {
 void PoolWorker::give_back(const std::string& item, int64_t token) {
   if (items_.token_of(item) != token) return;
   items_.begin_return(item, token);
-  check_.note_work_stopped(pool_, item, token);
-  const uint64_t operation = owner_.session_core().give_back(owner_.now(), pool_, item, token);
+  check_.note_work_stopped(pool_name_, item, token);
+  const uint64_t operation = owner_.session_core().give_back(owner_.now(), pool_name_, item, token);
   pending_returns_[operation] = {item, token};
-  owner_.note_pool_operation(operation, client::worker_name(pool_, worker_));
+  owner_.note_pool_operation(operation, client::worker_name(pool_name_, worker_name_));
 }
 
 void PoolWorker::begin_liveness_phase() {
@@ -140,7 +140,7 @@ void PoolWorker::begin_liveness_phase() {
   // Return the items whose requests the worker ignored earlier.
   const std::map<std::string, client::PoolItem> owned = items_.owned();
   for (const auto& [name, item] : owned) {
-    if (items_.is_wanted(name)) give_back(name, item.token);
+    if (items_.is_recalled(name)) give_back(name, item.token);
   }
 }
 

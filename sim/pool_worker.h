@@ -44,7 +44,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
   // Makes the worker return every requested item from now on.
   void begin_liveness_phase();
   // Returns whether a name that a session holds is a pool membership.
-  [[nodiscard]] static bool is_worker(const std::string& name);
+  [[nodiscard]] static bool is_worker_claim(const std::string& name);
 
  private:
   void serve(const std::string& pool, const std::string& worker, bool if_free);
@@ -56,10 +56,10 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
   PoolCheck& check_;
   Owner& owner_;
   Random random_;
-  std::string pool_;  // the pool that the worker has joined or is joining, or empty
-  std::string worker_;
-  uint64_t join_operation_ = 0;  // the id of the pending join operation, or zero
-  int64_t token_ = 0;            // the token of the worker's membership, or zero
+  std::string pool_name_;  // the pool that the worker has joined or is joining, or empty
+  std::string worker_name_;
+  uint64_t join_operation_ = 0;   // the id of the pending join operation, or zero
+  int64_t membership_token_ = 0;  // the token of the worker's membership, or zero
   bool is_cooperative_ = false;
   client::OwnedItems items_;
   std::map<uint64_t, std::pair<std::string, int64_t>>

@@ -17,7 +17,7 @@ constexpr std::string_view kDeadQueueSuffix = ".dead";
 
 void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
   check_last_command();
-  command_ = command;
+  current_command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
     const std::optional<layers::TaskName> name = layers::parse_task_record_key(change.key, layers::kDelayRecordPrefix);
     if (!name) continue;
@@ -25,7 +25,7 @@ void QueueCheck::on_command(const NodeCheck::AppliedCommand& command) {
     delayed_tasks_.erase(task);
     if (!change.is_put) continue;
     delayed_tasks_[task] = layers::decode_delay_record(change.value).value_or(Revision());
-    if (const auto found = tasks_.find(task); found != tasks_.end()) found->second.is_new = false;
+    if (const auto found = tasks_.find(task); found != tasks_.end()) found->second.was_never_assigned = false;
   }
 }
 
@@ -33,30 +33,30 @@ void QueueCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
   if (key.starts_with(layers::kOwnershipKeyPrefix)) {
     if (const auto name = parse_item_key("queue", key.substr(layers::kOwnershipKeyPrefix.size())))
-      on_owner(revision, *name, event);
+      on_owner_key_event(revision, *name, event);
     return;
   }
   const auto name = parse_item_key("queue", key);
   if (!name) return;
   if (name->first.ends_with(kDeadQueueSuffix)) {
     if (event.is_put)
-      moved_to_dead_queue_.emplace(name->first.substr(0, name->first.size() - kDeadQueueSuffix.size()), name->second);
+      dead_lettered_tasks_.emplace(name->first.substr(0, name->first.size() - kDeadQueueSuffix.size()), name->second);
     return;
   }
   const auto found = tasks_.find(*name);
   if (event.is_put && found != tasks_.end()) {
     found->second.mod_revision = revision;
   } else if (event.is_put) {
-    tasks_[*name] = {.created = revision,
+    tasks_[*name] = {.create_revision = revision,
                      .mod_revision = revision,
-                     .is_new = !delayed_tasks_.contains(*name) && !owners_.contains(*name)};
+                     .was_never_assigned = !delayed_tasks_.contains(*name) && !owners_.contains(*name)};
   } else if (found != tasks_.end()) {
     ended_tasks_.insert(*found);
     tasks_.erase(found);
   }
 }
 
-void QueueCheck::on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event) {
+void QueueCheck::on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event) {
   const auto before = owners_.find(name);
   if (!event.is_put) {
     if (before == owners_.end()) return;
@@ -79,24 +79,24 @@ void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
     check_.report_violation(
         fmt::format("{} of {} was handed to {:x}, {}", name.second, name.first, owner.lease.value(), what));
   };
-  if (command_.header.term.value() == 0) complain("but not by a leader");
+  if (current_command_.header.term.value() == 0) complain("but not by a leader");
   const auto task = tasks_.find(name);
   if (task == tasks_.end()) return complain("and there is no such task");
-  task->second.is_new = false;
+  task->second.was_never_assigned = false;
   if (is_delayed(name, task->second)) complain("before it was due");
   const auto consumer = consumers_.find(owner.lease);
   if (consumer == consumers_.end() || std::ranges::count(consumer->second.queues, name.first) == 0) {
     return complain("which does not consume that queue");
   }
-  if (held_by(owner.lease) > consumer->second.capacity) complain("which is at capacity");
+  if (count_owned_by(owner.lease) > consumer->second.capacity) complain("which is at capacity");
   for (const auto& [other, older] : tasks_) {
-    if (other.first == name.first && older.is_new && older.created < task->second.created) {
+    if (other.first == name.first && older.was_never_assigned && older.create_revision < task->second.create_revision) {
       complain(fmt::format("before {}, which is older", other.second));
     }
   }
   // Ignore tokens older than the task: a worker may not know yet that the task was deleted and recreated.
   const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
-      beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_, task->second.created);
+      beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_, task->second.create_revision);
   if (rival && !options_.unbounded_clock_drift) {
     complain(fmt::format("while session {:x} relies on token {}", rival->session, rival->token));
   }
@@ -104,7 +104,7 @@ void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
 
 void QueueCheck::on_lease_ended(LeaseId lease, bool expired) {
   // An operator's kill uses the expiry command, but without a term.
-  if (!expired || command_.header.term.value() == 0) revoked_leases_.insert(lease);
+  if (!expired || current_command_.header.term.value() == 0) revoked_leases_.insert(lease);
   std::erase_if(released_owners_, [lease](const auto& each) { return each.second.lease == lease; });
 }
 
@@ -122,10 +122,10 @@ void QueueCheck::check_last_command() {
     check_task_deletion(name);
   }
   for (const auto& [name, owner] : released) check_task_release(name, owner);
-  moved_to_dead_queue_.clear();
+  dead_lettered_tasks_.clear();
   // Update the consumers last, because the command that assigns tasks to a one-shot consumer also deletes its record.
-  for (const NodeCheck::RecordChange& change : std::exchange(command_.records, {})) {
-    const std::optional<LeaseId> lease = layers::parse_consumer_key(change.key);
+  for (const NodeCheck::RecordChange& change : std::exchange(current_command_.records, {})) {
+    const std::optional<LeaseId> lease = layers::parse_consumer_record_key(change.key);
     if (!lease) continue;
     consumers_.erase(*lease);
     if (change.is_put && !layers::decode(change.value, consumers_[*lease])) {
@@ -136,23 +136,25 @@ void QueueCheck::check_last_command() {
 
 bool QueueCheck::is_delayed(const Name& name, const Task& task) const {
   const auto found = delayed_tasks_.find(name);
-  return found != delayed_tasks_.end() && (found->second == Revision() || found->second.value() == task.created);
+  return found != delayed_tasks_.end() &&
+         (found->second == Revision() || found->second.value() == task.create_revision);
 }
 
 const QueueCheck::TaskReport* QueueCheck::current_report() const {
-  const auto found = reports_.find({static_cast<int64_t>(command_.header.session.value()), command_.header.sequence});
+  const auto found =
+      reports_.find({static_cast<int64_t>(current_command_.header.session.value()), current_command_.header.sequence});
   return found == reports_.end() ? nullptr : &found->second;
 }
 
 void QueueCheck::check_task_deletion(const Name& name) {
-  if (moved_to_dead_queue_.contains(name)) {
-    ++dead_lettered_;
+  if (dead_lettered_tasks_.contains(name)) {
+    ++dead_lettered_count_;
     return;
   }
   // A user may delete a task, and a worker may complete it with an etcd transaction.
-  if (command_.header.kind == keyspace::CommandKind::kDeleteRange) return;
-  if (command_.header.kind == keyspace::CommandKind::kTxn) {
-    ++done_by_transaction_;
+  if (current_command_.header.kind == keyspace::CommandKind::kDeleteRange) return;
+  if (current_command_.header.kind == keyspace::CommandKind::kTxn) {
+    ++done_by_transaction_count_;
     return;
   }
   const TaskReport* const by = current_report();
@@ -167,13 +169,13 @@ void QueueCheck::check_task_release(const Name& name, const Owner& owner) {
   const TaskReport* const by = current_report();
   if (by != nullptr && by->name == name && by->token == owner.token) return;
   const auto task = tasks_.find(name);
-  const bool is_over = task == tasks_.end() || task->second.created > owner.token;
-  if (command_.header.term.value() != 0 && is_over) return;
+  const bool is_over = task == tasks_.end() || task->second.create_revision > owner.token;
+  if (current_command_.header.term.value() != 0 && is_over) return;
   check_.report_violation(fmt::format("{} of {} was taken from {:x} with token {}, which works on it", name.second,
                                       name.first, owner.lease.value(), owner.token));
 }
 
-size_t QueueCheck::held_by(LeaseId lease) const {
+size_t QueueCheck::count_owned_by(LeaseId lease) const {
   return static_cast<size_t>(
       std::ranges::count_if(owners_, [lease](const auto& each) { return each.second.lease == lease; }));
 }
@@ -204,7 +206,7 @@ void QueueCheck::note_work_started(const std::string& queue, const std::string& 
   const auto known = tasks_.find({queue, task});
   if (known == tasks_.end()) return;
   if (const auto rival =
-          beliefs_.find_conflicting_owner({queue, task}, token, revoked_leases_, known->second.created)) {
+          beliefs_.find_conflicting_owner({queue, task}, token, revoked_leases_, known->second.create_revision)) {
     check_.report_violation(fmt::format("sessions {:x} and {:x} both rely on {} of {}, with tokens {} and {}", session,
                                         rival->session, task, queue, token, rival->token));
   }
@@ -218,7 +220,7 @@ void QueueCheck::note_work_stopped(const std::string& queue, const std::string& 
 
 std::string QueueCheck::describe_pending_assignment() const {
   for (const auto& [lease, consumer] : consumers_) {
-    if (held_by(lease) >= consumer.capacity) continue;
+    if (count_owned_by(lease) >= consumer.capacity) continue;
     for (const auto& [name, task] : tasks_) {
       if (owners_.contains(name) || is_delayed(name, task)) continue;
       if (std::ranges::count(consumer.queues, name.first) == 0) continue;
@@ -227,7 +229,7 @@ std::string QueueCheck::describe_pending_assignment() const {
   }
   for (const auto& [name, owner] : owners_) {
     const auto task = tasks_.find(name);
-    if (task == tasks_.end() || task->second.created > owner.token) {
+    if (task == tasks_.end() || task->second.create_revision > owner.token) {
       return fmt::format("{} of {} is still assigned to {:x} after it ended", name.second, name.first,
                          owner.lease.value());
     }

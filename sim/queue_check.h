@@ -42,17 +42,17 @@ class QueueCheck final : public NodeCheck::Observer {
 
   // Describes a task that waits although a consumer has spare capacity, or returns "".
   [[nodiscard]] std::string describe_pending_assignment() const;
-  [[nodiscard]] uint64_t assigned() const { return assigned_count_; }
+  [[nodiscard]] uint64_t assigned_count() const { return assigned_count_; }
   [[nodiscard]] uint64_t done() const { return done_count_; }
-  [[nodiscard]] uint64_t done_by_transaction() const { return done_by_transaction_; }
-  [[nodiscard]] uint64_t dead_lettered() const { return dead_lettered_; }
+  [[nodiscard]] uint64_t done_by_transaction_count() const { return done_by_transaction_count_; }
+  [[nodiscard]] uint64_t dead_lettered_count() const { return dead_lettered_count_; }
 
  private:
   using Name = OwnershipBeliefs::Name;
   struct Task {
-    int64_t created = 0;
+    int64_t create_revision = 0;
     int64_t mod_revision = 0;
-    bool is_new = true;  // the task has never been assigned or delayed
+    bool was_never_assigned = true;  // the task has never been assigned or delayed
   };
   struct Owner {
     int64_t token = 0;
@@ -64,18 +64,18 @@ class QueueCheck final : public NodeCheck::Observer {
     Name name;
     int64_t token = 0;
   };
-  void on_owner(int64_t revision, const Name& name, const NodeCheck::Event& event);
+  void on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event);
   void on_assigned(const Name& name, const Owner& owner);
   void check_last_command();
   void check_task_deletion(const Name& name);
   void check_task_release(const Name& name, const Owner& owner);
   [[nodiscard]] bool is_delayed(const Name& name, const Task& task) const;
   [[nodiscard]] const TaskReport* current_report() const;
-  [[nodiscard]] size_t held_by(LeaseId lease) const;
+  [[nodiscard]] size_t count_owned_by(LeaseId lease) const;
 
   NodeCheck& check_;
   const Options options_;
-  NodeCheck::AppliedCommand command_;
+  NodeCheck::AppliedCommand current_command_;
   std::map<Name, Task> tasks_;
   std::map<Name, Owner> owners_;
   std::map<LeaseId, layers::ConsumerRecord> consumers_;
@@ -85,13 +85,13 @@ class QueueCheck final : public NodeCheck::Observer {
   OwnershipBeliefs beliefs_;
   uint64_t assigned_count_ = 0;
   uint64_t done_count_ = 0;
-  uint64_t done_by_transaction_ = 0;
-  uint64_t dead_lettered_ = 0;
+  uint64_t done_by_transaction_count_ = 0;
+  uint64_t dead_lettered_count_ = 0;
 
   // The tasks that the last command deleted or released, which are still to be checked.
   std::map<Name, Task> ended_tasks_;
   std::map<Name, Owner> released_owners_;
-  std::set<Name> moved_to_dead_queue_;  // tasks moved to the dead-letter queue
+  std::set<Name> dead_lettered_tasks_;  // tasks moved to the dead-letter queue
 };
 
 }  // namespace conclave::sim

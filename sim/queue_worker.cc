@@ -93,7 +93,7 @@ void QueueWorker::finish_task(const Task& task) {
   client::OwnedItems& book = tasks_by_queue_[task.queue];
   if (book.token_of(task.item.name) != task.item.token) return;
   if (random_.chance(1, 6)) {
-    end_by_transaction(task);
+    complete_by_transaction(task);
     return;
   }
   v1::SessionRequest request;
@@ -123,12 +123,12 @@ void QueueWorker::finish_task(const Task& task) {
 }
 
 // Completes a task with a plain etcd transaction. The worker learns of success when its session loses the task.
-void QueueWorker::end_by_transaction(const Task& task) {
+void QueueWorker::complete_by_transaction(const Task& task) {
   etcdserverpb::TxnRequest request;
   const std::string key = layers::item_key(task.queue, task.item.name);
   etcdserverpb::Compare& is_its = *request.add_compare();
   is_its.set_target(etcdserverpb::Compare::CREATE);
-  is_its.set_key(layers::owned_key(task.queue, task.item.name));
+  is_its.set_key(layers::ownership_key(task.queue, task.item.name));
   is_its.set_create_revision(task.item.token);
   etcdserverpb::Compare& is_same = *request.add_compare();
   is_same.set_target(etcdserverpb::Compare::MOD);

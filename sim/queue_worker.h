@@ -41,7 +41,7 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   void subscribe_to_queues(uint64_t queues);
   void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
   void finish_task(const Task& task);
-  void end_by_transaction(const Task& task);
+  void complete_by_transaction(const Task& task);
 
   NodeCluster& cluster_;
   QueueCheck& check_;

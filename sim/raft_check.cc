@@ -15,7 +15,7 @@ uint64_t hash_of(const Entry& entry) {
   return digest.value();
 }
 
-bool is_behind(const Recovered& recovered, const LogDirectory& durable) {
+bool has_lost_state(const RecoveredState& recovered, const LogDirectory& durable) {
   if (recovered.vote.incarnation != durable.vote.incarnation)
     return recovered.vote.incarnation < durable.vote.incarnation;
   if (recovered.vote.term != durable.vote.term) return recovered.vote.term < durable.vote.term;
@@ -33,18 +33,18 @@ void RaftCheck::note_new_server(NodeId id, const LogDirectory& directory) {
 
 void RaftCheck::note_written(NodeId id, const LogDirectory& directory) {
   Server& server = servers_[id];
-  server.has_written = true;
+  server.has_unsynced_batch = true;
   server.written = directory;
 }
 
 void RaftCheck::note_durable(NodeId id) {
   Server& server = servers_[id];
-  if (!server.has_written) return;
+  if (!server.has_unsynced_batch) return;
   server.durable = server.written;
-  server.has_written = false;
+  server.has_unsynced_batch = false;
 }
 
-void RaftCheck::note_boot(NodeId id, Boot boot) {
+void RaftCheck::note_boot(NodeId id, BootNumber boot) {
   Server& server = servers_[id];
   if (boot <= server.boot) report_violation(fmt::format("server {}: boot {} after {}", id, boot, server.boot));
   server.boot = boot;
@@ -52,18 +52,18 @@ void RaftCheck::note_boot(NodeId id, Boot boot) {
   server.was_leader = false;
 }
 
-void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damaged) {
+void RaftCheck::note_recovered(NodeId id, const RecoveredState& recovered, bool damaged) {
   Server& server = servers_[id];
   server.damaged = server.damaged || damaged;
-  server.lost = false;
-  if (recovered.certainty != Certainty::kCertain) {
+  server.has_undetected_loss = false;
+  if (recovered.certainty != StateCertainty::kCertain) {
     if (server.durable.vote.incarnation.value() != 0 && !damaged) {
       report_violation(
           fmt::format("server {}: its log reports {} of an undamaged disk", id, to_string(recovered.certainty)));
     }
   } else {
-    const bool in_flight = server.has_written && !is_behind(recovered, server.written);
-    const bool behind = !in_flight && is_behind(recovered, server.durable);
+    const bool in_flight = server.has_unsynced_batch && !has_lost_state(recovered, server.written);
+    const bool behind = !in_flight && has_lost_state(recovered, server.durable);
     if (behind && !damaged) {
       report_violation(fmt::format(
           "server {}: its log reports term {} vote {} last ({},{}) of an undamaged disk that held term {} vote "
@@ -74,9 +74,9 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damag
     }
     if (behind) {
       REACHED(sim_raft_silent_loss);
-      ++losses_found_;
-      server.lost = true;
-      server.lost_identity = recovered.vote.incarnation;
+      ++detected_loss_count_;
+      server.has_undetected_loss = true;
+      server.incarnation_at_loss = recovered.vote.incarnation;
     }
     if (!damaged && std::ranges::any_of(recovered.entries, [&](const Entry& entry) {
           return entry.type == EntryType::kHole && entry.index > recovered.snapshot.last.index;
@@ -86,12 +86,12 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damag
     }
   }
   // The recovered state is the new baseline.
-  server.has_written = false;
+  server.has_unsynced_batch = false;
   server.durable = {.vote = recovered.vote, .snapshot = recovered.snapshot, .last = recovered.last};
   for (const Entry& entry : recovered.entries) {
     if (server.durable.first.value() == 0) server.durable.first = entry.index;
-    if (server.durable.runs.empty() || server.durable.runs.back().term != entry.term) {
-      server.durable.runs.push_back({.first = entry.index, .term = entry.term});
+    if (server.durable.term_runs.empty() || server.durable.term_runs.back().term != entry.term) {
+      server.durable.term_runs.push_back({.first = entry.index, .term = entry.term});
     }
     // Check log matching on recovered entries too, which would expose a misplaced record.
     if (entry.type != EntryType::kHole) check_entry(id, entry, Term());
@@ -100,9 +100,9 @@ void RaftCheck::note_recovered(NodeId id, const Recovered& recovered, bool damag
 
 void RaftCheck::check_entry(NodeId id, const Entry& entry, Term before) {
   const size_t at = entry.index.value() - 1;
-  if (entries_.size() <= at) entries_.resize(at + 1);
+  if (seen_entries_by_index_.size() <= at) seen_entries_by_index_.resize(at + 1);
   const uint64_t hash = hash_of(entry);
-  for (SeenEntry& known : entries_[at]) {
+  for (SeenEntry& known : seen_entries_by_index_[at]) {
     if (known.term != entry.term) continue;
     if (known.hash != hash) {
       report_violation(fmt::format("server {}: another entry ({},{}) than elsewhere", id, entry.term, entry.index));
@@ -114,7 +114,7 @@ void RaftCheck::check_entry(NodeId id, const Entry& entry, Term before) {
     if (known.before.value() == 0) known.before = before;
     return;
   }
-  entries_[at].push_back({.term = entry.term, .before = before, .hash = hash});
+  seen_entries_by_index_[at].push_back({.term = entry.term, .before = before, .hash = hash});
 }
 
 void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
@@ -123,7 +123,7 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
   const raft::Status status = raft.status();
   if (output.write) {
     const raft::Log& log = raft.log();
-    for (const raft::EntrySlices* slices : {&output.write->entries, &output.write->fills}) {
+    for (const raft::EntrySlices* slices : {&output.write->entries, &output.write->repaired_entries}) {
       for (size_t i = 0; i < slices->size(); ++i) {
         const Entry& entry = (*slices)[i];
         const LogIndex before = entry.index.prev();
@@ -133,12 +133,14 @@ void RaftCheck::note_step(const raft::Raft& raft, const raft::Output& output) {
       }
     }
   }
-  if (server.lost && status.identity_proven && status.incarnation == server.lost_identity && silent_loss_.empty()) {
+  if (server.has_undetected_loss && status.identity_proven && status.incarnation == server.incarnation_at_loss &&
+      silent_loss_description_.empty()) {
     REACHED(sim_raft_silent_loss_believed);
-    silent_loss_ = fmt::format("server {} lost what it had acknowledged and no quorum detected the loss", id);
+    silent_loss_description_ =
+        fmt::format("server {} lost what it had acknowledged and no quorum detected the loss", id);
   }
-  if (status.incarnation != server.lost_identity) server.lost = false;
-  for (const raft::Outgoing& outgoing : output.messages) {
+  if (status.incarnation != server.incarnation_at_loss) server.has_undetected_loss = false;
+  for (const raft::OutgoingMessage& outgoing : output.messages) {
     const raft::Header& header = outgoing.message.header;
     if (header.boot != server.boot) report_violation(fmt::format("server {}: a message of boot {}", id, header.boot));
   }
@@ -177,7 +179,7 @@ void RaftCheck::note_sent(const raft::Message& message) {
 
 void RaftCheck::check_leader(const raft::Raft& raft, Term term) {
   const NodeId id = raft.options().self;
-  const auto [known, first] = leaders_.try_emplace(term, id);
+  const auto [known, first] = leader_by_term_.try_emplace(term, id);
   if (!first && known->second != id) {
     report_violation(fmt::format("two leaders of term {}: {} and {}", term, known->second, id));
   }
@@ -185,7 +187,7 @@ void RaftCheck::check_leader(const raft::Raft& raft, Term term) {
   size_t last = commit_terms_.size();
   while (last > 0 && commit_terms_[last - 1] >= term) --last;
   if (last == 0) return;
-  const Entry& entry = committed_[last - 1];
+  const Entry& entry = committed_entries_[last - 1];
   const raft::Log& log = raft.log();
   if (entry.index < log.start().index) return;
   if (log.last_index() < entry.index || log.term_at(entry.index) != entry.term) {
@@ -200,16 +202,16 @@ void RaftCheck::check_commit(const raft::Raft& raft, Server& server) {
   const raft::Log& log = raft.log();
   LogIndex at = std::max(server.commit_checked_through.next(), log.first_index());
   server.commit_checked_through = status.commit;
-  if (at > LogIndex(committed_.size() + 1)) {
+  if (at > LogIndex(committed_entries_.size() + 1)) {
     report_violation(
-        fmt::format("server {}: commits {} where {} are known to be committed", id, at, committed_.size()));
+        fmt::format("server {}: commits {} where {} are known to be committed", id, at, committed_entries_.size()));
     return;
   }
   bool fresh = false;
   for (; at <= std::min(status.commit, log.last_contiguous_index()); ++at) {
     const Entry& entry = log.entry(at);
-    if (at.value() <= committed_.size()) {
-      const Entry& known = committed_[at.value() - 1];
+    if (at.value() <= committed_entries_.size()) {
+      const Entry& known = committed_entries_[at.value() - 1];
       if (!(known.term == entry.term && known.type == entry.type && known.payload == entry.payload)) {
         report_violation(fmt::format("server {}: commits ({},{}), elsewhere ({},{}) is committed", id, entry.term, at,
                                      known.term, at));
@@ -217,22 +219,22 @@ void RaftCheck::check_commit(const raft::Raft& raft, Server& server) {
       }
       continue;
     }
-    committed_.push_back(entry);
+    committed_entries_.push_back(entry);
     commit_terms_.push_back(status.term);
     fresh = true;
   }
-  if (fresh) check_quorum_durable(server.membership, id, LogIndex(committed_.size()));
+  if (fresh) check_quorum_durable(server.membership, id, LogIndex(committed_entries_.size()));
 }
 
 // Checks at commit time that the entry is durable on a quorum. Voters with damaged disks are excused.
 void RaftCheck::check_quorum_durable(const Membership& membership, NodeId leader, LogIndex index) {
-  const Term term = committed_[index.value() - 1].term;
+  const Term term = committed_entries_[index.value() - 1].term;
   for (const bool before : {false, true}) {
     if (before && !membership.is_joint()) break;
     size_t voters = 0;
     size_t hold = 0;
     for (const Member& member : membership.members()) {
-      if ((before ? member.role_before : member.role) != MemberRole::kVoter) continue;
+      if ((before ? member.old_role : member.role) != MemberRole::kVoter) continue;
       ++voters;
       const auto it = servers_.find(member.id);
       if (it == servers_.end()) continue;
@@ -247,7 +249,7 @@ void RaftCheck::check_quorum_durable(const Membership& membership, NodeId leader
   }
 }
 
-void RaftCheck::note_state(NodeId id, LogIndex index, uint64_t digest) {
+void RaftCheck::note_state_digest(NodeId id, LogIndex index, uint64_t digest) {
   const size_t at = index.value();
   if (digests_.size() <= at) digests_.resize(at + 1);
   auto& [known, value] = digests_[at];

@@ -21,7 +21,7 @@ class RaftCheck {
   [[nodiscard]] const std::string& violation() const { return violation_; }
   void report_violation(std::string what) {
     // After undetectable data loss, no invariant can be expected to hold.
-    if (violation_.empty() && silent_loss_.empty()) violation_ = std::move(what);
+    if (violation_.empty() && silent_loss_description_.empty()) violation_ = std::move(what);
   }
 
   // Registers a new server with its initial log. An id is never reused for another disk.
@@ -30,24 +30,24 @@ class RaftCheck {
   void note_written(NodeId id, const LogDirectory& directory);
   void note_durable(NodeId id);
   // Checks the state that a restarted server recovered. `damaged` says whether its disk may have lost durable data.
-  void note_recovered(NodeId id, const Recovered& recovered, bool damaged);
-  void note_boot(NodeId id, Boot boot);
+  void note_recovered(NodeId id, const RecoveredState& recovered, bool damaged);
+  void note_boot(NodeId id, BootNumber boot);
   // Call this after every step of a Raft instance.
   void note_step(const raft::Raft& raft, const raft::Output& output);
   // Checks the vote in an outgoing message, which must be durable by now.
   void note_sent(const raft::Message& message);
   // An entry was applied, or a snapshot loaded.
-  void note_state(NodeId id, LogIndex index, uint64_t digest);
+  void note_state_digest(NodeId id, LogIndex index, uint64_t digest);
   void note_disk_damaged(NodeId id) { servers_[id].damaged = true; }
 
   // Returns the committed log. The entry with index i is at position i - 1.
-  [[nodiscard]] const std::vector<Entry>& committed() const { return committed_; }
-  [[nodiscard]] uint64_t leaders_elected() const { return leaders_.size(); }
+  [[nodiscard]] const std::vector<Entry>& committed() const { return committed_entries_; }
+  [[nodiscard]] uint64_t leaders_elected() const { return leader_by_term_.size(); }
   // Returns whether a server lost acknowledged data undetectably and a quorum accepted it under its old identity. Raft
   // cannot guarantee safety after that.
-  [[nodiscard]] bool has_silent_loss() const { return !silent_loss_.empty(); }
-  [[nodiscard]] const std::string& silent_loss() const { return silent_loss_; }
-  [[nodiscard]] uint64_t losses_found() const { return losses_found_; }
+  [[nodiscard]] bool has_silent_loss() const { return !silent_loss_description_.empty(); }
+  [[nodiscard]] const std::string& silent_loss() const { return silent_loss_description_; }
+  [[nodiscard]] uint64_t detected_loss_count() const { return detected_loss_count_; }
 
  private:
   struct SeenEntry {
@@ -58,12 +58,12 @@ class RaftCheck {
   struct Server {
     bool known = false;
     LogDirectory durable;
-    bool has_written = false;
+    bool has_unsynced_batch = false;
     LogDirectory written;
     bool damaged = false;
-    bool lost = false;  // recovery lost durable data without noticing
-    Incarnation lost_identity;
-    Boot boot;
+    bool has_undetected_loss = false;  // recovery lost durable data without noticing
+    Incarnation incarnation_at_loss;
+    BootNumber boot;
     LogIndex commit_checked_through;
     bool was_leader = false;
     Term term;
@@ -76,14 +76,15 @@ class RaftCheck {
   void check_leader(const raft::Raft& raft, Term term);
 
   std::string violation_;
-  std::string silent_loss_;
-  uint64_t losses_found_ = 0;
+  std::string silent_loss_description_;
+  uint64_t detected_loss_count_ = 0;
   std::map<NodeId, Server> servers_;
-  std::map<Term, NodeId> leaders_;
+  std::map<Term, NodeId> leader_by_term_;
   std::map<std::tuple<Term, NodeId, Incarnation>, NodeId> votes_;
-  std::vector<Entry> committed_;
-  std::vector<Term> commit_terms_;                  // the term in which each entry was first seen committed
-  std::vector<std::vector<SeenEntry>> entries_;     // every entry seen at each log index, stored at index - 1
+  std::vector<Entry> committed_entries_;
+  std::vector<Term> commit_terms_;  // the term in which each entry was first seen committed
+  std::vector<std::vector<SeenEntry>>
+      seen_entries_by_index_;                       // every entry seen at each log index, stored at index - 1
   std::vector<std::pair<bool, uint64_t>> digests_;  // (is known, state digest) for each log index
 };
 

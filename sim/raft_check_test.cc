@@ -21,7 +21,7 @@ Entry entry_of(uint64_t index, const Command& command) {
           .payload = SharedBytes::copy_of(encode(command))};
 }
 Instant at(int64_t time) {
-  return Scheduler::kStart + Duration(time);
+  return Scheduler::kStartTime + Duration(time);
 }
 
 class HistoryTest : public testing::Test {
@@ -33,20 +33,20 @@ class HistoryTest : public testing::Test {
     read(3, 1, 0, 2, 20, 9, 12);
     write(put(1, 2, 1, 30), 3, 13, 15, 0);
   }
-  void write(const Command& command, uint64_t index, int64_t called, int64_t returned, uint64_t before) {
+  void write(const Command& command, uint64_t index, int64_t called_at, int64_t returned_at, uint64_t before) {
     operations_.push_back({.command = command,
-                           .called = at(called),
-                           .returned = at(returned),
+                           .called_at = at(called_at),
+                           .returned_at = at(returned_at),
                            .outcome = Outcome::kDone,
                            .index = LogIndex(index),
                            .result = {.took_effect = true, .success = true, .before = before}});
   }
-  void read(uint32_t client, uint64_t sequence, uint8_t register_index, uint64_t index, uint64_t value, int64_t called,
-            int64_t returned) {
+  void read(uint32_t client, uint64_t sequence, uint8_t register_index, uint64_t index, uint64_t value,
+            int64_t called_at, int64_t returned_at) {
     operations_.push_back({.is_read = true,
                            .command = {.client = client, .sequence = sequence, .register_index = register_index},
-                           .called = at(called),
-                           .returned = at(returned),
+                           .called_at = at(called_at),
+                           .returned_at = at(returned_at),
                            .outcome = Outcome::kDone,
                            .index = LogIndex(index),
                            .value = value});
@@ -69,15 +69,15 @@ TEST_F(HistoryTest, AStaleReadIsFoundAndExcusedOnlyWhereClocksMayLie) {
   operations_[2].index = LogIndex(1);
   operations_[2].value = 10;
   EXPECT_NE(verdict().find("had returned before it was called"), std::string::npos) << verdict();
-  EXPECT_EQ(verdict({.real_time_reads = false}), "");
+  EXPECT_EQ(verdict({.checks_read_freshness = false}), "");
 }
 TEST_F(HistoryTest, DetectsAReadOfTheFuture) {
   operations_[2].index = LogIndex(9);
   EXPECT_NE(verdict(), "");
 }
 TEST_F(HistoryTest, DetectsAWriteBeforeOneThatHadReturned) {
-  operations_[3].called = at(0);
-  operations_[3].returned = at(1);  // index 3, returned before index 2 was called
+  operations_[3].called_at = at(0);
+  operations_[3].returned_at = at(1);  // index 3, returned before index 2 was called
   EXPECT_NE(verdict().find("had returned before it was called"), std::string::npos) << verdict();
 }
 TEST_F(HistoryTest, DetectsAWriteAtAnothersIndex) {
@@ -117,21 +117,21 @@ TEST_F(HistoryTest, DetectsAnOperationCalledTwice) {
 
 // --- Invariants across servers
 
-class ServersTest : public testing::Test {
+class RaftCheckTest : public testing::Test {
  protected:
   static constexpr GroupId kGroup{7};
   static LogDirectory directory(uint64_t term, uint64_t last, uint64_t incarnation = 1) {
     LogDirectory directory{.vote = {.term = Term(term), .incarnation = Incarnation(incarnation)},
                            .first = LogIndex(1),
                            .last = {.term = Term(term), .index = LogIndex(last)}};
-    directory.runs = {{.first = LogIndex(1), .term = Term(term)}};
+    directory.term_runs = {{.first = LogIndex(1), .term = Term(term)}};
     return directory;
   }
-  static Recovered recovered(uint64_t term, uint64_t last, Certainty certainty = Certainty::kCertain) {
-    Recovered result{.group = kGroup,
-                     .certainty = certainty,
-                     .vote = {.term = Term(term), .incarnation = Incarnation(1)},
-                     .last = {.term = Term(term), .index = LogIndex(last)}};
+  static RecoveredState recovered(uint64_t term, uint64_t last, StateCertainty certainty = StateCertainty::kCertain) {
+    RecoveredState result{.group = kGroup,
+                          .certainty = certainty,
+                          .vote = {.term = Term(term), .incarnation = Incarnation(1)},
+                          .last = {.term = Term(term), .index = LogIndex(last)}};
     for (uint64_t index = 1; index <= last; ++index) {
       result.entries.push_back({.index = LogIndex(index), .term = Term(term), .type = EntryType::kNoop});
     }
@@ -148,7 +148,7 @@ class ServersTest : public testing::Test {
   RaftCheck check_;
 };
 
-TEST_F(ServersTest, DetectsTwoVotesOfOneIdentityInOneTerm) {
+TEST_F(RaftCheckTest, DetectsTwoVotesOfOneIdentityInOneTerm) {
   check_.note_sent(vote(1, 2, 5));
   check_.note_sent(vote(1, 2, 5));
   check_.note_sent(vote(1, 3, 6));
@@ -158,15 +158,15 @@ TEST_F(ServersTest, DetectsTwoVotesOfOneIdentityInOneTerm) {
   EXPECT_NE(check_.violation().find("voted for 2 and for 3"), std::string::npos);
 }
 
-TEST_F(ServersTest, DetectsABootThatRepeats) {
-  check_.note_boot(NodeId(1), Boot(1));
-  check_.note_boot(NodeId(1), Boot(2));
+TEST_F(RaftCheckTest, DetectsABootThatRepeats) {
+  check_.note_boot(NodeId(1), BootNumber(1));
+  check_.note_boot(NodeId(1), BootNumber(2));
   EXPECT_EQ(check_.violation(), "");
-  check_.note_boot(NodeId(1), Boot(2));
+  check_.note_boot(NodeId(1), BootNumber(2));
   EXPECT_NE(check_.violation(), "");
 }
 
-TEST_F(ServersTest, DetectsASoundDiskThatForgets) {
+TEST_F(RaftCheckTest, DetectsASoundDiskThatForgets) {
   check_.note_new_server(NodeId(1), directory(1, 1));
   check_.note_written(NodeId(1), directory(2, 5));
   check_.note_recovered(NodeId(1), recovered(2, 5), false);  // a write in flight may have survived
@@ -175,19 +175,19 @@ TEST_F(ServersTest, DetectsASoundDiskThatForgets) {
   EXPECT_NE(check_.violation().find("of an undamaged disk"), std::string::npos);
 }
 
-TEST_F(ServersTest, DetectsASoundDiskThatForgetsItsTerm) {
+TEST_F(RaftCheckTest, DetectsASoundDiskThatForgetsItsTerm) {
   check_.note_new_server(NodeId(1), directory(3, 5));
-  Recovered back = recovered(3, 5);
+  RecoveredState back = recovered(3, 5);
   back.vote.term = Term(2);
   check_.note_recovered(NodeId(1), back, false);
   EXPECT_NE(check_.violation(), "");
 }
 
-TEST_F(ServersTest, OnlyDamagedDisksMayHaveHolesOrUncertainty) {
+TEST_F(RaftCheckTest, OnlyDamagedDisksMayHaveHolesOrUncertainty) {
   for (const bool damaged : {true, false}) {
     check_.note_new_server(NodeId(1), directory(2, 5));
-    check_.note_recovered(NodeId(1), recovered(2, 5, Certainty::kLastUncertain), damaged);
-    Recovered holed = recovered(2, 5);
+    check_.note_recovered(NodeId(1), recovered(2, 5, StateCertainty::kLastBatchUncertain), damaged);
+    RecoveredState holed = recovered(2, 5);
     holed.entries[2].type = EntryType::kHole;
     check_.note_new_server(NodeId(2), directory(2, 5));
     check_.note_recovered(NodeId(2), holed, damaged);
@@ -195,32 +195,32 @@ TEST_F(ServersTest, OnlyDamagedDisksMayHaveHolesOrUncertainty) {
   }
 }
 
-TEST_F(ServersTest, DetectsTwoEntriesOfOnePlaceAndTerm) {
+TEST_F(RaftCheckTest, DetectsTwoEntriesOfOnePlaceAndTerm) {
   check_.note_new_server(NodeId(1), directory(2, 1));
   check_.note_new_server(NodeId(2), directory(2, 1));
   check_.note_recovered(NodeId(1), recovered(2, 1), false);
-  Recovered other = recovered(2, 1);
+  RecoveredState other = recovered(2, 1);
   other.entries[0].payload = SharedBytes::copy_of("x");
   check_.note_recovered(NodeId(2), other, false);
   EXPECT_NE(check_.violation().find("another entry"), std::string::npos);
 }
 
-TEST_F(ServersTest, DetectsTwoStatesAtOneIndex) {
-  check_.note_state(NodeId(1), LogIndex(3), 77);
-  check_.note_state(NodeId(2), LogIndex(3), 77);
+TEST_F(RaftCheckTest, DetectsTwoStatesAtOneIndex) {
+  check_.note_state_digest(NodeId(1), LogIndex(3), 77);
+  check_.note_state_digest(NodeId(2), LogIndex(3), 77);
   EXPECT_EQ(check_.violation(), "");
-  check_.note_state(NodeId(3), LogIndex(3), 78);
+  check_.note_state_digest(NodeId(3), LogIndex(3), 78);
   EXPECT_NE(check_.violation(), "");
 }
 
 // Runs real Raft instances but misreports their state to the checker, to provoke violations.
-class CoresTest : public ServersTest {
+class CoresTest : public RaftCheckTest {
  protected:
-  std::unique_ptr<raft::Raft> start(uint64_t id, const std::vector<NodeId>& voters, Recovered from) {
+  std::unique_ptr<raft::Raft> start(uint64_t id, const std::vector<NodeId>& voters, RecoveredState from) {
     from.snapshot.membership = Membership::of_voters(voters);
-    raft::Options options{.group = kGroup, .self = NodeId(id), .boot = Boot(1), .seed = id};
+    raft::Options options{.group = kGroup, .self = NodeId(id), .boot = BootNumber(1), .seed = id};
     auto core = std::make_unique<raft::Raft>(options, std::move(from));
-    check_.note_boot(NodeId(id), Boot(1));
+    check_.note_boot(NodeId(id), BootNumber(1));
     step(*core, raft::Start{});
     return core;
   }
@@ -239,14 +239,14 @@ class CoresTest : public ServersTest {
       const WriteSequence sequence = output_.write->sequence;
       if (durable) {
         LogDirectory directory{.vote = core.vote(), .first = LogIndex(1), .last = core.log().last()};
-        directory.runs = {{.first = LogIndex(1), .term = core.vote().term}};
+        directory.term_runs = {{.first = LogIndex(1), .term = core.vote().term}};
         check_.note_written(core.options().self, directory);
         check_.note_durable(core.options().self);
       }
       step(core, raft::WriteDone{.sequence = sequence});
     }
   }
-  Instant now_ = Scheduler::kStart;
+  Instant now_ = Scheduler::kStartTime;
   raft::Output output_;
 };
 

@@ -38,25 +38,25 @@ void RaftCluster::initialize_disk(size_t node, bool voter) {
   if (voter) {
     std::vector<NodeId> voters;
     for (size_t each = 0; each < machines_.size(); ++each) {
-      if (!knobs_.spare[each]) voters.push_back(machines_[each].id);
+      if (!knobs_.is_spare[each]) voters.push_back(machines_[each].id);
     }
     membership = Membership::of_voters(voters);
     vote.incarnation = membership.incarnation_of(machine.id);
   }
   // Disable disk faults during initialization.
-  const PerFault<uint32_t> rates = disk.per_million();
-  disk.per_million() = {};
+  const PerFault<uint32_t> rates = disk.faults_per_million();
+  disk.faults_per_million() = {};
   const MinimalLogOptions options{
       .group = kRaftGroup, .self = machine.id, .sectors = knobs_.ring_sectors, .term_runs_max = knobs_.term_runs_max};
   const Status laid_out = MinimalLog::initialize_disk(disk, options, vote, membership);
-  disk.per_million() = rates;
+  disk.faults_per_million() = rates;
   // If the disk is full, the server initializes the log when it starts.
   ASSERT(laid_out || laid_out.error().code == ErrorCode::kNoSpace);
   check_.note_new_server(machine.id, {.vote = vote, .snapshot = {.membership = membership}, .first = LogIndex(1)});
 }
 
 void RaftCluster::install() {
-  for (size_t node = 0; node < machines_.size(); ++node) initialize_disk(node, !knobs_.spare[node]);
+  for (size_t node = 0; node < machines_.size(); ++node) initialize_disk(node, !knobs_.is_spare[node]);
   world_.run_for(std::chrono::seconds(1));
   world_.start_all();
 }
@@ -107,7 +107,7 @@ void RaftCluster::start_clients() {
 size_t RaftCluster::pick_server() {
   for (int attempt = 0; attempt < 8; ++attempt) {
     const size_t node = random_.below(machines_.size());
-    if (!healed_.empty() && !healed_[node]) continue;
+    if (!healed_machines_.empty() && !healed_machines_[node]) continue;
     if (world_.is_running(node)) return node;
   }
   return random_.below(machines_.size());
@@ -119,10 +119,11 @@ void RaftCluster::schedule_operation(uint32_t client, Duration after) {
 
 void RaftCluster::begin_operation(uint32_t at) {
   Client& client = clients_[at];
-  if (!healed_.empty() && client.done_since_heal >= kLivenessOperations) return;
-  if (!world_.is_running(client.server) || (!healed_.empty() && !healed_[client.server])) client.server = pick_server();
+  if (!healed_machines_.empty() && client.operations_since_heal >= kLivenessOperations) return;
+  if (!world_.is_running(client.server) || (!healed_machines_.empty() && !healed_machines_[client.server]))
+    client.server = pick_server();
   Operation operation;
-  operation.called = world_.now();
+  operation.called_at = world_.now();
   Command& command = operation.command;
   command.client = client.id;
   command.sequence = ++client.sequence;
@@ -131,7 +132,7 @@ void RaftCluster::begin_operation(uint32_t at) {
   if (!operation.is_read) {
     command.kind = static_cast<CommandKind>(1 + random_.below(3));
     command.value = ++value_counter_;
-    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.newest_seen[command.register_index];
+    if (command.kind == CommandKind::kCompareAndSet) command.expected = client.last_seen_values[command.register_index];
   }
   client.operation = operations_.size();
   operations_.push_back(operation);
@@ -159,7 +160,7 @@ void RaftCluster::begin_operation(uint32_t at) {
 void RaftCluster::end_operation(Client& client, Outcome outcome, Duration pause) {
   Operation& operation = operations_[client.operation];
   operation.outcome = outcome;
-  operation.returned = world_.now();
+  operation.returned_at = world_.now();
   client.operation = SIZE_MAX;
   schedule_operation(client.id - 1, pause);
 }
@@ -187,9 +188,9 @@ void RaftCluster::handle_reply(const ClientReply& reply) {
   operation.result = reply.result;
   operation.value = reply.value;
   const Command& command = operation.command;
-  client.newest_seen[command.register_index] = operation.is_read ? reply.value : command.value;
+  client.last_seen_values[command.register_index] = operation.is_read ? reply.value : command.value;
   ++result_.operations_acknowledged;
-  ++client.done_since_heal;
+  ++client.operations_since_heal;
   client.consecutive_rejections = 0;
   end_operation(client, Outcome::kDone, random_.exponential(knobs_.mean_think_time));
 }
@@ -198,11 +199,11 @@ void RaftCluster::handle_reply(const ClientReply& reply) {
 
 void RaftCluster::start_administration() {
   administration_enabled_ = true;
-  change_members();
-  if (knobs_.hostile) send_mutated_message();
+  run_admin_action();
+  if (knobs_.has_hostile_peer) send_mutated_message();
 }
 
-void RaftCluster::change_members() {
+void RaftCluster::run_admin_action() {
   if (!administration_enabled_) return;
   const auto wants = [this](uint32_t faults_per_thousand) { return random_.chance(faults_per_thousand, 1000); };
   const bool transfers = wants(knobs_.transfer_per_thousand);
@@ -222,14 +223,14 @@ void RaftCluster::change_members() {
     if (renews) replace_machine(server);
     if (damages && !server.is_dead()) damage_entry(server);
     if (sets) {
-      lease_used_ = true;
+      were_lease_reads_enabled_ = true;
       server.write({.client = 0,
-                    .sequence = ++lease_sequence_,
+                    .sequence = ++clock_lease_command_sequence_,
                     .kind = CommandKind::kClockLease,
                     .value = random_.chance(2, 3) ? uint64_t{1} : 0});
     }
   }
-  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { change_members(); });
+  world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { run_admin_action(); });
 }
 
 void RaftCluster::change_membership(RaftServer& leader) {
@@ -289,7 +290,7 @@ void RaftCluster::damage_entry(RaftServer& leader) {
 // --- A hostile peer.
 
 void RaftCluster::on_sent(size_t from, size_t to, ByteView frame) {
-  if (!knobs_.hostile || frame.empty() || frame.front() != 0) return;
+  if (!knobs_.has_hostile_peer || frame.empty() || frame.front() != 0) return;
   if (recent_frames_.size() >= kRecentFramesMax) recent_frames_.pop_front();
   recent_frames_.push_back({.from = from, .to = to, .frame = std::string(frame)});
 }
@@ -325,16 +326,16 @@ std::vector<bool> RaftCluster::choose_machines_to_heal() {
 }
 
 void RaftCluster::begin_liveness_phase(const std::vector<bool>& core) {
-  healed_ = core;
-  for (Client& client : clients_) client.done_since_heal = 0;
+  healed_machines_ = core;
+  for (Client& client : clients_) client.operations_since_heal = 0;
 }
 
 std::string RaftCluster::why_not_converged() const {
   const size_t leads = leader();
   if (leads == SIZE_MAX) return "no leader";
   for (const Client& client : clients_) {
-    if (client.done_since_heal < kLivenessOperations || client.operation != SIZE_MAX) {
-      return fmt::format("client {} has {} answers", client.id, client.done_since_heal);
+    if (client.operations_since_heal < kLivenessOperations || client.operation != SIZE_MAX) {
+      return fmt::format("client {} has {} answers", client.id, client.operations_since_heal);
     }
   }
   const RaftServer& leader = *machines_[leads].server;
@@ -342,12 +343,12 @@ std::string RaftCluster::why_not_converged() const {
   if (membership.is_joint()) return "a change of membership is in progress";
   // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
   // up.
-  const bool inside = healed_.empty() || healed_[leads];
+  const bool inside = healed_machines_.empty() || healed_machines_[leads];
   size_t even = 0;
   size_t voters = 0;
   for (const Member& member : membership.members()) voters += member.role == MemberRole::kVoter ? 1 : 0;
   for (size_t node = 0; node < machines_.size(); ++node) {
-    if (inside && !healed_.empty() && !healed_[node]) continue;
+    if (inside && !healed_machines_.empty() && !healed_machines_[node]) continue;
     const MachineState& machine = machines_[node];
     const Member* member = membership.find(machine.id);
     if (member == nullptr) continue;
@@ -372,8 +373,9 @@ std::string RaftCluster::why_not_converged() const {
 
 std::string RaftCluster::check_history() const {
   // Leader lease reads may be stale if clocks drift beyond the supported bound.
-  const bool unbounded_clock_drift = lease_used_ && world_.parameters().enabled[FaultKind::kDriftBeyondBound];
-  return check_linearizability(operations_, check_.committed(), {.real_time_reads = !unbounded_clock_drift});
+  const bool unbounded_clock_drift =
+      were_lease_reads_enabled_ && world_.parameters().enabled[FaultKind::kDriftBeyondBound];
+  return check_linearizability(operations_, check_.committed(), {.checks_read_freshness = !unbounded_clock_drift});
 }
 
 }  // namespace conclave::sim

@@ -56,7 +56,7 @@ class RaftCluster final : public Host, public RaftHost {
  private:
   struct MachineState {
     NodeId id;
-    Boot boot;
+    BootNumber boot;
     std::unique_ptr<RaftServer> server;
     Membership last_membership;  // the server's membership when it last stopped
   };
@@ -65,9 +65,9 @@ class RaftCluster final : public Host, public RaftHost {
     uint64_t sequence = 0;
     size_t server = 0;
     size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
-    uint64_t done_since_heal = 0;
+    uint64_t operations_since_heal = 0;
     int consecutive_rejections = 0;  // consecutive rejected requests
-    uint64_t newest_seen[kRegisterCount] = {};
+    uint64_t last_seen_values[kRegisterCount] = {};
   };
 
   void initialize_disk(size_t node, bool voter);
@@ -77,7 +77,7 @@ class RaftCluster final : public Host, public RaftHost {
   void handle_reply(const ClientReply& reply);
   [[nodiscard]] size_t pick_server();
 
-  void change_members();
+  void run_admin_action();
   void change_membership(RaftServer& leader);
   [[nodiscard]] std::vector<NodeId> current_ids() const;
   void replace_machine(RaftServer& leader);
@@ -92,11 +92,11 @@ class RaftCluster final : public Host, public RaftHost {
   std::vector<MachineState> machines_;
   std::vector<Client> clients_;
   std::vector<Operation> operations_;
-  std::vector<bool> healed_;  // the healed machines; empty before the liveness phase
+  std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
   uint64_t value_counter_ = 0;
   bool administration_enabled_ = false;
-  bool lease_used_ = false;
-  uint64_t lease_sequence_ = 0;
+  bool were_lease_reads_enabled_ = false;
+  uint64_t clock_lease_command_sequence_ = 0;
   struct SentFrame {
     size_t from;
     size_t to;

@@ -15,8 +15,8 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr uint64_t kDirectedGraphs = 4096;
-constexpr uint64_t kUndirectedGraphs = 1024;
+constexpr uint64_t kDirectedGraphCount = 4096;
+constexpr uint64_t kUndirectedGraphCount = 1024;
 constexpr int64_t kElectionTimeoutsAllowed = 5;
 constexpr Duration kPollInterval = milliseconds(10);
 constexpr Duration kWriteInterval = milliseconds(50);
@@ -92,8 +92,8 @@ class GraphRun {
   };
 
   void sample_leaderships() {
-    const bool writes = world_.now() >= write_at_;
-    if (writes) write_at_ = world_.now() + kWriteInterval;
+    const bool writes = world_.now() >= next_write_at_;
+    if (writes) next_write_at_ = world_.now() + kWriteInterval;
     for (size_t node = 0; node < world_.size(); ++node) {
       RaftServer& server = *cluster_.server(node);
       if (server.core() == nullptr) continue;
@@ -120,20 +120,20 @@ class GraphRun {
   std::vector<Leadership> leaderships_;
   std::array<LogIndex, 8> last_commit_{};
   Instant graph_imposed_at_{};
-  Instant write_at_{};
+  Instant next_write_at_{};
   uint64_t sequence_ = 0;
 };
 
 RunResult run(RunContext& context) {
   RunResult result;
-  const uint64_t number = (context.seed - 1) % (kDirectedGraphs + kUndirectedGraphs);
-  const bool directed = number < kDirectedGraphs;
-  const uint64_t bits = directed ? number : number - kDirectedGraphs;
+  const uint64_t number = (context.seed - 1) % (kDirectedGraphCount + kUndirectedGraphCount);
+  const bool directed = number < kDirectedGraphCount;
+  const uint64_t bits = directed ? number : number - kDirectedGraphCount;
   const size_t size = directed ? 4 : 5;
   const Connectivity graph = directed ? Connectivity::directed(size, bits) : Connectivity::undirected(size, bits);
   SwarmParameters parameters = fault_free_parameters(context.seed, size);
   RaftKnobs knobs;
-  knobs.spare.assign(size, false);
+  knobs.is_spare.assign(size, false);
   knobs.voters = size;
   knobs.clients = 3;
   knobs.mean_think_time = milliseconds(100);
@@ -175,7 +175,7 @@ RunResult run(RunContext& context) {
   }
   if (!result.message.empty() && result.verdict == Verdict::kOk) result.verdict = Verdict::kSafety;
   result.digest = world.digest().value();
-  result.simulated = world.now() - began;
+  result.simulated_time = world.now() - began;
   result.events = world.scheduler().events_run();
   return result;
 }
@@ -186,7 +186,7 @@ void add_raft_graphs_suite() {
   add_suite({.name = "raft-graphs",
              .description = "a leader in every graph that allows one: seed s is graph s - 1",
              .run = &run,
-             .last_seed = kDirectedGraphs + kUndirectedGraphs});
+             .default_last_seed = kDirectedGraphCount + kUndirectedGraphCount});
 }
 
 }  // namespace conclave::sim

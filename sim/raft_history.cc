@@ -19,17 +19,17 @@ std::string name_of(const Operation& operation) {
 std::string check_real_time_order(const std::vector<Operation>& operations, const HistoryOptions& options) {
   std::vector<const Operation*> by_call;
   for (const Operation& each : operations) {
-    if (each.outcome == Outcome::kDone && (!each.is_read || options.real_time_reads)) by_call.push_back(&each);
+    if (each.outcome == Outcome::kDone && (!each.is_read || options.checks_read_freshness)) by_call.push_back(&each);
   }
   std::vector<const Operation*> by_return = by_call;
   // Break ties by address, which is the order in `operations`. stable_sort is avoided because it uses a deprecated
   // buffer.
-  std::ranges::sort(by_call, {}, [](const Operation* each) { return std::pair(each->called, each); });
-  std::ranges::sort(by_return, {}, [](const Operation* each) { return std::pair(each->returned, each); });
+  std::ranges::sort(by_call, {}, [](const Operation* each) { return std::pair(each->called_at, each); });
+  std::ranges::sort(by_return, {}, [](const Operation* each) { return std::pair(each->returned_at, each); });
   size_t over = 0;
   const Operation* highest = nullptr;
   for (const Operation* each : by_call) {
-    for (; over < by_return.size() && by_return[over]->returned < each->called; ++over) {
+    for (; over < by_return.size() && by_return[over]->returned_at < each->called_at; ++over) {
       if (highest == nullptr || by_return[over]->index > highest->index) highest = by_return[over];
     }
     if (highest == nullptr) continue;

@@ -22,8 +22,8 @@ enum class Outcome : uint8_t {
 struct Operation {
   bool is_read = false;
   Command command;  // a read uses only the client, sequence and register
-  Instant called{};
-  Instant returned{};  // set if the outcome is kDone
+  Instant called_at{};
+  Instant returned_at{};  // set if the outcome is kDone
   Outcome outcome = Outcome::kUnknown;
   LogIndex index;      // the index of a completed write, or the applied index that a completed read saw
   ApplyResult result;  // the result of a completed write
@@ -33,7 +33,7 @@ struct Operation {
 struct HistoryOptions {
   // Turn this off if clocks drift beyond the supported bound. Reads may then be stale, but must still match their
   // index.
-  bool real_time_reads = true;
+  bool checks_read_freshness = true;
 };
 
 // Returns the first violation, or "". `committed[i]` is the entry at index i + 1, and must cover every index in a

@@ -18,8 +18,8 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   options.heartbeat_interval =
       std::max(kHeartbeats[random.below(4)], 3 * (parameters.network.delay_min + parameters.network.delay_mean));
   options.election_timeout = options.heartbeat_interval * static_cast<int64_t>(random.between(uint64_t{5}, 12));
-  options.start_delay_max = random.between(milliseconds(1), Duration(milliseconds(200)));
-  options.link_broken_delay_max = random.between(milliseconds(1), Duration(milliseconds(100)));
+  options.startup_campaign_delay_max = random.between(milliseconds(1), Duration(milliseconds(200)));
+  options.link_broken_campaign_delay_max = random.between(milliseconds(1), Duration(milliseconds(100)));
   static constexpr size_t kEntries[] = {1, 2, 8, 64};
   options.entries_per_message_max = kEntries[random.below(4)];
   static constexpr size_t kBytes[] = {1, 64, 4096, 262144};
@@ -31,14 +31,15 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   constexpr size_t kCommandBytes = 32;
   const size_t per_message =
       std::min(options.entries_per_message_max, std::max<size_t>(1, options.bytes_per_message_max / kCommandBytes));
-  const Duration round = 2 * (parameters.network.delay_min + parameters.network.delay_mean) + parameters.disk.sync_mean;
+  const Duration round =
+      2 * (parameters.network.delay_min + parameters.network.delay_mean) + parameters.disk.mean_sync_latency;
   const auto in_flight = static_cast<size_t>(to_milliseconds(round * 4) / 10) + 1;
   while (options.inflight_messages_max * per_message < in_flight) options.inflight_messages_max *= 2;
   options.reads_pending_max = random.chance(1, 4) ? 2 : 256;
-  options.disk_stall_min = random.between(milliseconds(50), Duration(milliseconds(1000)));
+  options.disk_stall_threshold = random.between(milliseconds(50), Duration(milliseconds(1000)));
   options.disk_stall_transfer_interval = random.between(milliseconds(500), Duration(milliseconds(10000)));
 
-  knobs.spare.assign(parameters.nodes, false);
+  knobs.is_spare.assign(parameters.nodes, false);
   knobs.voters = parameters.nodes;
   if (parameters.nodes >= 3 && random.coin()) {
     // Choose the spares so that the machines that may lose data remain a minority of the voters.
@@ -50,7 +51,7 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
     for (size_t node = 0; node < parameters.nodes; ++node) {
       if (!parameters.damageable[node]) order.push_back(node);
     }
-    for (size_t i = 0; i < spares && i < order.size(); ++i) knobs.spare[order[i]] = true;
+    for (size_t i = 0; i < spares && i < order.size(); ++i) knobs.is_spare[order[i]] = true;
     knobs.voters = parameters.nodes - spares;
   }
   static constexpr size_t kRuns[] = {1, 2, 16};

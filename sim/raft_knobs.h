@@ -12,7 +12,7 @@ namespace conclave::sim {
 struct RaftKnobs {
   raft::Options options;  // group, self, boot and seed are set for each start
   size_t voters = 3;      // the number of voters in the initial configuration
-  std::vector<bool> spare;
+  std::vector<bool> is_spare;
   size_t term_runs_max = 16;
   uint64_t ring_sectors = 4096;
   uint64_t snapshot_interval = 100;  // the number of applied entries between snapshots
@@ -34,7 +34,7 @@ struct RaftKnobs {
   uint32_t replace_per_thousand = 0;
   uint32_t clock_lease_per_thousand = 0;
   uint32_t hole_per_thousand = 0;
-  bool hostile = false;
+  bool has_hostile_peer = false;
 };
 
 [[nodiscard]] RaftKnobs draw_knobs(const SwarmParameters& parameters);

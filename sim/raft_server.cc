@@ -26,9 +26,9 @@ constexpr Duration kEmptyBatchDelay = milliseconds(20);
 constexpr Duration kRestartDelay = milliseconds(100);
 // The delay before retrying a snapshot that failed on a full disk.
 constexpr Duration kNoSpaceRetryDelay = milliseconds(500);
-constexpr size_t kScrubEntries = 8;
+constexpr size_t kEntriesPerScrub = 8;
 // The maximum number of pending proposals or reads.
-constexpr size_t kWaitingMax = 4096;
+constexpr size_t kWaitingRequestsMax = 4096;
 // A limit on the messages that wait for a disk write. Exceeding it means that Raft queues them without bound.
 constexpr size_t kDeferredMessagesMax = 8192;
 
@@ -81,7 +81,7 @@ uint64_t fingerprint(const raft::Raft& raft) {
 }  // namespace
 
 RaftServer::RaftServer(World& world, RaftHost& host, RaftCheck& check, const RaftKnobs& knobs, size_t node, NodeId id,
-                       Boot boot)
+                       BootNumber boot)
     : world_(world),
       host_(host),
       check_(check),
@@ -96,7 +96,7 @@ void RaftServer::set_verbose(bool verbose) {
 }
 
 void RaftServer::log_verbose(const std::string& what) const {
-  const int64_t microseconds = (world_.now() - Scheduler::kStart).count() / 1000;
+  const int64_t microseconds = (world_.now() - Scheduler::kStartTime).count() / 1000;
   const std::string line = fmt::format("{:>12} {}/{} {}\n", microseconds, id_, boot_, what);
   std::fputs(line.c_str(), stderr);
 }
@@ -106,15 +106,15 @@ void RaftServer::log_step(const raft::Input& input) const {
   if (output_.refused != raft::Refusal::kNone) log_verbose(fmt::format("refuses: {}", to_string(output_.refused)));
   if (output_.role_changed) log_verbose("is " + raft::describe(raft_->status()));
   if (output_.write) log_verbose(raft::describe(*output_.write));
-  for (const raft::Outgoing& outgoing : output_.messages) {
+  for (const raft::OutgoingMessage& outgoing : output_.messages) {
     log_verbose(fmt::format("> after {} {}", outgoing.after, raft::describe(outgoing.message)));
   }
   if (output_.commit_changed) log_verbose(fmt::format("commits {}", raft_->status().commit));
 }
 
 void RaftServer::crash_and_restart() {
-  if (dead_) return;
-  dead_ = true;
+  if (is_dead_) return;
+  is_dead_ = true;
   // Simulate a power loss, because after a failed write or sync the page cache may hold data that is not durable.
   world_.request_crash(node_, CrashMode::kPowerLoss, kRestartDelay);
 }
@@ -169,7 +169,7 @@ void RaftServer::start() {
       crash_and_restart();
       return;
     }
-    machine_ = *machine;
+    state_machine_ = *machine;
   }
   world_.schedule_after_disk(node_, [this] { start_raft(); });
 }
@@ -181,13 +181,14 @@ void RaftServer::start_raft() {
                             recovered_.vote.incarnation, raft::describe(recovered_.last),
                             raft::describe(recovered_.snapshot.last), recovered_.entries.size()));
   }
-  if (!knobs_.hostile) check_.note_recovered(id_, recovered_, disk().was_ever_damaged());
+  if (!knobs_.has_hostile_peer) check_.note_recovered(id_, recovered_, disk().was_ever_damaged());
   raft::Options options = knobs_.options;
   options.group = kRaftGroup;
   options.self = id_;
   options.boot = boot_;
   options.seed = world_.decisions().generator("raft.seed", id_.value() * 1'000'000 + boot_.value()).next();
-  if (newest_snapshot_.last.index.value() > 0) check_.note_state(id_, newest_snapshot_.last.index, machine_.digest());
+  if (newest_snapshot_.last.index.value() > 0)
+    check_.note_state_digest(id_, newest_snapshot_.last.index, state_machine_.digest());
   raft_ = std::make_unique<raft::Raft>(options, std::move(recovered_));
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   step(raft::Start{});
@@ -197,18 +198,18 @@ void RaftServer::start_raft() {
 // --- Driving Raft
 
 void RaftServer::step(const raft::Input& input) {
-  if (dead_ || raft_ == nullptr) return;
+  if (is_dead_ || raft_ == nullptr) return;
   step_once(input);
-  while (!dead_ && lease_reads_enabled_ != machine_.clock_lease()) {
-    lease_reads_enabled_ = machine_.clock_lease();
-    step_once(raft::ClockLease{.enabled = lease_reads_enabled_});
+  while (!is_dead_ && lease_reads_enabled_ != state_machine_.clock_lease()) {
+    lease_reads_enabled_ = state_machine_.clock_lease();
+    step_once(raft::ClockLeaseSetting{.enabled = lease_reads_enabled_});
   }
-  if (!dead_) arm_timer();
+  if (!is_dead_) arm_timer();
 }
 
 void RaftServer::step_once(const raft::Input& input) {
   const raft::Invariants::State before = raft::Invariants::capture(*raft_);
-  const bool watches_refusals = knobs_.hostile && std::holds_alternative<raft::Receive>(input);
+  const bool watches_refusals = knobs_.has_hostile_peer && std::holds_alternative<raft::Receive>(input);
   const uint64_t print = watches_refusals ? fingerprint(*raft_) : 0;
   raft_->step(now(), input, output_);
   if (watches_refusals && output_.refused != raft::Refusal::kNone) {
@@ -219,11 +220,11 @@ void RaftServer::step_once(const raft::Input& input) {
     }
   }
   if (is_verbose) log_step(input);
-  check_step(before, !knobs_.hostile);
-  if (deferred_messages_.size() > kDeferredMessagesMax || reads_.size() > kWaitingMax ||
-      proposals_.size() > kWaitingMax) {
+  check_step(before, !knobs_.has_hostile_peer);
+  if (deferred_messages_.size() > kDeferredMessagesMax || reads_awaiting_apply_.size() > kWaitingRequestsMax ||
+      proposals_.size() > kWaitingRequestsMax) {
     check_.report_violation(fmt::format("server {}: {} messages held, {} reads, {} proposals wait", id_,
-                                        deferred_messages_.size(), reads_.size(), proposals_.size()));
+                                        deferred_messages_.size(), reads_awaiting_apply_.size(), proposals_.size()));
   }
   send_outputs();
 }
@@ -243,14 +244,14 @@ void RaftServer::send_outputs() {
   std::optional<raft::ChunkToStore> chunk = output_.chunk;
   if (output_.install) {
     pending_install_ = output_.install;
-    install_after_ = output_.write->sequence;
+    install_after_write_ = output_.write->sequence;
   }
-  if (output_.write) log_->submit(*output_.write, raft_->watermarks());
-  for (raft::Outgoing& outgoing : output_.messages) {
+  if (output_.write) log_->submit(*output_.write, raft_->durable_watermarks());
+  for (raft::OutgoingMessage& outgoing : output_.messages) {
     std::string bytes;
     if (auto* piece = std::get_if<raft::SnapshotChunk>(&outgoing.message.body)) {
-      if (!fill_chunk(*piece, bytes)) {
-        if (dead_) return;
+      if (!read_snapshot_chunk(*piece, bytes)) {
+        if (is_dead_) return;
         continue;
       }
     }
@@ -268,12 +269,12 @@ void RaftServer::send_outputs() {
     }
   }
   answer_reads();
-  if (output_.role_changed && raft_->status().role != raft::Role::kLeader && proposals_.size() > kWaitingMax) {
+  if (output_.role_changed && raft_->status().role != raft::Role::kLeader && proposals_.size() > kWaitingRequestsMax) {
     proposals_.clear();
   }
   apply();
-  if (chunk && !dead_) store_chunk(*chunk);
-  if (!dead_) write_next_batch();
+  if (chunk && !is_dead_) store_snapshot_chunk(*chunk);
+  if (!is_dead_) write_next_batch();
 }
 
 void RaftServer::send(NodeId to, env::Lane lane, std::string frame) {
@@ -303,14 +304,14 @@ void RaftServer::arm_timer() {
 // --- The network.
 
 void RaftServer::on_frame(NodeId, ByteView frame) {
-  if (dead_ || raft_ == nullptr || frame.empty()) return;
+  if (is_dead_ || raft_ == nullptr || frame.empty()) return;
   const auto kind = static_cast<uint8_t>(frame.front());
   frame.remove_prefix(1);
   if (kind == kConsensusFrame) {
     const Result<raft::OwnedMessage> message = raft::OwnedMessage::decode(frame);
     if (message) {
       step(raft::Receive{message->message()});
-    } else if (!knobs_.hostile) {
+    } else if (!knobs_.has_hostile_peer) {
       check_.report_violation(
           fmt::format("server {}: a frame from a correct peer is {}", id_, message.error().message));
     }
@@ -345,7 +346,7 @@ void RaftServer::on_link_broken(NodeId peer) {
 // --- The log.
 
 void RaftServer::write_next_batch() {
-  if (writing_ || dead_ || !log_->has_submitted()) return;
+  if (is_writing_batch_ || is_dead_ || !log_->has_queued_writes()) return;
   const Result<WriteSequence> sequence = log_->write_batch();
   // Record the write even if it failed, because it may still have reached the disk.
   check_.note_written(id_, log_->directory());
@@ -353,14 +354,14 @@ void RaftServer::write_next_batch() {
     if (continue_or_crash(sequence.error())) check_.report_violation("the preallocated log ran out of space");
     return;
   }
-  writing_ = true;
+  is_writing_batch_ = true;
   world_.schedule_after_disk(node_, [this, done = *sequence] { on_batch_durable(done); });
 }
 
 void RaftServer::on_batch_durable(WriteSequence sequence) {
-  if (dead_) return;
-  writing_ = false;
-  ++batches_;
+  if (is_dead_) return;
+  is_writing_batch_ = false;
+  ++batch_count_;
   last_batch_confirmed_ = false;
   durable_sequence_ = sequence;
   check_.note_durable(id_);
@@ -370,37 +371,37 @@ void RaftServer::on_batch_durable(WriteSequence sequence) {
     if (held.vote) check_.note_sent(*held.vote);
     send(held.to, held.lane, std::move(held.frame));
   }
-  if (pending_install_ && install_after_ <= durable_sequence_) install_snapshot();
-  if (dead_) return;
-  if (compact_after_.value() > 0 && compact_after_ <= durable_sequence_) {
-    compact_after_ = WriteSequence();
+  if (pending_install_ && install_after_write_ <= durable_sequence_) install_snapshot();
+  if (is_dead_) return;
+  if (prune_snapshots_after_write_.value() > 0 && prune_snapshots_after_write_ <= durable_sequence_) {
+    prune_snapshots_after_write_ = WriteSequence();
     const LogIndex keep =
         older_snapshot_.last.index.value() > 0 ? older_snapshot_.last.index : newest_snapshot_.last.index;
     if (const Status removed = snapshots_.remove_before(keep); !removed && !continue_or_crash(removed.error())) return;
   }
   step(raft::WriteDone{.sequence = sequence});
-  if (!dead_ && !writing_) schedule_empty_batch();
+  if (!is_dead_ && !is_writing_batch_) schedule_empty_batch();
 }
 
 void RaftServer::schedule_empty_batch() {
   if (last_batch_confirmed_) return;
   last_batch_confirmed_ = true;
-  world_.schedule_at_local_time(node_, now() + kEmptyBatchDelay, [this, batches = batches_] {
-    if (dead_ || writing_ || batches != batches_) return;
+  world_.schedule_at_local_time(node_, now() + kEmptyBatchDelay, [this, batches = batch_count_] {
+    if (is_dead_ || is_writing_batch_ || batches != batch_count_) return;
     if (const Status status = log_->write_empty_batch(); !status) {
       (void)continue_or_crash(status.error());
       return;
     }
-    writing_ = true;
+    is_writing_batch_ = true;
     world_.schedule_after_disk(node_, [this] {
-      writing_ = false;
-      if (!dead_) write_next_batch();
+      is_writing_batch_ = false;
+      if (!is_dead_) write_next_batch();
     });
   });
 }
 
 void RaftServer::schedule_scrub() {
-  if (dead_) return;
+  if (is_dead_) return;
   world_.schedule_at_local_time(node_, now() + knobs_.scrub_interval, [this] {
     scrub();
     schedule_scrub();
@@ -410,14 +411,14 @@ void RaftServer::schedule_scrub() {
 // Scans part of the log for damage, so that it is found while peers still have the entries.
 void RaftServer::scrub() {
   // Skip scrubbing while writes are pending, because they may move entries.
-  if (dead_ || writing_ || log_->has_submitted() || pending_install_) return;
-  const auto lost = log_->scrub(kScrubEntries);
+  if (is_dead_ || is_writing_batch_ || log_->has_queued_writes() || pending_install_) return;
+  const auto lost = log_->scrub(kEntriesPerScrub);
   if (!lost) {
     (void)continue_or_crash(lost.error());
     return;
   }
   for (LogIndex index : *lost) {
-    if (raft_ == nullptr || dead_) return;
+    if (raft_ == nullptr || is_dead_) return;
     if (!disk().was_ever_damaged())
       check_.report_violation(fmt::format("server {}: an undamaged disk lost entry {}", id_, index));
     if (index >= raft_->log().first_index() && index <= raft_->log().last_index()) {
@@ -427,7 +428,7 @@ void RaftServer::scrub() {
 }
 
 bool RaftServer::corrupt_entries(uint64_t count, bool detect_while_running, Random& random) {
-  if (dead_ || raft_ == nullptr || writing_ || log_->has_submitted() || pending_install_) return false;
+  if (is_dead_ || raft_ == nullptr || is_writing_batch_ || log_->has_queued_writes() || pending_install_) return false;
   const LogIndex first = raft_->log().first_index();
   const LogIndex last = raft_->log().last_contiguous_index();
   if (last < first) return false;
@@ -449,7 +450,7 @@ bool RaftServer::corrupt_entries(uint64_t count, bool detect_while_running, Rand
 }
 
 bool RaftServer::corrupt_log_metadata(Random& random) {
-  if (dead_ || raft_ == nullptr || writing_) return false;
+  if (is_dead_ || raft_ == nullptr || is_writing_batch_) return false;
   const auto [head, tail] = log_->directory_sectors();
   if (!disk().corrupt("log", head, random) || !disk().corrupt("log", tail, random)) return false;
   check_.note_disk_damaged(id_);
@@ -460,11 +461,13 @@ bool RaftServer::corrupt_log_metadata(Random& random) {
 // --- Snapshots.
 
 void RaftServer::take_snapshot() {
-  if (dead_ || snapshotting_ || pending_install_ || raft_ == nullptr || compact_after_.value() > 0) return;
-  const LogIndex at = machine_.applied();
+  if (is_dead_ || is_taking_snapshot_ || pending_install_ || raft_ == nullptr ||
+      prune_snapshots_after_write_.value() > 0)
+    return;
+  const LogIndex at = state_machine_.applied();
   if (at <= raft_->snapshot().last.index || at < raft_->log().first_index()) return;
   const bool due = at - raft_->snapshot().last.index >= knobs_.snapshot_interval_of(node_);
-  if ((!due && !snapshot_wanted_) || now() < snapshot_not_before_) return;
+  if ((!due && !needs_new_snapshot_) || now() < snapshot_not_before_) return;
   // Do not snapshot beyond a gap in the log, where the leader has not confirmed the terms.
   if (raft_->log().last_contiguous_index() < at) return;
   const SnapshotMetadata metadata{.last = raft_->log().position_at(at), .membership = raft_->membership_at(at)};
@@ -474,15 +477,15 @@ void RaftServer::take_snapshot() {
     REACHED(sim_raft_members_not_known_yet);
     return;
   }
-  if (const Status written = snapshots_.write(metadata, machine_.encode_state()); !written) {
+  if (const Status written = snapshots_.write(metadata, state_machine_.encode_state()); !written) {
     if (continue_or_crash(written.error())) snapshot_not_before_ = now() + kNoSpaceRetryDelay;
     return;
   }
-  snapshotting_ = true;
-  snapshot_wanted_ = false;
+  is_taking_snapshot_ = true;
+  needs_new_snapshot_ = false;
   world_.schedule_after_disk(node_, [this, metadata] {
-    if (dead_) return;
-    snapshotting_ = false;
+    if (is_dead_) return;
+    is_taking_snapshot_ = false;
     on_snapshot_durable(metadata);
   });
 }
@@ -499,9 +502,9 @@ void RaftServer::on_snapshot_durable(const SnapshotMetadata& metadata) {
   newest_snapshot_ = metadata;
   const LogIndex keep_from = older_snapshot_.last.index.next();
   step_once(raft::Compact{.metadata = metadata, .keep_from = keep_from});
-  if (dead_) return;
+  if (is_dead_) return;
   // Older snapshots are deleted once this log write is durable.
-  if (output_.write) compact_after_ = output_.write->sequence;
+  if (output_.write) prune_snapshots_after_write_ = output_.write->sequence;
   arm_timer();
 }
 
@@ -516,8 +519,8 @@ void RaftServer::install_snapshot() {
   }
   pending_install_.reset();
   ASSERT_CMP(machine->applied(), ==, metadata.last.index);
-  machine_ = *machine;
-  check_.note_state(id_, metadata.last.index, machine_.digest());
+  state_machine_ = *machine;
+  check_.note_state_digest(id_, metadata.last.index, state_machine_.digest());
   newest_snapshot_ = metadata;
   older_snapshot_ = {};
   if (const Status removed = snapshots_.remove_before(metadata.last.index);
@@ -526,7 +529,7 @@ void RaftServer::install_snapshot() {
   apply();
 }
 
-bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
+bool RaftServer::read_snapshot_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
   Result<SnapshotStore::Chunk> piece = snapshots_.read(chunk.metadata.last, chunk.offset, knobs_.chunk_bytes);
   if (!piece && piece.error().code == ErrorCode::kOutOfRange) {
     // The peer's offset is beyond the end of the file, so restart the transfer.
@@ -540,9 +543,9 @@ bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
     }
     // The local snapshot is damaged, so take a new one.
     REACHED(sim_raft_damaged_snapshot_asked_for);
-    snapshot_wanted_ = true;
+    needs_new_snapshot_ = true;
     world_.schedule_after_disk(node_, [this, metadata = chunk.metadata] {
-      if (!dead_) step(raft::SnapshotUnreadable{.metadata = metadata});
+      if (!is_dead_) step(raft::SnapshotUnreadable{.metadata = metadata});
     });
     return false;
   }
@@ -552,7 +555,7 @@ bool RaftServer::fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes) {
   return true;
 }
 
-void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
+void RaftServer::store_snapshot_chunk(const raft::ChunkToStore& chunk) {
   if (pending_install_) return;  // install one snapshot at a time; the sender retries dropped chunks
   Result<bool> whole = snapshots_.receive(chunk.metadata, chunk.offset, chunk.total, chunk.bytes);
   if (!whole) {
@@ -564,13 +567,13 @@ void RaftServer::store_chunk(const raft::ChunkToStore& chunk) {
   }
   const uint64_t offset = *whole ? chunk.total : snapshots_.received(chunk.metadata.last);
   world_.schedule_after_disk(node_, [this, from = chunk.from, metadata = chunk.metadata, offset, complete = *whole] {
-    if (dead_) return;
+    if (is_dead_) return;
     // Another transfer may have completed while this chunk was being written.
     step(raft::ChunkStored{
         .from = from, .metadata = metadata, .offset = offset, .complete = complete && !pending_install_});
     const bool kept = metadata.last == newest_snapshot_.last || metadata.last == older_snapshot_.last ||
-                      snapshotting_ || (pending_install_ && pending_install_->last == metadata.last);
-    if (complete && !dead_ && !kept) {
+                      is_taking_snapshot_ || (pending_install_ && pending_install_->last == metadata.last);
+    if (complete && !is_dead_ && !kept) {
       REACHED(sim_raft_transfer_too_late);
       if (const Status removed = snapshots_.remove(metadata.last); !removed) (void)continue_or_crash(removed.error());
     }
@@ -583,20 +586,20 @@ void RaftServer::apply() {
   if (pending_install_) return;
   const raft::Log& log = raft_->log();
   const LogIndex end = std::min(raft_->status().commit, log.last_contiguous_index());
-  while (machine_.applied() < end) {
-    const LogIndex next = machine_.applied().next();
+  while (state_machine_.applied() < end) {
+    const LogIndex next = state_machine_.applied().next();
     ASSERT_CMP(next, >=, log.first_index());
     const Entry& entry = log.entry(next);
-    const ApplyResult result = machine_.apply(entry);
-    if (!knobs_.hostile) check_.note_state(id_, next, machine_.digest());
+    const ApplyResult result = state_machine_.apply(entry);
+    if (!knobs_.has_hostile_peer) check_.note_state_digest(id_, next, state_machine_.digest());
     applied(entry, result);
   }
-  std::erase_if(reads_, [this](const WaitingRead& read) {
-    if (read.index > machine_.applied()) return false;
+  std::erase_if(reads_awaiting_apply_, [this](const PendingRead& read) {
+    if (read.index > state_machine_.applied()) return false;
     host_.on_reply({.client = read.client,
                     .sequence = read.sequence,
-                    .index = machine_.applied(),
-                    .value = machine_.value(read.register_index)});
+                    .index = state_machine_.applied(),
+                    .value = state_machine_.value(read.register_index)});
     return true;
   });
   take_snapshot();
@@ -624,7 +627,7 @@ void RaftServer::applied(const Entry& entry, const ApplyResult& result) {
 // --- Clients.
 
 void RaftServer::write(const Command& command) {
-  if (dead_ || raft_ == nullptr) return;
+  if (is_dead_ || raft_ == nullptr) return;
   const raft::Status status = raft_->status();
   if (status.role == raft::Role::kLeader) {
     propose(command, NodeId());
@@ -648,12 +651,12 @@ void RaftServer::propose(const Command& command, NodeId origin) {
   }
   const SharedBytes bytes = SharedBytes::copy_of(encode(command));
   step_once(raft::Propose{.commands = {&bytes, 1}});
-  if (dead_) return;
+  if (is_dead_) return;
   if (output_.proposal->refusal == raft::Refusal::kNone) {
     proposals_[output_.proposal->first] = {
         .term = output_.proposal->term, .client = command.client, .sequence = command.sequence, .origin = origin};
     // Even in a single-node cluster, an entry cannot be applied before its write is durable.
-    ASSERT_CMP(machine_.applied(), <, output_.proposal->first);
+    ASSERT_CMP(state_machine_.applied(), <, output_.proposal->first);
   } else {
     reply(origin, refusal);
   }
@@ -669,7 +672,7 @@ void RaftServer::reply(NodeId origin, const ClientReply& reply) {
 }
 
 void RaftServer::read(uint32_t client, uint64_t sequence, uint8_t register_index) {
-  if (dead_ || raft_ == nullptr || pending_read_indexes_.size() >= kWaitingMax) return;
+  if (is_dead_ || raft_ == nullptr || pending_read_indexes_.size() >= kWaitingRequestsMax) return;
   const uint64_t context = ++last_read_context_;
   pending_read_indexes_[context] = {.client = client, .sequence = sequence, .register_index = register_index};
   step(raft::Read{.context = context});
@@ -679,34 +682,34 @@ void RaftServer::answer_reads() {
   for (const raft::ReadResult& result : output_.reads) {
     const auto asked = pending_read_indexes_.find(result.context);
     if (asked == pending_read_indexes_.end()) continue;
-    WaitingRead read = asked->second;
+    PendingRead read = asked->second;
     pending_read_indexes_.erase(asked);
     if (result.refusal != raft::Refusal::kNone) {
       host_.on_reply({.client = read.client, .sequence = read.sequence, .kind = ClientReply::Kind::kRefused});
       continue;
     }
     read.index = result.index;
-    reads_.push_back(read);
+    reads_awaiting_apply_.push_back(read);
   }
 }
 
 raft::Refusal RaftServer::transfer(NodeId to) {
-  if (dead_ || raft_ == nullptr) return raft::Refusal::kNotLeader;
+  if (is_dead_ || raft_ == nullptr) return raft::Refusal::kNotLeader;
   step(raft::Transfer{.to = to});
-  return dead_ ? raft::Refusal::kNotLeader : output_.refused;
+  return is_dead_ ? raft::Refusal::kNotLeader : output_.refused;
 }
 
 raft::Refusal RaftServer::change_membership(const Membership& target) {
-  if (dead_ || raft_ == nullptr) return raft::Refusal::kNotLeader;
+  if (is_dead_ || raft_ == nullptr) return raft::Refusal::kNotLeader;
   step_once(raft::ProposeMembership{.target = target});
-  if (dead_) return raft::Refusal::kNotLeader;
+  if (is_dead_) return raft::Refusal::kNotLeader;
   arm_timer();
   return output_.proposal->refusal;
 }
 
 std::string RaftServer::describe() const {
   if (raft_ == nullptr) return fmt::format("{}: starting", id_);
-  return fmt::format("{}: {} applied {} members {}{}", id_, raft::describe(raft_->status()), machine_.applied(),
+  return fmt::format("{}: {} applied {} members {}{}", id_, raft::describe(raft_->status()), state_machine_.applied(),
                      raft_->membership().describe(), pending_install_ ? " installing" : "");
 }
 

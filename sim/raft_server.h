@@ -55,7 +55,8 @@ class RaftHost {
 
 class RaftServer final : public env::NetworkReceiver {
  public:
-  RaftServer(World& world, RaftHost& host, RaftCheck& check, const RaftKnobs& knobs, size_t node, NodeId id, Boot boot);
+  RaftServer(World& world, RaftHost& host, RaftCheck& check, const RaftKnobs& knobs, size_t node, NodeId id,
+             BootNumber boot);
 
   // Recovers from the disk. Raft starts once the simulated disk calls complete.
   void start();
@@ -78,9 +79,9 @@ class RaftServer final : public env::NetworkReceiver {
 
   // Returns null until the server has started.
   [[nodiscard]] const raft::Raft* core() const { return raft_.get(); }
-  [[nodiscard]] const RegisterMachine& machine() const { return machine_; }
+  [[nodiscard]] const RegisterMachine& machine() const { return state_machine_; }
   [[nodiscard]] NodeId id() const { return id_; }
-  [[nodiscard]] bool is_dead() const { return dead_; }
+  [[nodiscard]] bool is_dead() const { return is_dead_; }
   [[nodiscard]] std::string describe() const;
   // Makes all servers in this process log every message, write and role change to stderr.
   static void set_verbose(bool verbose);
@@ -99,7 +100,7 @@ class RaftServer final : public env::NetworkReceiver {
     uint64_t sequence = 0;
     NodeId origin;  // the server that forwarded the write, or zero for a local client
   };
-  struct WaitingRead {
+  struct PendingRead {
     LogIndex index;
     uint32_t client = 0;
     uint64_t sequence = 0;
@@ -121,8 +122,8 @@ class RaftServer final : public env::NetworkReceiver {
   void log_step(const raft::Input& input) const;
   void send_outputs();
   void send(NodeId to, env::Lane lane, std::string frame);
-  bool fill_chunk(raft::SnapshotChunk& chunk, std::string& bytes);
-  void store_chunk(const raft::ChunkToStore& chunk);
+  bool read_snapshot_chunk(raft::SnapshotChunk& chunk, std::string& bytes);
+  void store_snapshot_chunk(const raft::ChunkToStore& chunk);
   void answer_reads();
   void arm_timer();
 
@@ -147,40 +148,40 @@ class RaftServer final : public env::NetworkReceiver {
   const RaftKnobs& knobs_;
   const size_t node_;
   const NodeId id_;
-  const Boot boot_;
-  bool dead_ = false;
+  const BootNumber boot_;
+  bool is_dead_ = false;
 
   std::unique_ptr<env::DirectoryLock> lock_;
   std::unique_ptr<MinimalLog> log_;
   SnapshotStore snapshots_;
-  Recovered recovered_;
+  RecoveredState recovered_;
   std::unique_ptr<raft::Raft> raft_;
   raft::Output output_;
-  RegisterMachine machine_;
+  RegisterMachine state_machine_;
   bool lease_reads_enabled_ = false;
 
   std::deque<DeferredMessage> deferred_messages_;
-  bool writing_ = false;
+  bool is_writing_batch_ = false;
   bool last_batch_confirmed_ = true;  // an empty batch has been written or scheduled after the last batch
-  uint64_t batches_ = 0;
+  uint64_t batch_count_ = 0;
   WriteSequence durable_sequence_;
 
   SnapshotMetadata newest_snapshot_;  // the newer of the two retained snapshots
   SnapshotMetadata older_snapshot_;
-  bool snapshotting_ = false;
-  bool snapshot_wanted_ = false;  // set when a retained snapshot is found damaged
+  bool is_taking_snapshot_ = false;
+  bool needs_new_snapshot_ = false;  // set when a retained snapshot is found damaged
   Instant snapshot_not_before_ = Instant::min();
-  WriteSequence compact_after_;  // if nonzero, old snapshots are deleted once this write is durable
+  WriteSequence prune_snapshots_after_write_;  // if nonzero, old snapshots are deleted once this write is durable
   std::optional<SnapshotMetadata> pending_install_;
-  WriteSequence install_after_;
+  WriteSequence install_after_write_;
 
   EventHandle deadline_event_;
   Instant deadline_at_ = kNever;
 
   std::map<LogIndex, Proposal> proposals_;
-  std::map<uint64_t, WaitingRead> pending_read_indexes_;  // keyed by read context
+  std::map<uint64_t, PendingRead> pending_read_indexes_;  // keyed by read context
   uint64_t last_read_context_ = 0;
-  std::vector<WaitingRead> reads_;
+  std::vector<PendingRead> reads_awaiting_apply_;
 };
 
 }  // namespace conclave::sim

@@ -62,7 +62,7 @@ std::string encode(const RunResult& result) {
     writer.sized(name);
     writer.varint(count);
   }
-  writer.varint(static_cast<uint64_t>(result.simulated.count()));
+  writer.varint(static_cast<uint64_t>(result.simulated_time.count()));
   writer.varint(static_cast<uint64_t>(result.time_under_load.count()));
   writer.varint(result.events);
   writer.varint(result.decisions_fired);
@@ -86,7 +86,7 @@ RunResult decode(ByteReader& reader) {
     const ByteView name = reader.sized();
     result.counts[std::string(name)] = reader.varint();
   }
-  result.simulated = Duration(static_cast<int64_t>(reader.varint()));
+  result.simulated_time = Duration(static_cast<int64_t>(reader.varint()));
   result.time_under_load = Duration(static_cast<int64_t>(reader.varint()));
   result.events = reader.varint();
   result.decisions_fired = reader.varint();
@@ -138,7 +138,7 @@ void install_crash_handlers() {
   for (int signal : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT}) std::signal(signal, &on_signal);
 }
 
-RunResult run_one(const RangeOptions& options, uint64_t seed) {
+RunResult run_one_seed(const RangeOptions& options, uint64_t seed) {
   RunContext context = options.context;
   context.seed = seed;
   RunResult result = run_seed(*options.suite, context);
@@ -158,7 +158,7 @@ struct Worker {
   uint64_t stride = 1;
   bool is_running_seed = false;
   uint64_t seed = 0;
-  bool ended = false;
+  bool has_ended = false;
 };
 
 [[noreturn]] void run_worker_seeds(const RangeOptions& options, uint64_t first, uint64_t stride, int pipe) {
@@ -171,7 +171,7 @@ struct Worker {
     writer.fixed(kSeedStartedTag);
     writer.varint(seed);
     send_to_parent(pipe, begun);
-    send_to_parent(pipe, encode(run_one(options, seed)));
+    send_to_parent(pipe, encode(run_one_seed(options, seed)));
     if (options.last - seed < stride) break;
   }
   std::fflush(nullptr);
@@ -240,7 +240,7 @@ void reap_worker(const RangeOptions& options, Worker& worker, std::map<uint64_t,
   }
   const bool finished = WIFEXITED(status) && WEXITSTATUS(status) == 0;
   if (finished || worker.next > options.last) {
-    worker.ended = true;
+    worker.has_ended = true;
   } else {
     launch_worker(options, worker);
   }
@@ -259,7 +259,7 @@ std::map<uint64_t, RunResult> run_workers(const RangeOptions& options) {
     std::vector<pollfd> polled;
     std::vector<size_t> owners;
     for (size_t i = 0; i < workers.size(); ++i) {
-      if (workers[i].ended) continue;
+      if (workers[i].has_ended) continue;
       polled.push_back({.fd = workers[i].pipe, .events = POLLIN});
       owners.push_back(i);
     }
@@ -289,13 +289,13 @@ struct Summary {
   uint64_t attempted = 0;
   uint64_t acknowledged = 0;
   uint64_t events = 0;
-  Duration simulated{};
+  Duration simulated_time{};
   FaultCounters faults_fired;
   FaultCounters seeds;
   std::vector<uint64_t> marks;
   uint64_t digest = 0;
   std::map<std::string, uint64_t> counts;
-  std::vector<std::string> uncovered;
+  std::vector<std::string> coverage_gaps;
 };
 
 Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResult>& results) {
@@ -310,7 +310,7 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     sum.attempted += result.operations_attempted;
     sum.acknowledged += result.operations_acknowledged;
     sum.events += result.events;
-    sum.simulated += result.simulated;
+    sum.simulated_time += result.simulated_time;
     for (const auto& [name, count] : result.counts) sum.counts[name] += count;
     digest.add(seed);
     digest.add(result.digest);
@@ -326,23 +326,25 @@ Summary summarize(const RangeOptions& options, const std::map<uint64_t, RunResul
     const auto kind = static_cast<FaultKind>(i);
     if (!options.suite->expected[kind]) continue;
     if (sum.faults_fired[kind] < options.min_fires_per_fault || sum.seeds[kind] < options.min_seeds_per_fault) {
-      sum.uncovered.push_back(
+      sum.coverage_gaps.push_back(
           fmt::format("fault {} fired {} times in {} seeds", to_string(kind), sum.faults_fired[kind], sum.seeds[kind]));
     }
   }
   for (size_t i = 0; i < marks.size(); ++i) {
-    const bool expected = std::ranges::any_of(options.suite->mark_files, [&](const std::string& part) {
+    const bool expected = std::ranges::any_of(options.suite->coverage_mark_files, [&](const std::string& part) {
       return std::string_view(marks[i]->file).find(part) != std::string_view::npos;
     });
-    const bool waived = sum.runs < kLongRangeSeeds &&
-                        std::ranges::find(options.suite->rare_marks, marks[i]->name) != options.suite->rare_marks.end();
+    const bool waived =
+        sum.runs < kLongRangeSeeds && std::ranges::find(options.suite->rare_coverage_marks, marks[i]->name) !=
+                                          options.suite->rare_coverage_marks.end();
     if (expected && !waived && sum.marks[i] == 0)
-      sum.uncovered.push_back(fmt::format("mark {} was never reached", marks[i]->name));
+      sum.coverage_gaps.push_back(fmt::format("mark {} was never reached", marks[i]->name));
   }
   for (const std::string& name : options.suite->expected_counts) {
-    if (sum.counts[name] == 0) sum.uncovered.push_back(fmt::format("'{}' was never counted", name));
+    if (sum.counts[name] == 0) sum.coverage_gaps.push_back(fmt::format("'{}' was never counted", name));
   }
-  if (sum.invalid > 0) sum.uncovered.push_back(fmt::format("{} runs with too few operations to count", sum.invalid));
+  if (sum.invalid > 0)
+    sum.coverage_gaps.push_back(fmt::format("{} runs with too few operations to count", sum.invalid));
   return sum;
 }
 
@@ -362,7 +364,7 @@ std::string escaped(std::string_view text) {
 
 void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResult>& results, const Summary& sum,
                    uint64_t wall_milliseconds, Verdict verdict) {
-  const auto simulated_ms = static_cast<uint64_t>(to_milliseconds(sum.simulated));
+  const auto simulated_ms = static_cast<uint64_t>(to_milliseconds(sum.simulated_time));
   const uint64_t speed = simulated_ms / std::max<uint64_t>(wall_milliseconds, 1);
   const uint64_t per_second = simulated_ms == 0 ? 0 : sum.attempted * 1000 / simulated_ms;
   fmt::print("suite {} seeds {}-{} commit {}\n", options.suite->name, options.first, options.last, build_commit());
@@ -380,7 +382,7 @@ void print_summary(const RangeOptions& options, const std::map<uint64_t, RunResu
   if (!marks.empty()) fmt::print("{:<44}{:>12}\n", "mark", "reached");
   for (size_t i = 0; i < marks.size(); ++i) fmt::print("{:<44}{:>12}\n", marks[i]->name, sum.marks[i]);
   for (const auto& [name, count] : sum.counts) fmt::print("{:<60}{:>12}\n", name, count);
-  for (const std::string& missing : sum.uncovered) fmt::print("uncovered: {}\n", missing);
+  for (const std::string& missing : sum.coverage_gaps) fmt::print("uncovered: {}\n", missing);
   if (options.json) {
     std::string json = fmt::format(
         R"({{"suite":"{}","commit":"{}","first":{},"last":{},"runs":{},"failed":{},"invalid":{},"verdict":"{}","simulated_ms":{},)"
@@ -446,7 +448,7 @@ std::string failure_report(const RangeOptions& options, const RunResult& result)
   return report + fmt::format("  violated: {}\n", result.message);
 }
 
-void report_crashes(const RangeOptions& options, uint64_t seed) {
+void install_crash_reporter(const RangeOptions& options, uint64_t seed) {
   RunResult result;
   result.seed = seed;
   result.verdict = Verdict::kCrash;
@@ -479,7 +481,7 @@ Verdict run_in_child(const std::function<Verdict()>& body, unsigned seconds_max,
   return WIFEXITED(status) ? static_cast<Verdict>(WEXITSTATUS(status)) : Verdict::kCrash;
 }
 
-std::vector<Decision> fired_before_crash(const RangeOptions& options, uint64_t seed) {
+std::vector<Decision> decisions_before_crash(const RangeOptions& options, uint64_t seed) {
   int ends[2];
   ASSERT(::pipe(ends) == 0);
   std::fflush(nullptr);
@@ -533,7 +535,7 @@ Verdict run_range(const RangeOptions& options) {
     if (verdict == Verdict::kOk) verdict = result.verdict;
     if (printed++ < 10) fmt::print("{}\n", failure_report(options, result));
   }
-  if (verdict == Verdict::kOk && options.coverage && !sum.uncovered.empty()) verdict = Verdict::kCoverage;
+  if (verdict == Verdict::kOk && options.coverage && !sum.coverage_gaps.empty()) verdict = Verdict::kCoverage;
   print_summary(options, results, sum, static_cast<uint64_t>(wall.count()), verdict);
   return verdict;
 }

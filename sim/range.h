@@ -40,10 +40,10 @@ struct RangeOptions {
 [[nodiscard]] Verdict run_in_child(const std::function<Verdict()>& body, unsigned seconds_max, bool quiet);
 
 // Reruns a crashing seed and returns the decisions that fired, or nothing if the child could not report them.
-[[nodiscard]] std::vector<Decision> fired_before_crash(const RangeOptions& options, uint64_t seed);
+[[nodiscard]] std::vector<Decision> decisions_before_crash(const RangeOptions& options, uint64_t seed);
 
 // Installs handlers that print the failure report and exit with code 4 on a failed ASSERT or a fatal signal.
-void report_crashes(const RangeOptions& options, uint64_t seed);
+void install_crash_reporter(const RangeOptions& options, uint64_t seed);
 
 // Runs all seeds and prints the failures and a summary. Returns the verdict of the first failed seed, or else that of
 // the coverage check.

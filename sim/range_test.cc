@@ -12,7 +12,7 @@ namespace {
 // A fake suite whose kind of failure depends on the seed.
 RunResult run_misbehaving_suite(RunContext& context) {
   RunResult result;
-  result.simulated = std::chrono::seconds(1);
+  result.simulated_time = std::chrono::seconds(1);
   result.operations_attempted = 60;
   result.operations_acknowledged = context.seed == 7 ? 10 : 60;
   result.digest = context.seed * 17;
@@ -115,12 +115,12 @@ TEST(Range, QuietRunsAndMissingFaultsFailCoverage) {
 
 TEST(Range, ReportsDecisionsFiredBeforeACrash) {
   RangeOptions options{.suite = &kSuite};
-  EXPECT_EQ(fired_before_crash(options, 3), (std::vector<Decision>{{"test.kill", 0, 0}}));
+  EXPECT_EQ(decisions_before_crash(options, 3), (std::vector<Decision>{{"test.kill", 0, 0}}));
 }
 
 TEST(Load, RequiresFiftyOperationsASecondAndHalfAcknowledged) {
   RunResult result;
-  result.simulated = std::chrono::seconds(10);
+  result.simulated_time = std::chrono::seconds(10);
   result.operations_attempted = 500;
   result.operations_acknowledged = 250;
   EXPECT_TRUE(has_enough_load(result));

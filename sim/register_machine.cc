@@ -42,9 +42,9 @@ ApplyResult RegisterMachine::apply(const Entry& entry) {
   if (entry.type != EntryType::kCommand) return {};
   const Result<Command> command = decode_command(entry.payload.view());
   if (!command) return {};
-  if (sequences_.size() <= command->client) sequences_.resize(command->client + 1);
-  if (command->sequence <= sequences_[command->client]) return {};
-  sequences_[command->client] = command->sequence;
+  if (last_sequence_by_client_.size() <= command->client) last_sequence_by_client_.resize(command->client + 1);
+  if (command->sequence <= last_sequence_by_client_[command->client]) return {};
+  last_sequence_by_client_[command->client] = command->sequence;
   uint64_t& register_index = registers_[command->register_index];
   ApplyResult result{.took_effect = true, .success = true, .before = register_index};
   switch (command->kind) {
@@ -63,7 +63,7 @@ ApplyResult RegisterMachine::apply(const Entry& entry) {
       break;
     }
     case CommandKind::kClockLease:
-      clock_lease_ = command->value == 1;
+      lease_reads_enabled_ = command->value == 1;
       break;
   }
   return result;
@@ -72,8 +72,8 @@ ApplyResult RegisterMachine::apply(const Entry& entry) {
 uint64_t RegisterMachine::digest() const {
   Digest digest;
   for (uint64_t each : registers_) digest.add(each);
-  for (uint64_t each : sequences_) digest.add(each);
-  digest.add(clock_lease_ ? 1 : 0);
+  for (uint64_t each : last_sequence_by_client_) digest.add(each);
+  digest.add(lease_reads_enabled_ ? 1 : 0);
   return digest.value();
 }
 
@@ -82,9 +82,9 @@ std::string RegisterMachine::encode_state() const {
   ByteWriter writer(bytes);
   writer.fixed(applied_.value());
   for (uint64_t each : registers_) writer.fixed(each);
-  writer.varint(sequences_.size());
-  for (uint64_t each : sequences_) writer.fixed(each);
-  writer.fixed(static_cast<uint8_t>(clock_lease_));
+  writer.varint(last_sequence_by_client_.size());
+  for (uint64_t each : last_sequence_by_client_) writer.fixed(each);
+  writer.fixed(static_cast<uint8_t>(lease_reads_enabled_));
   return bytes;
 }
 
@@ -95,8 +95,8 @@ Result<RegisterMachine> RegisterMachine::decode_state(ByteView bytes) {
   for (uint64_t& each : machine.registers_) each = reader.fixed<uint64_t>();
   const uint64_t clients = reader.varint();
   if (clients > kRegisterClientsMax) return fail(ErrorCode::kMalformed, "state: {} clients", clients);
-  for (uint64_t i = 0; i < clients; ++i) machine.sequences_.push_back(reader.fixed<uint64_t>());
-  machine.clock_lease_ = reader.fixed<uint8_t>() == 1;
+  for (uint64_t i = 0; i < clients; ++i) machine.last_sequence_by_client_.push_back(reader.fixed<uint64_t>());
+  machine.lease_reads_enabled_ = reader.fixed<uint8_t>() == 1;
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "state: wrong length");
   return machine;
 }

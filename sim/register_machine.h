@@ -54,7 +54,7 @@ class RegisterMachine {
 
   [[nodiscard]] LogIndex applied() const { return applied_; }
   [[nodiscard]] uint64_t value(size_t register_index) const { return registers_[register_index]; }
-  [[nodiscard]] bool clock_lease() const { return clock_lease_; }
+  [[nodiscard]] bool clock_lease() const { return lease_reads_enabled_; }
   // Returns a hash of the state, excluding the applied index.
   [[nodiscard]] uint64_t digest() const;
 
@@ -65,8 +65,8 @@ class RegisterMachine {
  private:
   LogIndex applied_;
   std::array<uint64_t, kRegisterCount> registers_{};
-  std::vector<uint64_t> sequences_;  // the last applied sequence number of each client
-  bool clock_lease_ = false;
+  std::vector<uint64_t> last_sequence_by_client_;  // the last applied sequence number of each client
+  bool lease_reads_enabled_ = false;
 };
 
 }  // namespace conclave::sim

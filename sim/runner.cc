@@ -16,12 +16,12 @@ std::vector<Suite>& registry() {
   return suites;
 }
 
-const Decisions* running = nullptr;
+const Decisions* current_decisions = nullptr;
 
 }  // namespace
 
 const Decisions* running_decisions() {
-  return running;
+  return current_decisions;
 }
 
 std::string_view to_string(Verdict verdict) {
@@ -54,7 +54,8 @@ uint64_t RunContext::setting(const std::string& name, uint64_t otherwise) const 
 }
 
 bool has_enough_load(const RunResult& result) {
-  const Duration time_under_load = result.time_under_load == Duration(0) ? result.simulated : result.time_under_load;
+  const Duration time_under_load =
+      result.time_under_load == Duration(0) ? result.simulated_time : result.time_under_load;
   const auto tenths = static_cast<uint64_t>(to_milliseconds(time_under_load) / 100);
   return result.operations_attempted >= 5 * tenths && result.operations_acknowledged * 2 >= result.operations_attempted;
 }
@@ -76,7 +77,7 @@ const Suite* find_suite(std::string_view name) {
 }
 
 std::vector<const Mark*> sorted_marks() {
-  std::vector<const Mark*> marks(all_marks().begin(), all_marks().end());
+  std::vector<const Mark*> marks(all_coverage_marks().begin(), all_coverage_marks().end());
   std::ranges::sort(marks, [](const Mark* a, const Mark* b) {
     const int names = std::strcmp(a->name, b->name);
     if (names != 0) return names < 0;
@@ -95,9 +96,9 @@ RunResult run_seed(const Suite& suite, const RunContext& context, const Replay* 
   if (replay != nullptr) decisions.set_replay(*replay);
   RunContext mine = context;
   mine.decisions = &decisions;
-  running = &decisions;
+  current_decisions = &decisions;
   RunResult result = suite.run(mine);
-  running = nullptr;
+  current_decisions = nullptr;
   result.seed = context.seed;
   result.faults = decisions.counters();
   result.decisions_fired = decisions.fired_count();
@@ -106,7 +107,7 @@ RunResult run_seed(const Suite& suite, const RunContext& context, const Replay* 
   return result;
 }
 
-void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, RunResult& result) {
+void run_two_phases(World& world, Nemesis& nemesis, const RunPhases& phases, RunResult& result) {
   const Instant began = world.now();
   const auto look = [&] {
     if (!phases.violation) return false;
@@ -117,7 +118,7 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
   };
   const auto finish = [&] {
     result.digest = world.digest().value();
-    result.simulated = world.now() - began;
+    result.simulated_time = world.now() - began;
     result.events = world.scheduler().events_run();
   };
   nemesis.start();
@@ -135,14 +136,14 @@ void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, Run
   }
   if (phases.on_healed) phases.on_healed(core);
   if (!phases.has_converged) return finish();
-  const Duration liveness_max =
-      phases.liveness_max + (phases.extra_liveness_time ? phases.extra_liveness_time() : Duration());
-  const Instant live_until = world.now() + liveness_max;
+  const Duration liveness_timeout =
+      phases.liveness_timeout + (phases.extra_liveness_time ? phases.extra_liveness_time() : Duration());
+  const Instant live_until = world.now() + liveness_timeout;
   while (!phases.has_converged()) {
     if (world.now() >= live_until) {
       result.verdict = Verdict::kLiveness;
       result.message =
-          fmt::format("not converged {} ms after the core was healed{}{}", to_milliseconds(liveness_max),
+          fmt::format("not converged {} ms after the core was healed{}{}", to_milliseconds(liveness_timeout),
                       phases.describe_stall ? ": " : "", phases.describe_stall ? phases.describe_stall() : "");
       return finish();
     }

@@ -52,7 +52,7 @@ struct RunResult {
   uint64_t digest = 0;
   uint64_t operations_attempted = 0;
   uint64_t operations_acknowledged = 0;
-  Duration simulated{};  // the total simulated time
+  Duration simulated_time{};  // the total simulated time
   // The simulated time during which clients were active. Zero means the whole run.
   Duration time_under_load{};
   uint64_t events = 0;
@@ -77,15 +77,15 @@ struct Suite {
   RunResult (*run)(RunContext& context) = nullptr;
   // For --coverage: the kinds of fault that must fire, and path fragments of the files whose REACHED marks must be hit.
   FaultSet expected;
-  std::vector<std::string> mark_files;
+  std::vector<std::string> coverage_mark_files;
   // Marks that only a long range must hit (kLongRangeSeeds seeds or more).
-  std::vector<std::string> rare_marks;
+  std::vector<std::string> rare_coverage_marks;
   // Names in RunResult::counts whose sums must be above zero.
   std::vector<std::string> expected_counts;
   // Runs without enough load count as invalid.
   bool requires_load = false;
   // Without --seeds, the seeds from 1 to this one are run.
-  uint64_t last_seed = 10;
+  uint64_t default_last_seed = 10;
 };
 
 // The suite registry. Names must be unique, and all_suites() keeps the registration order.
@@ -95,11 +95,11 @@ void add_suite(Suite suite);
 
 // --- The safety and liveness phases
 
-struct TwoPhases {
+struct RunPhases {
   Duration safety_duration = std::chrono::seconds(60);
-  // After healing, the cluster must converge within liveness_max plus extra_liveness_time(). The optional callback
+  // After healing, the cluster must converge within liveness_timeout plus extra_liveness_time(). The optional callback
   // allows for the size of the state and is called once, at healing.
-  Duration liveness_max = std::chrono::seconds(30);
+  Duration liveness_timeout = std::chrono::seconds(30);
   std::function<Duration()> extra_liveness_time;
   // How often `violation` and `has_converged` are polled. Checks that must see every event belong in the harness.
   Duration poll_interval = std::chrono::milliseconds(50);
@@ -117,7 +117,7 @@ struct TwoPhases {
   std::function<bool()> should_stop_early;
 };
 // Runs the world through both phases. Sets verdict, message, digest, simulated, events.
-void run_two_phases(World& world, Nemesis& nemesis, const TwoPhases& phases, RunResult& result);
+void run_two_phases(World& world, Nemesis& nemesis, const RunPhases& phases, RunResult& result);
 
 // --- Building blocks of the `simulate` command, exposed for tests
 

@@ -7,27 +7,27 @@
 namespace conclave::sim {
 
 void Gate::open() {
-  ASSERT(!open_);
-  open_ = true;
-  frozen_ = false;
+  ASSERT(!is_open_);
+  is_open_ = true;
+  is_frozen_ = false;
   ++incarnation_;
 }
 
 void Gate::close() {
-  open_ = false;
-  frozen_ = false;
-  drop_waiting();
+  is_open_ = false;
+  is_frozen_ = false;
+  drop_deferred_events();
 }
 
 void Gate::freeze() {
-  ASSERT(open_);
-  frozen_ = true;
+  ASSERT(is_open_);
+  is_frozen_ = true;
 }
 
 void Gate::thaw() {
-  if (!frozen_) return;
-  frozen_ = false;
-  for (uint32_t slot : waiting_) {
+  if (!is_frozen_) return;
+  is_frozen_ = false;
+  for (uint32_t slot : deferred_slots_) {
     if (!scheduler_.slots_[slot].callback) {
       scheduler_.release(slot);  // the event was cancelled while the gate was frozen
       if (scheduler_.cancelled_count_ > 0) --scheduler_.cancelled_count_;
@@ -35,20 +35,20 @@ void Gate::thaw() {
       scheduler_.push(scheduler_.now_, slot);
     }
   }
-  waiting_.clear();
+  deferred_slots_.clear();
 }
 
-void Gate::drop_waiting() {
-  for (uint32_t slot : waiting_) {
+void Gate::drop_deferred_events() {
+  for (uint32_t slot : deferred_slots_) {
     if (scheduler_.slots_[slot].callback) --scheduler_.pending_count_;
     scheduler_.release(slot);
   }
-  waiting_.clear();
+  deferred_slots_.clear();
 }
 
 EventHandle Scheduler::add(Instant at, Gate* gate, Callback callback) {
   if (at == kNever) return {};
-  ASSERT(gate == nullptr || gate->open_);
+  ASSERT(gate == nullptr || gate->is_open_);
   uint32_t slot = first_free_slot_;
   if (slot == UINT32_MAX) {
     slot = static_cast<uint32_t>(slots_.size());
@@ -56,7 +56,7 @@ EventHandle Scheduler::add(Instant at, Gate* gate, Callback callback) {
   } else {
     first_free_slot_ = slots_[slot].next_free;
   }
-  Slot& made = slots_[slot];
+  EventSlot& made = slots_[slot];
   made.callback = std::move(callback);
   made.gate = gate;
   made.incarnation = gate == nullptr ? 0 : gate->incarnation_;
@@ -71,7 +71,7 @@ void Scheduler::push(Instant at, uint32_t slot) {
 }
 
 void Scheduler::release(uint32_t slot) {
-  Slot& freed = slots_[slot];
+  EventSlot& freed = slots_[slot];
   freed.callback.reset();
   ++freed.generation;
   freed.next_free = first_free_slot_;
@@ -80,7 +80,7 @@ void Scheduler::release(uint32_t slot) {
 
 bool Scheduler::cancel(EventHandle handle) {
   if (handle.slot >= slots_.size()) return false;
-  Slot& slot = slots_[handle.slot];
+  EventSlot& slot = slots_[handle.slot];
   if (slot.generation != handle.generation || !slot.callback) return false;
   // The slot is freed lazily when it reaches the top of the heap, which is cheaper than removing it now.
   slot.callback.reset();
@@ -91,7 +91,7 @@ bool Scheduler::cancel(EventHandle handle) {
 }
 
 void Scheduler::remove_cancelled_events() {
-  std::erase_if(heap_, [this](const Entry& entry) {
+  std::erase_if(heap_, [this](const HeapEntry& entry) {
     if (slots_[entry.slot].callback) return false;
     release(entry.slot);
     return true;
@@ -103,22 +103,22 @@ void Scheduler::remove_cancelled_events() {
 bool Scheduler::run_one(Instant end) {
   while (!heap_.empty() && heap_.front().at <= end) {
     std::ranges::pop_heap(heap_, is_later);
-    const Entry entry = heap_.back();
+    const HeapEntry entry = heap_.back();
     heap_.pop_back();
-    Slot& slot = slots_[entry.slot];
+    EventSlot& slot = slots_[entry.slot];
     if (!slot.callback) {
       release(entry.slot);
       if (cancelled_count_ > 0) --cancelled_count_;
       continue;
     }
     if (Gate* gate = slot.gate; gate != nullptr) {
-      if (gate->incarnation_ != slot.incarnation || !gate->open_) {
+      if (gate->incarnation_ != slot.incarnation || !gate->is_open_) {
         release(entry.slot);
         --pending_count_;
         continue;
       }
-      if (gate->frozen_) {
-        gate->waiting_.push_back(entry.slot);
+      if (gate->is_frozen_) {
+        gate->deferred_slots_.push_back(entry.slot);
         continue;
       }
     }

@@ -107,27 +107,27 @@ class Gate {
   // Releases the deferred events. They run in their original order, before any event scheduled later.
   void thaw();
 
-  [[nodiscard]] bool is_open() const { return open_; }
-  [[nodiscard]] bool is_frozen() const { return frozen_; }
+  [[nodiscard]] bool is_open() const { return is_open_; }
+  [[nodiscard]] bool is_frozen() const { return is_frozen_; }
   // Returns the number of open() calls so far.
   [[nodiscard]] uint64_t incarnation() const { return incarnation_; }
-  [[nodiscard]] size_t waiting() const { return waiting_.size(); }
+  [[nodiscard]] size_t waiting() const { return deferred_slots_.size(); }
 
  private:
   friend class Scheduler;
-  void drop_waiting();
+  void drop_deferred_events();
 
   Scheduler& scheduler_;
-  bool open_ = false;
-  bool frozen_ = false;
+  bool is_open_ = false;
+  bool is_frozen_ = false;
   uint64_t incarnation_ = 0;
-  std::vector<uint32_t> waiting_;  // the slots of events that came due while the gate was frozen
+  std::vector<uint32_t> deferred_slots_;  // the slots of events that came due while the gate was frozen
 };
 
 class Scheduler {
  public:
   // Time starts at a fixed nonzero value, which exposes uninitialized instants.
-  static constexpr Instant kStart = Instant(Duration(int64_t{1'000'000'000'000}));
+  static constexpr Instant kStartTime = Instant(Duration(int64_t{1'000'000'000'000}));
 
   Scheduler() = default;
   Scheduler(const Scheduler&) = delete;
@@ -154,12 +154,12 @@ class Scheduler {
 
  private:
   friend class Gate;
-  struct Entry {
+  struct HeapEntry {
     Instant at;
     uint64_t sequence;
     uint32_t slot;
   };
-  struct Slot {
+  struct EventSlot {
     Callback callback;  // empty if the event was cancelled or the slot is free
     Gate* gate = nullptr;
     uint64_t incarnation = 0;
@@ -168,18 +168,20 @@ class Scheduler {
   };
 
   EventHandle add(Instant at, Gate* gate, Callback callback);
-  static bool is_later(const Entry& a, const Entry& b) { return a.at != b.at ? a.at > b.at : a.sequence > b.sequence; }
+  static bool is_later(const HeapEntry& a, const HeapEntry& b) {
+    return a.at != b.at ? a.at > b.at : a.sequence > b.sequence;
+  }
   void push(Instant at, uint32_t slot);
   void release(uint32_t slot);
   void remove_cancelled_events();
 
-  Instant now_ = kStart;
+  Instant now_ = kStartTime;
   uint64_t sequence_ = 0;
   uint64_t events_run_ = 0;
   size_t pending_count_ = 0;
   size_t cancelled_count_ = 0;  // entries of the heap whose event was cancelled
-  std::vector<Entry> heap_;
-  std::vector<Slot> slots_;
+  std::vector<HeapEntry> heap_;
+  std::vector<EventSlot> slots_;
   uint32_t first_free_slot_ = UINT32_MAX;
 };
 

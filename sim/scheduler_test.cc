@@ -12,7 +12,7 @@ using std::chrono::milliseconds;
 
 TEST(Scheduler, RunsByTimeThenByOrderOfScheduling) {
   Scheduler scheduler;
-  EXPECT_EQ(scheduler.now(), Scheduler::kStart);
+  EXPECT_EQ(scheduler.now(), Scheduler::kStartTime);
   std::string trace;
   const Instant at = scheduler.now() + milliseconds(10);
   scheduler.schedule(at + milliseconds(1), [&] { trace += 'd'; });

@@ -22,8 +22,8 @@ class ServiceHost::SimulatedCall final : public net::ServerCall {
   std::string_view path() const override { return call_.path; }
   std::string_view header(std::string_view name) const override {
     const Credentials& shown = call_.credentials;
-    if (shown.token.empty() || name != (shown.as_bearer ? "authorization" : "token")) return {};
-    return shown.as_bearer ? bearer_ : shown.token;
+    if (shown.token.empty() || name != (shown.uses_bearer_header ? "authorization" : "token")) return {};
+    return shown.uses_bearer_header ? bearer_ : shown.token;
   }
   Instant deadline() const override { return kNever; }
   size_t queued_bytes() const override { return 0; }
@@ -159,8 +159,8 @@ void ServiceHost::on_read_ready(node::RequestId ticket) {
 void ServiceHost::on_read_refused(node::RequestId ticket, node::RequestRefusal refusal) {
   service_->on_read_refused(ticket, refusal);
 }
-void ServiceHost::on_kept_alive(node::RequestId ticket, std::span<const int64_t> ttl_ms) {
-  service_->on_kept_alive(ticket, ttl_ms);
+void ServiceHost::on_keep_alive_done(node::RequestId ticket, std::span<const int64_t> ttl_ms) {
+  service_->on_keep_alive_done(ticket, ttl_ms);
 }
 void ServiceHost::on_keep_alive_refused(node::RequestId ticket, node::RequestRefusal refusal) {
   service_->on_keep_alive_refused(ticket, refusal);
@@ -180,11 +180,12 @@ void ServiceHost::on_applied(const keyspace::Effects& effects) {
                       keyspace);
   service_->on_applied(effects);
 }
-void ServiceHost::on_state_replaced() {
-  service_->on_state_replaced();
+void ServiceHost::before_state_replaced() {
+  service_->before_state_replaced();
 }
 void ServiceHost::on_state_loaded() {
-  check_.note_state(SimNetwork::id_of(node_).value(), replica_.keyspace().applied(), replica_.keyspace().digest());
+  check_.note_state_digest(SimNetwork::id_of(node_).value(), replica_.keyspace().applied(),
+                           replica_.keyspace().digest());
   service_->on_state_loaded();
 }
 void ServiceHost::on_role_changed(const raft::Status& status) {

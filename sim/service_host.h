@@ -23,10 +23,10 @@ namespace conclave::sim {
 // The credentials that a client presents with a call.
 struct Credentials {
   std::string token;
-  bool as_bearer = false;   // the token travels in `authorization` instead of `token`
-  std::string certificate;  // the common name of the client certificate
-  bool is_member = false;   // the certificate is a server's
-  bool is_local = false;    // the call comes through the local socket
+  bool uses_bearer_header = false;  // the token travels in `authorization` instead of `token`
+  std::string certificate;          // the common name of the client certificate
+  bool is_member = false;           // the certificate is a server's
+  bool is_local = false;            // the call comes through the local socket
 };
 
 // A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server.
@@ -65,13 +65,13 @@ class ServiceHost final : private node::ReplicaClients {
   void on_write_unknown(node::RequestId ticket) override;
   void on_read_ready(node::RequestId ticket) override;
   void on_read_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::RequestId ticket, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_done(node::RequestId ticket, std::span<const int64_t> ttl_ms) override;
   void on_keep_alive_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
   void on_change_done(node::RequestId ticket) override;
   void on_change_refused(node::RequestId ticket, node::ChangeRefusal refusal) override;
   void on_change_unknown(node::RequestId ticket) override;
   void on_applied(const keyspace::Effects& effects) override;
-  void on_state_replaced() override;
+  void before_state_replaced() override;
   void on_state_loaded() override;
   void on_role_changed(const raft::Status& status) override;
 

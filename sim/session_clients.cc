@@ -39,20 +39,20 @@ class SessionClients::HistoryLogger final : public NodeCheck::Observer {
 
 SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& check, LockCheck& etcd_lock_check,
                                const NodeKnobs& knobs, RunResult& result)
-    : layers_(check, etcd_lock_check,
-              {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
-      groups_(check),
-      pools_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
-                     .delay = knobs.pool_delay}),
-      queues_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+    : layers_check_(check, etcd_lock_check,
+                    {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      group_check_(check),
+      pool_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
+                          .delay = knobs.pool_delay}),
+      queue_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
       context_{.world = world,
                .cluster = cluster,
                .knobs = knobs,
                .result = result,
-               .layers = layers_,
-               .groups = groups_,
-               .pools = pools_,
-               .queues = queues_,
+               .layers = layers_check_,
+               .groups = group_check_,
+               .pools = pool_check_,
+               .queues = queue_check_,
                .random = world.decisions().generator("node.sessions")},
       operator_(context_, world.decisions().generator("node.sessions.operator")) {
   if (NodeServer::is_verbose()) {
@@ -63,7 +63,7 @@ SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& ch
     processes_.push_back(std::make_unique<SessionProcess>(context_, i, context_.random.fork()));
   }
   for (uint64_t i = 0; i < knobs.group_watchers; ++i) {
-    watchers_.push_back(std::make_unique<GroupWatcher>(world, cluster, groups_, context_.random.fork(),
+    watchers_.push_back(std::make_unique<GroupWatcher>(world, cluster, group_check_, context_.random.fork(),
                                                        fmt::format("group{}", i % knobs.groups)));
   }
 }
@@ -91,14 +91,14 @@ SessionOwner* SessionClients::draw_owner() {
 }
 
 void SessionClients::run_operator_action() {
-  if (context_.closing) return;
+  if (context_.in_liveness_phase) return;
   if (SessionOwner* owner = draw_owner()) operator_.do_random_action(*owner);
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanOperatorInterval),
                                       [this] { run_operator_action(); });
 }
 
 void SessionClients::delete_claim_or_session() {
-  if (context_.closing) return;
+  if (context_.in_liveness_phase) return;
   if (SessionOwner* drawn = draw_owner()) {
     SessionOwner& owner = *drawn;
     const size_t node = context_.cluster.pick_server();
@@ -119,7 +119,7 @@ void SessionClients::delete_claim_or_session() {
 }
 
 void SessionClients::mutate_pools() {
-  const uint64_t draw = context_.closing ? 0 : context_.random.below(32);
+  const uint64_t draw = context_.in_liveness_phase ? 0 : context_.random.below(32);
   const std::string pool = fmt::format("pool{}", context_.random.below(context_.knobs.pools));
   const std::string item = fmt::format("i{}", context_.random.below(context_.knobs.items));
   const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNameCount));
@@ -140,7 +140,7 @@ void SessionClients::mutate_pools() {
       if (draw >= 4 && owned && owned->next.empty()) return write(layers::encode_move(*owned, worker));
       const auto drained = layers::encode_drain(view, pool, worker, draw == 3);
       if ((draw == 2 || draw == 3) && drained) return write(*drained);
-      if (draw == 1 && view.revision().value() % 4 == 0) write(layers::encode_end_pool(view, pool));
+      if (draw == 1 && view.revision().value() % 4 == 0) write(layers::encode_delete_pool(view, pool));
     });
   });
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanPoolChangeInterval),
@@ -148,7 +148,7 @@ void SessionClients::mutate_pools() {
 }
 
 void SessionClients::mutate_queues() {
-  if (context_.closing) return;
+  if (context_.in_liveness_phase) return;
   const uint64_t draw = context_.random.below(16);
   const std::string queue = fmt::format("queue{}", context_.random.below(context_.knobs.queues));
   const std::string task = fmt::format("t{}", context_.random.below(context_.knobs.tasks));
@@ -159,7 +159,7 @@ void SessionClients::mutate_queues() {
     if (draw == 1) return server.erase(layers::item_key(queue, task), ignore_response);
     server.inspect([=, &server](const keyspace::View& view) {
       layers::CommandBuilder retry;
-      if (!layers::add_retry(view, queue, task, retry)) return;
+      if (!layers::add_task_retry(view, queue, task, retry)) return;
       server.command({.kind = keyspace::CommandKind::kInternal}, retry.build(), ignore_response);
     });
   });
@@ -168,7 +168,7 @@ void SessionClients::mutate_queues() {
 }
 
 void SessionClients::begin_liveness_phase() {
-  context_.closing = true;
+  context_.in_liveness_phase = true;
   for (const auto& process : processes_) process->begin_liveness_phase();
   for (const auto& watcher : watchers_) watcher->begin_liveness_phase();
 }
@@ -180,7 +180,7 @@ void SessionClients::reconnect_stranded_clients() {
   for (const auto& watcher : watchers_) {
     if (watcher->server() != SIZE_MAX && !context_.cluster.is_caught_up(watcher->server())) watcher->switch_server();
   }
-  if (context_.closing) close_if_idle();
+  if (context_.in_liveness_phase) close_if_idle();
 }
 
 // Closes all sessions together once all are idle, so that observers can first catch up with the final state.
@@ -190,8 +190,10 @@ void SessionClients::close_if_idle() {
       if (!owner->is_over() && (!owner->is_idle() || !owner->describe_stale_membership().empty())) return;
     }
   }
-  if (!layers_.leaders().describe_lagging_observer().empty() || !layers_.describe_unnotified_client().empty()) return;
-  if (!describe_pool_activity().empty() || !queues_.describe_pending_assignment().empty()) return;
+  if (!layers_check_.leaders().describe_lagging_observer().empty() ||
+      !layers_check_.describe_unnotified_client().empty())
+    return;
+  if (!describe_pool_activity().empty() || !queue_check_.describe_pending_assignment().empty()) return;
   for (const auto& process : processes_) {
     process->step([&process] {
       for (const auto& owner : process->owners()) owner->close();
@@ -202,9 +204,10 @@ void SessionClients::close_if_idle() {
 // Returns "" once all pool items are assigned and the leader has stopped making changes.
 std::string SessionClients::describe_pool_activity() const {
   if (context_.knobs.pools == 0) return {};
-  if (std::string why = pools_.describe_pending_assignment(); !why.empty()) return why;
-  return context_.world.now() < pools_.last_decision() + kPoolQuietPeriod ? "the leader is still reassigning pool items"
-                                                                          : "";
+  if (std::string why = pool_check_.describe_pending_assignment(); !why.empty()) return why;
+  return context_.world.now() < pool_check_.last_leader_write_at() + kPoolQuietPeriod
+             ? "the leader is still reassigning pool items"
+             : "";
 }
 
 std::string SessionClients::describe_pending_work() const {
@@ -221,43 +224,43 @@ std::string SessionClients::describe_pending_work() const {
   for (const auto& watcher : watchers_) {
     if (const std::string behind = watcher->describe_lag(); !behind.empty()) return behind;
   }
-  if (are_over) return layers_.describe_unfinished_work();
-  if (const std::string behind = layers_.leaders().describe_lagging_observer(); !behind.empty()) return behind;
+  if (are_over) return layers_check_.describe_unfinished_work();
+  if (const std::string behind = layers_check_.leaders().describe_lagging_observer(); !behind.empty()) return behind;
   if (const std::string pools = describe_pool_activity(); !pools.empty()) return pools;
-  if (const std::string queues = queues_.describe_pending_assignment(); !queues.empty()) return queues;
-  const std::string not_told = layers_.describe_unnotified_client();
+  if (const std::string queues = queue_check_.describe_pending_assignment(); !queues.empty()) return queues;
+  const std::string not_told = layers_check_.describe_unnotified_client();
   return not_told.empty() ? "sessions have not closed yet" : not_told;
 }
 
 void SessionClients::count(RunResult& result) const {
   if (processes_.empty()) return;
-  result.counts["claims granted to sessions"] = layers_.granted();
-  result.counts["locks held back"] = layers_.delayed_locks();
-  result.counts["leaders seen"] = layers_.leaders().leaders_seen();
-  result.counts["vacancies seen"] = layers_.leaders().vacancies_seen();
-  result.counts["leaders that may have been missed"] = layers_.leaders().skips();
-  result.counts["elections judged"] = layers_.candidates().elections();
-  result.counts["candidates passed over"] = layers_.candidates().passed_over_count();
-  result.counts["candidates back from the line"] = layers_.candidates().restored_candidacies();
-  result.counts["sessions killed"] = layers_.operators().killed();
-  result.counts["claims forced"] = layers_.operators().forced();
+  result.counts["claims granted to sessions"] = layers_check_.granted();
+  result.counts["locks held back"] = layers_check_.delayed_lock_count();
+  result.counts["leaders seen"] = layers_check_.leaders().leaders_seen();
+  result.counts["vacancies seen"] = layers_check_.leaders().vacancies_seen();
+  result.counts["leaders that may have been missed"] = layers_check_.leaders().skip_count();
+  result.counts["elections judged"] = layers_check_.candidates().elections();
+  result.counts["candidates passed over"] = layers_check_.candidates().passed_over_count();
+  result.counts["candidates back from the line"] = layers_check_.candidates().restored_candidacy_count();
+  result.counts["sessions killed"] = layers_check_.operators().killed_session_count();
+  result.counts["claims forced"] = layers_check_.operators().forced();
   if (context_.knobs.groups > 0) {
-    result.counts["members joined"] = groups_.joins();
-    result.counts["members replaced"] = groups_.replacements();
-    result.counts["changes told to watchers of groups"] = groups_.changes_delivered();
+    result.counts["members joined"] = group_check_.joins();
+    result.counts["members replaced"] = group_check_.replacements();
+    result.counts["changes told to watchers of groups"] = group_check_.changes_delivered();
   }
   if (context_.knobs.pools > 0) {
-    result.counts["items given to workers"] = pools_.grants();
-    result.counts["items asked back"] = pools_.return_requests();
-    result.counts["late writes refused by token"] = pools_.refused_writes();
+    result.counts["items given to workers"] = pool_check_.grants();
+    result.counts["items asked back"] = pool_check_.return_request_count();
+    result.counts["late writes refused by token"] = pool_check_.refused_write_count();
   }
   if (context_.knobs.queues > 0) {
-    result.counts["tasks handed out"] = queues_.assigned();
-    result.counts["tasks done"] = queues_.done();
-    result.counts["tasks ended by a transaction"] = queues_.done_by_transaction();
-    result.counts["tasks moved to a dead queue"] = queues_.dead_lettered();
+    result.counts["tasks handed out"] = queue_check_.assigned_count();
+    result.counts["tasks done"] = queue_check_.done();
+    result.counts["tasks ended by a transaction"] = queue_check_.done_by_transaction_count();
+    result.counts["tasks moved to a dead queue"] = queue_check_.dead_lettered_count();
   }
-  result.counts["owners told that they were forced"] = layers_.operators().force_notifications();
+  result.counts["owners told that they were forced"] = layers_check_.operators().force_notification_count();
 }
 
 }  // namespace conclave::sim

@@ -49,10 +49,10 @@ class SessionClients {
   void close_if_idle();
   [[nodiscard]] std::string describe_pool_activity() const;
 
-  LayersCheck layers_;
-  GroupCheck groups_;
-  PoolCheck pools_;
-  QueueCheck queues_;
+  LayersCheck layers_check_;
+  GroupCheck group_check_;
+  PoolCheck pool_check_;
+  QueueCheck queue_check_;
   SessionContext context_;
   std::unique_ptr<HistoryLogger> history_logger_;  // set only in verbose runs
   std::vector<std::unique_ptr<SessionProcess>> processes_;

@@ -61,7 +61,7 @@ void SessionLink::disconnect() {
   unreachable_until_ = client_->unreachable_until(node_);
   client_ = nullptr;
   to_client_.is_cut = true;
-  to_client_.steps.clear();
+  to_client_.pending_deliveries.clear();
   if (random_.coin()) cut(to_server_);
   to_server_.is_cut = true;
   close_at_server(random_.coin() ? kDelayMin : random_.exponential(kMeanBreakDetectionDelay));
@@ -77,16 +77,16 @@ void SessionLink::break_connection() {
 void SessionLink::on_stream_lost() {
   stream_ = 0;
   to_server_.is_cut = true;
-  to_server_.steps.clear();
+  to_server_.pending_deliveries.clear();
   if (random_.coin()) cut(to_client_);
   to_client_.is_cut = true;
   notify_link_down(random_.exponential(kMeanBreakDetectionDelay));
 }
 
-void SessionLink::cut(Lane& lane) {
+void SessionLink::cut(Direction& lane) {
   lane.is_cut = true;
-  const size_t kept = random_.below(lane.steps.size() + 1);
-  lane.steps.resize(kept);
+  const size_t kept = random_.below(lane.pending_deliveries.size() + 1);
+  lane.pending_deliveries.resize(kept);
 }
 
 // Closes the server's side after the messages in flight have arrived.
@@ -94,7 +94,7 @@ void SessionLink::close_at_server(Duration after) {
   if (!is_server_alive()) return;
   const Instant at = std::max(to_server_.last_arrival, world_.now()) + after;
   to_server_.last_arrival = at;
-  to_server_.steps.emplace_back(at, [this] {
+  to_server_.pending_deliveries.emplace_back(at, [this] {
     if (stream_ != 0) cluster_.server(node_)->close_session_stream(stream_);
     stream_ = 0;
   });
@@ -104,8 +104,8 @@ void SessionLink::close_at_server(Duration after) {
 void SessionLink::notify_link_down(Duration after) {
   const Instant at = std::max(to_client_.last_arrival, world_.now()) + after;
   to_client_.last_arrival = at;
-  to_client_.steps.emplace_back(at, [this] {
-    to_client_.steps.clear();
+  to_client_.pending_deliveries.emplace_back(at, [this] {
+    to_client_.pending_deliveries.clear();
     if (Client* client = std::exchange(client_, nullptr)) client->on_link_down();
   });
   schedule_at_client(at);
@@ -113,7 +113,7 @@ void SessionLink::notify_link_down(Duration after) {
 
 // --- Message delivery
 
-Instant SessionLink::next_arrival_time(Lane& lane) {
+Instant SessionLink::next_arrival_time(Direction& lane) {
   lane.last_arrival = std::max(lane.last_arrival, world_.now() + kDelayMin + random_.exponential(kDelayMean));
   return lane.last_arrival;
 }
@@ -121,14 +121,14 @@ Instant SessionLink::next_arrival_time(Lane& lane) {
 void SessionLink::push_to_server(std::function<void()> step) {
   if (to_server_.is_cut || !is_server_alive()) return;
   const Instant at = next_arrival_time(to_server_);
-  to_server_.steps.emplace_back(at, std::move(step));
+  to_server_.pending_deliveries.emplace_back(at, std::move(step));
   schedule_at_server(at);
 }
 
 void SessionLink::push_to_client(std::function<void()> step) {
   if (to_client_.is_cut) return;
   const Instant at = next_arrival_time(to_client_);
-  to_client_.steps.emplace_back(at, std::move(step));
+  to_client_.pending_deliveries.emplace_back(at, std::move(step));
   schedule_at_client(at);
 }
 
@@ -141,28 +141,29 @@ void SessionLink::schedule_at_client(Instant at) {
 }
 
 void SessionLink::pump_to_server() {
-  while (!to_server_.steps.empty() && to_server_.steps.front().first <= world_.now()) {
+  while (!to_server_.pending_deliveries.empty() && to_server_.pending_deliveries.front().first <= world_.now()) {
     const Instant until = client_ == nullptr ? unreachable_until_ : client_->unreachable_until(node_);
     if (until > world_.now()) {
       schedule_at_server(until);
       return;
     }
-    const std::function<void()> step = std::move(to_server_.steps.front().second);
-    to_server_.steps.pop_front();
+    const std::function<void()> step = std::move(to_server_.pending_deliveries.front().second);
+    to_server_.pending_deliveries.pop_front();
     step();
   }
 }
 
 void SessionLink::pump_to_client() {
-  while (client_ != nullptr && !to_client_.steps.empty() && to_client_.steps.front().first <= world_.now()) {
+  while (client_ != nullptr && !to_client_.pending_deliveries.empty() &&
+         to_client_.pending_deliveries.front().first <= world_.now()) {
     if (client_->is_paused()) return;
     const Instant until = client_->unreachable_until(node_);
     if (until > world_.now()) {
       schedule_at_client(until);
       return;
     }
-    const std::function<void()> step = std::move(to_client_.steps.front().second);
-    to_client_.steps.pop_front();
+    const std::function<void()> step = std::move(to_client_.pending_deliveries.front().second);
+    to_client_.pending_deliveries.pop_front();
     step();
   }
 }

@@ -48,13 +48,14 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   void on_stream_lost() override;
 
  private:
-  struct Lane {
-    std::deque<std::pair<Instant, std::function<void()>>> steps;  // pending deliveries with their arrival times
+  struct Direction {
+    std::deque<std::pair<Instant, std::function<void()>>>
+        pending_deliveries;  // pending deliveries with their arrival times
     Instant last_arrival{};
     bool is_cut = false;
   };
 
-  [[nodiscard]] Instant next_arrival_time(Lane& lane);
+  [[nodiscard]] Instant next_arrival_time(Direction& lane);
   void push_to_server(std::function<void()> step);
   void push_to_client(std::function<void()> step);
   void schedule_at_server(Instant at);
@@ -62,7 +63,7 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   void pump_to_server();
   void pump_to_client();
   // Drops a random suffix of the messages in flight, and all later messages.
-  void cut(Lane& lane);
+  void cut(Direction& lane);
   void close_at_server(Duration after);
   void notify_link_down(Duration after);
   [[nodiscard]] bool is_server_alive() const;
@@ -75,8 +76,8 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   Instant unreachable_until_{};  // copied from the client when it disconnects
   uint64_t incarnation_ = 0;     // the server incarnation that this link is connected to
   layers::StreamId stream_ = 0;
-  Lane to_server_;
-  Lane to_client_;
+  Direction to_server_;
+  Direction to_client_;
 };
 
 }  // namespace conclave::sim

@@ -55,7 +55,7 @@ void SessionOperator::kill_session(int64_t session) {
       keyspace::encode_expire({known->lease}, body);
       server.command({.kind = CommandKind::kLeaseExpire}, body,
                      context_.cluster.with_response_delay([this, session](const NodeResponse& answer) {
-                       if (is_done(answer)) context_.layers.note_killed(session);
+                       if (is_done(answer)) context_.layers.note_session_killed(session);
                      }));
     });
   });
@@ -114,7 +114,7 @@ void SessionOperator::await_forced_release(const ForcedRelease& force, size_t no
   if (force.is_abandoned) return;
   context_.world.scheduler().schedule(context_.world.machine(node).gate, context_.world.now() + time,
                                       [this, force, node, claim] {
-                                        if (!context_.closing)
+                                        if (!context_.in_liveness_phase)
                                           write_forced_release(force, *context_.cluster.server(node), claim);
                                       });
 }
@@ -123,7 +123,7 @@ void SessionOperator::write_forced_release(const ForcedRelease& force, NodeServe
                                            const layers::OwnedClaim& claim) {
   server.command({.kind = CommandKind::kInternal}, layers::encode_forced_release(claim, force.reason),
                  context_.cluster.with_response_delay([this, claim](const NodeResponse& answer) {
-                   if (is_done(answer)) context_.layers.note_forced(claim.key, claim.create.value());
+                   if (is_done(answer)) context_.layers.note_force_released(claim.key, claim.create.value());
                  }));
 }
 

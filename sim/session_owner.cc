@@ -37,7 +37,7 @@ std::string SessionContext::draw_election() {
 
 void SessionContext::log_verbose(const std::string& what) const {
   if (!NodeServer::is_verbose()) return;
-  const int64_t at = (world.now() - Scheduler::kStart).count() / 1000;
+  const int64_t at = (world.now() - Scheduler::kStartTime).count() / 1000;
   std::string line = fmt::format("{:>12} {}\n", at, what);
   std::ranges::replace(line, '\0', '/');  // the name of a group membership contains a zero byte
   std::fputs(line.c_str(), stderr);
@@ -69,7 +69,7 @@ SessionOwner::~SessionOwner() {
 
 void SessionOwner::refresh_id() {
   if (core_.id() == id_) return;
-  context_.layers.note_renamed(id_, core_.id());
+  context_.layers.note_session_id_changed(id_, core_.id());
   id_ = core_.id();
 }
 
@@ -83,13 +83,13 @@ bool SessionOwner::is_done() const {
 
 std::string SessionOwner::describe() const {
   return fmt::format("session {:x} is {}, has {} operations in flight, holds {}", id(),
-                     client::to_string(core_.state()), operations_.size(), held_.size());
+                     client::to_string(core_.state()), operations_.size(), held_locks_.size());
 }
 
 std::optional<client::HeldClaim> SessionOwner::draw_held_claim() {
-  if (held_.empty()) return std::nullopt;
-  auto one = held_.begin();
-  std::advance(one, random_.below(held_.size()));
+  if (held_locks_.empty()) return std::nullopt;
+  auto one = held_locks_.begin();
+  std::advance(one, random_.below(held_locks_.size()));
   return client::HeldClaim{.name = one->first, .token = one->second.token};
 }
 
@@ -116,9 +116,9 @@ void SessionOwner::record_operation(uint64_t operation, OperationSpec spec) {
 
 void SessionOwner::do_random_action() {
   if (is_over()) return;
-  if (!context_.closing) {
+  if (!context_.in_liveness_phase) {
     start_random_operation();
-  } else if (!acquired_final_lock_ && operations_.empty() && held_.empty()) {
+  } else if (!acquired_final_lock_ && operations_.empty() && held_locks_.empty()) {
     acquire_final_lock();
   }
   schedule(random_.exponential(kMeanThinkTime), [this] { do_random_action(); });
@@ -251,19 +251,19 @@ void SessionOwner::cancel_random_operation() {
 
 void SessionOwner::observe_random_election() {
   const std::string name = random_.chance(3, 4) ? context_.draw_election() : context_.draw_lock();
-  if (observed_.erase(name) == 1) {
+  if (observed_elections_.erase(name) == 1) {
     context_.layers.note_stopped_observing(id(), name);
     core_.stop_observing(process_.now(), name);
   } else {
-    observed_.insert(name);
+    observed_elections_.insert(name);
     context_.layers.note_observing(id(), name);
     core_.observe(process_.now(), name);
   }
 }
 
 void SessionOwner::proclaim_random_election() {
-  for (const auto& [name, held] : held_) {
-    if (!held.leads || random_.coin()) continue;
+  for (const auto& [name, held] : held_locks_) {
+    if (!held.is_election || random_.coin()) continue;
     const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
     record_operation(core_.proclaim(process_.now(), name, held.token, value),
                      {.kind = OperationSpec::Kind::kProclaim, .names = {name}, .value = value});
@@ -272,18 +272,18 @@ void SessionOwner::proclaim_random_election() {
 }
 
 void SessionOwner::hold(const std::string& name, const HeldLock& held) {
-  held_[name] = held;
+  held_locks_[name] = held;
   schedule(random_.exponential(kMeanHoldTime), [this, name, token = held.token] { release_claim(name, token); });
 }
 
 void SessionOwner::release_claim(const std::string& name, int64_t token) {
-  const auto held = held_.find(name);
-  if (is_over() || held == held_.end() || held->second.token != token) return;
-  const bool leads = held->second.leads;
-  held_.erase(held);
-  if (leads && random_.chance(1, 3)) {
+  const auto held = held_locks_.find(name);
+  if (is_over() || held == held_locks_.end() || held->second.token != token) return;
+  const bool is_election = held->second.is_election;
+  held_locks_.erase(held);
+  if (is_election && random_.chance(1, 3)) {
     transfer_leadership(name, token);
-  } else if (leads) {
+  } else if (is_election) {
     record_operation(core_.resign(process_.now(), name, token),
                      {.kind = OperationSpec::Kind::kRelease, .names = {name}, .token = token});
   } else {
@@ -324,18 +324,18 @@ void SessionOwner::handle_event(const client::SessionEvent& event) {
     ended_at_ = context_.world.now();
     schedule(kCloseTimeout, [] {});
   } else if (const auto* ended = std::get_if<client::OperationEnded>(&event)) {
-    on_ended(*ended);
+    on_operation_ended(*ended);
   } else if (const auto* lost = std::get_if<client::ClaimLost>(&event)) {
     ++context_.result.counts["claims lost"];
-    held_.erase(lost->name);
-    if (memberships_.erase(lost->name) > 0 && !PoolWorker::is_worker(lost->name))
-      context_.groups.note_lost(id(), lost->name);
+    held_locks_.erase(lost->name);
+    if (memberships_.erase(lost->name) > 0 && !PoolWorker::is_worker_claim(lost->name))
+      context_.groups.note_membership_lost(id(), lost->name);
   } else if (const auto* wanted = std::get_if<client::ReleaseWanted>(&event)) {
     on_release_requested(*wanted);
   }
 }
 
-void SessionOwner::on_ended(const client::OperationEnded& ended) {
+void SessionOwner::on_operation_ended(const client::OperationEnded& ended) {
   const auto found = operations_.find(ended.operation);
   if (found == operations_.end()) return;  // LayersCheck has already reported this
   const OperationSpec spec = std::move(found->second);
@@ -345,17 +345,17 @@ void SessionOwner::on_ended(const client::OperationEnded& ended) {
   ++context_.result.operations_acknowledged;
   ++context_.result.counts[fmt::format("session operations {}", client::to_string(ended.outcome))];
   if (spec.kind == OperationSpec::Kind::kCampaign) context_.candidates.erase({spec.names.front(), core_.options().id});
-  if (spec.kind == OperationSpec::Kind::kMember && PoolWorker::is_worker(spec.names.front())) return;
+  if (spec.kind == OperationSpec::Kind::kMember && PoolWorker::is_worker_claim(spec.names.front())) return;
   if (spec.kind == OperationSpec::Kind::kMember) {
     for (const client::HeldClaim& joined : ended.claims) memberships_[joined.name] = joined.token;
   } else if (spec.creates_claim() && ended.outcome == Outcome::kDone) {
     for (const client::HeldClaim& claim : ended.claims) {
-      hold(claim.name, {.token = claim.token, .leads = spec.kind == OperationSpec::Kind::kCampaign});
+      hold(claim.name, {.token = claim.token, .is_election = spec.kind == OperationSpec::Kind::kCampaign});
     }
   } else if (spec.kind == OperationSpec::Kind::kTransfer && ended.outcome != Outcome::kDone && !is_over()) {
     // The transfer did not succeed, so the session still leads.
-    hold(spec.names.front(), {.token = spec.token, .leads = true});
-  } else if (spec.creates_claim() && context_.closing && operations_.empty()) {
+    hold(spec.names.front(), {.token = spec.token, .is_election = true});
+  } else if (spec.creates_claim() && context_.in_liveness_phase && operations_.empty()) {
     acquired_final_lock_ = false;  // an earlier manual deletion removed the claim, so try again
   }
 }
@@ -368,7 +368,7 @@ void SessionOwner::begin_liveness_phase() {
   for (const auto& [number, spec] : in_flight) {
     if (spec.kind == OperationSpec::Kind::kMember) core_.cancel(process_.now(), number);
   }
-  const std::map<std::string, HeldLock> held = held_;
+  const std::map<std::string, HeldLock> held = held_locks_;
   for (const auto& [name, one] : held) hold(name, one);
   if (worker_) worker_->begin_liveness_phase();
   if (consumer_) consumer_->begin_liveness_phase();

@@ -37,7 +37,7 @@ struct SessionContext {
   PoolCheck& pools;
   QueueCheck& queues;
   Random random;
-  bool closing = false;  // set in the liveness phase, when no new work starts
+  bool in_liveness_phase = false;  // set in the liveness phase, when no new work starts
   // The current candidates, keyed by election name and original session id.
   std::map<std::pair<std::string, int64_t>, const SessionOwner*> candidates;
 
@@ -82,7 +82,7 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   // Returns whether the session has ended and has nothing more to send to a server.
   [[nodiscard]] bool is_done() const;
   // Returns whether the session has acquired and released its final lock.
-  [[nodiscard]] bool is_idle() const { return operations_.empty() && held_.empty() && acquired_final_lock_; }
+  [[nodiscard]] bool is_idle() const { return operations_.empty() && held_locks_.empty() && acquired_final_lock_; }
   [[nodiscard]] std::optional<client::HeldClaim> draw_held_claim();
   [[nodiscard]] std::string describe() const;
   // Describes a group membership that the client wrongly believes it has, or returns "".
@@ -92,7 +92,7 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   using OperationSpec = LayersCheck::OperationSpec;
   struct HeldLock {
     int64_t token = 0;
-    bool leads = false;
+    bool is_election = false;
   };
 
   // --- PoolWorker::Owner
@@ -119,7 +119,7 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   void release_claim(const std::string& name, int64_t token);
   void on_release_requested(const client::ReleaseWanted& wanted);
   void transfer_leadership(const std::string& name, int64_t token);
-  void on_ended(const client::OperationEnded& ended);
+  void on_operation_ended(const client::OperationEnded& ended);
 
   SessionContext& context_;
   Process& process_;
@@ -128,8 +128,8 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   int64_t id_;
   std::shared_ptr<bool> alive_token_ = std::make_shared<bool>(true);
   std::map<uint64_t, OperationSpec> operations_;
-  std::map<std::string, HeldLock> held_;
-  std::set<std::string> observed_;
+  std::map<std::string, HeldLock> held_locks_;
+  std::set<std::string> observed_elections_;
   std::map<std::string, int64_t> memberships_;  // keyed by SessionCore's name for the membership
   std::unique_ptr<PoolWorker> worker_;          // null if the run has no pools
   std::unique_ptr<QueueWorker> consumer_;       // null if the run has no queues

@@ -12,7 +12,7 @@ using std::chrono::microseconds;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-constexpr Duration kPauseMean = milliseconds(400);
+constexpr Duration kMeanPause = milliseconds(400);
 // Keep-alives that are due within this time are sent in the same batch.
 constexpr Duration kKeepAliveBatchWindow = milliseconds(200);
 // The delay before rechecking a deadline that has passed but is still pending.
@@ -46,7 +46,7 @@ SessionProcess::SessionProcess(SessionContext& context, size_t number, Random ra
 
 void SessionProcess::start() {
   while (owners_.size() < context_.knobs.sessions_per_client) add_session();
-  run_after(random_.exponential(kPauseMean), [this] { connect(); });
+  run_after(random_.exponential(kMeanPause), [this] { connect(); });
   schedule_fault();
 }
 
@@ -59,7 +59,7 @@ void SessionProcess::begin_liveness_phase() {
 }
 
 std::string SessionProcess::describe() const {
-  return fmt::format("client {} of server {}{}", process_index_, server_, is_up_ ? "" : ", not connected");
+  return fmt::format("client {} of server {}{}", process_index_, server_, is_link_up_ ? "" : ", not connected");
 }
 
 void SessionProcess::run_after(Duration pause, std::function<void()> what) {
@@ -87,19 +87,19 @@ void SessionProcess::add_session() {
   SessionOwner& owner = *owners_.back();
   context_.layers.note_session(owner.id(), owner);
   ++context_.result.counts["sessions"];
-  if (is_up_) owner.core().on_connected(now());
+  if (is_link_up_) owner.core().on_connected(now());
 }
 
 void SessionProcess::replace_sessions() {
   const size_t before = owners_.size();
   std::erase_if(owners_, [&](const auto& owner) {
     if (!owner->is_done()) return false;
-    context_.layers.note_forgotten(owner->id());
+    context_.layers.note_session_forgotten(owner->id());
     return true;
   });
   for (size_t gone = owners_.size(); gone < before; ++gone) {
-    run_after(random_.exponential(kPauseMean), [this] {
-      if (context_.closing || owners_.size() >= context_.knobs.sessions_per_client) return;
+    run_after(random_.exponential(kMeanPause), [this] {
+      if (context_.in_liveness_phase || owners_.size() >= context_.knobs.sessions_per_client) return;
       step([this] { add_session(); });
     });
   }
@@ -149,15 +149,15 @@ void SessionProcess::switch_server() {
 }
 
 void SessionProcess::handle_disconnect() {
-  keep_alives_.clear();
-  unanswered_.clear();
-  if (!std::exchange(is_up_, false)) return;
+  pending_keep_alives_.clear();
+  unanswered_requests_.clear();
+  if (!std::exchange(is_link_up_, false)) return;
   for (const auto& owner : owners_) owner->core().on_disconnected(now());
   flush_sessions();
 }
 
 void SessionProcess::on_link_up() {
-  is_up_ = true;
+  is_link_up_ = true;
   for (const auto& owner : owners_) {
     context_.layers.note_connected(owner->id());
     owner->core().on_connected(now());
@@ -181,7 +181,7 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
     handle_keep_alive_response(response);
   } else if (SessionOwner* owner = find(response.session())) {
     context_.log_verbose(fmt::format("{:x} < server {}: {}", owner->id(), server_, response.ShortDebugString()));
-    unanswered_.erase({response.session(), response.sequence()});
+    unanswered_requests_.erase({response.session(), response.sequence()});
     context_.layers.note_response(owner->id(), response);
     owner->core().on_response(now(), response);
   }
@@ -193,7 +193,7 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
 }
 
 // Occasionally modifies a request to cover options that other client libraries may use.
-void SessionProcess::vary_request(v1::SessionRequest& request) {
+void SessionProcess::randomize_request(v1::SessionRequest& request) {
   if (faults_stopped_ || context_.knobs.client_fault_interval == Duration()) return;
   if (request.has_acquire() && !request.acquire().try_() && random_.chance(1, 20)) {
     request.mutable_acquire()->set_up_to_ms(1 + random_.below(500));
@@ -203,15 +203,15 @@ void SessionProcess::vary_request(v1::SessionRequest& request) {
 }
 
 void SessionProcess::send(v1::SessionRequest request) {
-  if (!is_up_) return;
-  vary_request(request);
+  if (!is_link_up_) return;
+  randomize_request(request);
   context_.log_verbose(fmt::format("{:x} > server {}: {}", request.session(), server_, request.ShortDebugString()));
   ++context_.result.operations_attempted;
   context_.layers.note_request(request.session(), request);
   context_.groups.note_request(request.session(), request);
   context_.pools.note_request(request.session(), request);
   context_.queues.note_request(request.session(), request);
-  if (request.has_attach()) incarnations_[request.session()] = request.attach().incarnation();
+  if (request.has_attach()) session_incarnations_[request.session()] = request.attach().incarnation();
   const bool claims = request.has_acquire() || request.has_campaign();
   if (claims && !request.again() && !faults_stopped_ && context_.knobs.client_fault_interval != Duration() &&
       random_.chance(1, 30)) {
@@ -220,7 +220,7 @@ void SessionProcess::send(v1::SessionRequest request) {
   }
   link_->send(request);
   if (!is_idempotent(request)) return;
-  if (request.sequence() != 0) unanswered_[{request.session(), request.sequence()}] = request;
+  if (request.sequence() != 0) unanswered_requests_[{request.session(), request.sequence()}] = request;
   if (random_.chance(1, 20)) link_->send(request);
 }
 
@@ -234,11 +234,11 @@ void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
     return;
   }
   ++context_.result.counts["calls ended without an answer"];
-  const auto known = incarnations_.find(request.session());
+  const auto known = session_incarnations_.find(request.session());
   v1::SessionIdentity identity;
   identity.set_session(request.session());
   identity.set_secret(owner->core().options().secret);
-  identity.set_incarnation(known == incarnations_.end() ? 1 : known->second);
+  identity.set_incarnation(known == session_incarnations_.end() ? 1 : known->second);
   auto call = std::make_shared<SessionCall>(context_.world, context_.cluster, random_.fork(), node);
   call->begin(identity, request);
   run_after(random_.exponential(milliseconds(100)),
@@ -257,9 +257,9 @@ void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
 }
 
 void SessionProcess::resend_request() {
-  if (!is_up_ || unanswered_.empty()) return;
-  auto one = unanswered_.begin();
-  std::advance(one, random_.below(unanswered_.size()));
+  if (!is_link_up_ || unanswered_requests_.empty()) return;
+  auto one = unanswered_requests_.begin();
+  std::advance(one, random_.below(unanswered_requests_.size()));
   link_->send(one->second);
   ++context_.result.counts["requests sent again"];
 }
@@ -268,11 +268,11 @@ void SessionProcess::send_keep_alives() {
   const auto is_due = [](Instant by) {
     return [by](const auto& owner) { return owner->core().keep_alive_at() <= by; };
   };
-  if (!is_up_ || std::ranges::none_of(owners_, is_due(now()))) return;
+  if (!is_link_up_ || std::ranges::none_of(owners_, is_due(now()))) return;
   v1::SessionRequest request;
   v1::KeepSessions& keep = *request.mutable_keep_alive();
-  keep.set_id(++last_keep_alive_);
-  KeepAlive& sent = keep_alives_[last_keep_alive_];
+  keep.set_id(++last_keep_alive_id_);
+  SentKeepAlive& sent = pending_keep_alives_[last_keep_alive_id_];
   sent.sent = now();
   for (const auto& owner : owners_) {
     if (!is_due(now() + kKeepAliveBatchWindow)(owner)) continue;
@@ -284,10 +284,10 @@ void SessionProcess::send_keep_alives() {
 }
 
 void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& response) {
-  const auto found = keep_alives_.find(response.kept().id());
-  if (found == keep_alives_.end()) return;
-  const KeepAlive sent = std::move(found->second);
-  keep_alives_.erase(found);
+  const auto found = pending_keep_alives_.find(response.kept().id());
+  if (found == pending_keep_alives_.end()) return;
+  const SentKeepAlive sent = std::move(found->second);
+  pending_keep_alives_.erase(found);
   using KeepAliveResult = client::SessionCore::KeepAliveResult;
   const auto names = [](const auto& sessions, int64_t id) { return std::ranges::find(sessions, id) != sessions.end(); };
   bool failed = false;
@@ -308,8 +308,8 @@ void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& respo
 // --- Timers
 
 bool SessionProcess::has_timed_out() {
-  if (link_ != nullptr && !is_up_ && now() >= connecting_since_ + response_timeout_) return true;
-  return !keep_alives_.empty() && now() >= keep_alives_.begin()->second.sent + response_timeout_;
+  if (link_ != nullptr && !is_link_up_ && now() >= connecting_since_ + response_timeout_) return true;
+  return !pending_keep_alives_.empty() && now() >= pending_keep_alives_.begin()->second.sent + response_timeout_;
 }
 
 void SessionProcess::arm_timer() {
@@ -318,16 +318,17 @@ void SessionProcess::arm_timer() {
   Instant next = kNever;
   for (const auto& owner : owners_) {
     next = std::min(next, owner->core().next_deadline());
-    if (is_up_) next = std::min(next, owner->core().keep_alive_at());
+    if (is_link_up_) next = std::min(next, owner->core().keep_alive_at());
   }
-  if (link_ != nullptr && !is_up_) next = std::min(next, connecting_since_ + response_timeout_);
-  if (!keep_alives_.empty()) next = std::min(next, keep_alives_.begin()->second.sent + response_timeout_);
+  if (link_ != nullptr && !is_link_up_) next = std::min(next, connecting_since_ + response_timeout_);
+  if (!pending_keep_alives_.empty())
+    next = std::min(next, pending_keep_alives_.begin()->second.sent + response_timeout_);
   if (next == kNever) return;
   const Instant at = std::max(clock_.to_true_time(next), context_.world.now() + kRecheckDelay);
-  timer_ = context_.world.scheduler().schedule(at, [this] { wake(); });
+  timer_ = context_.world.scheduler().schedule(at, [this] { on_timer(); });
 }
 
-void SessionProcess::wake() {
+void SessionProcess::on_timer() {
   if (is_paused_) return;
   for (const auto& owner : owners_) {
     if (owner->core().next_deadline() <= now()) owner->core().tick(now());
@@ -358,11 +359,11 @@ void SessionProcess::inject_fault() {
       pause(random_.exponential(seconds(4)));
       break;
     case 3:
-      for (size_t node = 0; node < context_.world.size(); ++node) cut_off(node);
+      for (size_t node = 0; node < context_.world.size(); ++node) cut_off_from_server(node);
       break;
     case 4:
       for (size_t node = 0; node < context_.world.size(); ++node) {
-        if (random_.coin()) cut_off(node);
+        if (random_.coin()) cut_off_from_server(node);
       }
       break;
     case 5:
@@ -387,7 +388,7 @@ void SessionProcess::inject_fault() {
   }
 }
 
-void SessionProcess::cut_off(size_t node) {
+void SessionProcess::cut_off_from_server(size_t node) {
   ++context_.result.counts["clients cut off from a server"];
   unreachable_until_[node] = context_.world.now() + random_.exponential(seconds(2));
 }
@@ -405,10 +406,10 @@ void SessionProcess::pause(Duration time) {
 void SessionProcess::resume() {
   if (!std::exchange(is_paused_, false)) return;
   ++pause_count_;
-  if (random_.coin()) wake();
+  if (random_.coin()) on_timer();
   if (const std::shared_ptr<SessionLink> link = link_) link->deliver_arrived();
   for (const std::function<void()>& what : std::exchange(deferred_steps_, {})) what();
-  wake();
+  on_timer();
 }
 
 // Restarts the process, which forgets all its sessions.
@@ -417,7 +418,7 @@ void SessionProcess::restart() {
   is_paused_ = false;
   ++pause_count_;
   deferred_steps_.clear();
-  for (const auto& owner : owners_) context_.layers.note_forgotten(owner->id());
+  for (const auto& owner : owners_) context_.layers.note_session_forgotten(owner->id());
   owners_.clear();
   if (link_ != nullptr) link_->disconnect();
   link_.reset();

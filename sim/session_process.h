@@ -42,7 +42,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   [[nodiscard]] std::string describe() const;
 
  private:
-  struct KeepAlive {
+  struct SentKeepAlive {
     Instant sent{};
     std::vector<int64_t> sessions;
   };
@@ -54,14 +54,14 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   // Sends the queued requests and handles the queued events of all sessions.
   void flush_sessions();
   void arm_timer();
-  void wake();
+  void on_timer();
 
   // --- The stream.
   void connect();
   void reconnect();
   void handle_disconnect();
   void send(v1::SessionRequest request);
-  void vary_request(v1::SessionRequest& request);
+  void randomize_request(v1::SessionRequest& request);
   void send_as_unary_call(const v1::SessionRequest& request);
   void resend_request();
   void send_keep_alives();
@@ -71,7 +71,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   // --- Fault injection
   void schedule_fault();
   void inject_fault();
-  void cut_off(size_t node);
+  void cut_off_from_server(size_t node);
   void pause(Duration time);
   void resume();
   void restart();
@@ -84,14 +84,14 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   std::vector<std::unique_ptr<SessionOwner>> owners_;
   std::shared_ptr<SessionLink> link_;
   size_t server_ = SIZE_MAX;
-  bool is_up_ = false;
+  bool is_link_up_ = false;
   Instant connecting_since_{};
   std::map<size_t, Instant> unreachable_until_;  // the true time until which each server is unreachable
-  std::map<uint64_t, KeepAlive> keep_alives_;
-  uint64_t last_keep_alive_ = 0;
+  std::map<uint64_t, SentKeepAlive> pending_keep_alives_;
+  uint64_t last_keep_alive_id_ = 0;
   // unanswered requests that are safe to resend
-  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_;
-  std::map<int64_t, uint64_t> incarnations_;  // the last incarnation of each attached session
+  std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_requests_;
+  std::map<int64_t, uint64_t> session_incarnations_;  // the last incarnation of each attached session
   EventHandle timer_;
   bool is_flushing_ = false;
   bool is_paused_ = false;

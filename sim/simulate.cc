@@ -46,7 +46,7 @@ void print_run(const RunResult& result) {
   for (const auto& [name, count] : result.counts) fmt::print("{:<60}{:>12}\n", name, count);
   fmt::print(
       "{}: seed {}, {} ms simulated, {} events, {} operations ({} acknowledged), {} decisions fired, digest {:016x}\n",
-      to_string(result.verdict), result.seed, to_milliseconds(result.simulated), result.events,
+      to_string(result.verdict), result.seed, to_milliseconds(result.simulated_time), result.events,
       result.operations_attempted, result.operations_acknowledged, result.decisions_fired, result.digest);
 }
 
@@ -54,7 +54,7 @@ void print_run(const RunResult& result) {
 Verdict run_single(const RangeOptions& options, uint64_t seed, const Replay* replay) {
   RunContext context = options.context;
   context.seed = seed;
-  report_crashes(options, seed);
+  install_crash_reporter(options, seed);
   RunResult result = run_seed(*options.suite, context, replay);
   if (options.check_determinism && result.verdict == Verdict::kOk) {
     const RunResult again = run_seed(*options.suite, context, replay);
@@ -85,7 +85,7 @@ Verdict shrink_seed(const RangeOptions& options, uint64_t seed, const std::strin
   const auto took = std::chrono::duration_cast<std::chrono::seconds>(std::chrono::steady_clock::now() - began).count();
   const auto seconds_max = static_cast<unsigned>(took * 10 + 10);
   if (wanted == Verdict::kCrash) {
-    all.decisions = fired_before_crash(options, seed);
+    all.decisions = decisions_before_crash(options, seed);
   } else {
     const RunResult result = run_seed(*options.suite, context, nullptr, &all.decisions);
     if (result.verdict != wanted) return Verdict::kDiverged;
@@ -174,7 +174,7 @@ int simulate_main(int argc, char** argv) {
   if (!single->empty()) return static_cast<int>(run_single(options, seed, nullptr));
   if (seeds.empty()) {
     options.first = 1;
-    options.last = options.suite->last_seed;
+    options.last = options.suite->default_last_seed;
   } else if (!parse_range(seeds, options.first, options.last)) {
     return usage(fmt::format("--seeds {}: expected FIRST-LAST", seeds));
   }

@@ -12,15 +12,15 @@ namespace {
 
 // The sector header: CRC (4 bytes), bytes used (4), total state size (8), term (8), index (8), sector number (8).
 constexpr size_t kHeaderBytes = 40;
-constexpr size_t kDataBytes = kSectorBytes - kHeaderBytes;
+constexpr size_t kSectorPayloadBytes = kSectorBytes - kHeaderBytes;
 // Allows one transfer from the leader and one repair from another peer at the same time.
-constexpr size_t kTransfersMax = 2;
+constexpr size_t kPartialTransfersMax = 2;
 
 std::string encode_snapshot_file(Position last, ByteView content) {
   std::string file;
   uint64_t number = 0;
-  for (size_t at = 0; at == 0 || at < content.size(); at += kDataBytes) {
-    const ByteView piece = content.substr(at, kDataBytes);
+  for (size_t at = 0; at == 0 || at < content.size(); at += kSectorPayloadBytes) {
+    const ByteView piece = content.substr(at, kSectorPayloadBytes);
     const size_t start = file.size();
     file.resize(start + kSectorBytes);
     char* sector = file.data() + start;
@@ -40,7 +40,7 @@ bool is_valid_sector(ByteView sector, Position last, uint64_t number) {
   return sector.size() == kSectorBytes && load_le<uint32_t>(&sector.front()) == crc32c(sector.substr(4)) &&
          load_le<uint64_t>(sector.data() + 16) == last.term.value() &&
          load_le<uint64_t>(sector.data() + 24) == last.index.value() &&
-         load_le<uint64_t>(sector.data() + 32) == number && load_le<uint32_t>(sector.data() + 4) <= kDataBytes;
+         load_le<uint64_t>(sector.data() + 32) == number && load_le<uint32_t>(sector.data() + 4) <= kSectorPayloadBytes;
 }
 
 bool parse_name(std::string_view name, std::string_view kind, Position& last) {
@@ -56,9 +56,9 @@ bool parse_name(std::string_view name, std::string_view kind, Position& last) {
 }
 
 constexpr std::string_view kCompleteFilePrefix = "snapshot-";
-constexpr std::string_view kPartialFileKind = "partial-";
+constexpr std::string_view kPartialFilePrefix = "partial-";
 
-bool is_gone(const Status& status) {
+bool is_ok_or_not_found(const Status& status) {
   return status || status.error().code == ErrorCode::kNotFound;
 }
 
@@ -103,10 +103,10 @@ Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
   for (const std::string& name : names) {
     Position last;
     const bool whole = parse_name(name, kCompleteFilePrefix, last);
-    const bool partial = !whole && parse_name(name, kPartialFileKind, last);
+    const bool partial = !whole && parse_name(name, kPartialFilePrefix, last);
     if (!whole && !partial) {
       if (name.ends_with(".new")) {
-        if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
+        if (Status removed = disk_.remove(name); !is_ok_or_not_found(removed)) return std::unexpected(removed.error());
       }
       continue;
     }
@@ -127,7 +127,7 @@ Result<std::vector<SnapshotMetadata>> SnapshotStore::open() {
       return std::unexpected(state.error());
     } else {
       REACHED(sim_snapshot_damaged);
-      if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
+      if (Status removed = disk_.remove(name); !is_ok_or_not_found(removed)) return std::unexpected(removed.error());
     }
   }
   RETURN_IF_ERROR(disk_.sync_directory(""));
@@ -153,7 +153,7 @@ Status SnapshotStore::write(const SnapshotMetadata& metadata, ByteView state) {
   if (Status written = write_beside(); !written) {
     if (written.error().code == ErrorCode::kNoSpace) {
       REACHED(sim_snapshot_no_space);
-      if (Status removed = disk_.remove(beside); !is_gone(removed)) return removed;
+      if (Status removed = disk_.remove(beside); !is_ok_or_not_found(removed)) return removed;
     }
     return written;
   }
@@ -188,7 +188,7 @@ Result<SnapshotStore::Chunk> SnapshotStore::read(Position last, uint64_t offset,
 
 Status SnapshotStore::remove(Position last) {
   const Status removed = disk_.remove(name_of(last, kCompleteFilePrefix));
-  return is_gone(removed) ? Status() : removed;
+  return is_ok_or_not_found(removed) ? Status() : removed;
 }
 
 Status SnapshotStore::remove_before(LogIndex index) {
@@ -196,10 +196,10 @@ Status SnapshotStore::remove_before(LogIndex index) {
   for (const std::string& name : names) {
     Position last;
     const bool whole = parse_name(name, kCompleteFilePrefix, last) && last.index < index;
-    const bool partial = !whole && parse_name(name, kPartialFileKind, last) && last.index <= index;
+    const bool partial = !whole && parse_name(name, kPartialFilePrefix, last) && last.index <= index;
     if (!whole && !partial) continue;
     if (partial) partial_transfers_.erase(last);
-    if (Status removed = disk_.remove(name); !is_gone(removed)) return removed;
+    if (Status removed = disk_.remove(name); !is_ok_or_not_found(removed)) return removed;
   }
   return {};
 }
@@ -210,13 +210,13 @@ uint64_t SnapshotStore::received(Position last) const {
 }
 
 Result<bool> SnapshotStore::receive(const SnapshotMetadata& metadata, uint64_t offset, uint64_t total, ByteView bytes) {
-  const std::string name = name_of(metadata.last, kPartialFileKind);
+  const std::string name = name_of(metadata.last, kPartialFilePrefix);
   const uint64_t have = received(metadata.last);
   if (offset != have && have <= total) return false;
   if (have == 0) {
-    while (partial_transfers_.size() >= kTransfersMax) {
+    while (partial_transfers_.size() >= kPartialTransfersMax) {
       const Position oldest = partial_transfers_.begin()->first;
-      if (Status removed = disk_.remove(name_of(oldest, kPartialFileKind)); !is_gone(removed)) {
+      if (Status removed = disk_.remove(name_of(oldest, kPartialFilePrefix)); !is_ok_or_not_found(removed)) {
         return std::unexpected(removed.error());
       }
       partial_transfers_.erase(oldest);
@@ -245,7 +245,7 @@ Result<bool> SnapshotStore::receive(const SnapshotMetadata& metadata, uint64_t o
     }
     REACHED(sim_snapshot_transfer_damaged);
     partial_transfers_.erase(metadata.last);
-    if (Status removed = disk_.remove(name); !is_gone(removed)) return std::unexpected(removed.error());
+    if (Status removed = disk_.remove(name); !is_ok_or_not_found(removed)) return std::unexpected(removed.error());
     return fail(ErrorCode::kMalformed, "{}", state.error().message);
   }
   partial_transfers_.erase(metadata.last);

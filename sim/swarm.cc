@@ -12,7 +12,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 // Returns the highest rate that a run may use for a fault, per million frames or disk calls.
-uint32_t rate_max(FaultKind kind) {
+uint32_t per_million_rate_max(FaultKind kind) {
   switch (kind) {
     case FaultKind::kMessageLost:
       return 200'000;
@@ -110,7 +110,7 @@ SwarmParameters fault_free_parameters(uint64_t seed, size_t nodes) {
   return parameters;
 }
 
-SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
+SwarmParameters draw_swarm_parameters(uint64_t seed, const SwarmLimits& limits) {
   Random random(seed ^ 0x5377'6172'6d00'0000ULL);
   // Favour clusters of three and five nodes, which are the most common in practice.
   static constexpr uint32_t kSizeWeights[] = {0, 1, 1, 5, 2, 5, 1, 2};
@@ -118,7 +118,7 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   for (size_t n = limits.nodes_min; n <= limits.nodes_max && n < 8; ++n) weights[n] = kSizeWeights[n];
   SwarmParameters parameters = fault_free_parameters(seed, random.weighted(weights));
   parameters.knobs_seed = random.next();
-  parameters.is_damage_bounded = !random.chance(limits.unbounded_percent, 100);
+  parameters.is_damage_bounded = !random.chance(limits.unbounded_damage_percent, 100);
 
   // Runs enable few, half or most of the fault kinds, with equal probability.
   static constexpr uint64_t kOnPercent[] = {15, 50, 80};
@@ -131,8 +131,10 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
     if (!on) continue;
     // Squaring skews the distribution towards low rates.
     const uint32_t scale = percent * percent;
-    parameters.network.per_million[kind] = parameters.disk.per_million[kind] =
-        rate_max(kind) == 0 ? 0 : 1 + rate_max(kind) / 10'000 * scale + rate_max(kind) % 10'000 * scale / 10'000;
+    parameters.network.faults_per_million[kind] = parameters.disk.faults_per_million[kind] =
+        per_million_rate_max(kind) == 0
+            ? 0
+            : 1 + per_million_rate_max(kind) / 10'000 * scale + per_million_rate_max(kind) % 10'000 * scale / 10'000;
     parameters.nemesis.faults_per_thousand[kind] =
         nemesis_rate_max(kind) == 0 ? 0 : 1 + nemesis_rate_max(kind) * percent / 100;
   }
@@ -149,10 +151,10 @@ SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits) {
   parameters.network.connect_delay_max = random.between(milliseconds(1), milliseconds(500));
   parameters.network.break_delay_max = random.between(milliseconds(1), seconds(5));
 
-  parameters.disk.sync_mean = random.between(microseconds(50), milliseconds(10));
-  parameters.disk.write_mean = random.between(microseconds(5), microseconds(50));
+  parameters.disk.mean_sync_latency = random.between(microseconds(50), milliseconds(10));
+  parameters.disk.mean_write_latency = random.between(microseconds(5), microseconds(50));
 
-  parameters.nemesis.tick_mean = random.between(milliseconds(200), seconds(2));
+  parameters.nemesis.mean_tick_interval = random.between(milliseconds(200), seconds(2));
   parameters.nemesis.mean_fault_duration = random.between(milliseconds(200), seconds(5));
   parameters.nemesis.mean_downtime = random.between(milliseconds(50), seconds(2));
 
@@ -184,7 +186,7 @@ std::string describe(const SwarmParameters& parameters) {
       "nodes={} regime={} delay={}us+{}us sync={}us tick={}ms episode={}ms restart={}ms queue={} damageable=",
       parameters.nodes, parameters.is_damage_bounded ? "bounded" : "unbounded",
       parameters.network.delay_min.count() / 1000, parameters.network.delay_mean.count() / 1000,
-      parameters.disk.sync_mean.count() / 1000, to_milliseconds(parameters.nemesis.tick_mean),
+      parameters.disk.mean_sync_latency.count() / 1000, to_milliseconds(parameters.nemesis.mean_tick_interval),
       to_milliseconds(parameters.nemesis.mean_fault_duration), to_milliseconds(parameters.nemesis.mean_downtime),
       parameters.network.queue_frames_max);
   for (bool damageable : parameters.damageable) text += damageable ? '1' : '0';
@@ -192,7 +194,8 @@ std::string describe(const SwarmParameters& parameters) {
     const auto kind = static_cast<FaultKind>(i);
     if (!parameters.enabled[kind]) continue;
     text += fmt::format(" {}", to_string(kind));
-    if (parameters.network.per_million[kind] > 0) text += fmt::format("={}ppm", parameters.network.per_million[kind]);
+    if (parameters.network.faults_per_million[kind] > 0)
+      text += fmt::format("={}ppm", parameters.network.faults_per_million[kind]);
     if (parameters.nemesis.faults_per_thousand[kind] > 0)
       text += fmt::format("~{}/1000", parameters.nemesis.faults_per_thousand[kind]);
   }

@@ -14,11 +14,11 @@ namespace conclave::sim {
 
 // How often the nemesis (nemesis.h) starts a fault, and how long faults last.
 struct NemesisOptions {
-  Duration tick_mean = std::chrono::milliseconds(500);  // the mean time between chances to start a fault
-  PerFault<uint32_t> faults_per_thousand;               // the probability of each kind of fault per tick
+  Duration mean_tick_interval = std::chrono::milliseconds(500);  // the mean time between chances to start a fault
+  PerFault<uint32_t> faults_per_thousand;                        // the probability of each kind of fault per tick
   Duration mean_fault_duration = std::chrono::seconds(2);
   Duration mean_downtime = std::chrono::milliseconds(500);  // how long a machine stays down
-  int32_t drift_beyond_ppm = 50'000;
+  int32_t excessive_drift_ppm = 50'000;
 };
 
 struct SwarmParameters {
@@ -28,7 +28,7 @@ struct SwarmParameters {
   NetworkOptions network;
   DiskOptions disk;
   NemesisOptions nemesis;
-  // The machines that may lose durable data. In a `is_damage_bounded` run they are a minority, so a good copy of
+  // The machines that may lose durable data. If `is_damage_bounded` is set, they are a minority, so a good copy of
   // everything survives and liveness is checked. Otherwise all machines may, and only safety is checked.
   std::vector<bool> damageable;
   bool is_damage_bounded = true;
@@ -39,12 +39,12 @@ struct SwarmParameters {
 struct SwarmLimits {
   size_t nodes_min = 1;
   size_t nodes_max = 7;
-  FaultSet allowed;                 // only these kinds of fault may be enabled
-  uint32_t unbounded_percent = 10;  // the percentage of runs in which every machine may lose data
+  FaultSet allowed;                        // only these kinds of fault may be enabled
+  uint32_t unbounded_damage_percent = 10;  // the percentage of runs in which every machine may lose data
   static SwarmLimits everything();
 };
 
-[[nodiscard]] SwarmParameters draw_swarm(uint64_t seed, const SwarmLimits& limits);
+[[nodiscard]] SwarmParameters draw_swarm_parameters(uint64_t seed, const SwarmLimits& limits);
 // Returns parameters with no faults and short delays.
 [[nodiscard]] SwarmParameters fault_free_parameters(uint64_t seed, size_t nodes);
 // Returns all machines in random order, except that those that may lose data come last.

@@ -14,8 +14,8 @@ TEST(Swarm, TheSeedChoosesAllAndSeedsDiffer) {
   std::set<std::string> worlds;
   FaultCounters on;
   for (uint64_t seed = 1; seed <= 200; ++seed) {
-    const SwarmParameters drawn = draw_swarm(seed, SwarmLimits::everything());
-    EXPECT_EQ(describe(drawn), describe(draw_swarm(seed, SwarmLimits::everything())));
+    const SwarmParameters drawn = draw_swarm_parameters(seed, SwarmLimits::everything());
+    EXPECT_EQ(describe(drawn), describe(draw_swarm_parameters(seed, SwarmLimits::everything())));
     sizes.insert(drawn.nodes);
     worlds.insert(describe(drawn));
     size_t damageable = 0;
@@ -39,7 +39,7 @@ TEST(Swarm, DisallowedFaultsAreNeverEnabled) {
   limits.allowed[FaultKind::kLostDisk] = false;
   limits.nodes_min = limits.nodes_max = 5;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
-    const SwarmParameters drawn = draw_swarm(seed, limits);
+    const SwarmParameters drawn = draw_swarm_parameters(seed, limits);
     EXPECT_FALSE(drawn.enabled[FaultKind::kLostDisk]);
     EXPECT_EQ(drawn.nodes, 5U);
   }

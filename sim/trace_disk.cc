@@ -13,7 +13,7 @@ std::string directory_of(std::string_view path) {
   return slash == std::string_view::npos ? std::string() : std::string(path.substr(0, slash));
 }
 
-constexpr size_t kNoPiece = SIZE_MAX;
+constexpr size_t kNoTornChange = SIZE_MAX;
 
 }  // namespace
 
@@ -46,8 +46,9 @@ class TraceFile final : public env::File {
     if (offset > inode_->current.size() || into.size() > inode_->current.size() - offset) {
       return fail(ErrorCode::kOutOfRange, "read past the end");
     }
-    const auto bad = disk_.unreadable_.lower_bound({path_, offset / kSectorBytes});
-    if (bad != disk_.unreadable_.end() && bad->first == path_ && bad->second * kSectorBytes < offset + into.size()) {
+    const auto bad = disk_.unreadable_sectors_.lower_bound({path_, offset / kSectorBytes});
+    if (bad != disk_.unreadable_sectors_.end() && bad->first == path_ &&
+        bad->second * kSectorBytes < offset + into.size()) {
       return fail(ErrorCode::kUnreadable, "sector {} of {}", bad->second, path_);
     }
     inode_->current.copy(into.data(), into.size(), offset);
@@ -71,7 +72,7 @@ class TraceFile final : public env::File {
   Result<uint64_t> size() override { return inode_->current.size(); }
   Status resize(uint64_t bytes) override {
     inode_->current.resize(bytes, '\0');
-    inode_->unsynced_size = true;
+    inode_->is_size_unsynced = true;
     return disk_.begin_call("resize");
   }
 
@@ -79,10 +80,10 @@ class TraceFile final : public env::File {
   Status put(uint64_t offset, ByteView bytes) {
     const uint64_t end = offset + bytes.size();
     if (end > inode_->current.size()) {
-      if (disk_.used() + (end - inode_->current.size()) > disk_.capacity_)
+      if (disk_.used_bytes() + (end - inode_->current.size()) > disk_.capacity_bytes_)
         return fail(ErrorCode::kNoSpace, "disk full");
       inode_->current.resize(end, '\0');
-      inode_->unsynced_size = true;
+      inode_->is_size_unsynced = true;
     }
     bytes.copy(inode_->current.data() + offset, bytes.size());
     for (size_t sector = offset / kSectorBytes; sector * kSectorBytes < end; ++sector)
@@ -92,7 +93,7 @@ class TraceFile final : public env::File {
   void make_durable() {
     inode_->durable = inode_->current;
     inode_->unsynced_sectors.clear();
-    inode_->unsynced_size = false;
+    inode_->is_size_unsynced = false;
   }
 
   TraceDisk& disk_;
@@ -112,7 +113,7 @@ TraceDisk::TraceDisk(const TraceImage& image)
 }
 
 Status TraceDisk::begin_call(std::string_view call) {
-  ++calls_;
+  ++call_count_;
   if (calls_until_failure_ >= 0) {
     const bool fails = calls_until_failure_ == 0;
     --calls_until_failure_;
@@ -122,7 +123,7 @@ Status TraceDisk::begin_call(std::string_view call) {
   return {};
 }
 
-uint64_t TraceDisk::used() const {
+uint64_t TraceDisk::used_bytes() const {
   uint64_t bytes = 0;
   for (const auto& [path, inode] : names_) bytes += inode->current.size();
   return bytes;
@@ -152,35 +153,36 @@ void TraceDisk::apply(const NameChange& change, Names& names, std::set<std::stri
 std::vector<std::shared_ptr<TraceDisk::Inode>> TraceDisk::unsynced_inodes() const {
   std::vector<std::shared_ptr<Inode>> inodes;
   const auto add = [&](const std::shared_ptr<Inode>& inode) {
-    if (!inode || (inode->unsynced_sectors.empty() && !inode->unsynced_size)) return;
+    if (!inode || (inode->unsynced_sectors.empty() && !inode->is_size_unsynced)) return;
     if (std::ranges::find(inodes, inode) == inodes.end()) inodes.push_back(inode);
   };
   for (const auto& [path, inode] : durable_names_) add(inode);
-  for (const NameChange& change : changes_) add(change.inode);
+  for (const NameChange& change : unsynced_name_changes_) add(change.inode);
   return inodes;
 }
 
-size_t TraceDisk::unsynced() const {
-  size_t pieces = changes_.size();
-  for (const auto& inode : unsynced_inodes()) pieces += inode->unsynced_sectors.size() + (inode->unsynced_size ? 1 : 0);
+size_t TraceDisk::unsynced_change_count() const {
+  size_t pieces = unsynced_name_changes_.size();
+  for (const auto& inode : unsynced_inodes())
+    pieces += inode->unsynced_sectors.size() + (inode->is_size_unsynced ? 1 : 0);
   return pieces;
 }
 
 TraceImage TraceDisk::build_image(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const {
-  ASSERT_CMP(kept.size(), ==, unsynced());
+  ASSERT_CMP(kept.size(), ==, unsynced_change_count());
   size_t piece = 0;
   Names names = durable_names_;
   TraceImage image;
   image.directories = durable_directories_;
-  for (const NameChange& change : changes_) {
+  for (const NameChange& change : unsynced_name_changes_) {
     if (kept[piece++]) apply(change, names, image.directories);
   }
   std::map<const Inode*, std::string> contents;
   for (const auto& inode : unsynced_inodes()) {
     std::string content = inode->durable;
     // Sectors written beyond the durable size are reached only if the new size was kept.
-    const bool size_kept = inode->unsynced_size && kept[piece];
-    if (inode->unsynced_size) ++piece;
+    const bool size_kept = inode->is_size_unsynced && kept[piece];
+    if (inode->is_size_unsynced) ++piece;
     if (size_kept) content.resize(inode->current.size(), '\0');
     for (const size_t sector : inode->unsynced_sectors) {
       const size_t which = piece++;
@@ -209,10 +211,11 @@ TraceImage TraceDisk::build_image(const std::vector<bool>& kept, size_t torn, si
 }
 
 TraceImage TraceDisk::crash(const std::vector<bool>& kept) const {
-  return build_image(kept, kNoPiece, 0, true);
+  return build_image(kept, kNoTornChange, 0, true);
 }
 
-TraceImage TraceDisk::crash_torn(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const {
+TraceImage TraceDisk::crash_with_torn_sector(const std::vector<bool>& kept, size_t torn, size_t cut,
+                                             bool keep_front) const {
   return build_image(kept, torn, cut, keep_front);
 }
 
@@ -232,8 +235,8 @@ Result<std::unique_ptr<env::File>> TraceDisk::open(std::string_view path, env::O
   }
   if (found != names_.end()) return fail(ErrorCode::kAlreadyExists, "open {}: exists", path);
   auto inode = std::make_shared<Inode>();
-  changes_.push_back({.kind = NameChange::Kind::kCreate, .path = std::string(path), .inode = inode});
-  apply(changes_.back(), names_, directories_);
+  unsynced_name_changes_.push_back({.kind = NameChange::Kind::kCreate, .path = std::string(path), .inode = inode});
+  apply(unsynced_name_changes_.back(), names_, directories_);
   RETURN_IF_ERROR(begin_call("create"));
   return std::make_unique<TraceFile>(*this, inode, path);
 }
@@ -241,38 +244,39 @@ Result<std::unique_ptr<env::File>> TraceDisk::open(std::string_view path, env::O
 Status TraceDisk::rename(std::string_view from, std::string_view to) {
   const auto found = names_.find(std::string(from));
   if (found == names_.end()) return fail(ErrorCode::kNotFound, "rename {}: no such file", from);
-  changes_.push_back(
+  unsynced_name_changes_.push_back(
       {.kind = NameChange::Kind::kRename, .path = std::string(from), .to = std::string(to), .inode = found->second});
-  apply(changes_.back(), names_, directories_);
+  apply(unsynced_name_changes_.back(), names_, directories_);
   return begin_call("rename");
 }
 
 Status TraceDisk::remove(std::string_view path) {
   const auto found = names_.find(std::string(path));
   if (found == names_.end()) return fail(ErrorCode::kNotFound, "remove {}: no such file", path);
-  changes_.push_back({.kind = NameChange::Kind::kRemove, .path = std::string(path), .inode = found->second});
-  apply(changes_.back(), names_, directories_);
+  unsynced_name_changes_.push_back(
+      {.kind = NameChange::Kind::kRemove, .path = std::string(path), .inode = found->second});
+  apply(unsynced_name_changes_.back(), names_, directories_);
   return begin_call("remove");
 }
 
 Status TraceDisk::create_directory(std::string_view path) {
   if (directories_.contains(std::string(path))) return fail(ErrorCode::kAlreadyExists, "mkdir {}: exists", path);
-  changes_.push_back({.kind = NameChange::Kind::kDirectory, .path = std::string(path)});
-  apply(changes_.back(), names_, directories_);
+  unsynced_name_changes_.push_back({.kind = NameChange::Kind::kDirectory, .path = std::string(path)});
+  apply(unsynced_name_changes_.back(), names_, directories_);
   return begin_call("create_directory");
 }
 
 Status TraceDisk::sync_directory(std::string_view path) {
   RETURN_IF_ERROR(begin_call("sync_directory"));
   std::vector<NameChange> left;
-  for (const NameChange& change : changes_) {
+  for (const NameChange& change : unsynced_name_changes_) {
     if (directory_of(change.path) == path) {
       apply(change, durable_names_, durable_directories_);
     } else {
       left.push_back(change);
     }
   }
-  changes_ = std::move(left);
+  unsynced_name_changes_ = std::move(left);
   return {};
 }
 
@@ -305,7 +309,7 @@ Result<std::unique_ptr<env::DirectoryLock>> TraceDisk::lock() {
 }
 
 Result<uint64_t> TraceDisk::free_bytes() {
-  return capacity_ - std::min(capacity_, used());
+  return capacity_bytes_ - std::min(capacity_bytes_, used_bytes());
 }
 
 }  // namespace conclave::sim

@@ -37,20 +37,21 @@ class TraceDisk final : public env::Disk {
 
   // Returns the number of unsynced changes (sectors, names and sizes), each of which may or may not survive a power
   // loss.
-  [[nodiscard]] size_t unsynced() const;
+  [[nodiscard]] size_t unsynced_change_count() const;
   // Returns the disk after a power loss in which unsynced change i survives if kept[i] is true.
   [[nodiscard]] TraceImage crash(const std::vector<bool>& kept) const;
   // Like crash(), but change number `torn`, if it is a sector, is written only before byte `cut` (with `keep_front`) or
   // only from there on.
-  [[nodiscard]] TraceImage crash_torn(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const;
+  [[nodiscard]] TraceImage crash_with_torn_sector(const std::vector<bool>& kept, size_t torn, size_t cut,
+                                                  bool keep_front) const;
   // Returns the content as the running program sees it, including unsynced changes.
   [[nodiscard]] TraceImage current() const;
   // Returns the number of storage calls so far, excluding reads.
-  [[nodiscard]] uint64_t calls() const { return calls_; }
+  [[nodiscard]] uint64_t calls() const { return call_count_; }
   // Sets the capacity. Writes that exceed it fail with kNoSpace.
-  void set_capacity(uint64_t bytes) { capacity_ = bytes; }
+  void set_capacity(uint64_t bytes) { capacity_bytes_ = bytes; }
   // Reads that touch this sector fail with kUnreadable.
-  void make_unreadable(std::string_view path, size_t sector) { unreadable_.emplace(std::string(path), sector); }
+  void make_unreadable(std::string_view path, size_t sector) { unreadable_sectors_.emplace(std::string(path), sector); }
   // Lets `count` more storage calls succeed and fails the next with `code`. Unsynced changes are kept.
   void fail_after(uint64_t count, ErrorCode code) {
     calls_until_failure_ = static_cast<int64_t>(count);
@@ -72,7 +73,7 @@ class TraceDisk final : public env::Disk {
     std::string durable;
     std::string current;
     std::set<size_t> unsynced_sectors;
-    bool unsynced_size = false;
+    bool is_size_unsynced = false;
   };
   // An unsynced change to a directory entry.
   struct NameChange {
@@ -84,7 +85,7 @@ class TraceDisk final : public env::Disk {
   using Names = std::map<std::string, std::shared_ptr<Inode>>;
 
   Status begin_call(std::string_view call);
-  [[nodiscard]] uint64_t used() const;
+  [[nodiscard]] uint64_t used_bytes() const;
   static void apply(const NameChange& change, Names& names, std::set<std::string>& directories);
   [[nodiscard]] std::vector<std::shared_ptr<Inode>> unsynced_inodes() const;
   [[nodiscard]] TraceImage build_image(const std::vector<bool>& kept, size_t torn, size_t cut, bool keep_front) const;
@@ -93,14 +94,14 @@ class TraceDisk final : public env::Disk {
   Names names_;
   std::set<std::string> durable_directories_;
   std::set<std::string> directories_;
-  std::vector<NameChange> changes_;
+  std::vector<NameChange> unsynced_name_changes_;
   std::function<void(std::string_view)> hook_;
-  uint64_t calls_ = 0;
-  uint64_t capacity_ = UINT64_MAX;
+  uint64_t call_count_ = 0;
+  uint64_t capacity_bytes_ = UINT64_MAX;
   int64_t calls_until_failure_ = -1;
   ErrorCode fail_code_ = ErrorCode::kIo;
   bool locked_ = false;
-  std::set<std::pair<std::string, size_t>> unreadable_;
+  std::set<std::pair<std::string, size_t>> unreadable_sectors_;
 };
 
 }  // namespace conclave::sim

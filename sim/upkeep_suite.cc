@@ -54,7 +54,7 @@ class UpkeepScenario {
         shut_down_all();
         break;
     }
-    result_.simulated = world_.now() - begun;
+    result_.simulated_time = world_.now() - begun;
     result_.digest = world_.digest().value();
     result_.events = world_.scheduler().events_run();
     if (result_.verdict == Verdict::kOk && !cluster_.check().violation().empty()) {
@@ -65,7 +65,7 @@ class UpkeepScenario {
  private:
   static NodeKnobs knobs_of(size_t nodes) {
     NodeKnobs knobs;
-    knobs.spare.assign(nodes, false);
+    knobs.is_spare.assign(nodes, false);
     // Use small segments, because a full disk is noticed only when a new segment is allocated.
     knobs.storage.segment_bytes = wal::kSegmentBytesMin;
     knobs.value_bytes = 200;
@@ -84,9 +84,9 @@ class UpkeepScenario {
   void run_and_track_stalls(Duration time) {
     for (const Instant end = world_.now() + time; world_.now() < end;) {
       world_.run_for(kPollInterval);
-      const uint64_t done = cluster_.writes_done();
-      if (done != writes_done_) last_write_at_ = world_.now();
-      writes_done_ = done;
+      const uint64_t done = cluster_.completed_write_count();
+      if (done != completed_write_count_) last_write_at_ = world_.now();
+      completed_write_count_ = done;
       longest_stall_ = std::max(longest_stall_, world_.now() - last_write_at_);
     }
   }
@@ -168,7 +168,7 @@ class UpkeepScenario {
   World world_;
   NodeCluster cluster_;
   Random random_;
-  uint64_t writes_done_ = 0;
+  uint64_t completed_write_count_ = 0;
   Instant last_write_at_{};
   Instant began_at_{};
   Duration longest_stall_{};
@@ -186,7 +186,7 @@ void add_upkeep_suite() {
   Suite suite{.name = "node-upkeep",
               .description = "availability with a full disk, during member removal and during shutdown",
               .run = &run_upkeep};
-  suite.last_seed = 30;
+  suite.default_last_seed = 30;
   add_suite(std::move(suite));
 }
 

@@ -17,7 +17,7 @@ World::World(const SwarmParameters& parameters, Decisions& decisions)
     if (!parameters_.damageable[node]) {
       for (size_t i = 0; i < kFaultKindCount; ++i) {
         const auto kind = static_cast<FaultKind>(i);
-        if (destroys_durable_data(kind)) options.per_million[kind] = 0;
+        if (destroys_durable_data(kind)) options.faults_per_million[kind] = 0;
       }
     }
     // Give the clocks epochs that are hours apart, so that code that compares instants across machines fails quickly.

@@ -52,10 +52,10 @@ class Appender final : public env::NetworkReceiver {
   size_t node_;
   std::unique_ptr<env::DirectoryLock> lock_;
   std::unique_ptr<env::File> log_;
-  uint64_t records_ = 0;
+  uint64_t record_count_ = 0;
   uint64_t snapshot_ = 0;  // the last snapshot written, acknowledged together with the append that triggered it
-  bool writing_ = false;
-  Instant last_seen_{};
+  bool is_writing_ = false;
+  Instant last_clock_reading_{};
 };
 
 // Tracks what each node has acknowledged and checks that it survives.
@@ -65,7 +65,7 @@ class WorldCheck final : public Host {
       : world_(world), acknowledges_early_(acknowledges_early), result_(result), machines_(world.size()) {
     world_.set_host(this);
     frames_received_.assign(world.size() * world.size(), 0);
-    last_number_.assign(world.size() * world.size(), 0);
+    last_ping_numbers_.assign(world.size() * world.size(), 0);
   }
   ~WorldCheck() override { world_.set_host(nullptr); }
   WorldCheck(const WorldCheck&) = delete;
@@ -113,8 +113,8 @@ class WorldCheck final : public Host {
   const bool acknowledges_early_;
   RunResult& result_;
   std::vector<MachineState> machines_;
-  std::vector<uint64_t> frames_received_;  // frames received since healing, per (from, to)
-  std::vector<uint64_t> last_number_;      // the last ping number, per (from, to)
+  std::vector<uint64_t> frames_received_;    // frames received since healing, per (from, to)
+  std::vector<uint64_t> last_ping_numbers_;  // the last ping number, per (from, to)
 
  private:
   std::string violation_;
@@ -161,7 +161,7 @@ void WorldCheck::check_recovered(size_t node, uint64_t records, uint64_t snapsho
     machine.acknowledged = records;
   }
   if (snapshot < machine.snapshot) {
-    if (!snapshot_damaged && !whole && disk.per_million()[FaultKind::kMisdirectedRead] == 0) {
+    if (!snapshot_damaged && !whole && disk.faults_per_million()[FaultKind::kMisdirectedRead] == 0) {
       report_violation(fmt::format("node {}: snapshot {} acknowledged, {} found, and no fault that may lose it", node,
                                    machine.snapshot, snapshot));
     }
@@ -204,8 +204,8 @@ bool Appender::recover() {
   if (log) {
     log_ = std::move(*log);
     check_.check_file(node_, *log_, "log");
-    records_ = disk.undamaged_size("log").value_or(0) / kRecordBytes;
-    check_.check_recovered(node_, records_, snapshot);
+    record_count_ = disk.undamaged_size("log").value_or(0) / kRecordBytes;
+    check_.check_recovered(node_, record_count_, snapshot);
   } else if (log.error().code == ErrorCode::kNotFound) {
     check_.check_recovered(node_, 0, snapshot);
     auto made = disk.open("log", {.mode = env::OpenMode::kCreate});
@@ -215,7 +215,7 @@ bool Appender::recover() {
     return continue_or_crash(std::unexpected(log.error()));
   }
   // Sync the log and its directory entry before building on data that may be only in the page cache.
-  if (!continue_or_crash(log_->resize(records_ * kRecordBytes)) || !continue_or_crash(log_->sync()) ||
+  if (!continue_or_crash(log_->resize(record_count_ * kRecordBytes)) || !continue_or_crash(log_->sync()) ||
       !continue_or_crash(disk.sync_directory(""))) {
     return false;
   }
@@ -226,8 +226,8 @@ bool Appender::recover() {
 void Appender::schedule_tick() {
   World& world = check_.world_;
   const Instant local = world.machine(node_).clock.now();
-  if (local < last_seen_) check_.report_violation(fmt::format("node {}: its clock went back", node_));
-  last_seen_ = local;
+  if (local < last_clock_reading_) check_.report_violation(fmt::format("node {}: its clock went back", node_));
+  last_clock_reading_ = local;
   world.schedule_at_local_time(node_, local + milliseconds(10), [this] { tick(); });
 }
 
@@ -240,7 +240,7 @@ void Appender::check_may_receive() {
 void Appender::tick() {
   check_may_receive();
   World& world = check_.world_;
-  if (!writing_) append();
+  if (!is_writing_) append();
   if (!world.is_running(node_)) return;
   if (world.size() > 1) {
     auto& machine = check_.machines_[node_];
@@ -258,24 +258,24 @@ void Appender::tick() {
 void Appender::append() {
   World& world = check_.world_;
   ++check_.result_.operations_attempted;
-  const std::string record = record_of(node_, records_);
+  const std::string record = record_of(node_, record_count_);
   if (check_.acknowledges_early_) {
-    if (!continue_or_crash(log_->write(records_ * kRecordBytes, record))) return;
-    check_.machines_[node_].acknowledged = ++records_;
+    if (!continue_or_crash(log_->write(record_count_ * kRecordBytes, record))) return;
+    check_.machines_[node_].acknowledged = ++record_count_;
     ++check_.result_.operations_acknowledged;
     return;
   }
-  const Status status = log_->write_durable(records_ * kRecordBytes, record);
+  const Status status = log_->write_durable(record_count_ * kRecordBytes, record);
   if (!continue_or_crash(status)) return;
   if (!status) return;  // the disk is full; retry on the next tick
-  ++records_;
-  if (records_ % kRecordsPerSnapshot == 0) snapshot();
-  writing_ = true;
+  ++record_count_;
+  if (record_count_ % kRecordsPerSnapshot == 0) snapshot();
+  is_writing_ = true;
   world.schedule_after_disk(node_, [this] {
     check_may_receive();
-    writing_ = false;
+    is_writing_ = false;
     auto& machine = check_.machines_[node_];
-    machine.acknowledged = records_;
+    machine.acknowledged = record_count_;
     // Do not take the maximum, because a machine that lost its log counts from zero again.
     if (snapshot_ > 0) machine.snapshot = snapshot_;
     ++machine.appends_since_heal;
@@ -287,7 +287,7 @@ void Appender::append() {
 void Appender::snapshot() {
   SimDisk& disk = check_.world_.machine(node_).disk;
   char raw[8];
-  store_le(raw, records_);
+  store_le(raw, record_count_);
   auto file = disk.open("snapshot.new", {.mode = env::OpenMode::kCreate});
   const auto step = [this](const Status& status) {
     // Any error, even a full disk, crashes the machine, so that the missing snapshot is never acknowledged.
@@ -302,7 +302,7 @@ void Appender::snapshot() {
       !step(disk.rename("snapshot.new", "snapshot"))) {
     return;
   }
-  if (step(disk.sync_directory(""))) snapshot_ = records_;
+  if (step(disk.sync_directory(""))) snapshot_ = record_count_;
 }
 
 void Appender::on_frame(NodeId from_id, ByteView frame) {
@@ -322,11 +322,11 @@ void Appender::on_frame(NodeId from_id, ByteView frame) {
   const FaultSet& enabled = world.parameters().enabled;
   const bool ordered = !enabled[FaultKind::kMessageReordered] && !enabled[FaultKind::kMessageReplayed];
   if (reader.finished()) {  // a ping; an echo has one byte more
-    if (ordered && number <= check_.last_number_[pair]) {
+    if (ordered && number <= check_.last_ping_numbers_[pair]) {
       check_.report_violation(
-          fmt::format("node {}: frame {} of {} after {}", node_, number, from, check_.last_number_[pair]));
+          fmt::format("node {}: frame {} of {} after {}", node_, number, from, check_.last_ping_numbers_[pair]));
     }
-    check_.last_number_[pair] = number;
+    check_.last_ping_numbers_[pair] = number;
     std::string echo(frame);
     echo += 'e';
     world.network().endpoint(node_).send(from_id, env::Lane::kForward, std::move(echo));
@@ -348,7 +348,7 @@ void Appender::on_link_broken(NodeId) {
 RunResult run(RunContext& context, bool acknowledges_early) {
   RunResult result;
   SwarmLimits limits = SwarmLimits::everything();
-  SwarmParameters parameters = draw_swarm(context.seed, limits);
+  SwarmParameters parameters = draw_swarm_parameters(context.seed, limits);
   if (acknowledges_early) {
     parameters.enabled[FaultKind::kPowerLoss] = true;
     parameters.nemesis.faults_per_thousand[FaultKind::kPowerLoss] = 500;
@@ -388,7 +388,7 @@ void add_world_suites() {
   Suite world{
       .name = "world", .description = "a self-test of the simulated disk, network and clocks", .run = &run_world};
   world.expected = SwarmLimits::everything().allowed;
-  world.mark_files = {"sim/disk", "sim/world"};
+  world.coverage_mark_files = {"sim/disk", "sim/world"};
   add_suite(std::move(world));
   add_suite({.name = "canary",
              .description = "nodes that acknowledge before syncing; this suite must fail",

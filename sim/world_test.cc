@@ -89,7 +89,7 @@ TEST(Nemesis, HealingMendsTheCoreAndLeavesTheRest) {
   Nemesis nemesis(world);
   nemesis.start();
   world.run_for(seconds(20));
-  EXPECT_GT(world.network().connectivity().closed_count(), 0U);
+  EXPECT_GT(world.network().connectivity().closed_link_count(), 0U);
   const std::vector<bool> core = nemesis.heal_majority();
   size_t members = 0;
   for (size_t node = 0; node < 5; ++node) {
@@ -107,7 +107,7 @@ TEST(Nemesis, HealingMendsTheCoreAndLeavesTheRest) {
   world.run_for(seconds(300));
   EXPECT_EQ(decisions.fired_count(), fired);
   nemesis.heal_all();
-  EXPECT_EQ(world.network().connectivity().closed_count(), 0U);
+  EXPECT_EQ(world.network().connectivity().closed_link_count(), 0U);
   for (size_t node = 0; node < 5; ++node) EXPECT_TRUE(world.is_running(node));
 }
 

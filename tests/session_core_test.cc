@@ -474,7 +474,7 @@ TEST_F(SessionCoreTest, AMovedSessionIsAttachedAgain) {
   (void)acquire(one_, "orders");
   settle();
   (void)told();
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   ASSERT_EQ(backend_.sent[one_.stream].size(), 1U);
   EXPECT_TRUE(is_move_request(backend_.sent[one_.stream][0]));
   hear(one_);

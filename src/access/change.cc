@@ -26,7 +26,7 @@ ErrorId Change::disable() {
 
 ErrorId Change::initialise(User root) {
   root.roles.emplace(kRoot, state_.root_role_id);
-  if (rules_.role(kRoot) == nullptr) write_record(role_key(kRoot), encode(Role{.id = state_.root_role_id}));
+  if (rules_.role(kRoot) == nullptr) write_record(role_record_key(kRoot), encode(Role{.id = state_.root_role_id}));
   state_.enabled = true;
   revokes_access_ = true;
   return add_user(kRoot, std::move(root));
@@ -40,14 +40,14 @@ ErrorId Change::add_user(std::string_view name, User user) {
   if (rules_.user(name) != nullptr) return ErrorId::kUserExists;
   if (rules_.users().size() >= kUsersMax) return ErrorId::kTooManyUsers;
   user.credentials_revision = state_.revision;
-  return write_record(user_key(name), encode(user));
+  return write_record(user_record_key(name), encode(user));
 }
 
 ErrorId Change::delete_user(std::string_view name) {
   if (state_.enabled && name == kRoot) return ErrorId::kInvalidAuthManagement;
   if (rules_.user(name) == nullptr) return ErrorId::kUserNotFound;
   revokes_access_ = true;
-  return write_record(user_key(name), {});
+  return write_record(user_record_key(name), {});
 }
 
 ErrorId Change::sign_out(std::string_view name, const std::optional<std::string>& password_hash) {
@@ -56,7 +56,7 @@ ErrorId Change::sign_out(std::string_view name, const std::optional<std::string>
   if (password_hash && !user->no_password) user->password_hash = *password_hash;
   user->credentials_revision = state_.revision;
   revokes_access_ = true;
-  return write_record(user_key(name), encode(*user));
+  return write_record(user_record_key(name), encode(*user));
 }
 
 ErrorId Change::grant_role(std::string_view name, const std::string& role) {
@@ -66,7 +66,7 @@ ErrorId Change::grant_role(std::string_view name, const std::string& role) {
   if (!id) return ErrorId::kRoleNotFound;
   if (!user->roles.emplace(role, *id).second) return ErrorId::kNone;
   if (user->roles.size() > kRolesPerUserMax) return ErrorId::kTooManyRoles;
-  return write_record(user_key(name), encode(*user));
+  return write_record(user_record_key(name), encode(*user));
 }
 
 ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
@@ -75,7 +75,7 @@ ErrorId Change::revoke_role(std::string_view name, const std::string& role) {
   if (!user) return ErrorId::kUserNotFound;
   if (user->roles.erase(role) == 0) return ErrorId::kRoleNotGranted;
   revokes_access_ = true;
-  return write_record(user_key(name), encode(*user));
+  return write_record(user_record_key(name), encode(*user));
 }
 
 std::optional<User> Change::find_user(std::string_view name) const {
@@ -93,7 +93,7 @@ ErrorId Change::add_role(std::string_view name) {
   if (name.size() > kNameBytesMax) return ErrorId::kAuthNameTooLong;
   if (rules_.role(name) != nullptr) return ErrorId::kRoleExists;
   if (rules_.roles().size() >= kRolesMax) return ErrorId::kTooManyRoles;
-  return write_record(role_key(name), encode(Role{.id = name == kRoot ? state_.root_role_id : state_.revision}));
+  return write_record(role_record_key(name), encode(Role{.id = name == kRoot ? state_.root_role_id : state_.revision}));
 }
 
 ErrorId Change::delete_role(std::string_view name) {
@@ -101,7 +101,7 @@ ErrorId Change::delete_role(std::string_view name) {
   if (rules_.role(name) == nullptr) return ErrorId::kRoleNotFound;
   if (name == kRoot) state_.root_role_id = state_.revision;
   revokes_access_ = true;
-  return write_record(role_key(name), {});
+  return write_record(role_record_key(name), {});
 }
 
 ErrorId Change::grant_permission(std::string_view name, const Permission& permission) {
@@ -120,8 +120,9 @@ ErrorId Change::grant_permission(std::string_view name, const Permission& permis
     same_range->type = permission.type;
   }
   std::string value = encode(role);
-  if (role.permissions.size() > kPermissionsMax || value.size() > kRoleBytesMax) return ErrorId::kTooManyPermissions;
-  return write_record(role_key(name), std::move(value));
+  if (role.permissions.size() > kPermissionsPerRoleMax || value.size() > kRoleBytesMax)
+    return ErrorId::kTooManyPermissions;
+  return write_record(role_record_key(name), std::move(value));
 }
 
 ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView range_end) {
@@ -131,27 +132,29 @@ ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView 
   const auto is_meant = [&](const Permission& each) { return each.key == key && each.range_end == range_end; };
   if (std::erase_if(role.permissions, is_meant) == 0) return ErrorId::kPermissionNotGranted;
   revokes_access_ = true;
-  return write_record(role_key(name), encode(role));
+  return write_record(role_record_key(name), encode(role));
 }
 
 // ---- The command ----
 
 ErrorId Change::write_record(const std::string& key, std::string value) {
-  records_[key] = std::move(value);
+  record_writes_[key] = std::move(value);
   ++state_.revision;
   return ErrorId::kNone;
 }
 
 keyspace::InternalCommand Change::command() {
   using Kind = keyspace::InternalOperation::Kind;
-  records_[std::string(kStateRecordKey)] = encode(state_);
+  record_writes_[std::string(kStateRecordKey)] = encode(state_);
   if (revokes_access_ && state_.enabled) {
-    records_[std::string(keyspace::kRulesRecord)] = keyspace::encode_number_record(rules_.version() + 1);
+    record_writes_[std::string(keyspace::kAccessRulesVersionKey)] =
+        keyspace::encode_number_record(rules_.version() + 1);
   }
   keyspace::InternalCommand out;
-  out.guards.push_back(
-      {.kind = keyspace::Guard::Kind::kRecordAt, .key = kStateRecordKey, .number = rules_.changed_at().value()});
-  for (const auto& [key, value] : records_) {
+  out.guards.push_back({.kind = keyspace::Guard::Kind::kRecordVersion,
+                        .key = kStateRecordKey,
+                        .number = rules_.last_change_index().value()});
+  for (const auto& [key, value] : record_writes_) {
     out.operations.push_back(
         {.kind = value.empty() ? Kind::kRecordDelete : Kind::kRecordPut, .key = key, .value = value});
   }

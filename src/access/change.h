@@ -36,7 +36,7 @@ class Change {
   [[nodiscard]] ErrorId revoke_permission(std::string_view name, ByteView key, ByteView range_end);
 
   // Returns true if the change would have no effect.
-  [[nodiscard]] bool is_empty() const { return state_ == rules_.state(); }
+  [[nodiscard]] bool is_no_op() const { return state_ == rules_.state(); }
   // This object must outlive the returned command.
   [[nodiscard]] keyspace::InternalCommand command();
 
@@ -49,7 +49,7 @@ class Change {
   const Rules& rules_;
   State state_;
   bool revokes_access_ = false;  // if set, commands that were checked before this change must fail after it
-  std::map<std::string, std::string> records_;
+  std::map<std::string, std::string> record_writes_;
 };
 
 }  // namespace conclave::access

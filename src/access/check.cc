@@ -109,11 +109,11 @@ Check& Check::require_read_prefix(ByteView prefix) {
   return allows_everything() ? *this : require_read(Prefix(prefix).range());
 }
 
-Check& Check::require_read_name(ByteView name) {
+Check& Check::require_read_below(ByteView name) {
   return allows_everything() ? *this : require_read(Prefix::below(name).range());
 }
 
-Check& Check::require_write_name(ByteView name) {
+Check& Check::require_write_below(ByteView name) {
   return allows_everything() ? *this : require_write(Prefix::below(name).range());
 }
 
@@ -126,14 +126,14 @@ Check& Check::require_read_lease(LeaseId lease) {
 
 Check& Check::require_write_lease(LeaseId lease) {
   const auto is_met = [&] {
-    if (!lease_keys_) lease_keys_.emplace();
-    return keyspace::may_use_lease(*tables_, lease, rights_->user, rights_->writable, &*lease_keys_);
+    if (!lease_key_ranges_) lease_key_ranges_.emplace();
+    return keyspace::may_use_lease(*tables_, lease, rights_->user, rights_->writable, &*lease_key_ranges_);
   };
   return require(is_met, [&] { return describe("write", lease); });
 }
 
 Check& Check::require_list_lease(const keyspace::Lease& lease) {
-  const bool is_readable = rights_ != nullptr && keyspace::covers_lease(rights_->readable, lease);
+  const bool is_readable = rights_ != nullptr && keyspace::covers_lease_keys(rights_->readable, lease);
   return is_readable ? *this : require_read_lease(lease.id);
 }
 
@@ -159,7 +159,7 @@ void Check::require_delete(const keyspace::DeleteRangeRequest& request) {
 }
 
 // A program lists the parts of both branches and of all nested transactions together, so none can be missed.
-void Check::require_transaction(const keyspace::Program& program) {
+void Check::require_transaction(const keyspace::ParsedTxn& program) {
   require_valid_credentials();
   for (const keyspace::Compare& compare : program.compares) require_read(KeyRange::of(compare.key, compare.range_end));
   for (const keyspace::RangeRequest& range : program.ranges) require_read(KeyRange::of(range.key, range.range_end));
@@ -182,7 +182,7 @@ Check& Check::require_command(CommandKind kind, ByteView canonical) {
       if (keyspace::DeleteRangeRequest request; parse(request)) require_delete(request);
       break;
     case CommandKind::kTxn:
-      if (keyspace::Program program; parse(program)) require_transaction(program);
+      if (keyspace::ParsedTxn program; parse(program)) require_transaction(program);
       break;
     case CommandKind::kLeaseRevoke:
       if (keyspace::LeaseRevokeRequest request; parse(request)) require_write_lease(LeaseId(request.id));

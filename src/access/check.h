@@ -1,4 +1,4 @@
-// One access check. Each need_ function adds a requirement, and error() reports the first one that the caller fails. A
+// One access check. Each require_ function adds a requirement, and error() reports the first that the caller fails. A
 // check points into the state, so it must not be kept while another entry is applied.
 #pragma once
 
@@ -16,10 +16,10 @@ class Check {
  public:
   // Allows everything, as while access control is disabled.
   Check() = default;
-  // `rights` is null if the caller is not a known user. Every requirement then fails with `if_unknown`.
+  // `rights` is null if the caller is not a known user. Every requirement then fails with `unknown_user_error`.
   Check(const keyspace::Tables& tables, const Rights* rights,
-        keyspace::ErrorId if_unknown = keyspace::ErrorId::kPermissionDenied)
-      : tables_(&tables), rights_(rights), unknown_user_error_(if_unknown) {}
+        keyspace::ErrorId unknown_user_error = keyspace::ErrorId::kPermissionDenied)
+      : tables_(&tables), rights_(rights), unknown_user_error_(unknown_user_error) {}
 
   // No credentials are needed, but invalid ones are refused.
   Check& require_valid_credentials();
@@ -32,8 +32,8 @@ class Check {
   Check& require_write(const keyspace::KeyRange& range);
   Check& require_read_prefix(ByteView prefix);
   // These require access to all keys below NAME/, which make up a lock, election, group, pool or queue.
-  Check& require_read_name(ByteView name);
-  Check& require_write_name(ByteView name);
+  Check& require_read_below(ByteView name);
+  Check& require_write_below(ByteView name);
 
   Check& require_read_lease(LeaseId lease);
   Check& require_write_lease(LeaseId lease);
@@ -57,21 +57,21 @@ class Check {
   // Null if access control is disabled or the caller is no known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
   // Returns the permitted key ranges that satisfied require_write_lease(), or nullopt if no lease was checked.
-  [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_keys_; }
+  [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_key_ranges_; }
 
  private:
   template <class IsMet, class Describe>
   Check& require(IsMet is_met, Describe description);
   void require_put(const keyspace::PutRequest& put);
   void require_delete(const keyspace::DeleteRangeRequest& request);
-  void require_transaction(const keyspace::Program& program);
+  void require_transaction(const keyspace::ParsedTxn& program);
 
   const keyspace::Tables* tables_ = nullptr;
   const Rights* rights_ = nullptr;
   keyspace::ErrorId unknown_user_error_ = keyspace::ErrorId::kNone;
   keyspace::ErrorId error_ = keyspace::ErrorId::kNone;
   std::string unmet_requirement_;
-  std::optional<keyspace::KeySet> lease_keys_;
+  std::optional<keyspace::KeySet> lease_key_ranges_;
 };
 
 }  // namespace conclave::access

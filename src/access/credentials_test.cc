@@ -21,23 +21,23 @@ TEST(Base64, ReadsOnlyWhatItWrites) {
 
 TEST(Passwords, OnlyTheWholePasswordMatches) {
   const std::string longest(72, 'x');
-  const std::string hash = hash_password(longest, make_hash_setting(4, kSalt));
+  const std::string hash = hash_password(longest, make_bcrypt_setting(4, kSalt));
   EXPECT_TRUE(is_password_hash(hash));
   EXPECT_TRUE(verify_password(longest, hash));
   EXPECT_FALSE(verify_password(longest + "y", hash));
   EXPECT_FALSE(verify_password(longest.substr(1), hash));
-  EXPECT_FALSE(verify_password(std::string("a\0b", 3), hash_password("a", make_hash_setting(4, kSalt))));
+  EXPECT_FALSE(verify_password(std::string("a\0b", 3), hash_password("a", make_bcrypt_setting(4, kSalt))));
 }
 
 TEST(Passwords, NothingMatchesWithoutAPasswordOrAHash) {
-  const std::string setting = make_hash_setting(4, kSalt);
+  const std::string setting = make_bcrypt_setting(4, kSalt);
   EXPECT_FALSE(verify_password("", hash_password("", setting)));
   EXPECT_FALSE(verify_password("a", setting));
   EXPECT_FALSE(verify_password("a", ""));
 }
 
 TEST(Passwords, HashesWithThePrefixOfGoAreAcceptedUnlessTheyTakeTooLong) {
-  std::string hash = hash_password("secret", make_hash_setting(4, kSalt));
+  std::string hash = hash_password("secret", make_bcrypt_setting(4, kSalt));
   hash[2] = 'a';
   EXPECT_TRUE(is_password_hash(hash));
   EXPECT_TRUE(verify_password("secret", hash));

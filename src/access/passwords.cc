@@ -15,7 +15,7 @@ namespace {
 
 constexpr size_t kPasswordBytesMax = 72;
 constexpr size_t kHashBytes = 60;
-constexpr std::string_view kDigits = "0123456789";
+constexpr std::string_view kDecimalDigits = "0123456789";
 constexpr std::string_view kHashAlphabet = "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
 }  // namespace
@@ -30,11 +30,11 @@ bool is_password_hash(std::string_view hash) {
   if (hash.size() != kHashBytes) return false;
   const std::string_view cost = hash.substr(4, 2);
   return (hash.starts_with("$2a$") || hash.starts_with("$2b$") || hash.starts_with("$2y$")) && cost >= "04" &&
-         cost <= "14" && kDigits.contains(cost.back()) && hash[6] == '$' &&
+         cost <= "14" && kDecimalDigits.contains(cost.back()) && hash[6] == '$' &&
          hash.find_first_not_of(kHashAlphabet, 7) == std::string_view::npos;
 }
 
-std::string make_hash_setting(unsigned cost, ByteView salt) {
+std::string make_bcrypt_setting(unsigned cost, ByteView salt) {
   std::array<char, CRYPT_GENSALT_OUTPUT_SIZE> buffer{};
   const char* const setting = crypt_gensalt_rn("$2b$", cost, salt.data(), static_cast<int>(salt.size()), buffer.data(),
                                                static_cast<int>(buffer.size()));

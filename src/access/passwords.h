@@ -20,7 +20,7 @@ inline constexpr size_t kSaltBytes = 16;
 
 // Returns a bcrypt prefix with a cost and a salt. No password matches it, but verifying against it takes the usual
 // time.
-[[nodiscard]] std::string make_hash_setting(unsigned cost, ByteView salt);
+[[nodiscard]] std::string make_bcrypt_setting(unsigned cost, ByteView salt);
 [[nodiscard]] std::string hash_password(const std::string& password, const std::string& setting);
 // An empty password never matches.
 [[nodiscard]] bool verify_password(const std::string& password, const std::string& hash);

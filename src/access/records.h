@@ -21,7 +21,7 @@ inline constexpr size_t kRolesMax = 10'000;
 inline constexpr size_t kNameBytesMax = 256;
 // A user or role is one record, and must fit into one entry of the log.
 inline constexpr size_t kRolesPerUserMax = 1000;
-inline constexpr size_t kPermissionsMax = 1000;
+inline constexpr size_t kPermissionsPerRoleMax = 1000;
 inline constexpr size_t kRoleBytesMax = size_t{1} << 20;
 
 inline constexpr std::string_view kStateRecordKey = "auth/state";
@@ -34,7 +34,7 @@ inline constexpr std::string_view kRoot = "root";
 // User ids are random, so that a token never matches another user, even after a restore. Zero means no user.
 using UserId = uint64_t;
 // Identifies callers on the admin socket, who have root's permissions without logging in.
-inline constexpr UserId kLocalUser = 1;
+inline constexpr UserId kAdminSocketUser = 1;
 
 // Every change writes this record and is guarded by it, so changes happen one at a time.
 struct State {
@@ -74,8 +74,8 @@ struct Role {
   friend bool operator==(const Role&, const Role&) = default;
 };
 
-[[nodiscard]] std::string user_key(std::string_view name);
-[[nodiscard]] std::string role_key(std::string_view name);
+[[nodiscard]] std::string user_record_key(std::string_view name);
+[[nodiscard]] std::string role_record_key(std::string_view name);
 
 [[nodiscard]] std::string encode(const State& state);
 [[nodiscard]] std::string encode(const User& user);

@@ -24,20 +24,20 @@ bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
   const ByteView value = record == nullptr ? ByteView() : record->value;
   if (key == kStateRecordKey) {
     if (!decode(value, state_)) state_ = {.enabled = record != nullptr};
-    changed_at_ = record == nullptr ? LogIndex() : record->written_at;
-    version_ = tables.rules();
+    last_change_index_ = record == nullptr ? LogIndex() : record->last_write_index;
+    version_ = tables.rules_version();
   } else if (key.starts_with(kUserRecordPrefix)) {
     const std::string name(key.substr(kUserRecordPrefix.size()));
-    if (const auto before = users_.extract(name)) names_.erase(before.mapped().id);
+    if (const auto before = users_.extract(name)) user_names_by_id_.erase(before.mapped().id);
     if (User decoded; decode(value, decoded)) {
-      names_[decoded.id] = name;
+      user_names_by_id_[decoded.id] = name;
       users_[name] = std::move(decoded);
     }
   } else {
     const std::string name(key.substr(kRoleRecordPrefix.size()));
     if (!decode(value, roles_[name])) roles_.erase(name);
   }
-  rights_.clear();
+  rights_cache_.clear();
   return true;
 }
 
@@ -58,12 +58,13 @@ std::optional<uint64_t> Rules::role_id(std::string_view name) const {
 }
 
 const Rights* Rules::rights(UserId id) const {
-  if (const auto known = rights_.find(id); known != rights_.end()) return &known->second;
-  if (id == kLocalUser) return &(rights_[id] = {.name = std::string(kRoot), .user = id, .is_root = true});
-  const auto name = names_.find(id);
-  if (name == names_.end()) return nullptr;
+  if (const auto known = rights_cache_.find(id); known != rights_cache_.end()) return &known->second;
+  if (id == kAdminSocketUser) return &(rights_cache_[id] = {.name = std::string(kRoot), .user = id, .is_root = true});
+  const auto name = user_names_by_id_.find(id);
+  if (name == user_names_by_id_.end()) return nullptr;
   const User& record = users_.at(name->second);
-  Rights& all = rights_[id] = {.name = name->second, .user = id, .credentials_revision = record.credentials_revision};
+  Rights& all =
+      rights_cache_[id] = {.name = name->second, .user = id, .credentials_revision = record.credentials_revision};
   for (const auto& [granted, granted_id] : record.roles) {
     if (role_id(granted) != granted_id) continue;
     all.roles.push_back(granted);

@@ -37,7 +37,7 @@ class Rules {
   // Returns the version of the access rules, which increases whenever a permission is revoked.
   [[nodiscard]] uint64_t version() const { return version_; }
   [[nodiscard]] const State& state() const { return state_; }
-  [[nodiscard]] LogIndex changed_at() const { return changed_at_; }
+  [[nodiscard]] LogIndex last_change_index() const { return last_change_index_; }
 
   [[nodiscard]] const std::map<std::string, User, std::less<>>& users() const { return users_; }
   [[nodiscard]] const std::map<std::string, Role, std::less<>>& roles() const { return roles_; }
@@ -51,11 +51,11 @@ class Rules {
  private:
   State state_;
   uint64_t version_ = 0;
-  LogIndex changed_at_;
+  LogIndex last_change_index_;
   std::map<std::string, User, std::less<>> users_;
   std::map<std::string, Role, std::less<>> roles_;
-  std::unordered_map<UserId, std::string> names_;
-  mutable std::unordered_map<UserId, Rights> rights_;  // computed on first use after a change
+  std::unordered_map<UserId, std::string> user_names_by_id_;
+  mutable std::unordered_map<UserId, Rights> rights_cache_;  // computed on first use after a change
 };
 
 }  // namespace conclave::access

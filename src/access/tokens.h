@@ -22,7 +22,7 @@ struct TokenClaims {
   friend bool operator==(const TokenClaims&, const TokenClaims&) = default;
 };
 
-[[nodiscard]] std::string token_key_record(LeaseId key);
+[[nodiscard]] std::string public_key_record_key(LeaseId key);
 [[nodiscard]] std::string public_key_of(ByteView private_key);
 
 [[nodiscard]] std::string sign_token(const TokenClaims& claims, ByteView private_key);

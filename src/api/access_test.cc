@@ -20,12 +20,12 @@ class AccessTest : public testing::AccessFixture {
   std::unique_ptr<testing::FakeCall> call_lagging_follower(Change change, const std::string& user, Method method,
                                                            const std::string& request) {
     const uint64_t follower = cluster_.follower();
-    cluster_.server(follower).cut_off = true;
+    cluster_.server(follower).is_partitioned = true;
     change();
     const uint64_t leader = std::exchange(server_id_, follower);
     auto asked = send(user, method, request);
     server_id_ = leader;
-    cluster_.server(follower).cut_off = false;
+    cluster_.server(follower).is_partitioned = false;
     cluster_.advance(2s);
     return asked;
   }

@@ -40,7 +40,7 @@ void AlarmKeeper::check_quota() {
   const uint64_t quota = alarms.quota_bytes();
   if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kHeadroomDivisor) return;
   const auto over = std::ranges::find_if(
-      alarms.active(), [](const Alarm& alarm) { return alarm.kind == AlarmKind::kNoSpace && alarm.by_server; });
+      alarms.active(), [](const Alarm& alarm) { return alarm.kind == AlarmKind::kNoSpace && alarm.raised_by_server; });
   if (over == alarms.active().end()) return;
   REACHED(alarm_cleared);
   const std::string key = alarm_record_key(over->kind, over->member);

@@ -18,11 +18,11 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 
 // These are etcd's estimates for the memory overhead of a key and of a lease.
-constexpr size_t kKeyOverhead = 256;
-constexpr size_t kLeaseBytes = 64;
+constexpr size_t kKeyOverheadBytes = 256;
+constexpr size_t kLeaseOverheadBytes = 64;
 
-constexpr std::string_view kNoSpaceRecords = "alarm/nospace/";
-constexpr std::string_view kCorruptRecords = "alarm/corrupt/";
+constexpr std::string_view kNoSpaceRecordPrefix = "alarm/nospace/";
+constexpr std::string_view kCorruptRecordPrefix = "alarm/corrupt/";
 
 template <class Number>
 bool parse_number(std::string_view text, int base, Number& number) {
@@ -31,7 +31,7 @@ bool parse_number(std::string_view text, int base, Number& number) {
 }
 
 // A command that deletes a key while creating another, such as a leadership transfer, counts as no growth.
-size_t growth_of_internal(ByteView body) {
+size_t internal_command_growth_bytes(ByteView body) {
   using Kind = keyspace::InternalOperation::Kind;
   keyspace::InternalCommand command;
   if (keyspace::decode(body, command) != ErrorId::kNone) return 0;
@@ -39,7 +39,7 @@ size_t growth_of_internal(ByteView body) {
   for (const keyspace::InternalOperation& operation : command.operations) {
     if (operation.kind == Kind::kDelete) return 0;
     if (operation.kind != Kind::kPut && operation.kind != Kind::kRecordPut) continue;
-    bytes += operation.key.size() + operation.value.size() + kKeyOverhead;
+    bytes += operation.key.size() + operation.value.size() + kKeyOverheadBytes;
   }
   return bytes;
 }
@@ -50,7 +50,7 @@ bool writes_user_data(ByteView internal) {
   if (keyspace::decode(internal, command) != ErrorId::kNone) return false;
   return std::ranges::any_of(command.operations, [](const keyspace::InternalOperation& operation) {
     return operation.kind == keyspace::InternalOperation::Kind::kPut && !operation.lease.is_set() &&
-           !operation.key.starts_with(layers::kReservedKeys);
+           !operation.key.starts_with(layers::kReservedKeyPrefix);
   });
 }
 
@@ -58,20 +58,21 @@ bool writes_user_data(ByteView internal) {
 size_t estimate_growth_bytes(CommandKind kind, ByteView canonical) {
   switch (kind) {
     case CommandKind::kPut:
-      return canonical.size() + kKeyOverhead;
+      return canonical.size() + kKeyOverheadBytes;
     case CommandKind::kLeaseGrant:
-      return kLeaseBytes;
+      return kLeaseOverheadBytes;
     case CommandKind::kTxn: {
-      keyspace::Program program;
+      keyspace::ParsedTxn program;
       if (keyspace::parse(canonical, program) != ErrorId::kNone || program.puts.empty()) return 0;
       size_t bytes = 0;
-      for (const keyspace::PutRequest& put : program.puts) bytes += put.key.size() + put.value.size() + kKeyOverhead;
+      for (const keyspace::PutRequest& put : program.puts)
+        bytes += put.key.size() + put.value.size() + kKeyOverheadBytes;
       return bytes;
     }
     case CommandKind::kSessionOpen:
-      return canonical.size() + kLeaseBytes;
+      return canonical.size() + kLeaseOverheadBytes;
     case CommandKind::kInternal:
-      return growth_of_internal(canonical);
+      return internal_command_growth_bytes(canonical);
     default:
       return 0;
   }
@@ -84,19 +85,21 @@ std::string_view to_string(AlarmKind kind) {
 }
 
 std::string alarm_record_key(AlarmKind kind, NodeId member) {
-  return fmt::format("{}{:016x}", kind == AlarmKind::kNoSpace ? kNoSpaceRecords : kCorruptRecords, member.value());
+  return fmt::format("{}{:016x}", kind == AlarmKind::kNoSpace ? kNoSpaceRecordPrefix : kCorruptRecordPrefix,
+                     member.value());
 }
 
 uint64_t live_bytes(const keyspace::Keyspace& keyspace) {
   const keyspace::Store& store = keyspace.store();
   const auto used = static_cast<uint64_t>(store.used_bytes());
   const keyspace::Tables& tables = keyspace.tables();
-  return used - std::min(used, store.history_bytes()) + tables.record_bytes() + tables.records().size() * kKeyOverhead +
-         (tables.leases().size() + tables.sessions().size()) * kLeaseBytes;
+  return used - std::min(used, store.history_bytes()) + tables.record_bytes() +
+         tables.records().size() * kKeyOverheadBytes +
+         (tables.leases().size() + tables.sessions().size()) * kLeaseOverheadBytes;
 }
 
 uint64_t quota_bytes(const keyspace::Keyspace& keyspace) {
-  const keyspace::Record* quota = keyspace.record(kQuotaRecord);
+  const keyspace::Record* quota = keyspace.system_record(kQuotaRecordKey);
   uint64_t bytes = 0;
   return quota != nullptr && parse_number(quota->value, 10, bytes) ? bytes : kQuotaBytesDefault;
 }
@@ -108,11 +111,12 @@ void Alarms::refresh(const keyspace::Keyspace& keyspace) {
     for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
       uint64_t member = 0;
       if (!parse_number(std::string_view(at->first).substr(prefix.size()), 16, member)) continue;
-      active_.push_back({.member = NodeId(member), .kind = kind, .by_server = at->second.value == kRaisedByServer});
+      active_.push_back(
+          {.member = NodeId(member), .kind = kind, .raised_by_server = at->second.value == kRaisedByServer});
     }
   };
-  take(AlarmKind::kNoSpace, kNoSpaceRecords);
-  take(AlarmKind::kCorrupt, kCorruptRecords);
+  take(AlarmKind::kNoSpace, kNoSpaceRecordPrefix);
+  take(AlarmKind::kCorrupt, kCorruptRecordPrefix);
   quota_bytes_ = api::quota_bytes(keyspace);
 }
 
@@ -128,7 +132,7 @@ bool Alarms::fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, QuotaC
 ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical,
                            QuotaClass quota_class) {
   // Fast path: with no alarm and plenty of room, the command need not be parsed.
-  const size_t at_most = canonical.size() + keyspace::kTxnTotalMax * kKeyOverhead;
+  const size_t at_most = canonical.size() + keyspace::kTxnOperationsAndComparesMax * kKeyOverheadBytes;
   if (active_.empty() && fits_quota(keyspace, at_most, QuotaClass::kData)) return ErrorId::kNone;
   if (is_active(AlarmKind::kCorrupt)) return ErrorId::kCorrupt;
   const size_t growth = estimate_growth_bytes(kind, canonical);

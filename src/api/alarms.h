@@ -19,9 +19,9 @@
 
 namespace conclave::api {
 
-inline constexpr std::string_view kAlarmRecords = "alarm/";
+inline constexpr std::string_view kAlarmRecordPrefix = "alarm/";
 // Holds the quota as a decimal number, where zero means unlimited. Without the record, kQuotaBytesDefault applies.
-inline constexpr std::string_view kQuotaRecord = "setting/quota-bytes";
+inline constexpr std::string_view kQuotaRecordKey = "setting/quota-bytes";
 inline constexpr uint64_t kQuotaBytesDefault = uint64_t{2} << 30;  // the same default as etcd's
 inline constexpr uint64_t kQuotaBytesMin = uint64_t{1} << 20;
 // Sessions, locks and elections may exceed the quota by this much, which is room for about 200,000 claims.
@@ -42,7 +42,7 @@ enum class AlarmKind : uint8_t { kNoSpace, kCorrupt };
 struct Alarm {
   NodeId member;
   AlarmKind kind = AlarmKind::kNoSpace;
-  bool by_server = false;
+  bool raised_by_server = false;
   friend bool operator==(const Alarm&, const Alarm&) = default;
 };
 [[nodiscard]] std::string alarm_record_key(AlarmKind kind, NodeId member);
@@ -56,7 +56,9 @@ struct Alarm {
 class Alarms {
  public:
   // Returns whether the system record `key` holds an alarm or the quota.
-  [[nodiscard]] static bool is_record(ByteView key) { return key.starts_with(kAlarmRecords) || key == kQuotaRecord; }
+  [[nodiscard]] static bool is_record(ByteView key) {
+    return key.starts_with(kAlarmRecordPrefix) || key == kQuotaRecordKey;
+  }
   // Reloads the alarms and the quota. Call this after one of their records changed or a snapshot was installed.
   void refresh(const keyspace::Keyspace& keyspace);
 

@@ -9,7 +9,7 @@ namespace {
 using namespace std::chrono_literals;
 using testing::Cluster;
 
-constexpr auto kFull = "8 etcdserver: mvcc: database space exceeded";
+constexpr auto kNoSpaceError = "8 etcdserver: mvcc: database space exceeded";
 
 class AlarmsTest : public ::testing::Test {
  protected:
@@ -67,7 +67,7 @@ class AlarmsTest : public ::testing::Test {
   void fill(uint64_t at) {
     ASSERT_EQ(set_quota(kQuotaBytesMin), "OK");
     for (int i = 0; i < 100 && full_.empty(); ++i) {
-      if (put("fill" + std::to_string(i), 50'000, at) == kFull) full_ = "fill" + std::to_string(i);
+      if (put("fill" + std::to_string(i), 50'000, at) == kNoSpaceError) full_ = "fill" + std::to_string(i);
     }
     ASSERT_FALSE(full_.empty());
     EXPECT_LT(live_bytes(cluster_.keyspace(at)), kQuotaBytesMin);
@@ -86,7 +86,7 @@ TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
   EXPECT_EQ(alarms(), "2:NOSPACE") << "of the server that refused it";
   EXPECT_EQ(alarms(3), "2:NOSPACE");
   for (uint64_t at = 1; at <= 3; ++at) {
-    EXPECT_EQ(put("small", 10, at), kFull) << "while the alarm stands, on every server";
+    EXPECT_EQ(put("small", 10, at), kNoSpaceError) << "while the alarm stands, on every server";
     EXPECT_EQ(status(at).errors(0), "memberID:2 alarm:NOSPACE ");
     EXPECT_EQ(status(at).dbsizequota(), 1 << 20);
     EXPECT_EQ(http("/health", at).body, R"({"health":"false","reason":"ALARM NOSPACE"})");
@@ -99,7 +99,7 @@ TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
 
   etcdserverpb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_key("t");
-  EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", txn), kFull);
+  EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", txn), kNoSpaceError);
   EXPECT_EQ(cluster_.call("/etcdserverpb.KV/Txn", txn)->status->retry_after, Duration::zero())
       << "that passes when somebody makes room, not by waiting";
   etcdserverpb::TxnRequest reads;
@@ -108,7 +108,7 @@ TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
   EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", reads), "OK");
   etcdserverpb::LeaseGrantRequest grant;
   grant.set_ttl(60);
-  EXPECT_EQ(outcome("/etcdserverpb.Lease/LeaseGrant", grant), kFull);
+  EXPECT_EQ(outcome("/etcdserverpb.Lease/LeaseGrant", grant), kNoSpaceError);
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(2);
   EXPECT_EQ(outcome("/etcdserverpb.KV/Compact", compact), "OK");
@@ -130,7 +130,7 @@ TEST_F(AlarmsTest, SystemRecordsTakeTheirPart) {
   const uint64_t before = live_bytes(cluster_.keyspace(1));
   ASSERT_EQ(set_quota(uint64_t{1} << 30), "OK");
   const uint64_t with_record = live_bytes(cluster_.keyspace(1));
-  EXPECT_GT(with_record, before + kQuotaRecord.size());
+  EXPECT_GT(with_record, before + kQuotaRecordKey.size());
   ASSERT_EQ(set_quota(uint64_t{1} << 20), "OK");
   EXPECT_EQ(live_bytes(cluster_.keyspace(1)), with_record - 3) << "seven digits instead of ten";
   cluster_.grant(60);
@@ -148,7 +148,7 @@ TEST_F(AlarmsTest, TheAlarmIsOverByItselfOnceThereIsRoom) {
   cluster_.advance(2s);
   EXPECT_EQ(alarms(), "");
   EXPECT_EQ(put("small", 10), "OK");
-  EXPECT_EQ(put("much", 500'000), kFull);
+  EXPECT_EQ(put("much", 500'000), kNoSpaceError);
   cluster_.advance(1s);
   EXPECT_NE(alarms(), "");
   EXPECT_EQ(set_quota(0), "OK") << "none";
@@ -165,7 +165,7 @@ TEST_F(AlarmsTest, AnAlarmRaisedByAClientStaysUntilItIsTakenBack) {
   EXPECT_EQ(alarms(raise), "3:NOSPACE") << "twice is once";
   EXPECT_EQ(alarms(alarm_request(Request::ACTIVATE, etcdserverpb::NOSPACE, 77)), "5 etcdserver: member not found");
   EXPECT_EQ(alarms(alarm_request(Request::ACTIVATE)), "");
-  EXPECT_EQ(put("a", 1), kFull);
+  EXPECT_EQ(put("a", 1), kNoSpaceError);
   cluster_.advance(5s);
   EXPECT_EQ(alarms(2), "3:NOSPACE") << "though there is room";
   EXPECT_EQ(alarms(alarm_request(Request::GET, etcdserverpb::CORRUPT)), "");

@@ -36,19 +36,19 @@ class AuthenticateCall final : public UnaryCall {
     if (!rules().enabled()) {
       fail(ErrorId::kAuthNotEnabled);
     } else if (user != nullptr && user->no_password) {
-      (void)conclude_login(login_.user, {});
+      (void)record_login_result(login_.user, {});
       fail(ErrorId::kNoPasswordUser);
     } else if (user != nullptr && logins().is_login_cached(login_)) {
       on_password_checked(user->password_hash);
     } else if (logins().throttle_if_overloaded(login_)) {
       fail(ErrorId::kTooManyRequests);
     } else {
-      password_check_ = logins().verify(login_, [this](const std::string& hash) { on_password_checked(hash); });
+      password_wait_id_ = logins().verify(login_, [this](const std::string& hash) { on_password_checked(hash); });
     }
   }
   void on_closed() override {
-    logins().cancel(password_check_);
-    context().token_keys().cancel(key_wait_);
+    logins().cancel(password_wait_id_);
+    context().token_keys().cancel(key_wait_id_);
     UnaryCall::on_closed();
   }
 
@@ -56,7 +56,7 @@ class AuthenticateCall final : public UnaryCall {
   [[nodiscard]] Logins& logins() { return context().logins(); }
 
   void on_password_checked(const std::string& hash) {
-    const access::User* const user = conclude_login(login_.user, hash);
+    const access::User* const user = record_login_result(login_.user, hash);
     if (user == nullptr) return fail(ErrorId::kAuthFailed);
     answer_with_token(*user);
   }
@@ -67,15 +67,15 @@ class AuthenticateCall final : public UnaryCall {
       answer(context().response() + response.SerializeAsString());
       return;
     }
-    key_wait_ = context().token_keys().await_key([this, user](ErrorId error) {
+    key_wait_id_ = context().token_keys().await_key([this, user](ErrorId error) {
       if (error != ErrorId::kNone) return fail(error);
       answer_with_token(user);
     });
   }
 
   Login login_;
-  Logins::WaitId password_check_ = 0;
-  TokenKeys::WaitId key_wait_ = 0;
+  Logins::WaitId password_wait_id_ = 0;
+  TokenKeys::WaitId key_wait_id_ = 0;
 };
 
 // Serves a linearizable query about users and roles.
@@ -125,7 +125,7 @@ class AuthQueryCall final : public UnaryCall {
   }
   void respond_with_user() {
     etcdserverpb::AuthUserGetRequest request;
-    if (!parse(kept_request(), request)) return;
+    if (!parse(saved_request(), request)) return;
     const access::Rights* const rights = rules().rights(request.name());
     if (rights == nullptr) return fail(ErrorId::kUserNotFound);
     etcdserverpb::AuthUserGetResponse response;
@@ -134,7 +134,7 @@ class AuthQueryCall final : public UnaryCall {
   }
   void respond_with_role() {
     etcdserverpb::AuthRoleGetRequest request;
-    if (!parse(kept_request(), request)) return;
+    if (!parse(saved_request(), request)) return;
     const access::Role* const role = rules().role(request.role());
     if (role == nullptr) return fail(ErrorId::kRoleNotFound);
     const std::vector<access::Permission> everything = {
@@ -151,7 +151,7 @@ class AuthQueryCall final : public UnaryCall {
 
   void explain_access() {
     v1::ExplainAccess request;
-    if (!parse(kept_request(), request)) return;
+    if (!parse(saved_request(), request)) return;
     const access::Rights* const rights = rules().rights(request.user());
     if (rights == nullptr) return fail(ErrorId::kUserNotFound);
     const KeyRange range = KeyRange::of(request.key(), request.range_end());
@@ -163,13 +163,13 @@ class AuthQueryCall final : public UnaryCall {
     explanation.set_enabled(rules().enabled());
     explanation.set_root(rights->is_root);
     for (const std::string& role : rights->roles) {
-      if (role != access::kRoot) add_overlapping(role, range, explanation);
+      if (role != access::kRoot) add_overlapping_permissions(role, range, explanation);
     }
     answer(explanation.SerializeAsString());
   }
-  void add_overlapping(const std::string& role, const KeyRange& range, v1::AccessExplanation& explanation) {
+  void add_overlapping_permissions(const std::string& role, const KeyRange& range, v1::AccessExplanation& explanation) {
     for (const access::Permission& permission : rules().role(role)->permissions) {
-      if (explanation.permissions_size() == static_cast<int>(access::kPermissionsMax)) return;
+      if (explanation.permissions_size() == static_cast<int>(access::kPermissionsPerRoleMax)) return;
       if (!range.contains(permission.key) && !permission.range().contains(range.begin)) continue;
       v1::RolePermission& permission_message = *explanation.add_permissions();
       permission_message.set_role(role);

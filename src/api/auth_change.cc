@@ -25,7 +25,7 @@ constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 
 // Hashes the new password if there is one, waits for a read round, and proposes the change. It retries after a conflict
 // with a concurrent change.
-class ChangeCall : public UnaryCall, public TimerTarget {
+class AuthChangeCall : public UnaryCall, public TimerTarget {
  public:
   using UnaryCall::UnaryCall;
   void on_timer(Instant) final { on_state_readable(); }
@@ -38,14 +38,14 @@ class ChangeCall : public UnaryCall, public TimerTarget {
     if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
     if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
     hash_wait_id_ = context().logins().hash(password, [this](const std::string& hash) {
-      hash_ = hash;
+      password_hash_ = hash;
       read();
     });
     if (!hash_wait_id_) fail(ErrorId::kTooManyRequests);
   }
   void accept_password_hash(const std::string& base64) {
-    hash_ = access::from_base64(base64).value_or("");
-    if (!access::is_password_hash(hash_)) return fail(ErrorId::kPasswordHashInvalid);
+    password_hash_ = access::from_base64(base64).value_or("");
+    if (!access::is_password_hash(password_hash_)) return fail(ErrorId::kPasswordHashInvalid);
     read();
   }
 
@@ -59,7 +59,7 @@ class ChangeCall : public UnaryCall, public TimerTarget {
     return change.delete_user(request.name());
   }
   [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserChangePasswordRequest& request) {
-    return change.sign_out(request.name(), hash_);
+    return change.sign_out(request.name(), password_hash_);
   }
   [[nodiscard]] ErrorId plan(Change& change, const v1::SignOutUser& request) { return change.sign_out(request.name()); }
   [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserGrantRoleRequest& request) {
@@ -91,7 +91,7 @@ class ChangeCall : public UnaryCall, public TimerTarget {
     Change change(rules());
     if (const ErrorId error = plan(change); error != ErrorId::kNone) {
       fail(error);
-    } else if (change.is_empty()) {
+    } else if (change.is_no_op()) {
       succeed();
     } else if (context().replica().feature_level() >= access::kAccessFeatureLevel) {
       write_as_root(change.command());
@@ -115,21 +115,21 @@ class ChangeCall : public UnaryCall, public TimerTarget {
   void succeed() { answer(is_native(method()) ? std::string() : context().response()); }
 
   [[nodiscard]] access::User new_user(bool no_password) {
-    const auto random = load_le<access::UserId>(context().secret_bytes(sizeof(access::UserId)).data());
-    return {.id = std::max(random, access::kLocalUser + 1),
+    const auto random = load_le<access::UserId>(context().secure_random_bytes(sizeof(access::UserId)).data());
+    return {.id = std::max(random, access::kAdminSocketUser + 1),
             .no_password = no_password,
-            .password_hash = no_password ? "" : hash_};
+            .password_hash = no_password ? "" : password_hash_};
   }
 
-  std::string hash_;
+  std::string password_hash_;
   std::optional<Logins::WaitId> hash_wait_id_;
   int feature_level_polls_ = 0;
 };
 
 template <class Request>
-class ChangeCallOf final : public ChangeCall {
+class TypedAuthChangeCall final : public AuthChangeCall {
  public:
-  using ChangeCall::ChangeCall;
+  using AuthChangeCall::AuthChangeCall;
 
  private:
   void on_request(ByteView message) override {
@@ -144,7 +144,7 @@ class ChangeCallOf final : public ChangeCall {
       read();
     }
   }
-  ErrorId plan(Change& change) override { return ChangeCall::plan(change, request_); }
+  ErrorId plan(Change& change) override { return AuthChangeCall::plan(change, request_); }
 
   Request request_;
 };
@@ -154,31 +154,31 @@ class ChangeCallOf final : public ChangeCall {
 std::unique_ptr<net::CallHandler> make_auth_change_call(Context& context, net::ServerCall& wire, Method method) {
   switch (method) {
     case Method::kAuthEnable:
-      return std::make_unique<ChangeCallOf<pb::AuthEnableRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthEnableRequest>>(context, wire, method);
     case Method::kAuthDisable:
-      return std::make_unique<ChangeCallOf<pb::AuthDisableRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthDisableRequest>>(context, wire, method);
     case Method::kAuthInit:
-      return std::make_unique<ChangeCallOf<v1::InitAuth>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<v1::InitAuth>>(context, wire, method);
     case Method::kAuthSignOut:
-      return std::make_unique<ChangeCallOf<v1::SignOutUser>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<v1::SignOutUser>>(context, wire, method);
     case Method::kUserAdd:
-      return std::make_unique<ChangeCallOf<pb::AuthUserAddRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserAddRequest>>(context, wire, method);
     case Method::kUserDelete:
-      return std::make_unique<ChangeCallOf<pb::AuthUserDeleteRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserDeleteRequest>>(context, wire, method);
     case Method::kUserChangePassword:
-      return std::make_unique<ChangeCallOf<pb::AuthUserChangePasswordRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserChangePasswordRequest>>(context, wire, method);
     case Method::kUserGrantRole:
-      return std::make_unique<ChangeCallOf<pb::AuthUserGrantRoleRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserGrantRoleRequest>>(context, wire, method);
     case Method::kUserRevokeRole:
-      return std::make_unique<ChangeCallOf<pb::AuthUserRevokeRoleRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserRevokeRoleRequest>>(context, wire, method);
     case Method::kRoleAdd:
-      return std::make_unique<ChangeCallOf<pb::AuthRoleAddRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleAddRequest>>(context, wire, method);
     case Method::kRoleDelete:
-      return std::make_unique<ChangeCallOf<pb::AuthRoleDeleteRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleDeleteRequest>>(context, wire, method);
     case Method::kRoleGrantPermission:
-      return std::make_unique<ChangeCallOf<pb::AuthRoleGrantPermissionRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleGrantPermissionRequest>>(context, wire, method);
     case Method::kRoleRevokePermission:
-      return std::make_unique<ChangeCallOf<pb::AuthRoleRevokePermissionRequest>>(context, wire, method);
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleRevokePermissionRequest>>(context, wire, method);
     default:
       UNREACHABLE();
   }

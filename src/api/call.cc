@@ -92,7 +92,7 @@ void Call::on_message(ByteView message) {
 
 void Call::on_half_close() {
   if (held_requests_ && !held_requests_->empty()) return held_requests_->half_close();
-  on_requests_end();
+  on_client_half_closed();
 }
 
 access::Check Call::check_access(ByteView message) {
@@ -102,8 +102,8 @@ access::Check Call::check_access(ByteView message) {
 }
 
 void Call::admit(ByteView message, const access::Check& check) {
-  if (!request_ && served_by(method_) != ServedBy::kKv) {
-    keep_request(message);
+  if (!saved_request_ && served_by(method_) != ServedBy::kKv) {
+    save_request(message);
     if (is_audited(method_)) {
       audit_event_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
     }
@@ -137,16 +137,16 @@ void Call::on_denied(keyspace::ErrorId error) {
 
 void Call::fail_before_handling(keyspace::ErrorId error) {
   if (!is_native(method_)) return fail(error);
-  finish(status_of(session_error(error)));
+  finish(status_of(native_error(error)));
 }
 
-const access::User* Call::conclude_login(const std::string& name, const std::string& hash) {
+const access::User* Call::record_login_result(const std::string& name, const std::string& hash) {
   const access::User* const user = rules().user(name);
   if (user != nullptr && !hash.empty() && user->password_hash == hash) {
     ++context_.metrics().logins_accepted;
     return user;
   }
-  ++context_.metrics().logins_wrong;
+  ++context_.metrics().logins_wrong_password;
   // An unknown name is left out, because it may be a password that was typed into the wrong field.
   context_.audit().record_refusal(context_.now(), audit_event(rules().rights(name), {}, "wrong_password"));
   return nullptr;
@@ -172,34 +172,34 @@ void UnaryCall::on_admitted(ByteView message) {
   on_request(message);
 }
 
-void UnaryCall::on_requests_end() {
+void UnaryCall::on_client_half_closed() {
   // gRPC specifies UNIMPLEMENTED for a unary call with the wrong number of requests.
   if (!has_request_ && is_open()) fail(keyspace::GrpcCode::kUnimplemented, "the call ended without a request");
 }
 
 void UnaryCall::on_applied(node::RequestId, const keyspace::Reply& reply) {
   request_id_ = 0;
-  has_fresh_state_ = true;
+  is_state_current_ = true;
   if (reply.error != keyspace::ErrorId::kAuthOldRevision) return applied(reply);
   REACHED(access_write_checked_again);
   ++retries_;
   check_and_propose(reply.header, reply.body);
 }
 
-void UnaryCall::on_kept_alive(node::RequestId, std::span<const int64_t> ttl_ms) {
+void UnaryCall::on_keep_alive_done(node::RequestId, std::span<const int64_t> ttl_ms) {
   request_id_ = 0;
-  on_lease_time(ttl_ms.front());
+  on_lease_ttl(ttl_ms.front());
 }
 
 void UnaryCall::on_ready(node::RequestId) {
   request_id_ = 0;
-  if (std::exchange(has_fresh_state_, has_fresh_state_ || has_started_read_round_)) return on_state_readable();
+  if (std::exchange(is_state_current_, is_state_current_ || has_started_read_round_)) return on_state_readable();
   // Permission to read a range depends only on the access rules, so no second check is needed if they are unchanged.
   if (method() == Method::kRange && rules().version() == rules_version_at_admission_) return on_state_readable();
   // Permissions may have changed during the read round, so check them again.
   if (const access::Check check = recheck_access(); check.allows()) {
     on_state_readable();
-  } else if (has_fresh_state_) {
+  } else if (is_state_current_) {
     deny(check);
   } else {
     read();
@@ -208,7 +208,7 @@ void UnaryCall::on_ready(node::RequestId) {
 
 void UnaryCall::on_change_done(node::RequestId) {
   request_id_ = 0;
-  changed();
+  on_member_change_done();
 }
 
 void UnaryCall::on_refused(node::RequestId, keyspace::ErrorId error) {
@@ -224,11 +224,11 @@ void UnaryCall::on_state_readable() {
   UNREACHABLE();
 }
 
-void UnaryCall::on_lease_time(int64_t) {
+void UnaryCall::on_lease_ttl(int64_t) {
   UNREACHABLE();
 }
 
-void UnaryCall::changed() {
+void UnaryCall::on_member_change_done() {
   UNREACHABLE();
 }
 
@@ -310,7 +310,7 @@ void UnaryCall::read_serializable() {
   read_at_least(Revision(least));
 }
 
-void UnaryCall::request_lease_time(LeaseId lease) {
+void UnaryCall::request_lease_ttl(LeaseId lease) {
   ASSERT(request_id_ == 0);
   request_id_ = context().requests().register_waiter(*this);
   context().requests().lease_time_to_live(request_id_, lease);

@@ -39,7 +39,7 @@ class Call : public net::CallHandler, public Waiter {
   // Handles a request that passed the access check. `message` is valid only during this call.
   virtual void on_admitted(ByteView message) = 0;
   // Called when the client has half-closed the call.
-  virtual void on_requests_end() = 0;
+  virtual void on_client_half_closed() = 0;
   // Handles a request that failed the access check on an up-to-date state. By default it ends the call.
   virtual void on_denied(keyspace::ErrorId error);
   // Must cancel the call's requests, jobs and timers. It is called once, before the destructor.
@@ -66,13 +66,15 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
   [[nodiscard]] Caller& caller() { return caller_; }
   // Repeats the access check of the saved request against the current state.
-  [[nodiscard]] access::Check recheck_access() { return request_ ? check_access(*request_) : check_caller(); }
+  [[nodiscard]] access::Check recheck_access() {
+    return saved_request_ ? check_access(*saved_request_) : check_caller();
+  }
   // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
   // happens automatically except in the KV service, which avoids the copy for writes.
-  ByteView keep_request(ByteView message) { return request_.emplace(message); }
-  [[nodiscard]] ByteView kept_request() const { return *request_; }
+  ByteView save_request(ByteView message) { return saved_request_.emplace(message); }
+  [[nodiscard]] ByteView saved_request() const { return *saved_request_; }
   // Counts and audits a login whose password matched `hash`. Returns the user, or null if that is not the user's hash.
-  [[nodiscard]] const access::User* conclude_login(const std::string& name, const std::string& hash);
+  [[nodiscard]] const access::User* record_login_result(const std::string& name, const std::string& hash);
 
  private:
   class HeldRequests;
@@ -91,7 +93,7 @@ class Call : public net::CallHandler, public Waiter {
   Method method_;
   Instant started_at_;
   Caller caller_;
-  std::optional<std::string> request_;
+  std::optional<std::string> saved_request_;
   std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
   std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends
 };
@@ -101,10 +103,10 @@ class UnaryCall : public Call {
  public:
   UnaryCall(Context& context, net::ServerCall& wire, Method method);
   void on_admitted(ByteView message) final;
-  void on_requests_end() final;
+  void on_client_half_closed() final;
   void on_applied(node::RequestId request_id, const keyspace::Reply& reply) final;
   void on_ready(node::RequestId request_id) final;
-  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) final;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) final;
   void on_change_done(node::RequestId request_id) final;
   void on_refused(node::RequestId request_id, keyspace::ErrorId error) final;
 
@@ -112,8 +114,8 @@ class UnaryCall : public Call {
   virtual void on_request(ByteView message) = 0;
   virtual void applied(const keyspace::Reply& reply);
   virtual void on_state_readable();
-  virtual void on_lease_time(int64_t left_ms);
-  virtual void changed();
+  virtual void on_lease_ttl(int64_t left_ms);
+  virtual void on_member_change_done();
   virtual void refused(keyspace::ErrorId error) { fail(error); }
   void on_closed() override;
 
@@ -129,7 +131,7 @@ class UnaryCall : public Call {
   void read_at_least(Revision revision);
   // Works like read_local(), but first waits for the revision in the conclave-min-revision header if there is one.
   void read_serializable();
-  void request_lease_time(LeaseId lease);
+  void request_lease_ttl(LeaseId lease);
   void change(const node::MemberChange& change);
   // Ends the call with kMalformed and returns false if the request cannot be parsed.
   template <class Message>
@@ -143,7 +145,8 @@ class UnaryCall : public Call {
   void check_and_propose(const keyspace::CommandHeader& header, ByteView body);
 
   bool has_request_ = false;
-  bool has_fresh_state_ = false;  // a read round or an applied entry has shown that the state is no older than the call
+  bool is_state_current_ =
+      false;  // a read round or an applied entry has shown that the state is no older than the call
   bool has_started_read_round_ = false;
   uint64_t rules_version_at_admission_ = 0;
   // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.

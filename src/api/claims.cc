@@ -43,7 +43,7 @@ class Claims::Claim final : public Waiter, public TimerTarget {
   void on_timer(Instant now) override;
 
  private:
-  enum class Stage : uint8_t { kGrantingLease, kPut, kWaitingInQueue, kReleasing };
+  enum class Stage : uint8_t { kGrantingLease, kPuttingClaimKey, kWaitingInQueue, kReleasing };
 
   Context& context() { return claims_.context_; }
   void write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body);
@@ -83,7 +83,7 @@ std::string Claims::Claim::encode() const {
 
 void Claims::Claim::begin() {
   const bool has_lease = lease_.is_set();
-  if (!has_lease) lease_ = context().choose_lease();
+  if (!has_lease) lease_ = context().choose_lease_id();
   key_ = layers::claim_key(name_, lease_);
   if (has_lease) {
     put_claim_key();
@@ -99,7 +99,7 @@ std::optional<Permit> Claims::Claim::admit() {
     return std::nullopt;
   }
   access::Check check = owner_->check_caller();
-  check.require_read_name(name_).require_write_name(name_);
+  check.require_read_below(name_).require_write_below(name_);
   const Gate::Admission admission = context().gate().admit(
       context().keyspace(), check,
       {.kind = CommandKind::kTxn, .canonical = claim, .quota_class = QuotaClass::kCoordination, .retries = retries_});
@@ -113,7 +113,7 @@ std::optional<Permit> Claims::Claim::admit() {
 void Claims::Claim::grant_lease() {
   const std::optional<Permit> permit = admit();
   if (!permit) return;
-  const int64_t seconds = std::max(kSessionTtlSeconds, context().ttl_seconds_min());
+  const int64_t seconds = std::max(kDefaultClaimTtlSeconds, context().ttl_seconds_min());
   std::string body;
   keyspace::append_int64_field(body, 1, seconds);
   keyspace::append_int64_field(body, 2, lease_.value());
@@ -121,7 +121,7 @@ void Claims::Claim::grant_lease() {
 }
 
 void Claims::Claim::put_claim_key() {
-  stage_ = Stage::kPut;
+  stage_ = Stage::kPuttingClaimKey;
   if (const std::optional<Permit> permit = admit()) write(*permit, {.kind = CommandKind::kTxn}, encode());
 }
 
@@ -141,7 +141,7 @@ void Claims::Claim::on_applied(node::RequestId, const keyspace::Reply& reply) {
         put_claim_key();
       }
       return;
-    case Stage::kPut:
+    case Stage::kPuttingClaimKey:
       if (reply.error != ErrorId::kNone) {
         refuse(reply.error);
       } else {
@@ -230,14 +230,14 @@ void Claims::Claim::on_timer(Instant now) {
   }
 }
 
-Claims::Claims(Context& context) : context_(context), recheck_(*this) {}
+Claims::Claims(Context& context) : context_(context), recheck_job_(*this) {}
 
 Claims::~Claims() {
-  context_.jobs().stop(recheck_);
+  context_.jobs().stop(recheck_job_);
 }
 
 Claims::Id Claims::make(ClaimRequest request, Owner& owner) {
-  if (claims_.size() >= kClaimsMax) {
+  if (claims_.size() >= kWaitingClaimsMax) {
     REACHED(claims_refused);
     owner.on_claim_refused(ErrorId::kTooManyRequests);
     return 0;
@@ -257,9 +257,9 @@ void Claims::on_applied() {
   if (queue_.waiters() == 0) return;
   keyspace::Keyspace& keyspace = context_.keyspace();
   const keyspace::Store& store = keyspace.store();
-  const uint64_t first = store.first_event(keyspace.effects().revision_before.value() + 1);
+  const uint64_t first = store.first_event_at_or_after(keyspace.effects().revision_before.value() + 1);
   if (first == store.events_end()) return;
-  if (store.events_end() - first > kClaimEventsMax) {
+  if (store.events_end() - first > kClaimEventsPerEntryMax) {
     recheck_all();
     return;
   }
@@ -267,17 +267,17 @@ void Claims::on_applied() {
   apply_queue_decisions();
 }
 
-void Claims::on_state_replaced() {
+void Claims::before_state_replaced() {
   if (queue_.waiters() > 0) recheck_all();
 }
 
 void Claims::recheck_all() {
   REACHED(claims_rechecked);
   queue_.begin_recheck();
-  context_.jobs().start(recheck_);
+  context_.jobs().start(recheck_job_);
 }
 
-bool Claims::Recheck::run(uint32_t& units) {
+bool Claims::RecheckJob::run(uint32_t& units) {
   Context& context = claims_.context_;
   if (context.keyspace().is_busy()) return false;
   const bool done = claims_.queue_.recheck(keyspace::KeyspaceView(context.keyspace()), kClaimRechecksPerTurn);

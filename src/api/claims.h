@@ -35,7 +35,7 @@ class Claims {
 
   struct ClaimRequest {
     std::string name;
-    LeaseId lease;  // if unset, a new lease of kSessionTtlSeconds is granted
+    LeaseId lease;  // if unset, a new lease of kDefaultClaimTtlSeconds is granted
     std::string value;
     bool replaces_value = false;  // overwrite the value if the claim already exists
   };
@@ -51,15 +51,15 @@ class Claims {
 
   // Call this after each applied entry.
   void on_applied();
-  void on_state_replaced();
+  void before_state_replaced();
   [[nodiscard]] size_t size() const { return claims_.size(); }
   [[nodiscard]] size_t waiting() const { return queue_.waiters(); }
 
  private:
   class Claim;
-  class Recheck final : public Job {
+  class RecheckJob final : public Job {
    public:
-    explicit Recheck(Claims& claims) : claims_(claims) {}
+    explicit RecheckJob(Claims& claims) : claims_(claims) {}
     bool run(uint32_t& units) override;
     [[nodiscard]] bool allows_low_priority() const override { return false; }
 
@@ -73,7 +73,7 @@ class Claims {
   layers::ClaimQueue queue_{layers::ClaimQueue::Scope::kWholePrefix};
   std::map<Id, std::unique_ptr<Claim>> claims_;
   Id last_id_ = 0;
-  Recheck recheck_;
+  RecheckJob recheck_job_;
 };
 
 }  // namespace conclave::api

@@ -68,11 +68,11 @@ class SettingsCall final : public UnaryCall {
     keyspace::InternalCommand command;
     if (request.settings().has_clock_lease_reads()) {
       const bool on = request.settings().clock_lease_reads();
-      set_record(node::kClockLeaseReadsRecord, on ? node::kSettingOn : node::kSettingOff, command);
+      set_record(node::kClockLeaseReadsSettingKey, on ? node::kSettingOn : node::kSettingOff, command);
     }
     if (request.settings().has_hold_feature_level()) {
       const bool on = request.settings().hold_feature_level();
-      set_record(node::kFeatureLevelHeldRecord, on ? node::kSettingOn : node::kSettingOff, command);
+      set_record(node::kFeatureLevelHeldSettingKey, on ? node::kSettingOn : node::kSettingOff, command);
     }
     const uint64_t quota = request.settings().quota_bytes();
     const std::string quota_text = std::to_string(quota);
@@ -81,7 +81,7 @@ class SettingsCall final : public UnaryCall {
         fail(GrpcCode::kInvalidArgument, "a quota is 1 MiB at least, or 0 for none");
         return;
       }
-      set_record(kQuotaRecord, quota_text, command);
+      set_record(kQuotaRecordKey, quota_text, command);
     }
     if (command.operations.empty()) {
       fail(GrpcCode::kInvalidArgument, "no setting is given that this server knows");
@@ -137,7 +137,7 @@ class MembershipCall : public UnaryCall {
     const std::string key = member_record_key(NodeId(member.id()));
     const std::string value = member.SerializeAsString();
     keyspace::InternalCommand command;
-    command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordAt, .key = key, .number = version.value()});
+    command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordVersion, .key = key, .number = version.value()});
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = value});
     const std::string moved = url_override_record_key(NodeId(member.id()));
     if (!published_url.empty()) {
@@ -152,14 +152,14 @@ class MembershipCall : public UnaryCall {
     const std::string moved = url_override_record_key(id);
     keyspace::InternalCommand command;
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key});
-    if (context().keyspace().record(moved) != nullptr) {
+    if (context().keyspace().system_record(moved) != nullptr) {
       command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved});
     }
     write_as_root(command);
   }
-  void begin_change(const node::MemberChange& change_wanted) {
+  void begin_change(const node::MemberChange& member_change) {
     step_ = Step::kChangeMembership;
-    change(change_wanted);
+    change(member_change);
   }
   void read_and_respond() {
     step_ = Step::kFinalRead;
@@ -225,9 +225,9 @@ class MembershipCall : public UnaryCall {
     }
     answer(std::move(response));
   }
-  [[nodiscard]] LogIndex version_of(NodeId id) {
-    const keyspace::Record* record = context().keyspace().record(member_record_key(id));
-    return record == nullptr ? LogIndex() : record->written_at;
+  [[nodiscard]] LogIndex record_index_of(NodeId id) {
+    const keyspace::Record* record = context().keyspace().system_record(member_record_key(id));
+    return record == nullptr ? LogIndex() : record->last_write_index;
   }
 
  private:
@@ -255,7 +255,7 @@ bool is_any_url_in_use(const std::vector<etcdserverpb::Member>& members, const U
 }
 
 // Adds a member. Its record is written first, so that every server that learns of the member also knows its address.
-class AdditionCall : public MembershipCall {
+class MemberAdditionCall : public MembershipCall {
  public:
   using MembershipCall::MembershipCall;
 
@@ -288,11 +288,11 @@ class AdditionCall : public MembershipCall {
     } else if (std::ranges::any_of(members, is_same)) {
       fail(ErrorId::kMemberExists);
     } else {
-      write_record(member_, version_of(id()));
+      write_record(member_, record_index_of(id()));
     }
   }
   void on_record_written() override { begin_change(change_); }
-  void changed() override {
+  void on_member_change_done() override {
     if (change_.replaced.is_set() && change_.replaced != context().options().self) {
       erase_record(change_.replaced, Step::kDeleteRecord);
     } else {
@@ -313,9 +313,9 @@ class AdditionCall : public MembershipCall {
   node::MemberChange change_;
 };
 
-class MemberAddCall final : public AdditionCall {
+class MemberAddCall final : public MemberAdditionCall {
  public:
-  using AdditionCall::AdditionCall;
+  using MemberAdditionCall::MemberAdditionCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -344,9 +344,9 @@ class MemberAddCall final : public AdditionCall {
 };
 
 // Serves AddMember and ReplaceMember of conclave.v1, which identify members by name.
-class NamedAdditionCall final : public AdditionCall {
+class AddOrReplaceMemberCall final : public MemberAdditionCall {
  public:
-  using AdditionCall::AdditionCall;
+  using MemberAdditionCall::MemberAdditionCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -420,10 +420,10 @@ class MemberChangeCall final : public MembershipCall {
   }
   void on_member_change_refused(ErrorId error) override {
     const bool is_promotion = change_.kind == node::MemberChangeKind::kPromote;
-    if (is_promotion && context().role().is_leader()) ++context().metrics().promotions_refused[error];
+    if (is_promotion && context().role().is_leader()) ++context().metrics().learner_promotions_refused[error];
     fail(error);
   }
-  void changed() override {
+  void on_member_change_done() override {
     const bool removed = change_.kind == node::MemberChangeKind::kRemove;
     if (removed && change_.id == context().options().self) {
       // A server that has removed itself can no longer propose, so its record stays. That is harmless.
@@ -431,7 +431,7 @@ class MemberChangeCall final : public MembershipCall {
     } else if (removed) {
       erase_record(change_.id, Step::kDeleteRecord);
     } else {
-      if (context().role().is_leader()) ++context().metrics().promotions;
+      if (context().role().is_leader()) ++context().metrics().learner_promotions;
       read_and_respond();
     }
   }
@@ -466,12 +466,12 @@ class MemberUpdateCall final : public MembershipCall {
       member.set_islearner(false);  // the role comes from the Raft configuration, not from the record
       // Find the URL that the server published itself, which an earlier override may have replaced.
       const NodeId id(member.id());
-      const keyspace::Record* const moved = context().keyspace().record(url_override_record_key(id));
+      const keyspace::Record* const moved = context().keyspace().system_record(url_override_record_key(id));
       const std::string published_url = moved != nullptr            ? std::string(moved->value)
                                         : member.peerurls().empty() ? std::string()
                                                                     : member.peerurls(0);
       *member.mutable_peerurls() = request_.peerurls();
-      write_record(member, version_of(id), published_url);
+      write_record(member, record_index_of(id), published_url);
     }
   }
   void on_record_written() override { read_and_respond(); }
@@ -496,7 +496,7 @@ std::unique_ptr<net::CallHandler> make_cluster_call(Context& context, net::Serve
       return std::make_unique<MemberUpdateCall>(context, wire, method);
     case Method::kAddMember:
     case Method::kReplaceMember:
-      return std::make_unique<NamedAdditionCall>(context, wire, method);
+      return std::make_unique<AddOrReplaceMemberCall>(context, wire, method);
     case Method::kGetSettings:
     case Method::kChangeSettings:
       return std::make_unique<SettingsCall>(context, wire, method);

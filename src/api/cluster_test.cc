@@ -71,19 +71,19 @@ TEST_F(ClusterTest, EveryServerListsAll) {
     }
   }
   EXPECT_EQ(cluster_.keyspace().revision(), Revision(1)) << "members are no keys";
-  EXPECT_NE(cluster_.keyspace(2).record(member_record_key(NodeId(3))), nullptr);
+  EXPECT_NE(cluster_.keyspace(2).system_record(member_record_key(NodeId(3))), nullptr);
   EXPECT_EQ(member_record_key(NodeId(0xab)), "member/00000000000000ab");
 }
 
 TEST_F(ClusterTest, AServerWithoutALeaderPublishesLater) {
   Cluster cluster(Cluster::Options{.servers = 3});
-  cluster.server(3).cut_off = true;
+  cluster.server(3).is_partitioned = true;
   cluster.elect();
-  EXPECT_EQ(cluster.keyspace(1).record(member_record_key(NodeId(3))), nullptr);
-  EXPECT_NE(cluster.keyspace(1).record(member_record_key(NodeId(2))), nullptr);
-  cluster.server(3).cut_off = false;
+  EXPECT_EQ(cluster.keyspace(1).system_record(member_record_key(NodeId(3))), nullptr);
+  EXPECT_NE(cluster.keyspace(1).system_record(member_record_key(NodeId(2))), nullptr);
+  cluster.server(3).is_partitioned = false;
   cluster.advance(20s);
-  EXPECT_NE(cluster.keyspace(1).record(member_record_key(NodeId(3))), nullptr);
+  EXPECT_NE(cluster.keyspace(1).system_record(member_record_key(NodeId(3))), nullptr);
 }
 
 // Calls the method on server `at` and returns the response.
@@ -120,7 +120,7 @@ TEST_F(ClusterTest, MembersComeAndGo) {
   EXPECT_EQ(member_record(cluster_.keyspace(at), NodeId(id))->peerurls(0), "http://n4:2480");
   // The member's own URL is remembered across several overrides, because it may publish that URL again after a restart.
   const auto replaced = [&] {
-    const keyspace::Record* record = cluster_.keyspace(at).record(url_override_record_key(NodeId(id)));
+    const keyspace::Record* record = cluster_.keyspace(at).system_record(url_override_record_key(NodeId(id)));
     return record == nullptr ? std::string() : record->value;
   };
   EXPECT_EQ(replaced(), "http://n4:02380");
@@ -191,7 +191,7 @@ TEST_F(ClusterTest, AMemberComesWithItsNameAndTakesAnothersPlace) {
 TEST_F(ClusterTest, NoMemberGoesWhomTheOthersNeed) {
   const uint64_t leader = cluster_.leader();
   const uint64_t away = leader == 3 ? 2 : 3;
-  cluster_.server(away).cut_off = true;
+  cluster_.server(away).is_partitioned = true;
   cluster_.advance(3s);
   etcdserverpb::MemberRemoveRequest remove;
   remove.set_id(6 - leader - away);
@@ -242,7 +242,7 @@ TEST_F(ClusterTest, StatusOfEachServer) {
     EXPECT_FALSE(status.downgradeinfo().enabled());
   }
   const uint64_t follower = cluster_.follower();
-  cluster_.server(follower).cut_off = true;
+  cluster_.server(follower).is_partitioned = true;
   cluster_.advance(5s);
   const auto alone = cluster_.call("/etcdserverpb.Maintenance/Status", etcdserverpb::StatusRequest(), follower)
                          ->answer<etcdserverpb::StatusResponse>();
@@ -389,7 +389,7 @@ TEST_F(ClusterTest, LeadershipMoves) {
   EXPECT_EQ(outcome("/etcdserverpb.Maintenance/MoveLeader", request, target), "9 etcdserver: bad leader transferee");
   // Transfer leadership to a server that is unreachable.
   request.set_targetid(before);
-  cluster_.server(before).cut_off = true;
+  cluster_.server(before).is_partitioned = true;
   call = cluster_.open("/etcdserverpb.Maintenance/MoveLeader", target);
   call->send_request(request);
   cluster_.advance(10s);
@@ -442,7 +442,7 @@ TEST_F(ClusterTest, Health) {
   }
   // The leader does not know yet that it is partitioned, so only the read can detect it.
   const uint64_t leader = cluster_.leader();
-  cluster_.server(leader).cut_off = true;
+  cluster_.server(leader).is_partitioned = true;
   net::HttpResponse got{.status = 0};
   cluster_.service(leader).on_http({.method = "GET", .target = "/health"},
                                    [&](const net::HttpResponse& response) { got = response; });
@@ -480,11 +480,11 @@ TEST_F(ClusterTest, HealthIsWatched) {
   cluster_.advance(1s);
   ASSERT_EQ(watch->sent.size(), 1U);
   EXPECT_EQ(watch->answer<HealthCheckResponse>(0).status(), HealthCheckResponse::SERVING);
-  cluster_.server(follower).cut_off = true;
+  cluster_.server(follower).is_partitioned = true;
   cluster_.advance(5s);
   ASSERT_EQ(watch->sent.size(), 2U);
   EXPECT_EQ(watch->answer<HealthCheckResponse>(1).status(), HealthCheckResponse::NOT_SERVING);
-  cluster_.server(follower).cut_off = false;
+  cluster_.server(follower).is_partitioned = false;
   cluster_.advance(5s);
   ASSERT_GE(watch->sent.size(), 3U);
   EXPECT_EQ(watch->answer<HealthCheckResponse>(watch->sent.size() - 1).status(), HealthCheckResponse::SERVING);
@@ -558,15 +558,16 @@ TEST_F(ClusterTest, VersionMetricsAndNothingElse) {
   cluster_.disk = {.live_bytes = 5, .spare_bytes = 6, .full = true, .last_write_seconds = 0.25};
   cluster_.disk.writes[0] = 7;
   cluster_.disk.writes[8] = 2;
-  cluster_.disk.writes[DiskMetrics::kBounds] = 1;
+  cluster_.disk.writes[DiskMetrics::kBucketBoundCount] = 1;
   cluster_.disk.write_seconds_sum = 12.5;
   cluster_.network = {
       .connections = 8,
       .connections_max = 9,
       .client = {.accepted = 10, .refused = 11, .evicted = 12, .timeouts = 13, .failures = 14},
       .peer = {.accepted = 15},
-      .peers = {{.id = NodeId(31), .connected = true, .breaks = 18, .frames_dropped = 19, .corruptions = 20},
-                {.id = NodeId(2)}}};
+      .peers = {
+          {.id = NodeId(31), .connected = true, .break_count = 18, .frames_dropped = 19, .corrupt_link_count = 20},
+          {.id = NodeId(2)}}};
   cluster_.network.round_trips.push_back({.peer = NodeId(31)});
   for (const auto took : {100us, 101us, 900us, 4000000us}) cluster_.network.round_trips[0].count(took);
   cluster_.process = {

@@ -24,7 +24,7 @@ Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clo
       replica_(replica),
       clock_(clock),
       random_(options_.seed),
-      role_(clock.now(), options_.self, replica.raft().status(), metrics_),
+      role_tracker_(clock.now(), options_.self, replica.raft().status(), metrics_),
       logins_(std::make_unique<Logins>(*this)),
       token_keys_(std::make_unique<TokenKeys>(*this)) {
   gate_.load(keyspace());
@@ -36,7 +36,7 @@ Context::~Context() = default;
 
 // ---- Access control ----
 
-std::string Context::secret_bytes(size_t count) const {
+std::string Context::secure_random_bytes(size_t count) const {
   if (options_.access.random_bytes) return options_.access.random_bytes(count);
   std::string bytes(count, '\0');
   ASSERT(RAND_priv_bytes(access::output_bytes(bytes), static_cast<int>(count)) == 1);
@@ -50,8 +50,8 @@ bool Context::update_access_rules(const keyspace::Effects& effects) {
   return changed;
 }
 
-void Context::notify_if_rules_changed(uint64_t number_before) {
-  if (gate_.rules().version() == number_before) return;
+void Context::notify_if_rules_changed(uint64_t version_before) {
+  if (gate_.rules().version() == version_before) return;
   rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
 }
 
@@ -64,7 +64,7 @@ std::string Context::response(Revision revision, ByteView body) const {
   out.append("\x0a\0", 2);  // the tag of field 1 and a one-byte placeholder for its length
   out.append(header_prefix_);
   keyspace::append_int64_field(out, 3, revision.value());
-  keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_.status().term.value()));
+  keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_tracker_.status().term.value()));
   out[opened - 1] = static_cast<char>(out.size() - opened);
   out.append(body);
   return out;
@@ -72,7 +72,7 @@ std::string Context::response(Revision revision, ByteView body) const {
 
 // ---- Leases ----
 
-LeaseId Context::choose_lease() {
+LeaseId Context::choose_lease_id() {
   while (true) {
     const LeaseId lease(static_cast<int64_t>(random_.next() >> 1));
     if (lease.is_set() && !keyspace().lease(lease)) return lease;
@@ -86,9 +86,9 @@ int64_t Context::ttl_seconds_min() const {
 
 // ---- Timers and background work ----
 
-void Context::on_state_replaced() {
+void Context::before_state_replaced() {
   REACHED(api_state_replaced);
-  keyspace_listeners_.notify([](KeyspaceListener& user) { user.on_state_replaced(); });
+  keyspace_listeners_.notify([](KeyspaceListener& user) { user.before_state_replaced(); });
 }
 
 void Context::on_state_loaded() {
@@ -102,10 +102,10 @@ void Context::turn_end(Instant now) {
   turn_requested_ = false;
   timers_.fire_due(now);
   token_keys_->turn_end(now);
-  has_background_work_ = keyspace().run_background();
-  streams_.run(keyspace().watches(), kStreamUnitsPerTurn);
+  has_background_work_ = keyspace().run_background_slice();
+  stream_pump_.run(keyspace().watch_hub(), kStreamUnitsPerTurn);
   jobs_.turn_end();
-  has_background_work_ |= keyspace().watches().has_ready();
+  has_background_work_ |= keyspace().watch_hub().has_ready_streams();
 }
 
 }  // namespace conclave::api

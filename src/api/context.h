@@ -53,15 +53,15 @@ class Context {
   [[nodiscard]] node::Replica& mutable_replica() { return replica_; }
   [[nodiscard]] keyspace::Keyspace& keyspace() { return replica_.keyspace(); }
   [[nodiscard]] ReplicaRequests& requests() { return requests_; }
-  [[nodiscard]] RoleTracker& role() { return role_; }
-  [[nodiscard]] const RoleTracker& role() const { return role_; }
+  [[nodiscard]] RoleTracker& role() { return role_tracker_; }
+  [[nodiscard]] const RoleTracker& role() const { return role_tracker_; }
   // As in etcd, a learner serves only a few kinds of requests.
   [[nodiscard]] bool is_learner() const {
     const Member* own = replica_.raft().membership().find(options_.self);
     return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable);
   }
   [[nodiscard]] Metrics& metrics() { return metrics_; }
-  [[nodiscard]] StreamPump& streams() { return streams_; }
+  [[nodiscard]] StreamPump& streams() { return stream_pump_; }
   [[nodiscard]] Alarms& alarms() { return alarms_; }
   [[nodiscard]] const Alarms& alarms() const { return alarms_; }
 
@@ -73,7 +73,7 @@ class Context {
   [[nodiscard]] Listeners<RulesListener>& rules_listeners() { return rules_listeners_; }
   [[nodiscard]] size_t& held_request_bytes() { return held_request_bytes_; }
   // Unpredictable bytes for keys, salts and ids.
-  [[nodiscard]] std::string secret_bytes(size_t count) const;
+  [[nodiscard]] std::string secure_random_bytes(size_t count) const;
   // Call this first after each entry. Returns true if users or roles changed, or access control was switched on or off.
   bool update_access_rules(const keyspace::Effects& effects);
 
@@ -82,7 +82,7 @@ class Context {
   [[nodiscard]] std::string response() { return response(keyspace().revision()); }
 
   // ---- Leases ----
-  [[nodiscard]] LeaseId choose_lease();
+  [[nodiscard]] LeaseId choose_lease_id();
   // Returns the minimum lease TTL. As in etcd, it is 1.5 election timeouts, rounded up to whole seconds.
   [[nodiscard]] int64_t ttl_seconds_min() const;
 
@@ -92,23 +92,23 @@ class Context {
 
   // ---- Timers and background work ----
   // The total size of the range responses that are being assembled.
-  [[nodiscard]] size_t& range_bytes() { return range_bytes_; }
+  [[nodiscard]] size_t& range_response_bytes() { return range_response_bytes_; }
   [[nodiscard]] Jobs& jobs() { return jobs_; }
   [[nodiscard]] Timers& timers() { return timers_; }
   [[nodiscard]] Listeners<KeyspaceListener>& keyspace_listeners() { return keyspace_listeners_; }
   // Makes the event loop run again at once, so that requests made during turn_end() are flushed.
   void request_turn() { turn_requested_ = true; }
 
-  void on_state_replaced();
+  void before_state_replaced();
   void on_state_loaded();
   void turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const { return timers_.next_deadline(); }
   [[nodiscard]] bool has_work() const {
-    return turn_requested_ || jobs_.has_work() || has_background_work_ || streams_.has_work();
+    return turn_requested_ || jobs_.has_work() || has_background_work_ || stream_pump_.has_work();
   }
 
  private:
-  void notify_if_rules_changed(uint64_t number_before);
+  void notify_if_rules_changed(uint64_t version_before);
 
   ServiceOptions options_;
   node::Replica& replica_;
@@ -116,10 +116,10 @@ class Context {
   Random random_;
   std::string header_prefix_;  // the encoded cluster id and member id
   Metrics metrics_;
-  RoleTracker role_;
+  RoleTracker role_tracker_;
   Jobs jobs_;
   Timers timers_;
-  StreamPump streams_;
+  StreamPump stream_pump_;
   Alarms alarms_;
   Gate gate_{alarms_};
   ReplicaRequests requests_{replica_, clock_, gate_};
@@ -129,7 +129,7 @@ class Context {
   Listeners<RulesListener> rules_listeners_;
   size_t held_request_bytes_ = 0;
 
-  size_t range_bytes_ = 0;
+  size_t range_response_bytes_ = 0;
   bool has_background_work_ = false;
   bool turn_requested_ = false;
   Listeners<KeyspaceListener> keyspace_listeners_;

@@ -46,7 +46,7 @@ class CampaignCall final : public Claims::Owner {
   }
   void on_claim_lost(bool lease_exists) override {
     if (lease_exists) {
-      fail(GrpcCode::kUnknown, kNotElectionLeader);
+      fail(GrpcCode::kUnknown, kNotElectionLeaderMessage);
     } else {
       fail(ErrorId::kLeaseNotFound);
     }
@@ -58,17 +58,17 @@ class CampaignCall final : public Claims::Owner {
     v3electionpb::CampaignRequest request;
     if (!parse(message, request)) return;
     name_ = request.name();
-    claim_ = claims_.make({.name = name_,
-                           .lease = LeaseId(request.lease()),
-                           .value = std::move(*request.mutable_value()),
-                           .replaces_value = true},
-                          *this);
+    claim_id_ = claims_.make({.name = name_,
+                              .lease = LeaseId(request.lease()),
+                              .value = std::move(*request.mutable_value()),
+                              .replaces_value = true},
+                             *this);
   }
-  void on_cancelled() override { claims_.cancel(std::exchange(claim_, 0)); }
+  void on_cancelled() override { claims_.cancel(std::exchange(claim_id_, 0)); }
 
  private:
   Claims& claims_;
-  Claims::Id claim_ = 0;
+  Claims::Id claim_id_ = 0;
   std::string name_;
 };
 
@@ -101,7 +101,7 @@ class ProclaimCall final : public LeaderTxnCall {
     v3electionpb::ProclaimRequest request;
     if (!parse(message, request)) return;
     if (!request.has_leader()) {
-      fail(GrpcCode::kUnknown, kMissingLeaderKey);
+      fail(GrpcCode::kUnknown, kMissingLeaderKeyMessage);
       return;
     }
     const v3electionpb::LeaderKey& leader = request.leader();
@@ -112,7 +112,7 @@ class ProclaimCall final : public LeaderTxnCall {
     if (reply.error != ErrorId::kNone) {
       fail(reply.error);
     } else if (!response.ParseFromString(reply.body) || !response.succeeded()) {
-      fail(GrpcCode::kUnknown, kNotElectionLeader);
+      fail(GrpcCode::kUnknown, kNotElectionLeaderMessage);
     } else {
       answer(context().response(reply.revision));
     }
@@ -128,7 +128,7 @@ class ResignCall final : public LeaderTxnCall {
     v3electionpb::ResignRequest request;
     if (!parse(message, request)) return;
     if (!request.has_leader()) {
-      fail(GrpcCode::kUnknown, kMissingLeaderKey);
+      fail(GrpcCode::kUnknown, kMissingLeaderKeyMessage);
       return;
     }
     write_txn(layers::encode_release(request.leader().key(), Revision(request.leader().rev())));
@@ -143,15 +143,15 @@ class ResignCall final : public LeaderTxnCall {
   }
 };
 
-class LeaderCall final : public UnaryCall, public RangeWork::Owner {
+class LeaderCall final : public UnaryCall, public RangeReadJob::Owner {
  public:
   LeaderCall(Context& context, net::ServerCall& wire)
-      : UnaryCall(context, wire, Method::kLeader), work_(context, *this) {}
+      : UnaryCall(context, wire, Method::kLeader), range_job_(context, *this) {}
 
   void on_range(std::vector<std::string> pieces, Revision revision) override {
     const std::optional<std::string> key = extract_leader_key(pieces);
     if (!key) {
-      fail(GrpcCode::kUnknown, kNoElectionLeader);
+      fail(GrpcCode::kUnknown, kNoElectionLeaderMessage);
       return;
     }
     std::string response = context().response(revision);
@@ -168,24 +168,24 @@ class LeaderCall final : public UnaryCall, public RangeWork::Owner {
     prefix_end_ = layers::claim_prefix_end(prefix_);
     read();
   }
-  void on_state_readable() override { work_.start(layers::oldest_claim(prefix_, prefix_end_)); }
+  void on_state_readable() override { range_job_.start(layers::oldest_claim_request(prefix_, prefix_end_)); }
   void on_closed() override {
-    work_.stop();
+    range_job_.stop();
     UnaryCall::on_closed();
   }
 
  private:
   std::string prefix_;
   std::string prefix_end_;
-  RangeWork work_;
+  RangeReadJob range_job_;
 };
 
 // Streams each leader and each value that it proclaims. It finds the oldest claim, watches that key until it is
 // deleted, and repeats. As in etcd, a slow client may miss short-lived leaders.
-class ObserveCall final : public StreamCall, public StreamOwner, public KeyspaceListener, public RangeWork::Owner {
+class ObserveCall final : public StreamCall, public StreamOwner, public KeyspaceListener, public RangeReadJob::Owner {
  public:
   ObserveCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kObserve), work_(context, *this) {
+      : StreamCall(context, wire, Method::kObserve), range_job_(context, *this) {
     context.keyspace_listeners().add(*this);
   }
 
@@ -201,7 +201,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     request_id_ = context().requests().register_waiter(*this);
     context().requests().read(request_id_);
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open() && prefix_.empty()) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_drained() override {
@@ -215,7 +215,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     request_id_ = 0;
     fail(error);
   }
-  void on_state_replaced() override {
+  void before_state_replaced() override {
     if (is_open()) fail(ErrorId::kLeaderChanged);
   }
 
@@ -246,7 +246,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
  protected:
   void on_closed() override {
     context().requests().forget(std::exchange(request_id_, 0));
-    work_.stop();
+    range_job_.stop();
     unwatch();
     context().keyspace_listeners().remove(*this);
     StreamCall::on_closed();
@@ -256,17 +256,17 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
   // Finds the current leader. The local state is recent enough, because it includes every event seen so far.
   void find_leader() {
     unwatch();
-    work_.start(layers::oldest_claim(prefix_, prefix_end_));
+    range_job_.start(layers::oldest_claim_request(prefix_, prefix_end_));
   }
 
   // Watches for changes after `revision`: to the leader's key, or to all claims if `key` is empty.
   void watch(const std::string& key, Revision revision) {
     unwatch();
-    key_ = key;
-    stream_.emplace(context().keyspace().watches());
+    leader_key_ = key;
+    stream_.emplace(context().keyspace().watch_hub());
     context().streams().add(*stream_, *this);
-    stream_->create({.key = key_.empty() ? prefix_ : key_,
-                     .range_end = key_.empty() ? prefix_end_ : std::string_view(),
+    stream_->create({.key = leader_key_.empty() ? prefix_ : leader_key_,
+                     .range_end = leader_key_.empty() ? prefix_end_ : std::string_view(),
                      .start_revision = revision.value() + 1});
   }
 
@@ -292,7 +292,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
       return false;
     }
     for (const mvccpb::Event& event : watched.events()) {
-      if (key_.empty()) {
+      if (leader_key_.empty()) {
         if (event.type() != mvccpb::Event::PUT) continue;
         const Revision revision(event.kv().mod_revision());
         send_leader(event.kv().SerializeAsString(), revision);
@@ -308,11 +308,11 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     return true;
   }
 
-  RangeWork work_;
+  RangeReadJob range_job_;
   node::RequestId request_id_ = 0;
   std::string prefix_;
   std::string prefix_end_;
-  std::string key_;  // the leader's key; empty if there is no leader
+  std::string leader_key_;  // the leader's key; empty if there is no leader
   std::optional<keyspace::WatchStream> stream_;
 };
 

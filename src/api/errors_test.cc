@@ -223,14 +223,14 @@ TEST_F(ErrorsTest, WithoutALeader) {
     return call->outcome();
   };
   EXPECT_EQ(outcome_at("/etcdserverpb.Maintenance/MoveLeader", "targetID: 1", false), "9 etcdserver: not leader");
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   three.advance(5s);
   EXPECT_EQ(outcome_at("/etcdserverpb.KV/Put", "key: 'a'", true), "14 etcdserver: no leader");
   EXPECT_EQ(outcome_at("/etcdserverpb.Watch/Watch", "create_request { key: 'a' }", true), "14 etcdserver: no leader");
   EXPECT_EQ(outcome_at("/etcdserverpb.KV/Put", "key: 'a'", false), "14 etcdserver: no leader");
   // A partitioned leader accepts the write and cannot know its outcome.
   const uint64_t leader = three.leader();
-  three.server(leader).cut_off = true;
+  three.server(leader).is_partitioned = true;
   auto call = three.open("/etcdserverpb.KV/Put", leader);
   call->send_request(encode("/etcdserverpb.KV/Put", "key: 'a'"));
   three.advance(10s);
@@ -254,7 +254,7 @@ TEST_F(ErrorsTest, OfMembersThatAreNotReady) {
   EXPECT_EQ(outcome_at_leader("/etcdserverpb.Cluster/MemberAdd", "peerURLs: 'http://n5:2380' isLearner: true"),
             "9 etcdserver: too many learner members in cluster");
   const uint64_t away = leader == 3 ? 2 : 3;
-  three.server(away).cut_off = true;
+  three.server(away).is_partitioned = true;
   three.advance(3s);
   EXPECT_EQ(outcome_at_leader("/etcdserverpb.Cluster/MemberRemove", "ID: " + std::to_string(6 - leader - away)),
             "14 etcdserver: unhealthy cluster");
@@ -275,7 +275,7 @@ TEST_F(ErrorsTest, OfAStateThatIsReplaced) {
   auto watch = cluster_.open(path);
   watch->send_request(encode(path, "create_request { key: 'a' }"));
   cluster_.settle();
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_EQ(watch->outcome(), "14 etcdserver: leader changed");
 }
 
@@ -312,7 +312,7 @@ TEST_F(ErrorsTest, TooManyRequests) {
   options.replica.writes_pending_max = 2;
   Cluster cluster(options);
   cluster.elect();
-  cluster.server().disk_stopped = true;
+  cluster.server().is_disk_stalled = true;
   std::vector<std::unique_ptr<testing::FakeCall>> calls;
   for (int i = 0; i < 3; ++i) {
     calls.push_back(cluster.open("/etcdserverpb.KV/Put"));

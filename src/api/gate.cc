@@ -17,7 +17,7 @@ using keyspace::ErrorId;
 constexpr uint32_t kRetriesMax = 3;
 
 // HTTP's schemes are not case-sensitive.
-bool take_scheme(std::string_view& credentials, std::string_view scheme) {
+bool strip_auth_scheme(std::string_view& credentials, std::string_view scheme) {
   const auto lower = [](unsigned char c) { return std::tolower(c); };
   if (!std::ranges::equal(credentials.substr(0, scheme.size()), scheme, {}, lower)) return false;
   credentials.remove_prefix(std::min(credentials.find_first_not_of(' ', scheme.size()), credentials.size()));
@@ -35,9 +35,9 @@ Caller caller_by_password(std::string_view encoded) {
 
 // Until access control is first enabled this changes nothing, so servers of earlier builds can read the command.
 void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
-  header.rules = is_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
-  header.user = lease_keys_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
-  header.lease_keys = lease_keys_;
+  header.rules_version = is_access_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
+  header.user = lease_key_ranges_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
+  header.lease_keys = lease_key_ranges_;
 }
 
 // ---- State changes ----
@@ -51,7 +51,7 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
   bool changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
     changed |= rules_.on_record(keyspace.tables(), record.key);
-    if (record.deleted && record.key.starts_with(keyspace::kTokenKeyRecords)) tokens_.clear();
+    if (record.deleted && record.key.starts_with(keyspace::kTokenKeyRecordPrefix)) tokens_.clear();
   }
   return changed;
 }
@@ -60,12 +60,12 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
 
 Caller Gate::identify(const net::ServerCall& wire) const {
   const net::ClientIdentity identity = wire.identity();
-  if (identity.is_local) return {.kind = Caller::Kind::kVerifiedUser, .user = access::kLocalUser};
+  if (identity.is_local) return {.kind = Caller::Kind::kVerifiedUser, .user = access::kAdminSocketUser};
   std::string_view token = wire.header("token");
   if (token.empty()) {
     token = wire.header("authorization");
-    if (take_scheme(token, "basic ")) return caller_by_password(token);
-    take_scheme(token, "bearer ");
+    if (strip_auth_scheme(token, "basic ")) return caller_by_password(token);
+    strip_auth_scheme(token, "bearer ");
   }
   if (!token.empty()) return tokens_.caller_of(token);
   // Servers may be named like users, and a server called root must not be root.
@@ -119,7 +119,7 @@ Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const 
   // Our own services build these commands, and they may write reserved keys.
   if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
     quota_class = QuotaClass::kCoordination;
-  } else if (writes_reserved(keyspace, proposal.kind, proposal.canonical)) {
+  } else if (writes_reserved_keys(keyspace, proposal.kind, proposal.canonical)) {
     return std::unexpected(ErrorId::kReservedKeys);
   }
   const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, quota_class);
@@ -127,9 +127,9 @@ Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const 
   return Permit();
 }
 
-Permit Gate::admit_decision() const {
+Permit Gate::admit_server_decision() const {
   Permit permit;
-  permit.is_checked_ = true;
+  permit.is_access_checked_ = true;
   permit.rules_ = rules_.version();
   return permit;
 }
@@ -137,11 +137,12 @@ Permit Gate::admit_decision() const {
 Gate::Admission Gate::permit_for(const access::Check& check, uint32_t retries) const {
   if (!check.allows()) return std::unexpected(check.error());
   if (retries > kRetriesMax) return std::unexpected(ErrorId::kAuthOldRevision);
-  Permit permit = admit_decision();
+  Permit permit = admit_server_decision();
   if (check.rights() != nullptr) permit.user_ = check.rights()->user;
   // The first attempt includes only the ranges that cover the lease's current keys, which keeps the entry small. A
   // retry includes all of the caller's ranges, so that the caller's concurrent puts cannot make it fail again.
-  if (check.lease_keys()) permit.lease_keys_ = (retries == 0 ? *check.lease_keys() : check.rights()->writable).encode();
+  if (check.lease_keys())
+    permit.lease_key_ranges_ = (retries == 0 ? *check.lease_keys() : check.rights()->writable).encode();
   return permit;
 }
 

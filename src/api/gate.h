@@ -27,7 +27,7 @@ class Permit {
   [[nodiscard]] static Permit of_cluster() { return Permit(); }
 
   // A checked command fails with kAuthOldRevision if a permission is revoked before the command is applied.
-  [[nodiscard]] bool is_checked() const { return is_checked_; }
+  [[nodiscard]] bool is_access_checked() const { return is_access_checked_; }
   // Adds the conditions that the state machine must confirm. `rules` is the current version of the access rules. This
   // permit must outlive the header.
   void stamp(keyspace::CommandHeader& header, uint64_t rules) const;
@@ -36,10 +36,10 @@ class Permit {
   friend class Gate;
   Permit() = default;
 
-  bool is_checked_ = false;
+  bool is_access_checked_ = false;
   uint64_t rules_ = 0;
   access::UserId user_ = 0;
-  std::optional<std::string> lease_keys_;
+  std::optional<std::string> lease_key_ranges_;
 };
 
 // A command that is submitted to the gate.
@@ -77,7 +77,7 @@ class Gate {
   // Admits a command that only releases what its caller holds, which needs no permission.
   [[nodiscard]] Admission admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal);
   // Admits a command that the server itself derived from the current access rules, such as a task assignment.
-  [[nodiscard]] Permit admit_decision() const;
+  [[nodiscard]] Permit admit_server_decision() const;
 
  private:
   [[nodiscard]] Admission permit_for(const access::Check& check, uint32_t retries) const;

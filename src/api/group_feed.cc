@@ -33,7 +33,7 @@ void append_members(ByteView range_response, ByteView prefix,
   etcdserverpb::RangeResponse range;
   ASSERT(range.ParseFromArray(range_response.data(), static_cast<int>(range_response.size())));
   for (const mvccpb::KeyValue& key : range.kvs()) {
-    if (key.lease() != 0 && layers::is_child(prefix, key.key())) *members.Add() = member_of(key, prefix);
+    if (key.lease() != 0 && layers::is_direct_child(prefix, key.key())) *members.Add() = member_of(key, prefix);
   }
 }
 
@@ -45,7 +45,7 @@ bool GroupChanges::is_empty(const v1::GroupChange& message) {
 
 void GroupChanges::add(const mvccpb::Event& event) {
   const mvccpb::KeyValue& key = event.kv();
-  if (!layers::is_child(prefix_, key.key())) return;
+  if (!layers::is_direct_child(prefix_, key.key())) return;
   if (key.mod_revision() != revision_) end_revision();
   revision_ = key.mod_revision();
   const int64_t before = event.prev_kv().lease();
@@ -65,10 +65,10 @@ void GroupChanges::add(const mvccpb::Event& event) {
 void GroupChanges::end_revision() {
   const auto is_named = [this](const auto& change) { return mentioned_members_.contains(change.second.name()); };
   if (std::ranges::any_of(revision_changes_, is_named)) close(last_revision_);
-  if (bytes_ >= kMessageBytesMax) close(last_revision_);
+  if (message_bytes_ >= kMessageBytesMax) close(last_revision_);
   for (auto& [what, member] : revision_changes_) {
     mentioned_members_.insert(member.name());
-    bytes_ += member.ByteSizeLong();
+    message_bytes_ += member.ByteSizeLong();
     auto& members = what == Kind::kJoined    ? *message_.mutable_joined()
                     : what == Kind::kChanged ? *message_.mutable_changed()
                                              : *message_.mutable_left();
@@ -82,7 +82,7 @@ void GroupChanges::close(int64_t number) {
   message_.set_number(number);
   complete_messages_.push_back(std::exchange(message_, {}));
   mentioned_members_.clear();
-  bytes_ = 0;
+  message_bytes_ = 0;
 }
 
 std::vector<v1::GroupChange> GroupChanges::take(int64_t number) {
@@ -98,7 +98,7 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
   Feed(Context& context, const std::string& group)
       : context_(context),
         prefix_(layers::claim_prefix(group)),
-        stream_(context.keyspace().watches()),
+        stream_(context.keyspace().watch_hub()),
         changes_(prefix_) {
     context_.streams().add(stream_, *this);
     const std::string end = layers::claim_prefix_end(prefix_);
@@ -160,7 +160,7 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
       has_ended_ = true;
       return;
     }
-    view_number_ = response.revision.value();
+    last_read_revision_ = response.revision.value();
     for (const mvccpb::Event& event : message.events()) changes_.add(event);
     if (message.events().empty() && !joining_watchers_.empty()) subscribe_joining_watchers();
   }
@@ -168,13 +168,13 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
     notify(context_.now());
     for (GroupWatcher* const watcher : std::exchange(joining_watchers_, {})) {
       watchers_.add(*watcher);
-      watcher->on_joined_feed(view_number_);
+      watcher->on_joined_feed(last_read_revision_);
     }
   }
   void notify(Instant now) {
     if (changes_.empty()) return;
     next_send_at_ = now + kBatchInterval;
-    for (const v1::GroupChange& change : changes_.take(view_number_)) {
+    for (const v1::GroupChange& change : changes_.take(last_read_revision_)) {
       const std::string message = change.SerializeAsString();
       watchers_.notify([&](GroupWatcher& watcher) { watcher.on_change(message, change.number()); });
     }
@@ -184,8 +184,8 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
   const std::string prefix_;
   keyspace::WatchStream stream_;
   GroupChanges changes_;
-  int64_t view_number_ = 0;  // all events up to this revision have been read from the watch
-  Instant next_send_at_{};   // the earliest time for the next message
+  int64_t last_read_revision_ = 0;  // all events up to this revision have been read from the watch
+  Instant next_send_at_{};          // the earliest time for the next message
   bool has_ended_ = false;
   std::vector<GroupWatcher*> joining_watchers_;
   Listeners<GroupWatcher> watchers_;
@@ -223,7 +223,7 @@ void GroupFeeds::turn_end() {
   }
 }
 
-void GroupFeeds::on_state_replaced() {
+void GroupFeeds::before_state_replaced() {
   for (const auto& [group, feed] : feeds_) feed->end();
   feeds_.clear();
   groups_to_check_.clear();

@@ -43,7 +43,7 @@ class GroupChanges {
   std::vector<v1::GroupChange> complete_messages_;
   v1::GroupChange message_;
   std::set<std::string> mentioned_members_;  // the members that message_ mentions
-  size_t bytes_ = 0;                         // the approximate size of message_
+  size_t message_bytes_ = 0;                 // the approximate size of message_
   int64_t last_revision_ = 0;                // the newest revision in message_
   int64_t revision_ = 0;                     // the revision whose events are being added
   std::vector<std::pair<Kind, v1::GroupMember>> revision_changes_;
@@ -77,7 +77,7 @@ class GroupFeeds final : public KeyspaceListener {
   [[nodiscard]] size_t watchers() const { return watchers_; }
   // Destroys the feeds that have no watchers left.
   void turn_end();
-  void on_state_replaced() override;
+  void before_state_replaced() override;
 
  private:
   class Feed;

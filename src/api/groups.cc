@@ -24,7 +24,7 @@ using keyspace::GrpcCode;
 constexpr uint32_t kViewMembersMax = 10'000;
 constexpr uint32_t kDefaultPageSize = 1000;
 // Limits the changes buffered for a watcher during its initial read. On overflow the read starts again.
-constexpr size_t kWaitingBytesMax = kStreamBytesQueuedMax;
+constexpr size_t kBufferedChangeBytesMax = kStreamBytesQueuedMax;
 // If replaying the history would take more than this, the watcher gets the full member list instead.
 constexpr size_t kHistoryBytesMax = size_t{4} << 20;
 // A page ends early at this size, because gRPC clients accept only 4 MiB by default.
@@ -40,17 +40,17 @@ std::optional<std::string_view> validate_group_name(const std::string& group) {
 
 v1::Error read_error(ErrorId error) {
   if (error == ErrorId::kCompacted) {
-    return session_error(GrpcCode::kOutOfRange, "COMPACTED",
-                         "that revision has been compacted: start again at the first page");
+    return native_error(GrpcCode::kOutOfRange, "COMPACTED",
+                        "that revision has been compacted: start again at the first page");
   }
   if (error == ErrorId::kFutureRevision) {
-    return session_error(GrpcCode::kOutOfRange, "PLACE_UNKNOWN", "the cluster has not reached that revision");
+    return native_error(GrpcCode::kOutOfRange, "PLACE_UNKNOWN", "the cluster has not reached that revision");
   }
-  return session_error(error);
+  return native_error(error);
 }
 
 // Reads a group's members at one pinned revision, in slices.
-class MembersRead {
+class MemberReader {
  public:
   [[nodiscard]] ErrorId begin(Context& context, const std::string& group, const std::string& after, int64_t number) {
     prefix_ = layers::claim_prefix(group);
@@ -99,17 +99,17 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
     answer(view_.SerializeAsString());
     return true;
   }
-  void on_state_replaced() override { fail(session_error(ErrorId::kLeaderChanged)); }
+  void before_state_replaced() override { fail(native_error(ErrorId::kLeaderChanged)); }
 
  protected:
   void on_request(ByteView message) override {
     if (!request_.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
-      fail(session_error(ErrorId::kMalformed));
+      fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request_.group())) {
-      fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request_.count() > kViewMembersMax || request_.number() < 0) {
-      fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
-                         "at most 10,000 members fit into one page, and the number must not be negative"));
+      fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+                        "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
       page_size_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
       read();
@@ -125,9 +125,9 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
       return;
     }
     context().keyspace_listeners().add(*this);
-    if (!run(context().jobs().read_units())) context().jobs().start(*this);
+    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
   }
-  void refused(ErrorId error) override { fail(session_error(error)); }
+  void refused(ErrorId error) override { fail(native_error(error)); }
   void on_closed() override {
     context().jobs().stop(*this);
     context().keyspace_listeners().remove(*this);
@@ -142,7 +142,7 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
   v1::ViewGroup request_;
   int page_size_ = 0;
   v1::GroupView view_;
-  std::optional<MembersRead> read_;
+  std::optional<MemberReader> read_;
 };
 
 // Sends the full member list, or the history since the client's revision, and then live changes. A slow client is
@@ -158,13 +158,13 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     if (!is_open() || stage_ != Stage::kAwaitingRequest) return;
     v1::WatchGroup request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
-      fail(session_error(ErrorId::kMalformed));
+      fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request.group())) {
-      fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     } else if (request.number() < 0) {
-      fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the number must not be negative"));
+      fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the number must not be negative"));
     } else if (feeds_.watchers() >= kWatchStreamsMax) {
-      fail(session_error(ErrorId::kTooManyRequests));
+      fail(native_error(ErrorId::kTooManyRequests));
     } else {
       group_ = request.group();
       last_sent_revision_ = request.number();
@@ -173,7 +173,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       context().requests().read(read_request_id_);
     }
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open() && stage_ == Stage::kAwaitingRequest)
       fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
@@ -183,7 +183,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
   void on_refused(node::RequestId, ErrorId error) override {
     read_request_id_ = 0;
-    fail(session_error(error));
+    fail(native_error(error));
   }
 
   // ---- GroupWatcher ----
@@ -207,7 +207,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     } else if (!has_overflowed_) {
       buffered_bytes_ += message.size();
       buffered_changes_.emplace_back(message, number);
-      if (buffered_bytes_ <= kWaitingBytesMax) return;
+      if (buffered_bytes_ <= kBufferedChangeBytesMax) return;
       REACHED(group_watcher_outrun);
       has_overflowed_ = true;
       drop_buffered_changes();
@@ -226,9 +226,9 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   bool run(uint32_t& units) override {
     while (units > 0) {
       if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
-      const bool done = members_read_->step(units, *pending_change_.mutable_joined());
+      const bool done = member_reader_->step(units, *pending_change_.mutable_joined());
       if (done) {
-        members_read_.reset();
+        member_reader_.reset();
         send_part(false);
         start_streaming_changes();
         return true;
@@ -241,7 +241,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   // ---- Replaying the history ----
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
-    while (wire().queued_bytes() < kStreamBytesQueuedMax && history_->next(units, response)) {
+    while (wire().queued_bytes() < kStreamBytesQueuedMax && history_watch_->next(units, response)) {
       etcdserverpb::WatchResponse message;
       ASSERT(message.ParseFromString(response.body));
       history_bytes_ += response.body.size();
@@ -267,7 +267,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
       }
       if (units == 0) return true;
     }
-    return history_->has_more() && units == 0;
+    return history_watch_->has_more() && units == 0;
   }
 
  protected:
@@ -277,7 +277,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     slow_reader_timeout_.stop();
     leave();
     end_history();
-    members_read_.reset();
+    member_reader_.reset();
     StreamCall::on_closed();
   }
 
@@ -312,8 +312,8 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
 
   void read_all_members() {
     stage_ = Stage::kSendingMembers;
-    members_read_.emplace();
-    const ErrorId error = members_read_->begin(context(), group_, {}, feed_start_revision_);
+    member_reader_.emplace();
+    const ErrorId error = member_reader_->begin(context(), group_, {}, feed_start_revision_);
     if (error != ErrorId::kNone) {
       fail(ErrorId::kLeaderChanged);  // the revision was compacted; this error makes the client retry
       return;
@@ -335,17 +335,18 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     const std::string end = layers::claim_prefix_end(prefix);
     changes_.emplace(prefix);
     history_bytes_ = 0;
-    history_.emplace(context().keyspace().watches());
-    context().streams().add(*history_, *this);
-    history_->create({.key = prefix, .range_end = end, .start_revision = last_sent_revision_ + 1, .prev_kv = true});
-    history_->request_progress();
+    history_watch_.emplace(context().keyspace().watch_hub());
+    context().streams().add(*history_watch_, *this);
+    history_watch_->create(
+        {.key = prefix, .range_end = end, .start_revision = last_sent_revision_ + 1, .prev_kv = true});
+    history_watch_->request_progress();
     context().streams().wake(*this);
     slow_reader_timeout_.begin();
   }
   void end_history() {
-    if (!history_) return;
-    context().streams().remove(*history_);
-    history_.reset();
+    if (!history_watch_) return;
+    context().streams().remove(*history_watch_);
+    history_watch_.reset();
     changes_.reset();
   }
 
@@ -376,9 +377,9 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   std::deque<std::pair<std::string, int64_t>> buffered_changes_;  // live changes buffered during the initial read
   size_t buffered_bytes_ = 0;
   bool has_overflowed_ = false;  // the buffer of live changes overflowed
-  std::optional<MembersRead> members_read_;
+  std::optional<MemberReader> member_reader_;
   v1::GroupChange pending_change_;
-  std::optional<keyspace::WatchStream> history_;
+  std::optional<keyspace::WatchStream> history_watch_;
   std::optional<GroupChanges> changes_;
   size_t history_bytes_ = 0;  // the amount of history replayed so far
   SlowReaderTimeout slow_reader_timeout_;

@@ -21,13 +21,13 @@ class GroupsTest : public ::testing::Test {
     request.mutable_join()->set_group("web");
     request.mutable_join()->set_member(member);
     request.mutable_join()->set_value(value);
-    return calls_.operate("Groups/Join", request)->outcome();
+    return calls_.send_operation("Groups/Join", request)->outcome();
   }
   std::string leave(const std::string& member) {
     v1::LeaveRequest request;
     request.mutable_leave()->set_group("web");
     request.mutable_leave()->set_member(member);
-    return calls_.operate("Groups/Leave", request)->outcome();
+    return calls_.send_operation("Groups/Leave", request)->outcome();
   }
   std::unique_ptr<FakeCall> view(const std::string& after = "", uint32_t count = 0, int64_t number = 0) {
     v1::ViewGroup request;
@@ -58,7 +58,7 @@ class GroupsTest : public ::testing::Test {
   std::string received_changes(FakeCall& call) {
     cluster_.advance(50ms);
     std::string out;
-    for (size_t& at = read_[&call]; at < call.sent.size(); ++at) {
+    for (size_t& at = responses_read_[&call]; at < call.sent.size(); ++at) {
       if (!out.empty()) out += "; ";
       out += describe(call.answer<v1::GroupChange>(at));
     }
@@ -67,7 +67,7 @@ class GroupsTest : public ::testing::Test {
 
   Cluster cluster_;
   UnaryClient calls_{cluster_, 7};
-  std::map<const FakeCall*, size_t> read_;
+  std::map<const FakeCall*, size_t> responses_read_;
 };
 
 TEST_F(GroupsTest, AViewHasTheMembersOfOneNumber) {
@@ -109,7 +109,7 @@ TEST_F(GroupsTest, WatchersAreToldTheWholeAndThenEachChange) {
   v1::JoinRequest request;
   request.mutable_join()->set_group("web");
   request.mutable_join()->set_member("w2");
-  EXPECT_EQ(other.operate("Groups/Join", request)->outcome(), "OK");
+  EXPECT_EQ(other.send_operation("Groups/Join", request)->outcome(), "OK");
   EXPECT_EQ(received_changes(*first), "6 -w2 +w2=") << "a new session under a name";
   EXPECT_EQ(received_changes(*second), "6 -w2 +w2=");
 }
@@ -158,7 +158,7 @@ TEST_F(GroupsTest, AJoinThatWaitsIsAnsweredWhenTheNameIsFree) {
   request.mutable_join()->set_group("web");
   request.mutable_join()->set_member("w1");
   request.mutable_join()->set_if_free(true);
-  const auto waits = other.operate("Groups/Join", request);
+  const auto waits = other.send_operation("Groups/Join", request);
   EXPECT_FALSE(waits->status);
   EXPECT_EQ(leave("w1"), "OK");
   cluster_.settle();

@@ -61,7 +61,7 @@ class HealthWatchCall final : public StreamCall {
       context().role().listeners().add(role_listener_);
     }
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_refused(node::RequestId, ErrorId) override {}
@@ -120,7 +120,7 @@ class ReflectionCall final : public StreamCall {
     *response.mutable_original_request() = std::move(request);
     wire().send(response.SerializeAsString());
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open()) finish({});
   }
   void on_refused(node::RequestId, ErrorId) override {}

@@ -34,9 +34,9 @@ class Call::HeldRequests final : public Waiter {
   Call& call_;
   std::deque<std::string> requests_;
   size_t bytes_ = 0;
-  size_t covered_by_read_round_ = 0;  // the number of requests that arrived before the last read round began
+  size_t requests_before_read_round_ = 0;  // the number of requests that arrived before the last read round began
   node::RequestId read_request_id_ = 0;
-  Logins::WaitId password_check_ = 0;
+  Logins::WaitId password_wait_id_ = 0;
   bool is_half_closed_ = false;
 };
 

@@ -13,21 +13,21 @@
 namespace conclave::api {
 namespace {
 
-constexpr std::string_view kJson = "application/json";
+constexpr std::string_view kJsonContentType = "application/json";
 // The content type of Prometheus' text format.
-constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
+constexpr std::string_view kMetricsContentType = "text/plain; version=0.0.4; charset=utf-8";
 
 // etcd reports a missing leader with this text.
-constexpr std::string_view kNoLeader = "RAFT NO LEADER";
+constexpr std::string_view kNoLeaderReason = "RAFT NO LEADER";
 
 // Returns whether a probe was refused because too many are pending, which does not mean that the server is unhealthy.
 bool is_overload(std::string_view reason) {
   return reason.ends_with(error_text(keyspace::ErrorId::kTooManyRequests));
 }
 
-net::HttpResponse health(bool healthy, std::string_view reason) {
+net::HttpResponse health_response(bool healthy, std::string_view reason) {
   return {.status = healthy ? 200 : 503,
-          .content_type = std::string(kJson),
+          .content_type = std::string(kJsonContentType),
           .body = fmt::format(R"({{"health":"{}","reason":"{}"}})", healthy, reason),
           .retry_after = is_overload(reason) ? net::kRetryAfter : Duration::zero()};
 }
@@ -125,10 +125,10 @@ Http::~Http() = default;
 
 void Http::probe_health(std::function<void(bool healthy, std::string_view reason)> done) {
   if (!context_.role().has_leader()) {
-    done(false, kNoLeader);
+    done(false, kNoLeaderReason);
     return;
   }
-  if (probes_.size() >= kHttpReadsMax) {
+  if (probes_.size() >= kHealthProbesMax) {
     done(false, error_text(keyspace::ErrorId::kTooManyRequests));
     return;
   }
@@ -153,22 +153,22 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
     // Liveness does not depend on other servers.
     answer(response_for_checks({{.name = "serializable_read"}}, *live_check, query));
   } else if (path == "/version") {
-    answer({.content_type = std::string(kJson),
+    answer({.content_type = std::string(kJsonContentType),
             .body = fmt::format(R"({{"etcdserver":"{0}","etcdcluster":"{1}","storage":"{1}"}})",
                                 context_.options().version, context_.options().cluster_version())});
   } else if (path == "/metrics") {
-    answer({.content_type = std::string(kMetricsType), .body = metrics_text(context_, sessions_)});
+    answer({.content_type = std::string(kMetricsContentType), .body = metrics_text(context_, sessions_)});
   } else if (path == "/health") {
     auto notify = [this, answer = std::move(answer)](bool healthy, std::string_view reason) {
       ++(healthy ? context_.metrics().health_successes : context_.metrics().health_failures);
-      answer(health(healthy, reason));
+      answer(health_response(healthy, reason));
     };
     // Check in the same order as etcd: alarms, then the leader, then a read.
     const std::string alarm = first_alarm_not_excluded(context_.alarms(), query);
     if (!alarm.empty() || query_has(query, "serializable", "true")) {
       notify(alarm.empty(), alarm);
     } else if (!context_.role().has_leader()) {
-      notify(false, kNoLeader);
+      notify(false, kNoLeaderReason);
     } else {
       probe_health([notify = std::move(notify)](bool healthy, std::string_view reason) {
         notify(healthy, healthy ? "" : fmt::format("RANGE ERROR:{}", reason));

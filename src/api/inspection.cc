@@ -30,7 +30,7 @@ constexpr std::string_view kNotHeldReason = "NOT_HELD";
 constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
 
 v1::Error no_such_session() {
-  return session_error(GrpcCode::kNotFound, kSessionExpiredReason, "the session does not exist or has ended");
+  return native_error(GrpcCode::kNotFound, kSessionExpiredReason, "the session does not exist or has ended");
 }
 
 // ---- Sessions ----
@@ -52,7 +52,7 @@ class DescribeSessionCall final : public InspectionCall {
     if (!description_) {
       description_ = layers::describe_session(view(), session_);
       if (description_) {
-        request_lease_time(LeaseId(static_cast<int64_t>(session_.value())));
+        request_lease_ttl(LeaseId(static_cast<int64_t>(session_.value())));
       } else {
         fail(no_such_session());
       }
@@ -66,7 +66,7 @@ class DescribeSessionCall final : public InspectionCall {
     }
     return false;
   }
-  void on_lease_time(int64_t left_ms) override {
+  void on_lease_ttl(int64_t left_ms) override {
     description_->set_remaining_ms(left_ms);
     begin();
   }
@@ -88,7 +88,7 @@ class ListSessionsCall final : public InspectionCall {
     if (!check(request.after() >= 0, "a session id must be positive")) return;
     if (!check(request.count() <= layers::kListedSessionsMax, "at most 1,000 sessions fit into one page")) return;
     after_ = SessionId(static_cast<uint64_t>(request.after()));
-    count_ = static_cast<int>(request.count() == 0 ? layers::kListedSessionsMax : request.count());
+    page_size_ = static_cast<int>(request.count() == 0 ? layers::kListedSessionsMax : request.count());
     read();
   }
   bool run_step(uint32_t& units) override {
@@ -100,7 +100,7 @@ class ListSessionsCall final : public InspectionCall {
       std::optional<v1::SessionDescription> session = layers::describe_session(view(), at->first);
       if (!session) continue;  // the session has ended and is still being removed
       if (!check_caller().require_read_lease(at->second.lease).allows()) continue;
-      if (list_.sessions_size() == count_) {
+      if (list_.sessions_size() == page_size_) {
         list_.set_more(true);
         break;
       }
@@ -113,7 +113,7 @@ class ListSessionsCall final : public InspectionCall {
 
  private:
   SessionId after_;
-  int count_ = 0;
+  int page_size_ = 0;
   v1::SessionList list_;
 };
 
@@ -148,7 +148,7 @@ class KillSessionCall final : public InspectionCall {
   }
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {
-      fail(session_error(reply.error));
+      fail(native_error(reply.error));
     } else {
       log_forced_action(
           {.event = "session_killed", .name = fmt::format("{} {}", session_, description_), .reason = reason_});
@@ -166,7 +166,7 @@ class KillSessionCall final : public InspectionCall {
 
 // The base of calls whose request names one lock or election.
 template <class Request>
-class NameCall : public InspectionCall {
+class NamedResourceCall : public InspectionCall {
  public:
   using InspectionCall::InspectionCall;
 
@@ -182,9 +182,9 @@ class NameCall : public InspectionCall {
   Request request_;
 };
 
-class ValidateLockCall final : public NameCall<v1::ValidateLock> {
+class ValidateLockCall final : public NamedResourceCall<v1::ValidateLock> {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
  protected:
   bool run_step(uint32_t&) override {
@@ -193,9 +193,9 @@ class ValidateLockCall final : public NameCall<v1::ValidateLock> {
   }
 };
 
-class LeaderOfElectionCall final : public NameCall<v1::GetLeader> {
+class LeaderOfElectionCall final : public NamedResourceCall<v1::GetLeader> {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
  protected:
   bool run_step(uint32_t&) override {
@@ -204,9 +204,9 @@ class LeaderOfElectionCall final : public NameCall<v1::GetLeader> {
   }
 };
 
-class DescribeLockCall final : public NameCall<v1::DescribeLock> {
+class DescribeLockCall final : public NamedResourceCall<v1::DescribeLock> {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
  protected:
   bool run_step(uint32_t& units) override {
@@ -224,23 +224,23 @@ class DescribeLockCall final : public NameCall<v1::DescribeLock> {
   std::optional<layers::ClaimScan> scan_;
 };
 
-class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
+class DescribeElectionCall final : public NamedResourceCall<v1::DescribeElection> {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
  protected:
   bool run_step(uint32_t& units) override {
     if (!claim_scan_) {
       claim_scan_.emplace(request().name());
-      candidates_.emplace(request().name());
+      candidate_scan_.emplace(request().name());
     }
     while (units > 0) {
       spend_budget(units, kKeysPerStep);
       if (!has_scanned_claims_) {
         has_scanned_claims_ = claim_scan_->step(view(), kKeysPerStep);
-      } else if (candidates_->step(view(), kKeysPerStep)) {
+      } else if (candidate_scan_->step(view(), kKeysPerStep)) {
         v1::ElectionDescription election = claim_scan_->election(view());
-        candidates_->describe(view(), election);
+        candidate_scan_->describe(view(), election);
         answer(election.SerializeAsString());
         return true;
       }
@@ -250,7 +250,7 @@ class DescribeElectionCall final : public NameCall<v1::DescribeElection> {
 
  private:
   std::optional<layers::ClaimScan> claim_scan_;
-  std::optional<layers::CandidateScan> candidates_;
+  std::optional<layers::CandidateScan> candidate_scan_;
   bool has_scanned_claims_ = false;
 };
 
@@ -326,9 +326,9 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
 
 // ---- Requested and forced releases ----
 
-class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
+class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLock> {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
  protected:
   bool validate_request() override {
@@ -340,8 +340,8 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
     if (!claim_) {
       fail_as_not_held();
     } else if (!claim_->is_session) {
-      fail(session_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
-                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
+      fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
+                        fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
     } else {
       write_command(layers::encode_release_request(*claim_, request().note()));
     }
@@ -355,22 +355,22 @@ class RequestReleaseCall final : public NameCall<v1::RequestReleaseOfLock> {
     } else if (reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound) {
       fail_as_not_held();
     } else {
-      fail(session_error(reply.error));
+      fail(native_error(reply.error));
     }
   }
 
  private:
   void fail_as_not_held() {
-    fail(session_error(GrpcCode::kNotFound, kNotHeldReason, fmt::format("nobody holds {}", request().name())));
+    fail(native_error(GrpcCode::kNotFound, kNotHeldReason, fmt::format("nobody holds {}", request().name())));
   }
   std::optional<layers::OwnedClaim> claim_;
 };
 
 // Asks the holder to release the lock, waits for a grace period, and then deletes the claim. If the operator cancels
 // the call first, the claim stays.
-class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public TimerTarget {
+class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock>, public TimerTarget {
  public:
-  using NameCall::NameCall;
+  using NamedResourceCall::NamedResourceCall;
 
   void on_timer(Instant now) override {
     if (context().keyspace().is_busy()) {
@@ -417,7 +417,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
       // The claim was released or lost after we read it.
       end(was_release_requested_);
     } else if (reply.error != ErrorId::kNone) {
-      fail(session_error(reply.error));
+      fail(native_error(reply.error));
     } else if (is_forced_) {
       log_forced_action(
           {.event = "lock_forced", .name = request().name(), .token = request().token(), .reason = request().reason()});
@@ -428,7 +428,7 @@ class ForceReleaseCall final : public NameCall<v1::ForceReleaseLock>, public Tim
   }
   void on_closed() override {
     context().timers().stop(*this);
-    NameCall::on_closed();
+    NamedResourceCall::on_closed();
   }
 
  private:

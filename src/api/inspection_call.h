@@ -23,7 +23,7 @@ class InspectionCall : public UnaryCall, public Job {
   [[nodiscard]] virtual bool run_step(uint32_t& units) = 0;
   void on_state_readable() final { begin(); }
   void begin() {
-    if (!run(context().jobs().read_units())) context().jobs().start(*this);
+    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
   }
   [[nodiscard]] keyspace::KeyspaceView view() { return keyspace::KeyspaceView(context().keyspace()); }
   static void spend_budget(uint32_t& units, uint32_t used) { units -= std::min(units, used); }
@@ -35,11 +35,11 @@ class InspectionCall : public UnaryCall, public Job {
     finish(status);
   }
   void refused(keyspace::ErrorId error) override {
-    fail(is_writing_ && error == keyspace::ErrorId::kTimeout ? session_error(layers::kUnknownOutcome)
-                                                             : session_error(error));
+    fail(has_proposed_write_ && error == keyspace::ErrorId::kTimeout ? native_error(layers::kUnknownOutcome)
+                                                                     : native_error(error));
   }
   void write_command(const keyspace::CommandHeader& header, ByteView body) {
-    is_writing_ = true;
+    has_proposed_write_ = true;
     write(header, body);
   }
   // Logs that an operator ended a session or lock by force.
@@ -55,16 +55,16 @@ class InspectionCall : public UnaryCall, public Job {
   template <class Message>
   [[nodiscard]] bool parse_request(ByteView bytes, Message& message) {
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
-    fail(session_error(keyspace::ErrorId::kMalformed));
+    fail(native_error(keyspace::ErrorId::kMalformed));
     return false;
   }
   [[nodiscard]] bool check_name(const std::string& name) {
-    const std::optional<std::string_view> why = layers::validate_name(name);
-    if (why) fail(session_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
-    return !why;
+    const std::optional<std::string_view> name_error = layers::validate_name(name);
+    if (name_error) fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *name_error));
+    return !name_error;
   }
-  [[nodiscard]] bool check(bool holds, std::string_view otherwise) {
-    if (!holds) fail(session_error(keyspace::GrpcCode::kInvalidArgument, kInvalidRequestReason, otherwise));
+  [[nodiscard]] bool check(bool holds, std::string_view error_message) {
+    if (!holds) fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidRequestReason, error_message));
     return holds;
   }
   void on_closed() override {
@@ -73,7 +73,7 @@ class InspectionCall : public UnaryCall, public Job {
   }
 
  private:
-  bool is_writing_ = false;
+  bool has_proposed_write_ = false;
 };
 
 // A call that reads the state, proposes a guarded command, and starts over if a guard fails.
@@ -87,7 +87,7 @@ class ReadModifyWriteCall : public InspectionCall {
     if (reply.error == keyspace::ErrorId::kGuardFailed || reply.error == keyspace::ErrorId::kLeaseNotFound) {
       begin();
     } else if (reply.error != keyspace::ErrorId::kNone) {
-      fail(session_error(reply.error));
+      fail(native_error(reply.error));
     } else {
       done();
     }

@@ -63,7 +63,7 @@ TEST_F(InspectionTest, ALockIsDescribed) {
   request.mutable_acquire()->add_names("orders");
   request.mutable_acquire()->set_note("the nightly run");
   request.mutable_acquire()->set_lock_delay_ms(1500);
-  const auto held = first.operate("Locks/Acquire", request);
+  const auto held = first.send_operation("Locks/Acquire", request);
   const int64_t token = held->answer<v1::LocksHeld>().claims(0).token();
   const auto waiting = second.acquire({"orders"});
   cluster_.grant(60, 0xabc);

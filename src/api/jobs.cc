@@ -41,11 +41,11 @@ uint32_t Jobs::run_next(std::list<Job*>& run_queue, uint32_t units) {
 
 void Jobs::turn_end() {
   // Reserve a minimum budget, so that many small reads cannot starve the long ones.
-  read_units_ = std::max(read_units_, keyspace::kSliceUnits);
-  for (size_t count = jobs_.size(); count > 0 && !jobs_.empty() && read_units_ > 0; --count) {
-    read_units_ -= run_next(jobs_, std::min(read_units_, kFairShareUnits));
+  read_units_left_ = std::max(read_units_left_, keyspace::kWorkUnitsPerSlice);
+  for (size_t count = jobs_.size(); count > 0 && !jobs_.empty() && read_units_left_ > 0; --count) {
+    read_units_left_ -= run_next(jobs_, std::min(read_units_left_, kFairShareUnits));
   }
-  read_units_ = kReadUnitsPerTurn;
+  read_units_left_ = kReadUnitsPerTurn;
 }
 
 void Jobs::run_low_priority_work() {

@@ -28,7 +28,7 @@ class Jobs {
   void start(Job& job);
   void stop(Job& job);
   // The work budget that is left in this turn of the event loop.
-  [[nodiscard]] uint32_t& read_units() { return read_units_; }
+  [[nodiscard]] uint32_t& read_units_left() { return read_units_left_; }
 
   [[nodiscard]] bool has_work() const { return !jobs_.empty(); }
   void turn_end();
@@ -39,7 +39,7 @@ class Jobs {
   // Runs a slice of the first job and moves that job to the back. Returns the units of work used.
   uint32_t run_next(std::list<Job*>& run_queue, uint32_t units);
 
-  uint32_t read_units_ = kReadUnitsPerTurn;
+  uint32_t read_units_left_ = kReadUnitsPerTurn;
   std::list<Job*> jobs_;
   std::list<Job*> low_priority_jobs_;
 };

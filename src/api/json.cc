@@ -103,7 +103,7 @@ std::unordered_map<std::string, Method> native_routes() {
   return routes;
 }
 
-constexpr std::string_view kJson = "application/json";
+constexpr std::string_view kJsonContentType = "application/json";
 
 std::string quoted(std::string_view text) {
   std::string out = "\"";
@@ -211,7 +211,7 @@ bool parse_json(std::string_view json, protobuf::Message& message) {
 }
 
 // Removes and returns the first of several concatenated JSON objects. Returns all of `rest` if it is not an object.
-std::string_view take_object(std::string_view& rest) {
+std::string_view take_json_object(std::string_view& rest) {
   size_t depth = 0;
   bool in_string = false;
   for (size_t i = 0; i < rest.size(); ++i) {
@@ -252,7 +252,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
         responder_(&answer),
         descriptor_(*descriptor_of(method)),
         path_(path_of(method)),
-        fields_(request.fields) {}
+        header_fields_(request.fields) {}
   JsonCall(const JsonCall&) = delete;
   JsonCall& operator=(const JsonCall&) = delete;
   ~JsonCall() override { ASSERT(responder_ == nullptr); }
@@ -269,7 +269,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     // An empty body means no requests for a streaming method, and a default request otherwise.
     if (rest.empty() && !descriptor_.client_streaming()) messages.emplace_back();
     while (!rest.empty()) {
-      const std::string_view json = descriptor_.client_streaming() ? take_object(rest) : std::exchange(rest, {});
+      const std::string_view json = descriptor_.client_streaming() ? take_json_object(rest) : std::exchange(rest, {});
       const std::unique_ptr<protobuf::Message> message = make_message(descriptor_.input_type());
       if (!parse_json(json, *message)) {
         REACHED(json_refused);
@@ -303,7 +303,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   // gRPC's metadata travels as Grpc-Metadata-*, the token also as Authorization.
   [[nodiscard]] std::string_view header(std::string_view name) const override {
     constexpr std::string_view kPrefix = "grpc-metadata-";
-    for (const auto& [field, value] : fields_) {
+    for (const auto& [field, value] : header_fields_) {
       if (field.starts_with(kPrefix) && std::string_view(field).substr(kPrefix.size()) == name) return value;
       if (field == name && (name == "authorization" || name == "grpc-timeout")) return value;
     }
@@ -326,7 +326,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       context_.timers().set(*this, context_.now());
       return;
     }
-    if (!std::exchange(response_started_, true)) responder_->begin({.content_type = std::string(kJson)});
+    if (!std::exchange(response_started_, true)) responder_->begin({.content_type = std::string(kJsonContentType)});
     responder_->send("{\"result\":" + json + "}\n");
   }
   void finish(const net::GrpcStatus& status) override {
@@ -336,11 +336,12 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     if (!status.ok()) {
       finish_with(status);
     } else if (is_too_large_ || (!descriptor_.server_streaming() && !to_json(message_, json))) {
-      finish_with(too_large());
+      finish_with(too_large_status());
     } else if (!descriptor_.server_streaming()) {
-      std::exchange(responder_, nullptr)->answer({.content_type = std::string(kJson), .body = std::move(json)});
+      std::exchange(responder_, nullptr)
+          ->answer({.content_type = std::string(kJsonContentType), .body = std::move(json)});
     } else {
-      if (!response_started_) responder_->begin({.content_type = std::string(kJson)});
+      if (!response_started_) responder_->begin({.content_type = std::string(kJsonContentType)});
       std::exchange(responder_, nullptr)->finish();
     }
   }
@@ -349,20 +350,20 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   void on_timer(Instant) override {
     finished_ = true;
     handler_->on_cancel();
-    finish_with(is_too_large_ ? too_large()
+    finish_with(is_too_large_ ? too_large_status()
                               : net::GrpcStatus{.code = static_cast<uint32_t>(GrpcCode::kDeadlineExceeded),
                                                 .message = "context deadline exceeded"});
   }
 
  private:
-  static net::GrpcStatus too_large() {
+  static net::GrpcStatus too_large_status() {
     return {.code = static_cast<uint32_t>(GrpcCode::kResourceExhausted),
             .message = "the answer is too large for JSON: ask with a limit, or over gRPC"};
   }
 
   // Returns false if the message is too large to convert.
   bool to_json(const std::string& bytes, std::string& json) {
-    if (bytes.size() > kJsonAnswerBytesMax) {
+    if (bytes.size() > kJsonResponseBytesMax) {
       REACHED(json_answer_too_large);
       return false;
     }
@@ -386,7 +387,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       answer.finish();
     } else {
       answer.answer({.status = http_status_of(status.code),
-                     .content_type = std::string(kJson),
+                     .content_type = std::string(kJsonContentType),
                      .body = descriptor_.server_streaming() ? stream_error(status) : unary_error(status),
                      .retry_after = status.retry_after});
     }
@@ -396,7 +397,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   net::HttpResponder* responder_;  // null once the response is complete
   const protobuf::MethodDescriptor& descriptor_;
   const std::string_view path_;
-  const std::vector<std::pair<std::string, std::string>> fields_;
+  const std::vector<std::pair<std::string, std::string>> header_fields_;
   std::unique_ptr<net::CallHandler> handler_;
   std::string message_;  // the response of a unary call
   Instant deadline_ = kNever;
@@ -426,7 +427,7 @@ std::unique_ptr<net::HttpHandler> make_json_call(Context& context, net::Service&
                                                  Method method) {
   if (request.method != "POST") {
     answer.answer({.status = 405,
-                   .content_type = std::string(kJson),
+                   .content_type = std::string(kJsonContentType),
                    .body = unary_error(
                        {.code = static_cast<uint32_t>(GrpcCode::kUnimplemented), .message = "Method Not Allowed"}),
                    .allow = "POST"});

@@ -232,9 +232,9 @@ TEST_F(JsonTest, AWatchIsLinesUntilTheClientLeaves) {
   EXPECT_TRUE(watch->body_contains(R"("events":[{"type":"DELETE","kv":{"key":"YQ==","mod_revision":"3"}}]}})"))
       << watch->body;
   EXPECT_FALSE(watch->is_finished);
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 2U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 2U);
   watch.reset();
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 0U);
 }
 
 TEST_F(JsonTest, StreamsThatEnd) {
@@ -272,7 +272,7 @@ TEST_F(JsonTest, ASnapshotIsLines) {
 TEST_F(JsonTest, AStreamThatFailsSaysSoInItsLastLine) {
   FakeHttp watch(cluster_, "/v3/watch", R"({"create_request":{"key":"YQ=="}})");
   EXPECT_EQ(watch.lines(), 1);
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_TRUE(watch.is_finished);
   EXPECT_EQ(watch.status, 200);
   EXPECT_EQ(watch.lines(), 2);
@@ -320,7 +320,7 @@ TEST_F(JsonTest, OverloadSaysWhenToAskAgain) {
   options.replica.writes_pending_max = 2;
   Cluster cluster(options);
   cluster.elect();
-  cluster.server().disk_stopped = true;
+  cluster.server().is_disk_stalled = true;
   const FakeHttp first(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp second(cluster, "/v3/kv/put", R"({"key":"YQ=="})");
   const FakeHttp refused(cluster, "/v3/kv/put", R"({"key":"YQ=="})");

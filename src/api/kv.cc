@@ -63,26 +63,26 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
 
   bool run(uint32_t& units) override {
     const bool done = read_->step(units, body_);
-    context().range_bytes() += body_.capacity() - bytes_counted_;
-    bytes_counted_ = body_.capacity();
+    context().range_response_bytes() += body_.capacity() - accounted_bytes_;
+    accounted_bytes_ = body_.capacity();
     if (done && read_->error() != ErrorId::kNone) {
       fail(read_->error());
-    } else if (body_.size() > kRangeBytesMax) {
+    } else if (body_.size() > kRangeResponseBytesMax) {
       fail(ErrorId::kRequestTooLarge);
     } else if (done) {
       answer(context().response(Revision(read_->revision()), body_));
-    } else if (context().range_bytes() > kRangesBytesMax) {
+    } else if (context().range_response_bytes() > kTotalRangeResponseBytesMax) {
       fail(ErrorId::kTooManyRequests);
     }
     return !is_open();
   }
   // The transaction only reads, so the client can safely retry it.
-  void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
  protected:
   bool try_serve_locally(ByteView canonical) override {
     if (!keyspace::TxnRead::has_only_ranges(canonical)) return false;
-    if (keyspace::parse(keep_request(canonical), program_) != ErrorId::kNone) return false;
+    if (keyspace::parse(save_request(canonical), program_) != ErrorId::kNone) return false;
     if (!std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable)) return false;
     REACHED(txn_answered_here);
     read_serializable();
@@ -91,21 +91,21 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
   void on_state_readable() override {
     read_.emplace(context().keyspace().store(), program_);
     context().keyspace_listeners().add(*this);
-    if (!run(context().jobs().read_units())) context().jobs().start(*this);
+    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
   }
   void on_closed() override {
     context().jobs().stop(*this);
     context().keyspace_listeners().remove(*this);
-    context().range_bytes() -= std::exchange(bytes_counted_, 0);
+    context().range_response_bytes() -= std::exchange(accounted_bytes_, 0);
     read_.reset();
     WriteCall::on_closed();
   }
 
  private:
-  keyspace::Program program_;  // refers to the saved request
+  keyspace::ParsedTxn program_;  // refers to the saved request
   std::optional<keyspace::TxnRead> read_;
   std::string body_;
-  size_t bytes_counted_ = 0;  // this call's share of Context::range_bytes()
+  size_t accounted_bytes_ = 0;  // this call's share of Context::range_response_bytes()
 };
 
 // If `physical` is set, the call waits until this server has freed the compacted history.
@@ -123,10 +123,10 @@ class CompactCall final : public WriteCall, public Job {
  protected:
   void on_write_validated(ByteView canonical) override {
     keyspace::CompactionRequest request;
-    physical_ = keyspace::parse(canonical, request) == ErrorId::kNone && request.physical;
+    waits_for_physical_compaction_ = keyspace::parse(canonical, request) == ErrorId::kNone && request.physical;
   }
   void applied(const keyspace::Reply& reply) override {
-    if (reply.error == ErrorId::kNone && physical_ && context().keyspace().store().has_garbage()) {
+    if (reply.error == ErrorId::kNone && waits_for_physical_compaction_ && context().keyspace().store().has_garbage()) {
       REACHED(compaction_waited_for);
       context().jobs().start(*this);
     } else {
@@ -139,7 +139,7 @@ class CompactCall final : public WriteCall, public Job {
   }
 
  private:
-  bool physical_ = false;
+  bool waits_for_physical_compaction_ = false;
 };
 
 // The base of Range and RangeStream. It parses the request and waits until the state is recent enough.
@@ -155,12 +155,12 @@ class RangeRequestCall : public UnaryCall {
 
   void on_request(ByteView message) final {
     // The parsed request points into these bytes, so they are copied for the duration of the read.
-    ErrorId error = keyspace::parse_and_validate(keep_request(message), request_);
+    ErrorId error = keyspace::parse_and_validate(save_request(message), request_);
     if (error == ErrorId::kMalformed) {
       std::string storage;
       ByteView canonical;
       error = keyspace::normalise_range(message, storage, canonical);
-      if (error == ErrorId::kNone) error = keyspace::parse_and_validate(keep_request(canonical), request_);
+      if (error == ErrorId::kNone) error = keyspace::parse_and_validate(save_request(canonical), request_);
     }
     if (error != ErrorId::kNone) {
       fail(error);
@@ -180,22 +180,22 @@ class RangeRequestCall : public UnaryCall {
   keyspace::RangeRequest request_;
 };
 
-class RangeCall final : public RangeRequestCall, public RangeWork::Owner {
+class RangeCall final : public RangeRequestCall, public RangeReadJob::Owner {
  public:
   RangeCall(Context& context, net::ServerCall& wire, Method method)
-      : RangeRequestCall(context, wire, method), work_(context, *this) {}
+      : RangeRequestCall(context, wire, method), range_job_(context, *this) {}
   void on_range(std::vector<std::string> pieces, Revision) override { answer(std::move(pieces)); }
   void on_range_refused(ErrorId error) override { fail(error); }
 
  protected:
-  void begin(const keyspace::RangeRequest& request) override { work_.start(request); }
+  void begin(const keyspace::RangeRequest& request) override { range_job_.start(request); }
   void on_closed() override {
-    work_.stop();
+    range_job_.stop();
     RangeRequestCall::on_closed();
   }
 
  private:
-  RangeWork work_;
+  RangeReadJob range_job_;
 };
 
 // Streams a range of any size in key order. The header, `more` and `count` are in the last message. The read pins its
@@ -208,7 +208,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
   void on_drained() override {
     if (is_open() && read_) context().jobs().start(*this);
   }
-  void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
   bool run(uint32_t& units) override {
     while (units > 0) {
       if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
@@ -277,7 +277,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
 
 }  // namespace
 
-void RangeWork::start(const keyspace::RangeRequest& request) {
+void RangeReadJob::start(const keyspace::RangeRequest& request) {
   keyspace::Keyspace& keyspace = context_.keyspace();
   read_.emplace();
   const ErrorId error = read_->begin(keyspace.store(), request);
@@ -293,7 +293,7 @@ void RangeWork::start(const keyspace::RangeRequest& request) {
   piece_ = context_.response(revision_);
   header_bytes_ = piece_.size();
   bytes_ = 0;
-  uint32_t& left = context_.jobs().read_units();
+  uint32_t& left = context_.jobs().read_units_left();
   const uint32_t share = std::min(left, kFairShareUnits);
   uint32_t units = share;
   const bool done = run(units);
@@ -304,14 +304,14 @@ void RangeWork::start(const keyspace::RangeRequest& request) {
   context_.keyspace_listeners().add(*this);
 }
 
-void RangeWork::stop() {
+void RangeReadJob::stop() {
   context_.jobs().stop(*this);
   context_.keyspace_listeners().remove(*this);
-  context_.range_bytes() -= std::exchange(bytes_counted_, 0);
+  context_.range_response_bytes() -= std::exchange(accounted_bytes_, 0);
   read_.reset();
 }
 
-bool RangeWork::run(uint32_t& units) {
+bool RangeReadJob::run(uint32_t& units) {
   // The response is built in pieces, which avoids copying it and allocating one huge buffer.
   while (units > 0) {
     const uint32_t share = std::min(units, kRangePartUnits);
@@ -328,10 +328,10 @@ bool RangeWork::run(uint32_t& units) {
     }
     if (piece_.size() >= kRangePartBytes) flush_piece();
   }
-  context_.range_bytes() += bytes_ + piece_.capacity() - bytes_counted_;
-  bytes_counted_ = bytes_ + piece_.capacity();
-  const bool too_large = bytes_ > kRangeBytesMax;
-  if (!too_large && context_.range_bytes() <= kRangesBytesMax) return false;
+  context_.range_response_bytes() += bytes_ + piece_.capacity() - accounted_bytes_;
+  accounted_bytes_ = bytes_ + piece_.capacity();
+  const bool too_large = bytes_ > kRangeResponseBytesMax;
+  if (!too_large && context_.range_response_bytes() <= kTotalRangeResponseBytesMax) return false;
   stop();
   pieces_ = {};
   piece_ = {};
@@ -339,12 +339,12 @@ bool RangeWork::run(uint32_t& units) {
   return true;
 }
 
-void RangeWork::flush_piece() {
+void RangeReadJob::flush_piece() {
   bytes_ += piece_.capacity();
   pieces_.push_back(std::exchange(piece_, {}));
 }
 
-void RangeWork::on_state_replaced() {
+void RangeReadJob::before_state_replaced() {
   stop();
   // A read has no effect, so the client can safely retry it.
   owner_.on_range_refused(ErrorId::kLeaderChanged);

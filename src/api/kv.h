@@ -11,7 +11,7 @@ namespace conclave::api {
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_kv_call(Context& context, net::ServerCall& wire, Method method);
 
 // Reads a range at a pinned revision, in slices if it is large, and encodes the RangeResponse.
-class RangeWork final : public Job, public KeyspaceListener {
+class RangeReadJob final : public Job, public KeyspaceListener {
  public:
   class Owner {
    public:
@@ -20,15 +20,15 @@ class RangeWork final : public Job, public KeyspaceListener {
     virtual void on_range(std::vector<std::string> pieces, Revision revision) = 0;
     virtual void on_range_refused(keyspace::ErrorId error) = 0;
   };
-  RangeWork(Context& context, Owner& owner) : context_(context), owner_(owner) {}
-  ~RangeWork() override { stop(); }
+  RangeReadJob(Context& context, Owner& owner) : context_(context), owner_(owner) {}
+  ~RangeReadJob() override { stop(); }
 
   // Starts reading the current state. The request's bytes must stay valid until the owner is called, which may happen
   // before this function returns.
   void start(const keyspace::RangeRequest& request);
   void stop();
   bool run(uint32_t& units) override;
-  void on_state_replaced() override;
+  void before_state_replaced() override;
 
  private:
   void flush_piece();
@@ -41,8 +41,8 @@ class RangeWork final : public Job, public KeyspaceListener {
   Revision revision_;
   Term term_;
   size_t header_bytes_ = 0;
-  size_t bytes_ = 0;          // the total size of pieces_
-  size_t bytes_counted_ = 0;  // this read's share of Context::range_bytes()
+  size_t bytes_ = 0;            // the total size of pieces_
+  size_t accounted_bytes_ = 0;  // this read's share of Context::range_response_bytes()
 };
 
 }  // namespace conclave::api

@@ -227,7 +227,7 @@ TEST_F(KvTest, ACancelledRangeLetsGoOfWhatItPinned) {
   range = cluster_.open("/etcdserverpb.KV/Range");
   range->send_request(request);
   ASSERT_FALSE(range->ended());
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_EQ(range->outcome(), "14 etcdserver: leader changed");
   cluster_.settle();
 }
@@ -237,7 +237,7 @@ TEST_F(KvTest, AReadWaitsForItsRoundAndAStaleOneDoesNot) {
   three.elect();
   const uint64_t follower = three.follower();
   three.put("a", "1");
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   etcdserverpb::RangeRequest request;
   request.set_key("a");
   auto linearizable = three.open("/etcdserverpb.KV/Range", follower);
@@ -269,7 +269,7 @@ TEST_F(KvTest, AStaleReadWaitsForTheRevisionItNames) {
   const uint64_t follower = three.follower();
   three.put("a", "1");
   three.settle();
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   three.put("a", "2", 0, three.leader());
   etcdserverpb::RangeRequest request;
   request.set_key("a");
@@ -287,7 +287,7 @@ TEST_F(KvTest, AStaleReadWaitsForTheRevisionItNames) {
   EXPECT_EQ(ask("-3")->outcome(), "3 conclave-min-revision is not a revision");
   three.advance(500ms);
   EXPECT_FALSE(newest->ended());
-  three.server(follower).cut_off = false;
+  three.server(follower).is_partitioned = false;
   three.advance(2s);
   ASSERT_EQ(newest->outcome(), "OK");
   EXPECT_EQ(newest->answer<etcdserverpb::RangeResponse>().kvs(0).value(), "2");
@@ -307,7 +307,7 @@ TEST_F(KvTest, ReadsRestOnTheClockLeaseWhereTheClusterIsSetSo) {
   etcdserverpb::LeaseKeepAliveRequest renewal;
   renewal.set_id(lease);
   const auto read_alone = [&] {
-    for (uint64_t id = 1; id <= 3; ++id) three.server(id).cut_off = id != leader;
+    for (uint64_t id = 1; id <= 3; ++id) three.server(id).is_partitioned = id != leader;
     auto read = three.open("/etcdserverpb.KV/Range", leader);
     read->send_request(request);
     auto keep_alive = three.open("/etcdserverpb.Lease/LeaseKeepAlive", leader);
@@ -315,7 +315,7 @@ TEST_F(KvTest, ReadsRestOnTheClockLeaseWhereTheClusterIsSetSo) {
     three.settle();
     const bool answered = read->ended();
     EXPECT_EQ(keep_alive->sent.size(), 0U) << "that rests on no clock but the lease's own";
-    for (uint64_t id = 1; id <= 3; ++id) three.server(id).cut_off = false;
+    for (uint64_t id = 1; id <= 3; ++id) three.server(id).is_partitioned = false;
     three.advance(1s);
     EXPECT_EQ(read->outcome(), "OK");
     EXPECT_EQ(keep_alive->sent.size(), 1U);
@@ -362,7 +362,7 @@ TEST_F(KvTest, ATransactionOfSerializableRangesNeedsNoLeader) {
   three.put("b", "2");
   three.advance(1s);
   const uint64_t alone = three.follower();
-  three.server(alone).cut_off = true;
+  three.server(alone).is_partitioned = true;
   three.advance(5s);
   const auto ask = [&](const etcdserverpb::TxnRequest& txn) {
     auto call = three.open("/etcdserverpb.KV/Txn", alone);
@@ -440,7 +440,7 @@ TEST_F(KvTest, AWriteOfUnknownOutcomeTimesOut) {
   Cluster three(Cluster::Options{.servers = 3});
   const uint64_t leader = three.elect();
   for (uint64_t id = 1; id <= 3; ++id) {
-    if (id != leader) three.server(id).cut_off = true;
+    if (id != leader) three.server(id).is_partitioned = true;
   }
   etcdserverpb::PutRequest write;
   write.set_key("a");

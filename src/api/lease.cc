@@ -42,7 +42,7 @@ class GrantCall final : public UnaryCall {
       return;
     }
     const int64_t seconds = std::max(request.ttl_seconds, context().ttl_seconds_min());
-    const LeaseId lease = request.id != 0 ? LeaseId(request.id) : context().choose_lease();
+    const LeaseId lease = request.id != 0 ? LeaseId(request.id) : context().choose_lease_id();
     write({.kind = CommandKind::kLeaseGrant, .lease = lease, .ttl_ms = seconds * 1000}, canonical);
   }
   void applied(const keyspace::Reply& reply) override {
@@ -106,11 +106,11 @@ class KeepAliveCall final : public StreamCall {
     if (is_internal_lease(context().keyspace(), lease)) {
       context().requests().forget(request_id);
       constexpr int64_t kNoTimeLeft[] = {0};
-      return on_kept_alive(request_id, kNoTimeLeft);
+      return on_keep_alive_done(request_id, kNoTimeLeft);
     }
     context().requests().keep_alive(request_id, {lease});
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     half_closed_ = true;
     if (is_open()) send_answers();
   }
@@ -118,7 +118,7 @@ class KeepAliveCall final : public StreamCall {
   void on_drained() override {
     if (is_open()) send_answers();
   }
-  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override {
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) override {
     // The linear search is cheap, because the oldest request nearly always completes first.
     const auto found = std::ranges::find(pending_renewals_, request_id, &PendingRenewal::request_id);
     ASSERT(found != pending_renewals_.end());
@@ -209,12 +209,12 @@ class TimeToLiveCall final : public UnaryCall, public Job {
   void on_state_readable() override {
     if (context().keyspace().lease(lease_) && !is_internal_lease(context().keyspace(), lease_)) {
       // Only the leader knows the remaining time.
-      request_lease_time(lease_);
+      request_lease_ttl(lease_);
     } else {
       answer_without_lease();
     }
   }
-  void on_lease_time(int64_t left_ms) override {
+  void on_lease_ttl(int64_t left_ms) override {
     const std::optional<keyspace::LeaseInfo> lease = context().keyspace().lease(lease_);
     if (!lease) {
       answer_without_lease();
@@ -225,7 +225,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     keyspace::append_int64_field(body_, 3, left_ms / 1000);
     keyspace::append_int64_field(body_, 4, lease->ttl_ms / 1000);
     if (with_keys_) {
-      if (!run(context().jobs().read_units())) context().jobs().start(*this);
+      if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
     } else {
       answer(context().response(context().keyspace().revision(), body_));
     }
@@ -287,7 +287,7 @@ class LeasesCall final : public UnaryCall, public Job {
   void on_request(ByteView) override { read(); }
   void on_state_readable() override {
     started_at_ = context().now();
-    if (!run(context().jobs().read_units())) context().jobs().start(*this);
+    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
   }
   void on_closed() override {
     context().jobs().stop(*this);

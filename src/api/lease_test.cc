@@ -240,7 +240,7 @@ TEST_F(LeaseTest, StreamsThatRequireALeaderEndWithoutOne) {
   auto patient = three.open("/etcdserverpb.Lease/LeaseKeepAlive", follower);
   auto stream = three.open("/etcdserverpb.Lease/LeaseKeepAlive", follower, {{"hasleader", "true"}});
   auto watch = three.open("/etcdserverpb.Watch/Watch", follower, {{"hasleader", "true"}});
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   three.advance(2s);
   EXPECT_FALSE(stream->ended());
   three.advance(4s);
@@ -251,16 +251,16 @@ TEST_F(LeaseTest, StreamsThatRequireALeaderEndWithoutOne) {
   three.settle();
   EXPECT_EQ(late->outcome(), "14 etcdserver: no leader");
   // A short election neither closes nor refuses streams, because clients reconnect during elections.
-  three.server(follower).cut_off = false;
+  three.server(follower).is_partitioned = false;
   three.advance(5s);
   stream = three.open("/etcdserverpb.Lease/LeaseKeepAlive", follower, {{"hasleader", "true"}});
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   three.advance(3s);
   ASSERT_FALSE(three.server(follower).replica->raft().status().leader.is_set());
   auto amid = three.open("/etcdserverpb.Watch/Watch", follower, {{"hasleader", "true"}});
   three.settle();
   EXPECT_EQ(amid->outcome(), "open");
-  three.server(follower).cut_off = false;
+  three.server(follower).is_partitioned = false;
   three.advance(10s);
   EXPECT_EQ(stream->outcome(), "open");
   EXPECT_EQ(amid->outcome(), "open");

@@ -14,18 +14,18 @@ namespace conclave::api {
 inline constexpr size_t kRequestBytesMax = (size_t{3} << 20) / 2;
 
 // Limits one range response. etcd has no such limit, but protobuf cannot parse messages above 2 GiB.
-inline constexpr size_t kRangeBytesMax = size_t{1} << 30;
+inline constexpr size_t kRangeResponseBytesMax = size_t{1} << 30;
 // Limits all range responses that are being assembled. The read that would exceed it is refused.
-inline constexpr size_t kRangesBytesMax = kRangeBytesMax + (size_t{512} << 20);
+inline constexpr size_t kTotalRangeResponseBytesMax = kRangeResponseBytesMax + (size_t{512} << 20);
 
 // The work budgets for reads and for streams in one turn of the event loop. A unit takes about half a microsecond, so
 // together they take 2 ms at most.
-inline constexpr uint32_t kReadUnitsPerTurn = 2 * keyspace::kSliceUnits;
-inline constexpr uint32_t kStreamUnitsPerTurn = 2 * keyspace::kSliceUnits;
+inline constexpr uint32_t kReadUnitsPerTurn = 2 * keyspace::kWorkUnitsPerSlice;
+inline constexpr uint32_t kStreamUnitsPerTurn = 2 * keyspace::kWorkUnitsPerSlice;
 // Each job or stream gets this much work at a time, so that a large one does not delay small ones.
 inline constexpr uint32_t kFairShareUnits = 256;
 // After about a millisecond of work, a job continues at low priority and in smaller slices.
-inline constexpr uint32_t kNormalPriorityUnitsMax = 2 * keyspace::kSliceUnits;
+inline constexpr uint32_t kNormalPriorityUnitsMax = 2 * keyspace::kWorkUnitsPerSlice;
 inline constexpr uint32_t kLowPrioritySliceUnits = 128;
 
 // A stream pauses when this many bytes are unsent. That is enough to keep a connection busy, and bounds the memory that
@@ -48,26 +48,26 @@ inline constexpr size_t kWatchStreamsMax = 262'144;
 inline constexpr size_t kKeepAlivesWaitingMax = 65'536;
 
 // Limits waiting Lock and Campaign calls, which use about 1 KiB each. We support 100,000 waiters on one lock.
-inline constexpr size_t kClaimsMax = 262'144;
+inline constexpr size_t kWaitingClaimsMax = 262'144;
 // After an entry with more events than this, all waiters are rechecked instead of processing each event.
-inline constexpr size_t kClaimEventsMax = 4096;
+inline constexpr size_t kClaimEventsPerEntryMax = 4096;
 // Rechecking a waiter takes about a microsecond.
 inline constexpr size_t kClaimRechecksPerTurn = 1024;
 
 // Limits the session streams, including the internal stream of each unary session call.
 inline constexpr size_t kSessionStreamsMax = 262'144;
 // Limits the unanswered operations of one stream, which may carry thousands of sessions.
-inline constexpr size_t kSessionOperationsMax = 65'536;
+inline constexpr size_t kOperationsPerStreamMax = 65'536;
 // Limits the concurrent Open and Attach requests of one stream, because their responses can be large. Others wait.
-inline constexpr size_t kSessionAttachmentsMax = 1024;
+inline constexpr size_t kPendingAttachesPerStreamMax = 1024;
 // Limits the requests queued on one stream while its client does not read or too many attachments are pending.
 inline constexpr size_t kSessionRequestsWaitingMax = 65'536;
 // Limits one stream's queued requests and unread responses. A single session's list of claims can take 2 MiB.
 inline constexpr size_t kSessionStreamBytesMax = size_t{64} << 20;
 // Smaller backlogs are not counted, because the transport does not report when they have drained.
-inline constexpr size_t kSessionBytesUncounted = size_t{64} << 10;
+inline constexpr size_t kUncountedBacklogBytesMax = size_t{64} << 10;
 // Limits the backlog of all session streams. Beyond it, a stream that grows past kStreamBytesQueuedMax is closed.
-inline constexpr size_t kSessionStreamsBytesMax = size_t{512} << 20;
+inline constexpr size_t kTotalSessionStreamBytesMax = size_t{512} << 20;
 // The interval between heartbeats on a session's event stream.
 inline constexpr Duration kEventHeartbeatInterval = std::chrono::seconds(10);
 // ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
@@ -82,20 +82,20 @@ inline constexpr uint32_t kRangePartUnits = 64;
 inline constexpr size_t kLeasesPerStep = 512;
 
 // Limits concurrent health probes, which would otherwise pile up while there is no quorum.
-inline constexpr size_t kHttpReadsMax = 1024;
+inline constexpr size_t kHealthProbesMax = 1024;
 
 // Limits concurrent snapshot downloads, because each one keeps old revisions from being freed.
-inline constexpr uint64_t kSnapshotsMax = 4;
+inline constexpr uint64_t kSnapshotDownloadsMax = 4;
 // A stream that pins old revisions in memory is closed if its client reads nothing for this long.
 inline constexpr Duration kSlowReaderTimeout = std::chrono::minutes(1);
 
 // Limits the protobuf size of a JSON response, because converting it blocks the event loop at about 50 MB/s.
-inline constexpr size_t kJsonAnswerBytesMax = size_t{8} << 20;
+inline constexpr size_t kJsonResponseBytesMax = size_t{8} << 20;
 
 // The server retries its own failed proposals after this delay.
 inline constexpr Duration kInternalRetryDelay = std::chrono::seconds(1);
 
 // The TTL of the lease that is granted for a Lock or Campaign without one. It matches etcd's default for sessions.
-inline constexpr int64_t kSessionTtlSeconds = 60;
+inline constexpr int64_t kDefaultClaimTtlSeconds = 60;
 
 }  // namespace conclave::api

@@ -21,9 +21,9 @@ class Listeners {
   template <class Notify>
   void notify(Notify notify) {
     for (auto at = listeners_by_id_.begin(); at != listeners_by_id_.end();) {
-      const uint64_t place = at->first;
+      const uint64_t listener_id = at->first;
       notify(*at->second);
-      at = listeners_by_id_.upper_bound(place);
+      at = listeners_by_id_.upper_bound(listener_id);
     }
   }
 
@@ -47,7 +47,7 @@ class RoleListener {
 class KeyspaceListener {
  public:
   virtual ~KeyspaceListener() = default;
-  virtual void on_state_replaced() = 0;
+  virtual void before_state_replaced() = 0;
 
  private:
   friend class Listeners<KeyspaceListener>;

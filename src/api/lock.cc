@@ -21,20 +21,20 @@ class LockCall final : public Claims::Owner {
     keyspace::append_bytes_field(response, 2, grant.key);
     answer(std::move(response));
   }
-  void on_claim_lost(bool) override { fail(keyspace::GrpcCode::kUnknown, kSessionIsExpired); }
+  void on_claim_lost(bool) override { fail(keyspace::GrpcCode::kUnknown, kSessionExpiredMessage); }
   void on_claim_refused(ErrorId error) override { fail(error); }
 
  protected:
   void on_request(ByteView message) override {
     v3lockpb::LockRequest request;
     if (!parse(message, request)) return;
-    claim_ = claims_.make({.name = std::move(*request.mutable_name()), .lease = LeaseId(request.lease())}, *this);
+    claim_id_ = claims_.make({.name = std::move(*request.mutable_name()), .lease = LeaseId(request.lease())}, *this);
   }
-  void on_cancelled() override { claims_.cancel(std::exchange(claim_, 0)); }
+  void on_cancelled() override { claims_.cancel(std::exchange(claim_id_, 0)); }
 
  private:
   Claims& claims_;
-  Claims::Id claim_ = 0;
+  Claims::Id claim_id_ = 0;
 };
 
 class UnlockCall final : public UnaryCall {

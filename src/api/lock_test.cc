@@ -144,12 +144,12 @@ TEST_F(LockTest, CleaningUpIsAskedAgainUntilItIsDone) {
   const auto waiter = lock(three, "a", second, follower);
   three.advance(100ms);
   ASSERT_EQ(three.get("a/", "a0", follower).count(), 2);
-  three.server(follower).cut_off = true;
+  three.server(follower).is_partitioned = true;
   three.advance(5s);
   waiter->cancel();
   three.advance(20s);
   EXPECT_EQ(three.get("a/", "a0", three.leader()).count(), 2) << "nobody heard it";
-  three.server(follower).cut_off = false;
+  three.server(follower).is_partitioned = false;
   three.advance(15s);
   EXPECT_EQ(three.get("a/", "a0", three.leader()).count(), 1);
 }
@@ -160,7 +160,7 @@ TEST_F(LockTest, WaitingThroughALargeDelete) {
   const auto first = lock("a", cluster_.grant(60, 0x20));
   const auto second = lock("a", cluster_.grant(60, 0x30));
   // One entry will have too many events to process individually.
-  static_assert(kClaimEventsMax < 60 * 100);
+  static_assert(kClaimEventsPerEntryMax < 60 * 100);
   etcdserverpb::TxnRequest txn;
   for (int batch = 0; batch < 60; ++batch) {
     txn.Clear();
@@ -179,7 +179,7 @@ TEST_F(LockTest, WaitingThroughALargeDelete) {
 TEST_F(LockTest, AReplacedStateIsLookedAtAgain) {
   const auto owner = lock("a", cluster_.grant(60));
   const auto waiter = lock("a", cluster_.grant(60));
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   cluster_.settle();
   EXPECT_EQ(waiter->outcome(), "open");
   unlock(key_of(*owner));
@@ -318,9 +318,9 @@ TEST_F(ElectionTest, ObserveSeesLeadersAndWhatTheyProclaim) {
   }
   early->cancel();
   late->cancel();
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 0U);
   auto replaced = observe("e");
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_EQ(replaced->outcome(), "14 etcdserver: leader changed");
   auto empty = cluster_.open("/v3electionpb.Election/Observe");
   empty->half_close();

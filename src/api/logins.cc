@@ -12,14 +12,14 @@ using std::chrono::seconds;
 
 // At most 15 wrong passwords are tried in a second, however cheap a hash is.
 constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
-constexpr Duration kInitialDelay = seconds(1);
-constexpr Duration kDelayMax = seconds(30);
+constexpr Duration kInitialPenaltyDelay = seconds(1);
+constexpr Duration kPenaltyDelayMax = seconds(30);
 // A penalty is reset after this long without a wrong password.
 constexpr Duration kPenaltyResetTime = std::chrono::minutes(10);
 
 // A host that fails a login while this many of its attempts are queued is probably guessing user names. All its
 // attempts are then paused to free the CPU for others.
-constexpr size_t kFloodAttempts = 16;
+constexpr size_t kFloodThresholdAttempts = 16;
 constexpr Duration kFloodPause = seconds(2);
 // A pause for a whole host is stored under this user name. It is not valid UTF-8, so no real user has it.
 constexpr std::string_view kAnyUser = "\xff";
@@ -30,7 +30,7 @@ constexpr size_t kAttemptsPerHostMax = 256;
 constexpr size_t kAttemptsMax = 4096;
 constexpr size_t kWaitersPerAttemptMax = 16'384;
 constexpr size_t kPenaltiesMax = 65'536;
-constexpr size_t kRememberedHostsMax = 262'144;
+constexpr size_t kCachedHostsMax = 262'144;
 constexpr size_t kFingerprintKeyBytes = 32;
 // New passwords queue as if they came from a host of this name.
 constexpr std::string_view kNewPasswordPseudoHost = "(new passwords)";
@@ -39,9 +39,9 @@ constexpr std::string_view kNewPasswordPseudoHost = "(new passwords)";
 
 Logins::Attempt Logins::attempt_of(const Login& login) {
   if (fingerprint_key_.empty()) {
-    fingerprint_key_ = context_.secret_bytes(kFingerprintKeyBytes);
-    decoy_hash_ =
-        access::make_hash_setting(context_.options().access.password_cost, context_.secret_bytes(access::kSaltBytes));
+    fingerprint_key_ = context_.secure_random_bytes(kFingerprintKeyBytes);
+    decoy_hash_ = access::make_bcrypt_setting(context_.options().access.password_cost,
+                                              context_.secure_random_bytes(access::kSaltBytes));
   }
   const access::User* const user = context_.gate().rules().user(login.user);
   // Truncate overlong names and passwords, which cannot be correct anyway.
@@ -65,7 +65,7 @@ bool Logins::is_login_cached(const Login& login) {
   if (!matches_cached_login(attempt)) return false;
   const auto& [host, user] = attempt.source;
   if (cached_logins_.at(user).hosts.contains(host)) return true;
-  if (due_at(attempt) > context_.now() || attempts_of(attempt.source) > 0) return false;
+  if (earliest_start_of(attempt) > context_.now() || count_attempts_from(attempt.source) > 0) return false;
   cache_login(attempt);
   return true;
 }
@@ -74,16 +74,16 @@ bool Logins::throttle_if_overloaded(const Login& login) {
   const Attempt attempt = attempt_of(login);
   if (const Attempt* const same = find_identical_attempt(attempt); same != nullptr) {
     if (same->waiters.size() < kWaitersPerAttemptMax) return false;
-  } else if (const auto queue = queues_.find(attempt.source.first);
-             queued_attempts_ < kAttemptsMax &&
-             (queue == queues_.end() || queue->second.size() < kAttemptsPerHostMax) &&
-             attempts_of(attempt.source) < kAttemptsPerSourceMax) {
+  } else if (const auto queue = attempts_by_host_.find(attempt.source.first);
+             queued_attempt_count_ < kAttemptsMax &&
+             (queue == attempts_by_host_.end() || queue->second.size() < kAttemptsPerHostMax) &&
+             count_attempts_from(attempt.source) < kAttemptsPerSourceMax) {
     return false;
   }
   // Record a penalty, so that is_login_cached() does not answer this source's next guess immediately.
-  if (attempts_of(attempt.source) == 0) {
+  if (count_attempts_from(attempt.source) == 0) {
     Penalty& penalty = penalty_of(attempt.source);
-    penalty.blocked_until = std::max(penalty.blocked_until, context_.now() + kInitialDelay);
+    penalty.blocked_until = std::max(penalty.blocked_until, context_.now() + kInitialPenaltyDelay);
   }
   ++context_.metrics().logins_throttled;
   return true;
@@ -95,44 +95,44 @@ Logins::WaitId Logins::verify(const Login& login, HashCallback done) {
 
 std::optional<Logins::WaitId> Logins::hash(const std::string& password, HashCallback done) {
   const HostAndUser source(kNewPasswordPseudoHost, "");
-  if (attempts_of(source) >= kAttemptsPerHostMax) return std::nullopt;
-  const std::string salt = context_.secret_bytes(access::kSaltBytes);
+  if (count_attempts_from(source) >= kAttemptsPerHostMax) return std::nullopt;
+  const std::string salt = context_.secure_random_bytes(access::kSaltBytes);
   return enqueue({.source = source,
                   .password = password,
-                  .hash = access::make_hash_setting(context_.options().access.password_cost, salt)},
+                  .hash = access::make_bcrypt_setting(context_.options().access.password_cost, salt)},
                  std::move(done));
 }
 
 // ---- The queues ----
 
 Logins::Attempt* Logins::find_identical_attempt(const Attempt& attempt) {
-  const auto queue = queues_.find(attempt.source.first);
-  if (queue == queues_.end() || attempt.fingerprint.empty()) return nullptr;
+  const auto queue = attempts_by_host_.find(attempt.source.first);
+  if (queue == attempts_by_host_.end() || attempt.fingerprint.empty()) return nullptr;
   const auto found = std::ranges::find_if(queue->second, [&](const Attempt& other) {
     return other.fingerprint == attempt.fingerprint && other.source == attempt.source;
   });
   return found == queue->second.end() ? nullptr : &*found;
 }
 
-size_t Logins::attempts_of(const HostAndUser& source) const {
-  const auto queue = queues_.find(source.first);
-  return queue == queues_.end() ? 0 : std::ranges::count(queue->second, source, &Attempt::source);
+size_t Logins::count_attempts_from(const HostAndUser& source) const {
+  const auto queue = attempts_by_host_.find(source.first);
+  return queue == attempts_by_host_.end() ? 0 : std::ranges::count(queue->second, source, &Attempt::source);
 }
 
 Logins::WaitId Logins::enqueue(Attempt attempt, HashCallback done) {
   Attempt* queued = find_identical_attempt(attempt);
   if (queued == nullptr) {
-    std::list<Attempt>& queue = queues_[attempt.source.first];
+    std::list<Attempt>& queue = attempts_by_host_[attempt.source.first];
     queued = &queue.emplace_back(std::move(attempt));
-    ++queued_attempts_;
-    context_.timers().set(*this, next_start_);
+    ++queued_attempt_count_;
+    context_.timers().set(*this, next_attempt_at_);
   }
   queued->waiters.push_back(++last_wait_id_);
   callbacks_by_wait_.emplace(last_wait_id_, std::move(done));
   return last_wait_id_;
 }
 
-Instant Logins::due_at(const Attempt& attempt) const {
+Instant Logins::earliest_start_of(const Attempt& attempt) const {
   const auto blocked_until = [this](const HostAndUser& source) {
     const auto penalty = penalties_.find(source);
     return penalty == penalties_.end() ? Instant() : penalty->second.blocked_until;
@@ -144,11 +144,11 @@ Instant Logins::due_at(const Attempt& attempt) const {
 void Logins::on_timer(Instant now) {
   if (is_hashing_) return;
   Instant earliest = kNever;
-  auto queue = queues_.upper_bound(last_host_);
-  for (size_t left = queues_.size(); left > 0; --left, ++queue) {
-    if (queue == queues_.end()) queue = queues_.begin();
+  auto queue = attempts_by_host_.upper_bound(last_served_host_);
+  for (size_t left = attempts_by_host_.size(); left > 0; --left, ++queue) {
+    if (queue == attempts_by_host_.end()) queue = attempts_by_host_.begin();
     for (auto attempt = queue->second.begin(); attempt != queue->second.end(); ++attempt) {
-      earliest = std::min(earliest, due_at(*attempt));
+      earliest = std::min(earliest, earliest_start_of(*attempt));
       if (earliest <= now) return start(now, attempt);
     }
   }
@@ -156,9 +156,9 @@ void Logins::on_timer(Instant now) {
 }
 
 void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
-  last_host_ = attempt->source.first;
+  last_served_host_ = attempt->source.first;
   is_hashing_ = true;
-  next_start_ = now;
+  next_attempt_at_ = now;
   if (matches_cached_login(*attempt)) return finish(attempt, std::string(attempt->hash));
   const auto hash = std::make_shared<std::string>(attempt->hash);
   auto work = [hash, password = attempt->password, is_new = attempt->fingerprint.empty()] {
@@ -178,28 +178,28 @@ void Logins::start(Instant now, std::list<Attempt>::iterator attempt) {
 
 void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& hash) {
   const Attempt done = std::move(*attempt);
-  const auto queue = queues_.find(done.source.first);
+  const auto queue = attempts_by_host_.find(done.source.first);
   queue->second.erase(attempt);
-  if (hash.empty() && queue->second.size() >= kFloodAttempts) {
+  if (hash.empty() && queue->second.size() >= kFloodThresholdAttempts) {
     penalty_of(HostAndUser(done.source.first, kAnyUser)).blocked_until = context_.now() + kFloodPause;
     // Drop attempts whose callers have left. Otherwise a finished flood would delay its host for minutes.
-    queued_attempts_ -= std::erase_if(queue->second, [this](const Attempt& other) {
+    queued_attempt_count_ -= std::erase_if(queue->second, [this](const Attempt& other) {
       return std::ranges::none_of(other.waiters, [this](WaitId id) { return callbacks_by_wait_.contains(id); });
     });
   }
-  if (queue->second.empty()) queues_.erase(queue);
-  --queued_attempts_;
+  if (queue->second.empty()) attempts_by_host_.erase(queue);
+  --queued_attempt_count_;
   is_hashing_ = false;
   if (hash.empty()) {
     Penalty& penalty = penalty_of(done.source);
-    penalty.delay = std::clamp(2 * penalty.delay, kInitialDelay, kDelayMax);
+    penalty.delay = std::clamp(2 * penalty.delay, kInitialPenaltyDelay, kPenaltyDelayMax);
     penalty.blocked_until = context_.now() + penalty.delay;
-    next_start_ += kGuessInterval;
+    next_attempt_at_ += kGuessInterval;
   } else if (!done.fingerprint.empty()) {
     cache_login(done);
     penalties_.erase(done.source);
   }
-  if (queued_attempts_ > 0) context_.timers().set(*this, next_start_);
+  if (queued_attempt_count_ > 0) context_.timers().set(*this, next_attempt_at_);
   for (const WaitId id : done.waiters) {
     if (const auto waiter = callbacks_by_wait_.extract(id)) waiter.mapped()(hash);
   }
@@ -208,7 +208,7 @@ void Logins::finish(std::list<Attempt>::iterator attempt, const std::string& has
 // ---- The login cache and penalties ----
 
 void Logins::cache_login(const Attempt& attempt) {
-  if (++cached_host_count_ > kRememberedHostsMax) {
+  if (++cached_host_count_ > kCachedHostsMax) {
     cached_logins_.clear();
     cached_host_count_ = 1;
   }

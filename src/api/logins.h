@@ -68,9 +68,9 @@ class Logins final : public TimerTarget {
 
   [[nodiscard]] Attempt attempt_of(const Login& login);
   [[nodiscard]] Attempt* find_identical_attempt(const Attempt& attempt);
-  [[nodiscard]] size_t attempts_of(const HostAndUser& source) const;
+  [[nodiscard]] size_t count_attempts_from(const HostAndUser& source) const;
   [[nodiscard]] bool matches_cached_login(const Attempt& attempt) const;
-  [[nodiscard]] Instant due_at(const Attempt& attempt) const;
+  [[nodiscard]] Instant earliest_start_of(const Attempt& attempt) const;
   WaitId enqueue(Attempt attempt, HashCallback done);
   void start(Instant now, std::list<Attempt>::iterator attempt);
   void finish(std::list<Attempt>::iterator attempt, const std::string& hash);
@@ -78,13 +78,13 @@ class Logins final : public TimerTarget {
   Penalty& penalty_of(const HostAndUser& source);
 
   Context& context_;
-  std::string fingerprint_key_;                       // generated on first use
-  std::string decoy_hash_;                            // makes an unknown user take as long as a wrong password
-  std::map<std::string, std::list<Attempt>> queues_;  // by host; the running attempt stays in its queue
-  size_t queued_attempts_ = 0;
-  std::string last_host_;
+  std::string fingerprint_key_;  // generated on first use
+  std::string decoy_hash_;       // makes an unknown user take as long as a wrong password
+  std::map<std::string, std::list<Attempt>> attempts_by_host_;  // by host; the running attempt stays in its queue
+  size_t queued_attempt_count_ = 0;
+  std::string last_served_host_;
   bool is_hashing_ = false;
-  Instant next_start_{};
+  Instant next_attempt_at_{};
   std::map<WaitId, HashCallback> callbacks_by_wait_;
   WaitId last_wait_id_ = 0;
   std::map<HostAndUser, Penalty> penalties_;

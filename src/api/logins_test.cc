@@ -12,13 +12,13 @@ using namespace std::chrono_literals;
 using testing::FakeCall;
 
 const std::string kWrongPasswordError = "3 etcdserver: authentication failed, invalid user ID or password";
-const std::string kTooMany = "8 etcdserver: too many requests";
+const std::string kTooManyRequestsError = "8 etcdserver: too many requests";
 
 class LoginsTest : public testing::AccessFixture {
  protected:
   LoginsTest() : AccessFixture({.servers = 1}) { enable(); }
 
-  std::string put_by_basic(const std::string& credentials) {
+  std::string put_with_basic_auth(const std::string& credentials) {
     const auto put = cluster_.call("/etcdserverpb.KV/Put", testing::encode_request(kPut, "key: 'a/1'"), server_id_,
                                    {{"authorization", "Basic " + access::to_base64(credentials)}});
     cluster_.advance(5s);
@@ -48,8 +48,8 @@ TEST_F(LoginsTest, TheDelayAfterAWrongPasswordDoublesUpToThirtySeconds) {
 TEST_F(LoginsTest, AGuesserCannotTellTheRightPasswordByAQuickAnswer) {
   address_ = "192.0.2.66:1";
   for (int i = 0; i < 10; ++i) authenticate("ann", fmt::format("guess {}", i));
-  EXPECT_EQ(authenticate("ann", "another guess")->outcome(), kTooMany);
-  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kTooMany);
+  EXPECT_EQ(authenticate("ann", "another guess")->outcome(), kTooManyRequestsError);
+  EXPECT_EQ(authenticate("ann", "ann")->outcome(), kTooManyRequestsError);
   address_ = "192.0.2.2:1";
   EXPECT_EQ(authenticate("ann", "ann")->outcome(), "OK") << "the account is not locked";
 }
@@ -85,9 +85,9 @@ TEST_F(LoginsTest, AnOldPasswordIsNotRemembered) {
   call_expecting_ok("root", kUserChangePassword, "name: 'ann' password: 'new'");
   EXPECT_EQ(outcome("ann", kPut, "key: 'a/1'"), testing::kInvalidToken);
   EXPECT_EQ(authenticate("ann", "ann")->outcome(), kWrongPasswordError);
-  EXPECT_EQ(put_by_basic("ann:ann"), testing::kInvalidToken);
-  EXPECT_EQ(put_by_basic("ann:new"), "OK");
-  EXPECT_EQ(put_by_basic("bob:bob"), testing::kDenied);
+  EXPECT_EQ(put_with_basic_auth("ann:ann"), testing::kInvalidToken);
+  EXPECT_EQ(put_with_basic_auth("ann:new"), "OK");
+  EXPECT_EQ(put_with_basic_auth("bob:bob"), testing::kDenied);
 }
 
 TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
@@ -101,7 +101,7 @@ TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
 }
 
 TEST_F(LoginsTest, AHashFromElsewhereLogsIn) {
-  const std::string hash = access::hash_password("moved", access::make_hash_setting(5, std::string(16, 's')));
+  const std::string hash = access::hash_password("moved", access::make_bcrypt_setting(5, std::string(16, 's')));
   call_expecting_ok("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", access::to_base64(hash)));
   EXPECT_EQ(authenticate("u", "moved")->outcome(), "OK");
 }

@@ -90,13 +90,14 @@ class AlarmCall final : public UnaryCall {
       respond([this](const Alarm& alarm) { return matches_request(alarm); });
       return;
     }
-    key_ = alarm_record_key(requested_alarm_kind(), member);
+    alarm_record_key_ = alarm_record_key(requested_alarm_kind(), member);
     keyspace::InternalCommand command;
     if (raises) {
       command.operations.push_back(
-          {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key_, .value = kRaisedByClient});
+          {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = alarm_record_key_, .value = kRaisedByClient});
     } else {
-      command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key_});
+      command.operations.push_back(
+          {.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = alarm_record_key_});
     }
     write_as_root(command);
   }
@@ -124,8 +125,8 @@ class AlarmCall final : public UnaryCall {
     return std::ranges::any_of(context().alarms().active(),
                                [this](const Alarm& alarm) { return matches_request(alarm); });
   }
-  template <class Wanted>
-  void respond(Wanted wanted) {
+  template <class Predicate>
+  void respond(Predicate wanted) {
     etcdserverpb::AlarmResponse response;
     for (const Alarm& alarm : context().alarms().active()) {
       if (!wanted(alarm)) continue;
@@ -137,7 +138,7 @@ class AlarmCall final : public UnaryCall {
   }
 
   etcdserverpb::AlarmRequest request_;
-  std::string key_;
+  std::string alarm_record_key_;
 };
 
 // Defragment does nothing, because the data is in memory and there is no database file to shrink.
@@ -192,12 +193,12 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
         fail(ErrorId::kFutureRevision);
         return true;
       }
-      if (revision_ > 0 && revision_ < keyspace.compacted()) {
+      if (revision_ > 0 && revision_ < keyspace.compacted_revision()) {
         fail(ErrorId::kCompacted);
         return true;
       }
       if (revision_ <= 0) revision_ = current;
-      compact_revision_ = keyspace.compacted();
+      compact_revision_ = keyspace.compacted_revision();
       keyspace.store().pin(revision_);
       is_revision_pinned_ = true;
       context().keyspace_listeners().add(*this);
@@ -206,7 +207,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
     keyspace::KeyTree::Position at = tree.lower_bound(next_key_);
     for (; !at.is_end() && units > 0; keyspace::KeyTree::advance(at)) {
       const keyspace::Key* key = keyspace::KeyTree::key_at(at);
-      const keyspace::Version* version = keyspace::Store::at_revision(key, revision_);
+      const keyspace::Version* version = keyspace::Store::version_at_revision(key, revision_);
       if (version != nullptr) add(*key, *version);
       units -= std::min<uint32_t>(units, 1 + (version != nullptr ? version->value_size / 4096 : 0));
     }
@@ -221,14 +222,14 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
     answer(context().response() + response.SerializeAsString());
     return true;
   }
-  void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
  protected:
   void on_request(ByteView message) override {
     etcdserverpb::HashKVRequest request;
     if (!parse(message, request)) return;
     revision_ = request.revision();
-    if (!run(context().jobs().read_units())) context().jobs().start(*this);
+    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
   }
   void on_closed() override {
     if (std::exchange(is_revision_pinned_, false)) {

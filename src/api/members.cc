@@ -12,7 +12,7 @@ namespace {
 
 // Polling for a leader costs no messages, so it is frequent: clients of a new cluster are waiting for the addresses.
 constexpr Duration kLeaderRetryDelay = std::chrono::milliseconds(20);
-constexpr std::string_view kUrlOverrideRecords = "member-moved/";
+constexpr std::string_view kUrlOverrideRecordPrefix = "member-moved/";
 
 etcdserverpb::Member to_member(const MemberAttributes& attributes) {
   etcdserverpb::Member member;
@@ -30,15 +30,15 @@ MemberAttributes own_attributes(const ServiceOptions& options) {
 }  // namespace
 
 std::string member_record_key(NodeId id) {
-  return fmt::format("{}{:016x}", kMemberRecords, id.value());
+  return fmt::format("{}{:016x}", kMemberRecordPrefix, id.value());
 }
 
 std::string url_override_record_key(NodeId id) {
-  return fmt::format("{}{:016x}", kUrlOverrideRecords, id.value());
+  return fmt::format("{}{:016x}", kUrlOverrideRecordPrefix, id.value());
 }
 
 std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id) {
-  const keyspace::Record* record = keyspace.record(member_record_key(id));
+  const keyspace::Record* record = keyspace.system_record(member_record_key(id));
   etcdserverpb::Member member;
   if (record == nullptr || !member.ParseFromString(record->value)) return std::nullopt;
   return member;
@@ -105,8 +105,8 @@ void MemberPublisher::on_ready(node::RequestId) {
   const NodeId self = context_.options().self;
   const std::string key = member_record_key(self);
   const std::string moved_key = url_override_record_key(self);
-  const keyspace::Record* const record = context_.keyspace().record(key);
-  const keyspace::Record* const moved = context_.keyspace().record(moved_key);
+  const keyspace::Record* const record = context_.keyspace().system_record(key);
+  const keyspace::Record* const moved = context_.keyspace().system_record(moved_key);
   etcdserverpb::Member member = to_member(own_attributes(context_.options()));
   const bool says_the_same = moved != nullptr && !member.peerurls().empty() && moved->value == member.peerurls(0);
   if (const auto standing = member_record(context_.keyspace(), self); says_the_same && standing) {

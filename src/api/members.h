@@ -13,7 +13,7 @@
 
 namespace conclave::api {
 
-inline constexpr std::string_view kMemberRecords = "member/";
+inline constexpr std::string_view kMemberRecordPrefix = "member/";
 [[nodiscard]] std::string member_record_key(NodeId id);
 // Returns the key of the record that marks a peer URL as overridden by MemberUpdate. Its value is the URL that the
 // server had published itself. The override lasts until the server publishes a different URL.

@@ -42,12 +42,12 @@ struct Metrics {
   uint64_t unary_calls_open = 0;
   uint64_t snapshots_open = 0;  // snapshot downloads in progress
   uint64_t logins_accepted = 0;
-  uint64_t logins_wrong = 0;
+  uint64_t logins_wrong_password = 0;
   uint64_t logins_throttled = 0;
   std::array<uint64_t, kMethodCount> denials{};
   // These count the successful and refused learner promotions that this server handled as the leader.
-  uint64_t promotions = 0;
-  std::map<keyspace::ErrorId, uint64_t> promotions_refused;
+  uint64_t learner_promotions = 0;
+  std::map<keyspace::ErrorId, uint64_t> learner_promotions_refused;
 
   void count(Method method, uint32_t code, Duration took) {
     if (code >= kGrpcCodeCount) code = 2;  // count invalid codes as UNKNOWN
@@ -63,27 +63,27 @@ struct Metrics {
 // A sample of the write-ahead log's statistics.
 struct DiskMetrics {
   // The histogram of write and sync latency has bounds that double from 1 ms, plus an overflow bucket.
-  static constexpr size_t kBounds = 14;
+  static constexpr size_t kBucketBoundCount = 14;
   uint64_t live_bytes = 0;
   uint64_t spare_bytes = 0;
   bool full = false;
   double last_write_seconds = 0;
   double running_write_seconds = 0;  // zero if no write is in progress
-  std::array<uint64_t, kBounds + 1> writes{};
+  std::array<uint64_t, kBucketBoundCount + 1> writes{};
   double write_seconds_sum = 0;
 };
 
 // A histogram of the round-trip time to a peer. As in etcd, the bounds double from 0.1 ms.
 struct RoundTripMetrics {
-  static constexpr size_t kBounds = 16;
-  static constexpr Duration kFirstBound = std::chrono::microseconds(100);
+  static constexpr size_t kBucketBoundCount = 16;
+  static constexpr Duration kFirstBucketBound = std::chrono::microseconds(100);
   NodeId peer;
-  std::array<uint64_t, kBounds + 1> counts{};
+  std::array<uint64_t, kBucketBoundCount + 1> counts{};
   Duration sum{};
 
   void count(Duration took) {
     size_t bucket = 0;
-    while (bucket < kBounds && took > kFirstBound * (int64_t{1} << bucket)) ++bucket;
+    while (bucket < kBucketBoundCount && took > kFirstBucketBound * (int64_t{1} << bucket)) ++bucket;
     ++counts[bucket];
     sum += took;
   }
@@ -114,7 +114,7 @@ struct ProcessMetrics {
   double cpu_seconds = 0;
   uint64_t resident_bytes = 0;
   uint64_t virtual_bytes = 0;
-  int64_t start_seconds = 0;  // in Unix seconds
+  int64_t start_unix_seconds = 0;  // in Unix seconds
   uint64_t descriptors_max = 0;
   uint64_t descriptors_open = 0;
   uint64_t log_lines_dropped = 0;

@@ -88,11 +88,11 @@ void add_disk(const DiskMetrics& disk, std::string& out) {
   constexpr std::string_view kName = "etcd_disk_wal_fsync_duration_seconds";
   out += fmt::format("# TYPE {} histogram\n", kName);
   uint64_t writes = 0;
-  for (size_t i = 0; i < DiskMetrics::kBounds; ++i) {
+  for (size_t i = 0; i < DiskMetrics::kBucketBoundCount; ++i) {
     writes += disk.writes[i];
     out += fmt::format("{}_bucket{{le=\"{}\"}} {}\n", kName, static_cast<double>(uint64_t{1} << i) / 1000, writes);
   }
-  writes += disk.writes[DiskMetrics::kBounds];
+  writes += disk.writes[DiskMetrics::kBucketBoundCount];
   out +=
       fmt::format("{0}_bucket{{le=\"+Inf\"}} {1}\n{0}_sum {2}\n{0}_count {1}\n", kName, writes, disk.write_seconds_sum);
 }
@@ -109,8 +109,8 @@ void add_peers(NodeId self, const std::vector<net::PeerLinkState>& peers, std::s
   each("conclave_peer_frames_sent_total", "counter", [](const State& peer) { return peer.frames_sent; });
   each("conclave_peer_frames_dropped_total", "counter", [](const State& peer) { return peer.frames_dropped; });
   each("conclave_peer_refusals_total", "counter", [](const State& peer) { return peer.refusals; });
-  each("conclave_peer_corruptions_total", "counter", [](const State& peer) { return peer.corruptions; });
-  each("conclave_peer_impostors_total", "counter", [](const State& peer) { return peer.impostors; });
+  each("conclave_peer_corruptions_total", "counter", [](const State& peer) { return peer.corrupt_link_count; });
+  each("conclave_peer_impostors_total", "counter", [](const State& peer) { return peer.impostor_link_count; });
   // The next metrics have etcd's names and labels.
   out += "# TYPE etcd_network_peer_sent_bytes_total counter\n";
   for (const State& peer : peers) {
@@ -129,7 +129,7 @@ void add_peers(NodeId self, const std::vector<net::PeerLinkState>& peers, std::s
   out += "# TYPE etcd_network_peer_received_failures_total counter\n";
   for (const State& peer : peers) {
     out += fmt::format("etcd_network_peer_received_failures_total{{From=\"{:x}\"}} {}\n", peer.id.value(),
-                       peer.corruptions);
+                       peer.corrupt_link_count);
   }
   const auto of_pair = [&](std::string_view name, std::string_view kind, auto value) {
     out += fmt::format("# TYPE {} {}\n", name, kind);
@@ -138,7 +138,7 @@ void add_peers(NodeId self, const std::vector<net::PeerLinkState>& peers, std::s
     }
   };
   of_pair("etcd_network_active_peers", "gauge", [](const State& peer) { return peer.connected ? 1 : 0; });
-  of_pair("etcd_network_disconnected_peers_total", "counter", [](const State& peer) { return peer.breaks; });
+  of_pair("etcd_network_disconnected_peers_total", "counter", [](const State& peer) { return peer.break_count; });
 }
 
 void add_round_trips(const std::vector<RoundTripMetrics>& peers, std::string& out) {
@@ -146,10 +146,10 @@ void add_round_trips(const std::vector<RoundTripMetrics>& peers, std::string& ou
   out += fmt::format("# TYPE {} histogram\n", kName);
   for (const RoundTripMetrics& peer : peers) {
     uint64_t counted = 0;
-    for (size_t i = 0; i < RoundTripMetrics::kBounds; ++i) {
+    for (size_t i = 0; i < RoundTripMetrics::kBucketBoundCount; ++i) {
       counted += peer.counts[i];
       out += fmt::format("{}_bucket{{To=\"{:x}\",le=\"{}\"}} {}\n", kName, peer.peer.value(),
-                         seconds(RoundTripMetrics::kFirstBound * (int64_t{1} << i)), counted);
+                         seconds(RoundTripMetrics::kFirstBucketBound * (int64_t{1} << i)), counted);
     }
     out += fmt::format(
         "{0}_bucket{{To=\"{1:x}\",le=\"+Inf\"}} {2}\n{0}_sum{{To=\"{1:x}\"}} {3}\n{0}_count{{To=\"{1:x}\"}} {2}\n",
@@ -157,7 +157,7 @@ void add_round_trips(const std::vector<RoundTripMetrics>& peers, std::string& ou
   }
 }
 
-std::string label(std::string_view text) {
+std::string escape_label(std::string_view text) {
   std::string escaped;
   for (const char c : text) {
     if (c == '\\' || c == '"') escaped += '\\';
@@ -172,7 +172,7 @@ void add_certificates(const std::vector<CertificateMetrics>& certificates, std::
   out += fmt::format("# HELP {0} When the first certificate of a file ends, in seconds since 1970.\n# TYPE {0} gauge\n",
                      kName);
   for (const CertificateMetrics& each : certificates) {
-    out += fmt::format("{}{{port=\"{}\",file=\"{}\"}} {}\n", kName, each.port, label(each.file), each.ends);
+    out += fmt::format("{}{{port=\"{}\",file=\"{}\"}} {}\n", kName, each.port, escape_label(each.file), each.ends);
   }
 }
 
@@ -220,7 +220,7 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "conclave_sessions_handed_over_total",
                      host.sessions().redirected_sessions());
   add("session_held_bytes", "Answers that clients of session streams have not read, where they are many.",
-      host.streams().held_bytes());
+      host.streams().backlog_bytes());
   out += "# HELP conclave_session_operations_total Operations of sessions answered here, by kind and outcome.\n";
   out += "# TYPE conclave_session_operations_total counter\n";
   for (const auto& [operation, outcomes] : host.streams().outcomes()) {
@@ -236,7 +236,8 @@ void add_pools(const layers::Pools& pools, std::string& out) {
   if (pools.term() == Term()) return;
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
-    pools.for_each([&](const std::string& pool, const layers::Planner& planner) { lines(label(pool), planner); });
+    pools.for_each(
+        [&](const std::string& pool, const layers::Planner& planner) { lines(escape_label(pool), planner); });
   };
   add("items", "Items of a pool.", [&](const std::string& pool, const layers::Planner& planner) {
     out += fmt::format("conclave_pool_items{{pool=\"{}\"}} {}\n", pool, planner.items());
@@ -247,7 +248,7 @@ void add_pools(const layers::Pools& pools, std::string& out) {
       });
   add("items_unserved", "Items that have no worker, by the reason.",
       [&](const std::string& pool, const layers::Planner& planner) {
-        layers::Planner::Counts counts = planner.unserved();
+        layers::Planner::UnservedCounts counts = planner.unserved();
         counts[v1::NOT_SERVABLE] += planner.ignored_items();
         for (size_t why = 0; why < counts.size(); ++why) {
           if (counts[why] == 0) continue;
@@ -264,7 +265,8 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   if (queues.term() == Term()) return;
   using Summary = layers::Queues::Summary;
   std::vector<std::pair<std::string, Summary>> all;
-  queues.for_each([&](const std::string& queue, const Summary& standing) { all.emplace_back(label(queue), standing); });
+  queues.for_each(
+      [&](const std::string& queue, const Summary& standing) { all.emplace_back(escape_label(queue), standing); });
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_queue_{0} {1}\n# TYPE conclave_queue_{0} gauge\n", name, help);
     for (const auto& [queue, standing] : all) lines(queue, standing);
@@ -299,7 +301,7 @@ void add_access(Context& context, std::string& out) {
   out += fmt::format(
       "# HELP {0} Passwords that clients gave, by outcome.\n# TYPE {0} counter\n"
       "{0}{{outcome=\"ok\"}} {1}\n{0}{{outcome=\"wrong\"}} {2}\n{0}{{outcome=\"throttled\"}} {3}\n",
-      "conclave_auth_logins_total", metrics.logins_accepted, metrics.logins_wrong, metrics.logins_throttled);
+      "conclave_auth_logins_total", metrics.logins_accepted, metrics.logins_wrong_password, metrics.logins_throttled);
   constexpr std::string_view kRefusals = "conclave_auth_refusals_total";
   out += fmt::format("# HELP {0} Requests that access control refused, by method.\n# TYPE {0} counter\n", kRefusals);
   for (size_t method = 0; method < kMethodCount; ++method) {
@@ -324,7 +326,7 @@ void add_process(const ProcessMetrics& process, std::string& out) {
   add("process_cpu_seconds_total", "counter", process.cpu_seconds);
   add("process_resident_memory_bytes", "gauge", process.resident_bytes);
   add("process_virtual_memory_bytes", "gauge", process.virtual_bytes);
-  add("process_start_time_seconds", "gauge", process.start_seconds);
+  add("process_start_time_seconds", "gauge", process.start_unix_seconds);
   add("process_max_fds", "gauge", process.descriptors_max);
   add("os_fd_limit", "gauge", process.descriptors_max);
   add("process_open_fds", "gauge", process.descriptors_open);
@@ -333,7 +335,7 @@ void add_process(const ProcessMetrics& process, std::string& out) {
 }
 
 // Adds the metrics that etcd's dashboards and alerts expect, as far as they have the same meaning here.
-void add_etcd_names(Context& context, std::string& out) {
+void add_etcd_compatible_metrics(Context& context, std::string& out) {
   const auto add = [&out](std::string_view name, std::string_view kind, auto value) {
     out += fmt::format("# TYPE etcd_{0} {1}\netcd_{0} {2}\n", name, kind, value);
   };
@@ -348,9 +350,9 @@ void add_etcd_names(Context& context, std::string& out) {
   add("server_proposals_applied_total", "gauge", replica.applied().value());
   add("server_proposals_pending", "gauge", replica.writes_pending());
   add("server_proposals_failed_total", "counter", metrics.writes_failed);
-  add("server_learner_promote_successes", "counter", metrics.promotions);
+  add("server_learner_promote_successes", "counter", metrics.learner_promotions);
   out += "# TYPE etcd_server_learner_promote_failures counter\n";
-  for (const auto& [error, count] : metrics.promotions_refused) {
+  for (const auto& [error, count] : metrics.learner_promotions_refused) {
     out += fmt::format("etcd_server_learner_promote_failures{{Reason=\"{}\"}} {}\n", error_text(error), count);
   }
   add("server_health_success", "counter", metrics.health_successes);
@@ -364,11 +366,12 @@ void add_etcd_names(Context& context, std::string& out) {
   add("server_quota_backend_bytes", "gauge", context.alarms().quota_bytes());
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
   add("debugging_mvcc_keys_total", "gauge", keyspace.store().tree().totals(everything).live_keys);
-  add("debugging_mvcc_watcher_total", "gauge", keyspace.watches().synced() + keyspace.watches().behind());
+  add("debugging_mvcc_watcher_total", "gauge",
+      keyspace.watch_hub().synced_watchers() + keyspace.watch_hub().lagging_watchers());
   add("debugging_mvcc_watch_stream_total", "gauge", context.streams().size());
-  add("debugging_mvcc_slow_watcher_total", "gauge", keyspace.watches().behind());
+  add("debugging_mvcc_slow_watcher_total", "gauge", keyspace.watch_hub().lagging_watchers());
   add("debugging_mvcc_current_revision", "gauge", keyspace.revision().value());
-  add("debugging_mvcc_compact_revision", "gauge", keyspace.compacted());
+  add("debugging_mvcc_compact_revision", "gauge", keyspace.compacted_revision());
   add("debugging_server_lease_expired_total", "counter", replica.counters().leases_expired);
   add_calls(metrics, out);
 }
@@ -409,7 +412,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
   add("keys", "gauge", "Keys that live.", keyspace.store().tree().totals(everything).live_keys);
   add("revision", "gauge", "Newest revision.", keyspace.revision().value());
-  add("compacted_revision", "gauge", "Revisions below are compacted; -1: none.", keyspace.compacted());
+  add("compacted_revision", "gauge", "Revisions below are compacted; -1: none.", keyspace.compacted_revision());
   add("store_bytes", "gauge", "Memory of keys, values and history.", keyspace.store().used_bytes());
   add("history_bytes", "gauge", "Part of it that is kept for the past only.", keyspace.store().history_bytes());
   add("leases", "gauge", "Leases that stand.", keyspace.tables().leases().size());
@@ -419,8 +422,8 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
     out += fmt::format("conclave_alarms{{kind=\"{}\"}} {}\n", to_string(kind), count);
   }
   add("watchers", "gauge", "Watchers, all streams together.",
-      keyspace.watches().synced() + keyspace.watches().behind());
-  add("watchers_behind", "gauge", "Watchers that catch up from history.", keyspace.watches().behind());
+      keyspace.watch_hub().synced_watchers() + keyspace.watch_hub().lagging_watchers());
+  add("watchers_behind", "gauge", "Watchers that catch up from history.", keyspace.watch_hub().lagging_watchers());
   add("watch_streams", "gauge", "Streams that watch.", context.streams().size());
   add("calls_open", "gauge", "Calls under way.", context.metrics().calls_open);
   add("snapshots_open", "gauge", "Snapshots being sent to clients.", context.metrics().snapshots_open);
@@ -442,7 +445,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   if (context.options().disk) add_disk(context.options().disk(), out);
   if (context.options().network) add_network(context.options().self, context.options().network(), out);
   if (context.options().process) add_process(context.options().process(), out);
-  add_etcd_names(context, out);
+  add_etcd_compatible_metrics(context, out);
   return out;
 }
 

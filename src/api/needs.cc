@@ -26,8 +26,8 @@ SessionId session_of(int64_t number) {
   return SessionId(static_cast<uint64_t>(number));
 }
 
-Check& require_read_write_name(Check& check, ByteView name) {
-  return check.require_read_name(name).require_write_name(name);
+Check& require_read_write_below(Check& check, ByteView name) {
+  return check.require_read_below(name).require_write_below(name);
 }
 
 // Like etcd, we report an invalid request before checking permissions, even to an unauthenticated client.
@@ -56,7 +56,7 @@ Check& require_watch_access(Check& check, const etcdserverpb::WatchRequest& requ
 
 template <class Request>
 Check& require_claim_access(Check& check, const Request& request) {
-  return require_read_write_name(check, request.name()).require_write_lease(LeaseId(request.lease()));
+  return require_read_write_below(check, request.name()).require_write_lease(LeaseId(request.lease()));
 }
 
 Check& require_leader_key_access(Check& check, const v3electionpb::LeaderKey& leader) {
@@ -108,7 +108,7 @@ Check& require_request_access(Check& check, Method method, ByteView message) {
       return require_leader_key_access(check, parse_message<v3electionpb::ResignRequest>(message).leader());
     case Method::kLeader:
     case Method::kObserve:
-      return check.require_read_name(parse_message<v3electionpb::LeaderRequest>(message).name());
+      return check.require_read_below(parse_message<v3electionpb::LeaderRequest>(message).name());
 
     // ---- conclave.v1 ----
     case Method::kAuthExplain:
@@ -125,47 +125,47 @@ Check& require_request_access(Check& check, Method method, ByteView message) {
     case Method::kSessionsKill:
       return check.require_write_lease(LeaseId(parse_message<v1::KillSession>(message).session()));
     case Method::kLocksValidate:
-      return check.require_read_name(parse_message<v1::ValidateLock>(message).name());
+      return check.require_read_below(parse_message<v1::ValidateLock>(message).name());
     case Method::kLocksDescribe:
-      return check.require_read_name(parse_message<v1::DescribeLock>(message).name());
+      return check.require_read_below(parse_message<v1::DescribeLock>(message).name());
     case Method::kLocksList:
       return check.require_read_prefix(parse_message<v1::ListLocks>(message).prefix());
     case Method::kLocksForceRelease:
-      return check.require_write_name(parse_message<v1::ForceReleaseLock>(message).name());
+      return check.require_write_below(parse_message<v1::ForceReleaseLock>(message).name());
     case Method::kLocksRequestRelease:
-      return check.require_write_name(parse_message<v1::RequestReleaseOfLock>(message).name());
+      return check.require_write_below(parse_message<v1::RequestReleaseOfLock>(message).name());
     case Method::kElectionsLeader:
-      return check.require_read_name(parse_message<v1::GetLeader>(message).name());
+      return check.require_read_below(parse_message<v1::GetLeader>(message).name());
     case Method::kElectionsObserve:
-      return check.require_read_name(parse_message<v1::ObserveElection>(message).name());
+      return check.require_read_below(parse_message<v1::ObserveElection>(message).name());
     case Method::kElectionsDescribe:
-      return check.require_read_name(parse_message<v1::DescribeElection>(message).name());
+      return check.require_read_below(parse_message<v1::DescribeElection>(message).name());
     case Method::kElectionsList:
       return check.require_read_prefix(parse_message<v1::ListElections>(message).prefix());
     case Method::kGroupsView:
-      return check.require_read_name(parse_message<v1::ViewGroup>(message).group());
+      return check.require_read_below(parse_message<v1::ViewGroup>(message).group());
     case Method::kGroupsWatch:
-      return check.require_read_name(parse_message<v1::WatchGroup>(message).group());
+      return check.require_read_below(parse_message<v1::WatchGroup>(message).group());
     case Method::kPoolsCreate:
-      return check.require_write_name(parse_message<v1::CreatePool>(message).name());
+      return check.require_write_below(parse_message<v1::CreatePool>(message).name());
     case Method::kPoolsDelete:
-      return check.require_write_name(parse_message<v1::DeletePool>(message).name());
+      return check.require_write_below(parse_message<v1::DeletePool>(message).name());
     case Method::kPoolsDescribe:
-      return check.require_read_name(parse_message<v1::DescribePool>(message).name());
+      return check.require_read_below(parse_message<v1::DescribePool>(message).name());
     case Method::kPoolsItems:
-      return check.require_read_name(parse_message<v1::ListItems>(message).pool());
+      return check.require_read_below(parse_message<v1::ListItems>(message).pool());
     case Method::kPoolsMove:
-      return check.require_write_name(parse_message<v1::MoveItem>(message).pool());
+      return check.require_write_below(parse_message<v1::MoveItem>(message).pool());
     case Method::kPoolsDrain:
-      return check.require_write_name(parse_message<v1::DrainWorker>(message).pool());
+      return check.require_write_below(parse_message<v1::DrainWorker>(message).pool());
     case Method::kQueuesDescribe:
-      return check.require_read_name(parse_message<v1::DescribeQueue>(message).name());
+      return check.require_read_below(parse_message<v1::DescribeQueue>(message).name());
     case Method::kQueuesTasks:
-      return check.require_read_name(parse_message<v1::ListTasks>(message).queue());
+      return check.require_read_below(parse_message<v1::ListTasks>(message).queue());
     case Method::kQueuesRetry:
-      return check.require_write_name(parse_message<v1::RetryTasks>(message).queue());
+      return check.require_write_below(parse_message<v1::RetryTasks>(message).queue());
     case Method::kQueuesDelete:
-      return check.require_write_name(parse_message<v1::DeleteQueue>(message).name());
+      return check.require_write_below(parse_message<v1::DeleteQueue>(message).name());
 
     // These operations check key permissions when they are planned, because a retry of an applied one must still
     // succeed.
@@ -196,29 +196,29 @@ Check& require_operation_access(Check& check, const v1::SessionRequest& request)
     case OperationKind::kAttach:
       return own_session();
     case OperationKind::kObserve:
-      return check.require_read_name(request.observe().name());
+      return check.require_read_below(request.observe().name());
     case OperationKind::kAcquire:
-      for (const std::string& name : request.acquire().names()) require_read_write_name(check, name);
+      for (const std::string& name : request.acquire().names()) require_read_write_below(check, name);
       return own_session();
     case OperationKind::kCampaign:
-      return require_read_write_name(own_session(), request.campaign().name());
+      return require_read_write_below(own_session(), request.campaign().name());
     case OperationKind::kProclaim:
-      return require_read_write_name(own_session(), request.proclaim().name());
+      return require_read_write_below(own_session(), request.proclaim().name());
     case OperationKind::kTransfer:
-      return require_read_write_name(own_session(), request.transfer().name());
+      return require_read_write_below(own_session(), request.transfer().name());
     case OperationKind::kJoin:
-      return own_session().require_write_name(request.join().group());
+      return own_session().require_write_below(request.join().group());
     case OperationKind::kUpdate:
-      return own_session().require_write_name(request.update().group());
+      return own_session().require_write_below(request.update().group());
     case OperationKind::kServe:
-      return require_read_write_name(own_session(), request.serve().pool())
-          .require_write_name(layers::workers_group(request.serve().pool()));
+      return require_read_write_below(own_session(), request.serve().pool())
+          .require_write_below(layers::worker_group_name(request.serve().pool()));
     case OperationKind::kConsume:
       if (request.consume().capacity() == 0) return check;
-      for (const std::string& queue : request.consume().queues()) require_read_write_name(check, queue);
+      for (const std::string& queue : request.consume().queues()) require_read_write_below(check, queue);
       return own_session();
     case OperationKind::kEnqueue:
-      return own_session().require_write_name(request.enqueue().queue());
+      return own_session().require_write_below(request.enqueue().queue());
     // Access was checked when the session attached, and releasing must work even after a permission is revoked.
     case OperationKind::kKeepAlive:
     case OperationKind::kClose:

@@ -28,13 +28,13 @@ constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kWorkUnitsPerItem = 4;
 
 v1::Error pool_not_found_error(const std::string& name) {
-  return session_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", name));
+  return native_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", name));
 }
 
 void add_counts(const Planner& planner, v1::PoolDescription& out) {
   out.set_items(static_cast<int64_t>(planner.items()));
   out.set_asked_back(static_cast<int64_t>(planner.recalled_count()));
-  const Planner::Counts counts = planner.unserved();
+  const Planner::UnservedCounts counts = planner.unserved();
   for (size_t why = 0; why < counts.size(); ++why) {
     size_t items = counts[why];
     if (why == v1::NOT_SERVABLE) items += planner.ignored_items();
@@ -56,7 +56,7 @@ class PoolCall : public ReadModifyWriteCall {
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
     const std::optional<std::string_view> why = layers::validate_pool_name(pool());
-    if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if (validate_request()) read();
   }
   // Validates the rest of the request. If it returns false, it must have ended the call.
@@ -111,14 +111,14 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget
       // A new cluster reaches the feature level within moments, so wait for it.
       context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
     } else if (context().replica().feature_level() < layers::kPoolsFeatureLevel) {
-      fail(session_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
     } else if (layers::is_queue(view(), pool())) {
-      fail(session_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
+      fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(layers::pool_key(pool()))) {
       size_t count = 0;
       pools().for_each([&](const std::string&, const Planner&) { ++count; });
       if (count >= layers::kPoolsMax) {
-        fail(session_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
+        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
       } else {
         write_command(layers::encode_create_pool(pool(), request().settings()));
       }
@@ -127,10 +127,10 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget
       created.set_existed(true);
       answer(created.SerializeAsString());
     } else {
-      fail(session_error(GrpcCode::kFailedPrecondition, "POOL_DIFFERS",
-                         settings.ends() ? fmt::format("the pool {} is being deleted", pool())
-                                         : fmt::format("there is a pool {} with other settings: {}", pool(),
-                                                       layers::encode(settings))));
+      fail(native_error(GrpcCode::kFailedPrecondition, "POOL_DIFFERS",
+                        settings.ends() ? fmt::format("the pool {} is being deleted", pool())
+                                        : fmt::format("there is a pool {} with other settings: {}", pool(),
+                                                      layers::encode(settings))));
     }
     return true;
   }
@@ -149,7 +149,7 @@ class DeletePoolCall final : public PoolCall<v1::DeletePool> {
     if (settings.ends()) {
       done();
     } else {
-      write_command(layers::encode_end_pool(view(), pool()));
+      write_command(layers::encode_delete_pool(view(), pool()));
     }
     return true;
   }
@@ -184,14 +184,14 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     v1::WorkerDescription out;
     out.set_name(worker.name);
     out.set_session(worker.lease.value());
-    out.set_items(worker.held);
-    out.set_asked_back(worker.leaving);
+    out.set_items(worker.owned_items);
+    out.set_asked_back(worker.outgoing_items);
     out.set_weight(worker.weight);
     out.set_has_left(!worker.is_registered);
     if (!worker.is_registered) return out;
     layers::WorkerRecord record;
     const keyspace::KeyspaceView state = view();
-    const keyspace::Record* const found = state.record(layers::worker_record_key(pool(), worker.name));
+    const keyspace::Record* const found = state.system_record(layers::worker_record_key(pool(), worker.name));
     if (found == nullptr || !layers::decode(found->value, record)) return out;
     out.set_capacity(record.capacity);
     out.set_is_drained(record.is_drained);
@@ -214,7 +214,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerItem);
-      const std::optional<std::string> next = layers::scan_below(
+      const std::optional<std::string> next = layers::scan_direct_children(
           state, prefix, scan_from_, kKeysPerStep,
           [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add_to_page(state, item); });
       if (!next) {
@@ -273,11 +273,11 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
     const std::string& item = request().item();
     const std::optional<layers::OwnedItem> owner = layers::owner_of_item(view(), pool(), item);
     if (!layers::is_worker(view(), pool(), request().to())) {
-      fail(session_error(GrpcCode::kNotFound, "NO_WORKER",
-                         fmt::format("nobody serves {} as {}", pool(), request().to())));
+      fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
+                        fmt::format("nobody serves {} as {}", pool(), request().to())));
     } else if (!owner) {
-      fail(session_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
-                         fmt::format("{} of {} has no owner to recall it from", item, pool())));
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
+                        fmt::format("{} of {} has no owner to recall it from", item, pool())));
     } else if (move_response_.set_from(owner->worker);
                owner->worker == request().to() || owner->next == request().to()) {
       done();
@@ -302,7 +302,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
     if (const auto command = layers::encode_drain(view(), pool(), worker, request().undo())) {
       write_command(*command);
     } else {
-      fail(session_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
+      fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
     }
     return true;
   }
@@ -310,7 +310,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
     v1::WorkerDrained drained;
     if (const Planner* const known = planner()) {
       known->for_each_worker([&](const Planner::Worker& worker) {
-        if (worker.is_registered && worker.name == request().worker()) drained.set_items(worker.held);
+        if (worker.is_registered && worker.name == request().worker()) drained.set_items(worker.owned_items);
       });
     }
     answer(drained.SerializeAsString());
@@ -335,7 +335,7 @@ class ListPoolsCall final : public InspectionCall {
     (void)view().scan(keyspace::KeyRange::of(from, layers::claim_prefix_end(layers::kPoolKeyPrefix)),
                       2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
                         const std::string name(key.key.substr(layers::kPoolKeyPrefix.size()));
-                        if (!check_caller().require_read_name(name).allows()) return true;
+                        if (!check_caller().require_read_below(name).allows()) return true;
                         if (list.pools_size() == most) {
                           list.set_more(true);
                           return false;

@@ -28,14 +28,14 @@ class PoolsTest : public ::testing::Test {
     request.mutable_serve()->set_pool("orders");
     request.mutable_serve()->set_worker(worker);
     if (capacity) request.mutable_serve()->set_capacity(*capacity);
-    return calls.operate("Pools/Serve", request)->outcome();
+    return calls.send_operation("Pools/Serve", request)->outcome();
   }
   std::string give_back(UnaryClient& calls, const std::string& item, int64_t token) {
     v1::GiveBackRequest request;
     request.mutable_give_back()->set_pool("orders");
     request.mutable_give_back()->set_item(item);
     request.mutable_give_back()->set_token(token);
-    return calls.operate("Pools/GiveBack", request)->outcome();
+    return calls.send_operation("Pools/GiveBack", request)->outcome();
   }
   v1::PoolDescription describe() {
     v1::DescribePool request;

@@ -17,7 +17,7 @@ namespace {
 using keyspace::GrpcCode;
 using layers::Queues;
 
-constexpr uint32_t kListedMax = 1000;
+constexpr uint32_t kPageEntriesMax = 1000;
 constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kWorkUnitsPerTask = 4;
 // These limit one Retry command, which copies the payloads of dead tasks.
@@ -38,16 +38,16 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
-  const std::string owned = layers::owned_key(name, summary->longest);
-  const auto owner = summary->longest.empty() ? std::nullopt : view.get(owned);
+  const std::string owned = layers::ownership_key(name, summary->longest_running_task);
+  const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);
   if (!owner) return out;
-  v1::TaskDescription& longest = *out.mutable_longest();
-  longest.set_task(summary->longest);
-  longest.set_state(v1::RUNNING);
-  longest.set_worker(std::string(owner->value));
-  longest.set_token(owner->create.value());
-  longest.set_session(owner->lease.value());
-  longest.set_for_ms(to_milliseconds(queues.age_of(now, owner->create)));
+  v1::TaskDescription& longest_running_task = *out.mutable_longest();
+  longest_running_task.set_task(summary->longest_running_task);
+  longest_running_task.set_state(v1::RUNNING);
+  longest_running_task.set_worker(std::string(owner->value));
+  longest_running_task.set_token(owner->create.value());
+  longest_running_task.set_session(owner->lease.value());
+  longest_running_task.set_for_ms(to_milliseconds(queues.age_of(now, owner->create)));
   return out;
 }
 
@@ -62,9 +62,9 @@ class QueueCall : public ReadModifyWriteCall {
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
     const std::optional<std::string_view> why = layers::validate_pool_name(queue());
-    if (why) return fail(session_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if constexpr (requires { request_.count(); }) {
-      if (!check(request_.count() <= kListedMax, "at most 1,000 tasks fit into one page")) return;
+      if (!check(request_.count() <= kPageEntriesMax, "at most 1,000 tasks fit into one page")) return;
     }
     read();
   }
@@ -80,8 +80,8 @@ class QueueCall : public ReadModifyWriteCall {
   // Ends the call with NO_QUEUE and returns false if the queue does not exist.
   [[nodiscard]] bool check_queue() {
     if (layers::is_queue(view(), queue())) return true;
-    fail(session_error(GrpcCode::kNotFound, "NO_QUEUE",
-                       fmt::format("nobody has ever taken a task from a queue {}", queue())));
+    fail(native_error(GrpcCode::kNotFound, "NO_QUEUE",
+                      fmt::format("nobody has ever taken a task from a queue {}", queue())));
     return false;
   }
 
@@ -118,7 +118,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
-      const std::optional<std::string> next = layers::scan_below(
+      const std::optional<std::string> next = layers::scan_direct_children(
           state, prefix, scan_from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
             return key.lease.is_set() || !layers::is_item_name(name) || add_to_page(state, name, key);
           });
@@ -134,7 +134,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
  private:
   // Adds a task to the page. Returns false if the page is already full.
   [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView name, const keyspace::KeyValue& key) {
-    const int most = static_cast<int>(request().count() == 0 ? kListedMax : request().count());
+    const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
     if (list_.tasks_size() == most) {
       list_.set_more(true);
       return false;
@@ -144,7 +144,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
     const layers::TaskRecord record = layers::task_record(state, queue(), key);
     task.set_attempts(record.attempts);
     task.set_error(record.error);
-    if (const auto owner = state.get(layers::owned_key(queue(), name))) {
+    if (const auto owner = state.get(layers::ownership_key(queue(), name))) {
       task.set_state(v1::RUNNING);
       task.set_worker(std::string(owner->value));
       task.set_token(owner->create.value());
@@ -170,11 +170,11 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
-      next_.reset();
+      next_scan_key_.reset();
       layers::CommandBuilder command;
       retries_in_flight_ = 0;
       for (const std::string& name : next_retry_batch(state)) {
-        if (layers::add_retry(state, queue(), name, command)) ++retries_in_flight_;
+        if (layers::add_task_retry(state, queue(), name, command)) ++retries_in_flight_;
       }
       if (retries_in_flight_ > 0) {
         write_command(command.build());
@@ -200,32 +200,32 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
         out.emplace_back(key.substr(prefix.size()));
         return true;
       });
-      if (out.size() == kRetryBatchTasksMax) next_ = prefix + out.back() + '\0';
+      if (out.size() == kRetryBatchTasksMax) next_scan_key_ = prefix + out.back() + '\0';
       return out;
     }
     const std::string prefix = layers::item_key(layers::dead_letter_queue_name(queue()), {});
     size_t bytes = 0;
-    next_ = layers::scan_below(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
-                               [&](ByteView name, const keyspace::KeyValue& key) {
-                                 if (bytes > kRetryBatchBytes) return false;
-                                 bytes += key.value.size();
-                                 out.emplace_back(name);
-                                 return true;
-                               });
-    if (bytes > kRetryBatchBytes) next_ = prefix + out.back() + '\0';
+    next_scan_key_ = layers::scan_direct_children(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
+                                                  [&](ByteView name, const keyspace::KeyValue& key) {
+                                                    if (bytes > kRetryBatchBytes) return false;
+                                                    bytes += key.value.size();
+                                                    out.emplace_back(name);
+                                                    return true;
+                                                  });
+    if (bytes > kRetryBatchBytes) next_scan_key_ = prefix + out.back() + '\0';
     return out;
   }
   // Moves on to the next batch. If there is none, it sends the response and returns false.
   [[nodiscard]] bool advance_to_next_batch() {
     const bool is_one = !request().task().empty();
-    if (!is_one && (next_ || !is_scanning_failures_)) {
-      scan_from_ = next_.value_or(std::string());
-      if (!next_) is_scanning_failures_ = true;
+    if (!is_one && (next_scan_key_ || !is_scanning_failures_)) {
+      scan_from_ = next_scan_key_.value_or(std::string());
+      if (!next_scan_key_) is_scanning_failures_ = true;
       return true;
     }
     if (is_one && retried_count_ == 0) {
-      fail(session_error(GrpcCode::kNotFound, "NO_TASK",
-                         fmt::format("no task {} of {} has failed", request().task(), queue())));
+      fail(native_error(GrpcCode::kNotFound, "NO_TASK",
+                        fmt::format("no task {} of {} has failed", request().task(), queue())));
       return false;
     }
     v1::TasksRetried out;
@@ -236,7 +236,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
 
   bool is_scanning_failures_ = false;
   std::string scan_from_;
-  std::optional<std::string> next_;
+  std::optional<std::string> next_scan_key_;
   int64_t retries_in_flight_ = 0;  // the number of tasks in the command in flight
   int64_t retried_count_ = 0;
 };
@@ -254,9 +254,9 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
       return false;
     }
     if (summary->workers > 0 || summary->running > 0) {
-      fail(session_error(GrpcCode::kFailedPrecondition, "IN_USE",
-                         fmt::format("{} sessions take tasks from {}, and {} tasks run", summary->workers, queue(),
-                                     summary->running)));
+      fail(native_error(GrpcCode::kFailedPrecondition, "IN_USE",
+                        fmt::format("{} sessions take tasks from {}, and {} tasks run", summary->workers, queue(),
+                                    summary->running)));
     } else {
       write_command(layers::encode_delete_queue(view(), queue()));
     }
@@ -273,17 +273,17 @@ class ListQueuesCall final : public InspectionCall {
  protected:
   void on_request(ByteView message) override {
     if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kListedMax, "at most 1,000 queues fit into one page")) read();
+    if (check(request_.count() <= kPageEntriesMax, "at most 1,000 queues fit into one page")) read();
   }
   bool run_step(uint32_t&) override {
-    const int most = static_cast<int>(request_.count() == 0 ? kListedMax : request_.count());
+    const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
     const std::string from =
         layers::queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
     const std::string end = layers::claim_prefix_end(layers::kQueueKeyPrefix);
     v1::QueueList list;
-    (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kListedMax, [&](const keyspace::KeyValue& key) {
+    (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
       const std::string name(key.key.substr(layers::kQueueKeyPrefix.size()));
-      if (!check_caller().require_read_name(name).allows()) return true;
+      if (!check_caller().require_read_below(name).allows()) return true;
       if (list.queues_size() == most) {
         list.set_more(true);
         return false;

@@ -25,7 +25,7 @@ class QueuesTest : public ::testing::Test {
     request.mutable_take()->set_count(count);
     request.mutable_take()->set_up_to_ms(up_to_ms);
     request.mutable_take()->set_worker("w");
-    return calls.operate("Queues/Take", request);
+    return calls.send_operation("Queues/Take", request);
   }
   std::unique_ptr<FakeCall> failed(const v1::TakenTask& taken, uint64_t retry_after_ms = 60'000) {
     v1::FailedRequest request;
@@ -34,14 +34,14 @@ class QueuesTest : public ::testing::Test {
     request.mutable_failed()->set_token(taken.task().token());
     request.mutable_failed()->set_error("no such address");
     request.mutable_failed()->set_retry_after_ms(retry_after_ms);
-    return calls_.operate("Queues/Failed", request);
+    return calls_.send_operation("Queues/Failed", request);
   }
   std::string done(const v1::TakenTask& taken) {
     v1::DoneRequest request;
     request.mutable_done()->set_queue(taken.queue());
     request.mutable_done()->set_task(taken.task().item());
     request.mutable_done()->set_token(taken.task().token());
-    return calls_.operate("Queues/Done", request)->outcome();
+    return calls_.send_operation("Queues/Done", request)->outcome();
   }
   template <class Answer, class Request>
   Answer call_method(const std::string& method, Request request) {
@@ -171,7 +171,7 @@ TEST_F(QueuesTest, WhereTasksHaveFilledTheQuotaLocksAndTasksGoOn) {
     request.mutable_enqueue()->set_queue("emails");
     request.mutable_enqueue()->set_task(std::to_string(task));
     request.mutable_enqueue()->set_payload(std::string(60'000, 'v'));
-    return calls_.operate("Queues/Enqueue", request)->outcome();
+    return calls_.send_operation("Queues/Enqueue", request)->outcome();
   };
   int tasks = 0;
   while (enqueue(tasks) == "OK") ASSERT_LT(++tasks, 100);
@@ -210,7 +210,7 @@ TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
   ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
   // All three requests have the lease's id in field 1.
   etcdserverpb::LeaseRevokeRequest request;
-  request.set_id(cluster_.keyspace().record(layers::delay_record_key("emails", "a"))->lease.value());
+  request.set_id(cluster_.keyspace().system_record(layers::delay_record_key("emails", "a"))->lease.value());
   const auto call = [&](const std::string& method) { return cluster_.call("/etcdserverpb.Lease/" + method, request); };
   EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
   EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);

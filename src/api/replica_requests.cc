@@ -10,7 +10,7 @@ void Waiter::on_applied(node::RequestId, const keyspace::Reply&) {
 void Waiter::on_ready(node::RequestId) {
   UNREACHABLE();
 }
-void Waiter::on_kept_alive(node::RequestId, std::span<const int64_t>) {
+void Waiter::on_keep_alive_done(node::RequestId, std::span<const int64_t>) {
   UNREACHABLE();
 }
 void Waiter::on_change_done(node::RequestId) {
@@ -48,7 +48,7 @@ void ReplicaRequests::forget(node::RequestId request_id) {
 
 void ReplicaRequests::write(node::RequestId request_id, const Permit& permit, keyspace::CommandHeader header,
                             ByteView body) {
-  slots_[static_cast<uint32_t>(request_id)].is_checked = permit.is_checked();
+  slots_[static_cast<uint32_t>(request_id)].is_access_checked = permit.is_access_checked();
   permit.stamp(header, gate_.rules().version());
   replica_.write(clock_.now(), request_id, header, body);
 }
@@ -57,7 +57,8 @@ void ReplicaRequests::on_write_applied(node::RequestId request_id, const keyspac
   const Slot& slot = slots_[static_cast<uint32_t>(request_id)];
   // A command that needs no permission can still fail if access control was first enabled while it was in flight.
   // Propose it again, now marked as exempt.
-  if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == request_id >> 32 && !slot.is_checked) {
+  if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == request_id >> 32 &&
+      !slot.is_access_checked) {
     write(request_id, Permit::of_cluster(), reply.header, reply.body);
   } else if (Waiter* const waiter = take_waiter(request_id)) {
     waiter->on_applied(request_id, reply);

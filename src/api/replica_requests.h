@@ -21,7 +21,7 @@ class Waiter {
   virtual void on_applied(node::RequestId request_id, const keyspace::Reply& reply);
   // The read may proceed, because the keyspace is now as recent as the read requires.
   virtual void on_ready(node::RequestId request_id);
-  virtual void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms);
+  virtual void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms);
   // The membership change has taken effect.
   virtual void on_change_done(node::RequestId request_id);
   // The request failed. With kTimeout, a write or membership change may still take effect.
@@ -63,7 +63,7 @@ class ReplicaRequests {
   struct Slot {
     Waiter* waiter = nullptr;
     uint32_t generation = 1;
-    bool is_checked = false;  // the write's permit came from an access check
+    bool is_access_checked = false;  // the write's permit came from an access check
   };
 
   node::Replica& replica_;

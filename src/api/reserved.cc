@@ -12,42 +12,42 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using keyspace::KeyRange;
 
-constexpr std::string_view kReservedEnd = "/.conclave0";  // '0' is the character after '/'
+constexpr std::string_view kReservedRangeEnd = "/.conclave0";  // '0' is the character after '/'
 
 bool has_reserved_keys(const keyspace::Keyspace& keyspace) {
-  return keyspace.store().tree().totals(KeyRange::of(kReservedKeys, kReservedEnd)).live_keys > 0;
+  return keyspace.store().tree().totals(KeyRange::of(kReservedKeyPrefix, kReservedRangeEnd)).live_keys > 0;
 }
 
-bool deletes_reserved(const keyspace::Keyspace& keyspace, const keyspace::DeleteRangeRequest& request) {
-  if (is_reserved(request.key)) return true;
+bool deletes_reserved_keys(const keyspace::Keyspace& keyspace, const keyspace::DeleteRangeRequest& request) {
+  if (is_reserved_key(request.key)) return true;
   const KeyRange range = KeyRange::of(request.key, request.range_end);
-  if (range.is_point() || range.begin >= kReservedEnd) return false;
-  return (range.kind == KeyRange::Kind::kFrom || range.end > kReservedKeys) && has_reserved_keys(keyspace);
+  if (range.is_point() || range.begin >= kReservedRangeEnd) return false;
+  return (range.kind == KeyRange::Kind::kFrom || range.end > kReservedKeyPrefix) && has_reserved_keys(keyspace);
 }
 
-bool writes_reserved(const keyspace::Keyspace& keyspace, const keyspace::Program& program) {
-  const auto puts = [](const keyspace::PutRequest& put) { return is_reserved(put.key); };
+bool writes_reserved_keys(const keyspace::Keyspace& keyspace, const keyspace::ParsedTxn& program) {
+  const auto puts = [](const keyspace::PutRequest& put) { return is_reserved_key(put.key); };
   const auto deletes = [&keyspace](const keyspace::DeleteRangeRequest& request) {
-    return deletes_reserved(keyspace, request);
+    return deletes_reserved_keys(keyspace, request);
   };
   return std::ranges::any_of(program.puts, puts) || std::ranges::any_of(program.deletes, deletes);
 }
 
 }  // namespace
 
-bool writes_reserved(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical) {
+bool writes_reserved_keys(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical) {
   bool writes = false;
   if (kind == CommandKind::kPut) {
     keyspace::PutRequest put;
-    writes = keyspace::parse(canonical, put) == ErrorId::kNone && is_reserved(put.key);
+    writes = keyspace::parse(canonical, put) == ErrorId::kNone && is_reserved_key(put.key);
   } else if (kind == CommandKind::kDeleteRange) {
     keyspace::DeleteRangeRequest request;
-    writes = keyspace::parse(canonical, request) == ErrorId::kNone && deletes_reserved(keyspace, request);
+    writes = keyspace::parse(canonical, request) == ErrorId::kNone && deletes_reserved_keys(keyspace, request);
   } else if (kind == CommandKind::kTxn) {
     // Fast path: skip parsing if no reserved key exists and the request does not contain the reserved prefix.
-    if (!has_reserved_keys(keyspace) && canonical.find(kReservedKeys) == ByteView::npos) return false;
-    keyspace::Program program;
-    writes = keyspace::parse(canonical, program) == ErrorId::kNone && writes_reserved(keyspace, program);
+    if (!has_reserved_keys(keyspace) && canonical.find(kReservedKeyPrefix) == ByteView::npos) return false;
+    keyspace::ParsedTxn program;
+    writes = keyspace::parse(canonical, program) == ErrorId::kNone && writes_reserved_keys(keyspace, program);
   }
   if (writes) REACHED(reserved_keys_refused);
   return writes;

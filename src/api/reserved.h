@@ -11,14 +11,15 @@
 
 namespace conclave::api {
 
-using layers::kReservedKeys;
+using layers::kReservedKeyPrefix;
 
-[[nodiscard]] inline bool is_reserved(ByteView key) {
-  return key.starts_with(kReservedKeys);
+[[nodiscard]] inline bool is_reserved_key(ByteView key) {
+  return key.starts_with(kReservedKeyPrefix);
 }
 
 // Returns whether a put, delete or either branch of a transaction would write reserved keys. A delete that merely spans
 // the reserved range counts only if a reserved key exists.
-[[nodiscard]] bool writes_reserved(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical);
+[[nodiscard]] bool writes_reserved_keys(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind,
+                                        ByteView canonical);
 
 }  // namespace conclave::api

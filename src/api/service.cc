@@ -42,11 +42,11 @@ bool is_served_by_learners(Method method) {
   }
 }
 
-class LearnerRefusal final : public Call {
+class RefusedByLearnerCall final : public Call {
  public:
   using Call::Call;
-  void on_admitted(ByteView) override { on_requests_end(); }
-  void on_requests_end() override {
+  void on_admitted(ByteView) override { on_client_half_closed(); }
+  void on_client_half_closed() override {
     if (is_open()) fail(keyspace::ErrorId::kLearnerUnsupported);
   }
   void on_refused(node::RequestId, keyspace::ErrorId) override {}
@@ -77,8 +77,8 @@ Service::Service(ServiceOptions options, node::Replica& replica, env::Clock& clo
     : context_(std::move(options), replica, clock),
       claims_(context_),
       sessions_(context_),
-      groups_(context_),
-      publisher_(context_),
+      group_feeds_(context_),
+      member_publisher_(context_),
       alarm_keeper_(context_),
       http_(context_, sessions_) {}
 
@@ -86,7 +86,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
   const std::optional<Method> method = method_of(call.path());
   if (!method) return nullptr;
   if (context_.is_learner() && !is_served_by_learners(*method)) {
-    return std::make_unique<LearnerRefusal>(context_, call, *method);
+    return std::make_unique<RefusedByLearnerCall>(context_, call, *method);
   }
   switch (served_by(*method)) {
     case ServedBy::kKv:
@@ -112,7 +112,7 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
     case ServedBy::kSessions:
       return make_sessions_call(context_, sessions_, call, *method);
     case ServedBy::kGroups:
-      return make_group_call(context_, groups_, call, *method);
+      return make_group_call(context_, group_feeds_, call, *method);
     case ServedBy::kInspection:
       return make_inspection_call(context_, call, *method);
     case ServedBy::kPools:
@@ -156,8 +156,8 @@ void Service::on_read_refused(node::RequestId request_id, node::RequestRefusal r
   refuse(request_id, error_of(refusal));
 }
 
-void Service::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
-  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_kept_alive(request_id, ttl_ms);
+void Service::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  if (Waiter* waiter = context_.requests().take_waiter(request_id)) waiter->on_keep_alive_done(request_id, ttl_ms);
 }
 
 void Service::on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) {
@@ -184,19 +184,19 @@ void Service::on_applied(const keyspace::Effects& effects) {
   if (context_.update_access_rules(effects)) sessions_.on_access_changed();
   bool alarms_changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
-    if (record.key.starts_with(kMemberRecords)) ++member_records_version_;
+    if (record.key.starts_with(kMemberRecordPrefix)) ++member_records_version_;
     alarms_changed = alarms_changed || Alarms::is_record(record.key);
   }
   if (alarms_changed) context_.alarms().refresh(context_.keyspace());
   claims_.on_applied();
-  sessions_.on_entry();
+  sessions_.on_entry_applied();
 }
 
-void Service::on_state_replaced() {
+void Service::before_state_replaced() {
   ++member_records_version_;
-  context_.on_state_replaced();
-  claims_.on_state_replaced();
-  sessions_.on_state_replaced();
+  context_.before_state_replaced();
+  claims_.before_state_replaced();
+  sessions_.before_state_replaced();
 }
 
 void Service::on_role_changed(const raft::Status& status) {
@@ -206,7 +206,7 @@ void Service::on_role_changed(const raft::Status& status) {
 void Service::turn_end(Instant now) {
   sessions_.turn_end(now);
   context_.turn_end(now);
-  groups_.turn_end();
+  group_feeds_.turn_end();
 }
 
 }  // namespace conclave::api

@@ -40,13 +40,13 @@ class Service final : public net::Service, public node::ReplicaClients {
   void on_write_unknown(node::RequestId request_id) override;
   void on_read_ready(node::RequestId request_id) override;
   void on_read_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
-  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
   void on_keep_alive_refused(node::RequestId request_id, node::RequestRefusal refusal) override;
   void on_change_done(node::RequestId request_id) override;
   void on_change_refused(node::RequestId request_id, node::ChangeRefusal refusal) override;
   void on_change_unknown(node::RequestId request_id) override;
   void on_applied(const keyspace::Effects& effects) override;
-  void on_state_replaced() override;
+  void before_state_replaced() override;
   void on_state_loaded() override { context_.on_state_loaded(); }
   void on_role_changed(const raft::Status& status) override;
 
@@ -71,8 +71,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   Context context_;
   Claims claims_;
   SessionsHost sessions_;
-  GroupFeeds groups_;
-  MemberPublisher publisher_;
+  GroupFeeds group_feeds_;
+  MemberPublisher member_publisher_;
   AlarmKeeper alarm_keeper_;
   Http http_;
   uint64_t member_records_version_ = 1;

@@ -8,20 +8,20 @@
 namespace conclave::api {
 
 SessionAdoptions::~SessionAdoptions() {
-  for (const auto& [request_id, session] : writes_) context_.requests().forget(request_id);
+  for (const auto& [request_id, session] : sessions_by_request_) context_.requests().forget(request_id);
 }
 
-void SessionAdoptions::offer(SessionId session, access::UserId user) {
+void SessionAdoptions::adopt_if_unowned(SessionId session, access::UserId user) {
   const std::string key = keyspace::session_user_key(session);
-  if (context_.keyspace().record(key) != nullptr || !sessions_.insert(session).second) return;
+  if (context_.keyspace().system_record(key) != nullptr || !sessions_being_adopted_.insert(session).second) return;
   REACHED(access_session_adopted);
   layers::CommandBuilder command;
-  command.if_record_at(key, LogIndex())
+  command.if_record_written_at(key, LogIndex())
       .put_record(key, keyspace::encode_number_record(user), layers::lease_of(session));
   const node::RequestId request_id = context_.requests().register_waiter(*this);
-  writes_.emplace(request_id, session);
-  context_.requests().write(request_id, context_.gate().admit_decision(), {.kind = keyspace::CommandKind::kInternal},
-                            command.build());
+  sessions_by_request_.emplace(request_id, session);
+  context_.requests().write(request_id, context_.gate().admit_server_decision(),
+                            {.kind = keyspace::CommandKind::kInternal}, command.build());
 }
 
 }  // namespace conclave::api

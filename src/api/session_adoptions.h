@@ -17,17 +17,19 @@ class SessionAdoptions final : public Waiter {
   ~SessionAdoptions() override;
 
   // Makes `user` the session's user unless it has one. If the write fails, the session's next request tries again.
-  void offer(SessionId session, access::UserId user);
+  void adopt_if_unowned(SessionId session, access::UserId user);
 
   void on_applied(node::RequestId request_id, const keyspace::Reply&) override { end(request_id); }
   void on_refused(node::RequestId request_id, keyspace::ErrorId) override { end(request_id); }
 
  private:
-  void end(node::RequestId request_id) { sessions_.erase(writes_.extract(request_id).mapped()); }
+  void end(node::RequestId request_id) {
+    sessions_being_adopted_.erase(sessions_by_request_.extract(request_id).mapped());
+  }
 
   Context& context_;
-  std::map<node::RequestId, SessionId> writes_;
-  std::set<SessionId> sessions_;  // the sessions with a write in flight
+  std::map<node::RequestId, SessionId> sessions_by_request_;
+  std::set<SessionId> sessions_being_adopted_;  // the sessions with a write in flight
 };
 
 }  // namespace conclave::api

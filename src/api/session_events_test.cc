@@ -4,7 +4,7 @@
 namespace conclave::api {
 namespace {
 
-constexpr const char* kEvents = "/conclave.v1.Sessions/Events";
+constexpr const char* kEventsPath = "/conclave.v1.Sessions/Events";
 
 v1::AcquireRequest claim_request(const std::string& name) {
   v1::AcquireRequest request;
@@ -26,13 +26,13 @@ TEST_F(SessionsTest, AWaiterKeepsItsPlaceWithoutAConnection) {
   ASSERT_EQ(owner.open(), "OK");
   ASSERT_EQ(waiter.open(), "OK");
   const int64_t token = owner.hold("a");
-  const auto claimed = waiter.operate("Locks/Acquire", claim_request("a"));
+  const auto claimed = waiter.send_operation("Locks/Acquire", claim_request("a"));
   ASSERT_EQ(claimed->outcome(), "OK");
   const v1::ClaimState claim = claimed->answer<v1::LocksHeld>().claims(0);
   EXPECT_FALSE(claim.granted());
   EXPECT_GT(claim.token(), token);
 
-  const auto events = cluster_.call(kEvents, waiter.identity());
+  const auto events = cluster_.call(kEventsPath, waiter.identity());
   ASSERT_EQ(owner.release("a", token)->outcome(), "OK");
   ASSERT_EQ(events->sent.size(), 2U);
   EXPECT_EQ(events->answer<v1::SessionResponse>(1).granted().token(), claim.token());
@@ -54,20 +54,20 @@ TEST_F(SessionsTest, AClaimOutlivesItsCallUntilItIsCancelled) {
   EXPECT_TRUE(exists("a/2"));
 
   waiter.set_sequence(1);
-  EXPECT_EQ(waiter.operate("Sessions/Cancel", cancel_request(1, "a"))->outcome(), "OK");
+  EXPECT_EQ(waiter.send_operation("Sessions/Cancel", cancel_request(1, "a"))->outcome(), "OK");
   EXPECT_FALSE(exists("a/2"));
 
   request.mutable_acquire()->set_up_to_ms(100);
-  EXPECT_EQ(code_and_reason(*waiter.operate("Locks/Acquire", request)), "3 INVALID_REQUEST");
+  EXPECT_EQ(code_and_reason(*waiter.send_operation("Locks/Acquire", request)), "3 INVALID_REQUEST");
 }
 
 TEST_F(SessionsTest, ACancelThatOvertakesItsOperationStillPreventsIt) {
   UnaryClient client(cluster_, 1);
   ASSERT_EQ(client.open(), "OK");
   client.set_sequence(1);
-  ASSERT_EQ(client.operate("Sessions/Cancel", cancel_request(1, "a"))->outcome(), "OK");
+  ASSERT_EQ(client.send_operation("Sessions/Cancel", cancel_request(1, "a"))->outcome(), "OK");
   client.set_sequence(0);
-  EXPECT_EQ(code_and_reason(*client.operate("Locks/Acquire", claim_request("a"))), "5 CLAIM_LOST");
+  EXPECT_EQ(code_and_reason(*client.send_operation("Locks/Acquire", claim_request("a"))), "5 CLAIM_LOST");
   EXPECT_FALSE(exists("a/1"));
 }
 
@@ -77,11 +77,11 @@ TEST_F(SessionsTest, ACandidateHearsOfItsElectionOnTheEventStream) {
   ASSERT_EQ(leader.open(), "OK");
   ASSERT_EQ(candidate.open(), "OK");
   ASSERT_EQ(leader.campaign("e", "first")->outcome(), "OK");
-  const auto events = cluster_.call(kEvents, candidate.identity());
+  const auto events = cluster_.call(kEventsPath, candidate.identity());
   v1::CampaignRequest request;
   request.mutable_campaign()->set_name("e");
   request.set_answer_when_claimed(true);
-  const auto answer = candidate.operate("Elections/Campaign", request)->answer<v1::Elected>();
+  const auto answer = candidate.send_operation("Elections/Campaign", request)->answer<v1::Elected>();
   EXPECT_TRUE(answer.waits());
   EXPECT_EQ(answer.token(), 0);
   EXPECT_GT(answer.revision(), 1);
@@ -94,7 +94,7 @@ TEST_F(SessionsTest, ACandidateHearsOfItsElectionOnTheEventStream) {
 TEST_F(SessionsTest, AQuietEventStreamHasHeartbeats) {
   UnaryClient client(cluster_, 1);
   ASSERT_EQ(client.open(60'000), "OK");
-  const auto events = cluster_.call(kEvents, client.identity());
+  const auto events = cluster_.call(kEventsPath, client.identity());
   cluster_.advance(9s);
   EXPECT_EQ(events->sent.size(), 1U);
   cluster_.advance(16s);
@@ -113,7 +113,7 @@ TEST_F(SessionsTest, ACallCanRequireTheEventStreamOnItsServer) {
   keep.mutable_identity()->set_requires_event_stream(true);
   const auto renew = [&] { return code_and_reason(*cluster_.call("/conclave.v1.Sessions/KeepAlive", keep)); };
   EXPECT_EQ(renew(), "9 NOT_ATTACHED");
-  const auto events = cluster_.call(kEvents, client.identity());
+  const auto events = cluster_.call(kEventsPath, client.identity());
   EXPECT_EQ(renew(), "OK");
   events->cancel();
   EXPECT_EQ(renew(), "9 NOT_ATTACHED");
@@ -125,7 +125,7 @@ TEST_F(SessionsTest, AttachChecksMembershipsAndThePlace) {
   v1::JoinRequest join;
   join.mutable_join()->set_group("web");
   join.mutable_join()->set_member("w1");
-  ASSERT_EQ(client.operate("Groups/Join", join)->outcome(), "OK");
+  ASSERT_EQ(client.send_operation("Groups/Join", join)->outcome(), "OK");
 
   v1::AttachRequest request;
   request.set_session(1);

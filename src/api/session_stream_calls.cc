@@ -17,9 +17,9 @@ using keyspace::GrpcCode;
 constexpr std::string_view kSlowReaderMessage = "the client does not read its responses fast enough";
 
 // The base of calls that stream session responses to the client, with a limit on their backlog.
-class PushCall : public StreamCall, public SessionsHost::Listener {
+class SessionPushCall : public StreamCall, public SessionsHost::Listener {
  public:
-  PushCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
+  SessionPushCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
       : StreamCall(context, wire, method), host_(host) {}
 
   void on_drained() override {
@@ -37,27 +37,28 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
     return stream_.has_value();
   }
   using StreamCall::fail;
-  void fail(const v1::Error& error) { finish(status_with_hint(context(), error)); }
+  void fail(const v1::Error& error) { finish(status_with_retry_delay(context(), error)); }
   void push(std::string message) {
     wire().send(std::move(message));
     (void)account_backlog();
   }
   // Returns the size of the queued requests.
-  [[nodiscard]] virtual size_t waiting_bytes() const { return 0; }
+  [[nodiscard]] virtual size_t queued_request_bytes() const { return 0; }
   // Accounts for this stream's backlog. Ends the call and returns false if a limit is exceeded.
   [[nodiscard]] bool account_backlog() {
-    const size_t held = wire().queued_bytes() + waiting_bytes();
-    const size_t counts = held > kSessionBytesUncounted ? held : 0;
-    host_.streams().held_bytes() += counts - counted_bytes_;
-    counted_bytes_ = counts;
-    const bool is_one_of_many = held > kStreamBytesQueuedMax && host_.streams().held_bytes() > kSessionStreamsBytesMax;
+    const size_t held = wire().queued_bytes() + queued_request_bytes();
+    const size_t counts = held > kUncountedBacklogBytesMax ? held : 0;
+    host_.streams().backlog_bytes() += counts - accounted_backlog_bytes_;
+    accounted_backlog_bytes_ = counts;
+    const bool is_one_of_many =
+        held > kStreamBytesQueuedMax && host_.streams().backlog_bytes() > kTotalSessionStreamBytesMax;
     if (held <= kSessionStreamBytesMax && !is_one_of_many) return true;
     REACHED(session_stream_not_read);
     fail(overloaded_error(kSlowReaderMessage));
     return false;
   }
   void on_closed() override {
-    host_.streams().held_bytes() -= std::exchange(counted_bytes_, 0);
+    host_.streams().backlog_bytes() -= std::exchange(accounted_backlog_bytes_, 0);
     if (stream_) host_.close(*std::exchange(stream_, std::nullopt));
     StreamCall::on_closed();
   }
@@ -65,14 +66,14 @@ class PushCall : public StreamCall, public SessionsHost::Listener {
  private:
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
-  size_t counted_bytes_ = 0;  // this stream's share of SessionStreams::held_bytes()
+  size_t accounted_backlog_bytes_ = 0;  // this stream's share of SessionStreams::backlog_bytes()
 };
 
 // Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
-class SessionStreamCall final : public PushCall {
+class SessionStreamCall final : public SessionPushCall {
  public:
   SessionStreamCall(Context& context, SessionsHost& host, net::ServerCall& wire)
-      : PushCall(context, host, wire, Method::kSessionsSession) {}
+      : SessionPushCall(context, host, wire, Method::kSessionsSession) {}
 
   void on_admitted(ByteView message) override {
     if (!is_open() || (!stream() && !open_stream())) return;
@@ -89,10 +90,10 @@ class SessionStreamCall final : public PushCall {
     request_bytes_ += message.size();
     (void)account_backlog();
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (!is_open()) return;
     half_closed_ = true;
-    end_if_answered();
+    finish_if_all_answered();
   }
   void on_drained() override {
     if (is_open() && account_backlog()) process_queued_requests();
@@ -100,11 +101,11 @@ class SessionStreamCall final : public PushCall {
   void on_response(v1::SessionResponse&& response) override {
     // End the stream if the observer has lost its permission. The client reconnects, and its new Observe is refused.
     if (response.has_leadership() && !response.has_error() &&
-        !check_caller().require_read_name(response.leadership().name()).allows()) {
+        !check_caller().require_read_below(response.leadership().name()).allows()) {
       fail(ErrorId::kLeaderChanged);
       return;
     }
-    if (response.has_kept() && keep_alives_ > 0) --keep_alives_;
+    if (response.has_kept() && unanswered_keep_alives_ > 0) --unanswered_keep_alives_;
     push(response.SerializeAsString());
     if (is_open()) process_queued_requests();
   }
@@ -112,24 +113,24 @@ class SessionStreamCall final : public PushCall {
  protected:
   // A stream that began without access control ends once, so that its client logs in and attaches its sessions again.
   bool is_still_authorized() override { return began_with_access_control_ || !rules().enabled(); }
-  size_t waiting_bytes() const override { return request_bytes_; }
+  size_t queued_request_bytes() const override { return request_bytes_; }
   void on_closed() override {
     requests_.clear();
-    PushCall::on_closed();
+    SessionPushCall::on_closed();
   }
 
  private:
   [[nodiscard]] bool can_process_request() {
     return wire().queued_bytes() < kStreamBytesQueuedMax &&
-           host().streams().pending_attach_count(*stream()) < kSessionAttachmentsMax;
+           host().streams().pending_attach_count(*stream()) < kPendingAttachesPerStreamMax;
   }
   void handle_request(ByteView message) {
     v1::SessionRequest request;
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
-      fail(session_error(ErrorId::kMalformed));
+      fail(native_error(ErrorId::kMalformed));
       return;
     }
-    if (request.has_keep_alive()) ++keep_alives_;
+    if (request.has_keep_alive()) ++unanswered_keep_alives_;
     host().request(*stream(), request);
   }
   // Guards against recursion, because a request can be answered synchronously.
@@ -142,36 +143,36 @@ class SessionStreamCall final : public PushCall {
       handle_request(message);
     }
     is_processing_ = false;
-    if (is_open() && account_backlog()) end_if_answered();
+    if (is_open() && account_backlog()) finish_if_all_answered();
   }
-  void end_if_answered() {
-    if (!half_closed_ || !requests_.empty() || keep_alives_ > 0) return;
+  void finish_if_all_answered() {
+    if (!half_closed_ || !requests_.empty() || unanswered_keep_alives_ > 0) return;
     if (!stream() || host().streams().unanswered_count(*stream()) == 0) finish({});
   }
 
   std::deque<std::string> requests_;  // requests that are queued by flow control
   size_t request_bytes_ = 0;
-  size_t keep_alives_ = 0;  // the number of unanswered keep-alives
+  size_t unanswered_keep_alives_ = 0;  // the number of unanswered keep-alives
   const bool began_with_access_control_ = rules().enabled();
   bool half_closed_ = false;
   bool is_processing_ = false;
 };
 
 // The base of calls that take one request and then stream events.
-class FeedCall : public PushCall {
+class SessionSubscriptionCall : public SessionPushCall {
  public:
-  using PushCall::PushCall;
+  using SessionPushCall::SessionPushCall;
 
   void on_admitted(ByteView message) override {
     if (!is_open() || std::exchange(has_request_, true)) return;
     v1::SessionRequest request;
     if (!to_request(message, request)) {
-      fail(session_error(ErrorId::kMalformed));
+      fail(native_error(ErrorId::kMalformed));
     } else if (open_stream()) {
       host().request(*stream(), request);
     }
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_response(v1::SessionResponse&& response) override {
@@ -191,9 +192,9 @@ class FeedCall : public PushCall {
 };
 
 // Serves Sessions.Events and Sessions.Attach, which differ only in their request.
-class SessionEventsCall final : public FeedCall {
+class SessionEventsCall final : public SessionSubscriptionCall {
  public:
-  using FeedCall::FeedCall;
+  using SessionSubscriptionCall::SessionSubscriptionCall;
 
  protected:
   bool to_request(ByteView message, v1::SessionRequest& request) override {
@@ -223,7 +224,7 @@ class SessionEventsCall final : public FeedCall {
   void on_closed() override {
     context().timers().stop(heartbeat_);
     if (std::exchange(is_attached_, false)) host().streams().remove_event_stream(attachment_);
-    FeedCall::on_closed();
+    SessionSubscriptionCall::on_closed();
   }
 
  private:
@@ -250,9 +251,9 @@ class SessionEventsCall final : public FeedCall {
   bool is_attached_ = false;
 };
 
-class ObserveElectionCall final : public FeedCall {
+class ObserveElectionCall final : public SessionSubscriptionCall {
  public:
-  using FeedCall::FeedCall;
+  using SessionSubscriptionCall::SessionSubscriptionCall;
 
  protected:
   bool to_request(ByteView message, v1::SessionRequest& request) override {
@@ -272,14 +273,14 @@ std::unique_ptr<net::CallHandler> make_session_stream_call(Context& context, Ses
   return std::make_unique<SessionEventsCall>(context, host, wire, method);
 }
 
-net::GrpcStatus status_with_hint(Context& context, const v1::Error& error) {
+net::GrpcStatus status_with_retry_delay(Context& context, const v1::Error& error) {
   net::GrpcStatus status = status_of(error);
   if (error.reason() == kOverloadedReason) status.retry_after = context.retry_after();
   return status;
 }
 
 v1::Error overloaded_error(std::string_view why) {
-  return session_error(GrpcCode::kResourceExhausted, kOverloadedReason, why);
+  return native_error(GrpcCode::kResourceExhausted, kOverloadedReason, why);
 }
 
 }  // namespace conclave::api

@@ -14,7 +14,7 @@ namespace conclave::api {
                                                                          net::ServerCall& wire, Method method);
 
 // Converts an error to a status, and adds a retry delay if the server is overloaded.
-[[nodiscard]] net::GrpcStatus status_with_hint(Context& context, const v1::Error& error);
+[[nodiscard]] net::GrpcStatus status_with_retry_delay(Context& context, const v1::Error& error);
 [[nodiscard]] v1::Error overloaded_error(std::string_view why);
 
 }  // namespace conclave::api

@@ -38,7 +38,7 @@ Call* SessionStreams::call_of(StreamId stream) const {
 }
 
 void SessionStreams::deliver() {
-  if (std::exchange(delivering_, true)) return;
+  if (std::exchange(is_delivering_, true)) return;
   while (!outbox_.empty()) {
     auto [stream, response] = std::move(outbox_.front());
     outbox_.pop_front();
@@ -47,7 +47,7 @@ void SessionStreams::deliver() {
     track_response(found->second, response);
     found->second.listener->on_response(std::move(response));
   }
-  delivering_ = false;
+  is_delivering_ = false;
 }
 
 size_t SessionStreams::unanswered_count(StreamId stream) const {
@@ -65,7 +65,7 @@ bool SessionStreams::track_request(StreamId id, const v1::SessionRequest& reques
   if (request.has_detach()) abandon_operations(stream, request.session());
   const OperationKind operation = request.what_case();
   if (!expects_response(operation)) return true;
-  if (stream.pending_operations.size() >= kSessionOperationsMax) {
+  if (stream.pending_operations.size() >= kOperationsPerStreamMax) {
     REACHED(session_operations_refused);
     count_operation(operation, kOverloadedReason);
     return false;
@@ -99,7 +99,7 @@ void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& r
 }
 
 void SessionStreams::count_operation(OperationKind operation, std::string_view outcome) {
-  Outcomes& outcomes = outcomes_[v1::SessionRequest::descriptor()->FindFieldByNumber(operation)->name()];
+  OutcomeCounts& outcomes = outcome_counts_[v1::SessionRequest::descriptor()->FindFieldByNumber(operation)->name()];
   ++outcomes.try_emplace(std::string(outcome)).first->second;
 }
 

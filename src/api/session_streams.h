@@ -51,11 +51,11 @@ class SessionStreams {
   // Counts the stream's unanswered Open and Attach requests.
   [[nodiscard]] size_t pending_attach_count(StreamId stream) const;
   // The total backlog of all streams whose clients read slowly.
-  [[nodiscard]] size_t& held_bytes() { return held_bytes_; }
-  [[nodiscard]] size_t held_bytes() const { return held_bytes_; }
+  [[nodiscard]] size_t& backlog_bytes() { return backlog_bytes_; }
+  [[nodiscard]] size_t backlog_bytes() const { return backlog_bytes_; }
   // Counts the operations of one kind by outcome: "OK", an error's reason, or "UNANSWERED".
-  using Outcomes = std::map<std::string, uint64_t, std::less<>>;
-  [[nodiscard]] const std::map<std::string, Outcomes, std::less<>>& outcomes() const { return outcomes_; }
+  using OutcomeCounts = std::map<std::string, uint64_t, std::less<>>;
+  [[nodiscard]] const std::map<std::string, OutcomeCounts, std::less<>>& outcomes() const { return outcome_counts_; }
 
  private:
   struct Stream {
@@ -74,9 +74,9 @@ class SessionStreams {
   std::map<StreamId, Stream> streams_;
   std::multiset<Attachment> event_streams_;
   std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;
-  bool delivering_ = false;
-  size_t held_bytes_ = 0;
-  std::map<std::string, Outcomes, std::less<>> outcomes_;
+  bool is_delivering_ = false;
+  size_t backlog_bytes_ = 0;
+  std::map<std::string, OutcomeCounts, std::less<>> outcome_counts_;
 };
 
 }  // namespace conclave::api

@@ -16,8 +16,8 @@ TEST_F(SessionsTest, OneStreamDoesEverything) {
   answer = stream.ask(SessionStream::acquire_request(2, 1, "a"));
   EXPECT_EQ(answer.session(), 2);
   EXPECT_FALSE(answer.claimed().claims(0).granted());
-  EXPECT_TRUE(metric_is("claims_waiting 1"));
-  EXPECT_TRUE(metric_is("sessions_attached 2"));
+  EXPECT_TRUE(expect_metric("claims_waiting 1"));
+  EXPECT_TRUE(expect_metric("sessions_attached 2"));
 
   v1::SessionRequest request;
   request.set_session(1);
@@ -48,7 +48,7 @@ TEST_F(SessionsTest, OneStreamDoesEverything) {
   EXPECT_EQ(answer.sequence(), 3U);
   answer = stream.ask(v1::SessionRequest());
   EXPECT_EQ(answer.error().reason(), "INVALID_REQUEST");
-  EXPECT_TRUE(metric_is("session_operations_total{operation=\"acquire\",outcome=\"NOT_ATTACHED\"} 1"));
+  EXPECT_TRUE(expect_metric("session_operations_total{operation=\"acquire\",outcome=\"NOT_ATTACHED\"} 1"));
 }
 
 TEST_F(SessionsTest, ASessionGoesOnWithAnotherStream) {
@@ -91,15 +91,15 @@ TEST_F(SessionsTest, WhatAnEndedSessionAskedHasNoAnswer) {
   SessionStream stream(cluster_);
   stream.ask(SessionStream::open_request(1));
   stream.ask(SessionStream::open_request(2));
-  cluster_.server().disk_stopped = true;
+  cluster_.server().is_disk_stalled = true;
   stream.send_request(SessionStream::acquire_request(1, 1, "a"));
   v1::SessionRequest detach;
   detach.set_session(1);
   detach.mutable_detach();
   stream.send_request(detach);
   EXPECT_TRUE(stream.take_responses().empty());
-  EXPECT_TRUE(metric_is("session_operations_total{operation=\"acquire\",outcome=\"UNANSWERED\"} 1"));
-  cluster_.server().disk_stopped = false;
+  EXPECT_TRUE(expect_metric("session_operations_total{operation=\"acquire\",outcome=\"UNANSWERED\"} 1"));
+  cluster_.server().is_disk_stalled = false;
   stream.call().half_close();
   EXPECT_TRUE(stream.call().ok()) << "nothing is waited for";
   cluster_.settle();
@@ -115,7 +115,7 @@ TEST_F(SessionsTest, AnotherStateTakesThePlace) {
   UnaryClient other(cluster_, 3);
   ASSERT_EQ(other.open(), "OK");
   const auto waiting = other.acquire({"a"});
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_TRUE(cluster_.service().has_work()) << "its streams are to be told in a turn that comes at once";
   EXPECT_EQ(stream.answer().ended().reason(), v1::SessionEnded::MOVED);
   EXPECT_EQ(code_and_reason(*waiting), "14 UNKNOWN_OUTCOME");
@@ -140,7 +140,7 @@ TEST_F(SessionsTest, AClientThatDoesNotReadIsEnded) {
   cluster_.settle();
   EXPECT_EQ(code_and_reason(stream.call()), "8 OVERLOADED");
   EXPECT_LT(stream.call().sent.size(), 10'000U) << "no more are answered than wait to be read";
-  EXPECT_TRUE(metric_is("session_held_bytes 0"));
+  EXPECT_TRUE(expect_metric("session_held_bytes 0"));
 }
 
 TEST_F(SessionsTest, WhoReadsAgainIsServedOn) {
@@ -167,14 +167,14 @@ TEST_F(SessionsTest, ManyStreamsThatSayNothingAndReadNothing) {
     streams.back()->send_request(SessionStream::open_request(i, 600'000));
   }
   cluster_.settle();
-  EXPECT_TRUE(metric_is("sessions_attached 10000"));
-  EXPECT_TRUE(metric_is("session_streams 10000"));
+  EXPECT_TRUE(expect_metric("sessions_attached 10000"));
+  EXPECT_TRUE(expect_metric("session_streams 10000"));
   UnaryClient calls(cluster_, 20'000);
   ASSERT_EQ(calls.open(), "OK");
   EXPECT_GT(calls.hold("a"), 0);
   streams.clear();
   cluster_.settle();
-  EXPECT_TRUE(metric_is("sessions_attached 0"));
+  EXPECT_TRUE(expect_metric("sessions_attached 0"));
 }
 
 TEST_F(SessionsTest, GarbageOnAStream) {

@@ -34,14 +34,14 @@ constexpr std::string_view kNotAttachedReason = "NOT_ATTACHED";
 v1::Error error_of(const v1::SessionEnded& ended) {
   switch (ended.reason()) {
     case v1::SessionEnded::TAKEN_OVER:
-      return session_error(GrpcCode::kFailedPrecondition, kTakenOverReason,
-                           "a later incarnation has taken over the session");
+      return native_error(GrpcCode::kFailedPrecondition, kTakenOverReason,
+                          "a later incarnation has taken over the session");
     case v1::SessionEnded::MOVED:
-      return session_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
-                           "retry on another server with the same sequence number");
+      return native_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
+                          "retry on another server with the same sequence number");
     default:
-      return session_error(GrpcCode::kNotFound, kSessionExpiredReason,
-                           "the session has ended, and with it all it owned");
+      return native_error(GrpcCode::kNotFound, kSessionExpiredReason,
+                          "the session has ended, and with it all it owned");
   }
 }
 
@@ -61,9 +61,9 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     } else if (!is_attached_ && response.has_attached()) {
       // Check access again, because the session and its user may have been unknown here when the call was admitted.
       if (const access::Check check = recheck_access(); !check.allows()) return deny(check);
-      if (required_stream_ && !host_.streams().has_event_stream(*required_stream_)) {
-        return fail(session_error(GrpcCode::kFailedPrecondition, kNotAttachedReason,
-                                  "the session's event stream is not on this server"));
+      if (required_event_stream_ && !host_.streams().has_event_stream(*required_event_stream_)) {
+        return fail(native_error(GrpcCode::kFailedPrecondition, kNotAttachedReason,
+                                 "the session's event stream is not on this server"));
       }
       is_attached_ = true;
       host_.request(*stream_, request_);
@@ -76,17 +76,17 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   virtual void handle_response(const v1::SessionResponse& response) = 0;
   virtual void ended(const v1::SessionResponse& response) { fail(error_of(response.ended())); }
   // Returns whether the response belongs to this call's operation rather than to another one of the session.
-  [[nodiscard]] bool is_answer(const v1::SessionResponse& response) const {
+  [[nodiscard]] bool is_own_response(const v1::SessionResponse& response) const {
     return response.sequence() != 0 && response.sequence() == request_.sequence();
   }
 
   using UnaryCall::fail;
-  void fail(const v1::Error& error) { finish(status_with_hint(context(), error)); }
+  void fail(const v1::Error& error) { finish(status_with_retry_delay(context(), error)); }
   // Ends the call with an error and returns false if the request cannot be parsed.
   template <class Message>
   [[nodiscard]] bool parse_request(ByteView bytes, Message& message) {
     if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
-    fail(session_error(ErrorId::kMalformed));
+    fail(native_error(ErrorId::kMalformed));
     return false;
   }
   [[nodiscard]] v1::SessionRequest& request() { return request_; }
@@ -97,7 +97,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     request_.set_sequence(identity.sequence());
     // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
     request_.set_again(true);
-    if (identity.requires_event_stream()) required_stream_.emplace(identity.session(), identity.incarnation());
+    if (identity.requires_event_stream()) required_event_stream_.emplace(identity.session(), identity.incarnation());
     if (open_stream()) host_.attach_for_call(*stream_, identity);
   }
   void submit() {
@@ -124,7 +124,7 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
 
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
-  std::optional<SessionStreams::Attachment> required_stream_;
+  std::optional<SessionStreams::Attachment> required_event_stream_;
   v1::SessionRequest request_;
   bool is_attached_ = false;
   bool is_withdrawn_ = false;
@@ -145,7 +145,7 @@ class OpenSessionCall final : public SessionCall {
   }
 };
 
-class KeepSessionCall final : public SessionCall {
+class SessionKeepAliveCall final : public SessionCall {
  public:
   using SessionCall::SessionCall;
 
@@ -161,7 +161,7 @@ class KeepSessionCall final : public SessionCall {
     if (response.kept().gone_size() > 0) {
       fail(error_of(v1::SessionEnded()));
     } else if (response.kept().failed_size() > 0) {
-      fail(session_error(ErrorId::kNoLeader));
+      fail(native_error(ErrorId::kNoLeader));
     } else {
       v1::SessionResponse out = response;
       out.set_session(request().session());
@@ -223,7 +223,7 @@ class OperationCall final : public SessionCall {
   }
   void handle_response(const v1::SessionResponse& response) override {
     // Skip the interim response of a Join that is waiting.
-    if (!is_answer(response) || response.joined().waits()) return;
+    if (!is_own_response(response) || response.joined().waits()) return;
     const protobuf::Reflection& reflection = *response.GetReflection();
     const protobuf::FieldDescriptor* const what =
         reflection.GetOneofFieldDescriptor(response, response.GetDescriptor()->FindOneofByName("what"));
@@ -239,13 +239,13 @@ class OperationCall final : public SessionCall {
 
 // The base of Acquire and Campaign. It responds when all claims are granted, and withdraws them if the client leaves.
 // With answer_when_claimed it responds once the claims are queued, and they no longer depend on the call.
-class WaitingCall : public SessionCall {
+class AwaitGrantCall : public SessionCall {
  public:
   using SessionCall::SessionCall;
 
  protected:
   void handle_response(const v1::SessionResponse& response) final {
-    if (is_answer(response) && response.has_claimed()) {
+    if (is_own_response(response) && response.has_claimed()) {
       for (const v1::ClaimState& claim : response.claimed().claims()) {
         v1::ClaimState& known = claims_.emplace_back(claim);
         const auto granted = early_grants_.find(claim.name());
@@ -254,14 +254,14 @@ class WaitingCall : public SessionCall {
         known.set_granted(true);
       }
       early_grants_.clear();
-      is_claimed_ = true;
+      are_claims_queued_ = true;
     } else if (response.has_granted()) {
       on_grant(response.granted());
     } else if (response.has_lost()) {
       on_loss(response.lost());
     }
     const auto is_granted = [](const v1::ClaimState& claim) { return claim.granted(); };
-    if (!is_open() || !is_claimed_) return;
+    if (!is_open() || !are_claims_queued_) return;
     if (answers_when_claimed_ || std::ranges::all_of(claims_, is_granted)) respond(claims_, response.place());
   }
   void on_cancelled() override {
@@ -281,7 +281,7 @@ class WaitingCall : public SessionCall {
     return request().has_campaign() || claim.token() == token;
   }
   void on_grant(const v1::Granted& granted) {
-    if (!is_claimed_) {
+    if (!are_claims_queued_) {
       if (requests_name(granted.name())) early_grants_[granted.name()] = granted.token();
       return;
     }
@@ -296,8 +296,7 @@ class WaitingCall : public SessionCall {
       if (claim.name() != lost.name() || !matches_token(claim, lost.token())) continue;
       REACHED(claim_lost_while_waiting);
       withdraw();
-      fail(
-          session_error(GrpcCode::kNotFound, kClaimLostReason,
+      fail(native_error(GrpcCode::kNotFound, kClaimLostReason,
                         "the claim on " + lost.name() + " was deleted while it waited; nothing is left of the others"));
       return;
     }
@@ -305,12 +304,12 @@ class WaitingCall : public SessionCall {
 
   std::vector<v1::ClaimState> claims_;
   std::map<std::string, int64_t> early_grants_;  // the tokens of grants that arrived before the list of claims
-  bool is_claimed_ = false;
+  bool are_claims_queued_ = false;
 };
 
-class AcquireCall final : public WaitingCall {
+class AcquireCall final : public AwaitGrantCall {
  public:
-  using WaitingCall::WaitingCall;
+  using AwaitGrantCall::AwaitGrantCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -320,8 +319,8 @@ class AcquireCall final : public WaitingCall {
     answers_when_claimed_ = from.answer_when_claimed();
     // No call would be left to report the timeout.
     if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
-      return fail(session_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
-                                "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
+      return fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+                               "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
     }
     attach_and_submit(from.identity());
   }
@@ -332,9 +331,9 @@ class AcquireCall final : public WaitingCall {
   }
 };
 
-class CampaignSessionCall final : public WaitingCall {
+class CampaignSessionCall final : public AwaitGrantCall {
  public:
-  using WaitingCall::WaitingCall;
+  using AwaitGrantCall::AwaitGrantCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -357,7 +356,7 @@ class CampaignSessionCall final : public WaitingCall {
 };
 
 // Serves Queues.Take. It registers a consumer until the session receives a task, and then unregisters it.
-class TakeCall final : public SessionCall, public TimerTarget {
+class TakeTaskCall final : public SessionCall, public TimerTarget {
  public:
   using SessionCall::SessionCall;
 
@@ -394,16 +393,16 @@ class TakeCall final : public SessionCall, public TimerTarget {
   }
   void applied(const keyspace::Reply&) override { answer(taken_tasks_.SerializeAsString()); }
   void refused(ErrorId error) override {
-    if (is_hung_up_) return;
+    if (is_cancelled_by_client_) return;
     // The session already owns these tasks, so return them despite the error.
     if (taken_tasks_.tasks_size() > 0) {
       answer(taken_tasks_.SerializeAsString());
     } else {
-      fail(session_error(error));
+      fail(native_error(error));
     }
   }
   void on_cancelled() override {
-    is_hung_up_ = true;
+    is_cancelled_by_client_ = true;
     if (is_attached()) stop_consuming();
   }
   void on_closed() override {
@@ -423,7 +422,7 @@ class TakeCall final : public SessionCall, public TimerTarget {
   void stop_consuming() {
     if (std::exchange(is_stopping_, true)) return;
     const std::string record = layers::consumer_record_key(LeaseId(request().session()));
-    if (context().keyspace().record(record) == nullptr && !is_hung_up_) {
+    if (context().keyspace().system_record(record) == nullptr && !is_cancelled_by_client_) {
       answer(taken_tasks_.SerializeAsString());
       return;
     }
@@ -436,7 +435,7 @@ class TakeCall final : public SessionCall, public TimerTarget {
   std::set<std::string> listed_queues_;  // the queues whose task lists have arrived
   bool has_timed_out_ = false;
   bool is_stopping_ = false;
-  bool is_hung_up_ = false;
+  bool is_cancelled_by_client_ = false;
 };
 
 }  // namespace
@@ -452,7 +451,7 @@ std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsH
     case Method::kSessionsOpen:
       return std::make_unique<OpenSessionCall>(context, host, wire, method);
     case Method::kSessionsKeepAlive:
-      return std::make_unique<KeepSessionCall>(context, host, wire, method);
+      return std::make_unique<SessionKeepAliveCall>(context, host, wire, method);
     case Method::kSessionsClose:
       return std::make_unique<CloseSessionCall>(context, host, wire, method);
     case Method::kLocksAcquire:
@@ -460,7 +459,7 @@ std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsH
     case Method::kElectionsCampaign:
       return std::make_unique<CampaignSessionCall>(context, host, wire, method);
     case Method::kQueuesTake:
-      return std::make_unique<TakeCall>(context, host, wire, method);
+      return std::make_unique<TakeTaskCall>(context, host, wire, method);
     default:
       return std::make_unique<OperationCall>(context, host, wire, method);
   }

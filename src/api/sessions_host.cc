@@ -27,11 +27,11 @@ SessionsHost::~SessionsHost() {
 // ---- Streams ----
 
 template <class Step>
-void SessionsHost::call_sessions(Step step) {
+void SessionsHost::call_into_sessions(Step step) {
   ++call_depth_;
   if (std::exchange(was_state_replaced_, false)) {
     REACHED(sessions_state_replaced);
-    sessions_.on_state_replaced(context_.now());
+    sessions_.before_state_replaced(context_.now());
   }
   step(context_.now());
   --call_depth_;
@@ -50,12 +50,12 @@ std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Cal
 
 void SessionsHost::close(StreamId stream) {
   streams_.remove(stream);
-  call_sessions([this, stream](Instant) { sessions_.close_stream(stream); });
+  call_into_sessions([this, stream](Instant) { sessions_.close_stream(stream); });
 }
 
 void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
   const bool noted = streams_.track_request(stream, request);
-  call_sessions([this, stream, &request, noted](Instant now) {
+  call_into_sessions([this, stream, &request, noted](Instant now) {
     if (noted) {
       sessions_.request(now, stream, request);
       return;
@@ -65,24 +65,25 @@ void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
     response.set_sequence(request.sequence());
     response.mutable_place()->set_index(view().index().value());
     response.mutable_place()->set_revision(view().revision().value());
-    *response.mutable_error() = session_error(ErrorId::kTooManyRequests);
+    *response.mutable_error() = native_error(ErrorId::kTooManyRequests);
     send(stream, std::move(response));
   });
 }
 
 void SessionsHost::attach_for_call(StreamId stream, const v1::SessionIdentity& identity) {
-  call_sessions([this, stream, &identity](Instant now) { sessions_.attach_for_call(now, stream, identity); });
+  call_into_sessions([this, stream, &identity](Instant now) { sessions_.attach_for_call(now, stream, identity); });
 }
 
 void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequence) {
-  call_sessions([this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
+  call_into_sessions(
+      [this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
 }
 
 // ---- State changes and timers ----
 
-void SessionsHost::on_entry() {
+void SessionsHost::on_entry_applied() {
   update_leader_term();
-  call_sessions(
+  call_into_sessions(
       [this](Instant now) { sessions_.on_applied(now, keyspace::last_applied_changes(context_.keyspace())); });
 }
 
@@ -93,19 +94,19 @@ void SessionsHost::update_leader_term() {
   const Term leading = leads ? term : Term();
   if (leading == leader_term_) return;
   leader_term_ = leading;
-  call_sessions([this](Instant) { sessions_.set_leading(leader_term_); });
+  call_into_sessions([this](Instant) { sessions_.set_leading(leader_term_); });
 }
 
 void SessionsHost::turn_end(Instant now) {
   update_leader_term();
-  if (was_state_replaced_) call_sessions([](Instant) {});
+  if (was_state_replaced_) call_into_sessions([](Instant) {});
   const node::Replica& replica = context_.replica();
   sessions_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());
   if (sessions_.next_deadline() <= now) {
-    call_sessions([this](Instant at) { sessions_.tick(at); });
+    call_into_sessions([this](Instant at) { sessions_.tick(at); });
   }
   if (sessions_.has_work()) {
-    call_sessions([this](Instant at) { sessions_.work(at); });
+    call_into_sessions([this](Instant at) { sessions_.work(at); });
   }
 }
 
@@ -131,7 +132,7 @@ void SessionsHost::write(layers::BackendRequestId request_id, const keyspace::Co
   // Everything else that comes this way closes a session or withdraws a claim.
   Gate& gate = context_.gate();
   propose(request_id,
-          is_decision ? gate.admit_decision()
+          is_decision ? gate.admit_server_decision()
                       : gate.admit_unchecked(context_.keyspace(), {.kind = header.kind, .canonical = body}),
           header, body);
 }
@@ -147,7 +148,7 @@ void SessionsHost::propose(layers::BackendRequestId request_id, const Gate::Admi
                            const keyspace::CommandHeader& header, ByteView body) {
   if (!admission) {
     const keyspace::ErrorId why = admission.error();
-    call_sessions([this, request_id, why](Instant now) { sessions_.on_write_refused(now, request_id, why); });
+    call_into_sessions([this, request_id, why](Instant now) { sessions_.on_write_refused(now, request_id, why); });
     return;
   }
   context_.requests().write(track_request(request_id, PendingRequest::Kind::kWrite), *admission, header, body);
@@ -163,23 +164,23 @@ void SessionsHost::keep_alive(layers::BackendRequestId request_id, std::vector<L
 
 void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply& reply) {
   const layers::BackendRequestId asked = complete_request(request_id);
-  call_sessions([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
+  call_into_sessions([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
 }
 
 void SessionsHost::on_ready(node::RequestId request_id) {
   const layers::BackendRequestId asked = complete_request(request_id);
-  call_sessions([this, asked](Instant now) { sessions_.on_read(now, asked); });
+  call_into_sessions([this, asked](Instant now) { sessions_.on_read(now, asked); });
 }
 
-void SessionsHost::on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+void SessionsHost::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
   const layers::BackendRequestId asked = complete_request(request_id);
-  call_sessions([this, asked, ttl_ms](Instant) { sessions_.on_kept_alive(asked, ttl_ms); });
+  call_into_sessions([this, asked, ttl_ms](Instant) { sessions_.on_keep_alive_done(asked, ttl_ms); });
 }
 
 void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
   const PendingRequest::Kind kind = pending_.at(request_id).kind;
   const layers::BackendRequestId asked = complete_request(request_id);
-  call_sessions([this, kind, asked, error](Instant now) {
+  call_into_sessions([this, kind, asked, error](Instant now) {
     if (kind == PendingRequest::Kind::kRead) {
       sessions_.on_read_refused(now, asked, error);
     } else if (kind == PendingRequest::Kind::kKeepAlive) {
@@ -202,16 +203,16 @@ access::Check SessionsHost::check_caller(StreamId stream) {
 }
 
 std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
-                                                          bool is_fresh) {
+                                                          bool is_state_current) {
   access::Check check = check_caller(stream);
   add_access_requirements(check, request);
   if (!check.allows()) {
-    if (Call* const call = streams_.call_of(stream); call != nullptr && is_fresh) call->record_denial(check);
+    if (Call* const call = streams_.call_of(stream); call != nullptr && is_state_current) call->record_denial(check);
     return layers::refusal_of(check.error());
   }
   // A request that names a session comes here only after its secret was shown.
   if (check.rights() != nullptr && request.session() != 0) {
-    adoptions_.offer(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
+    adoptions_.adopt_if_unowned(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
   }
   return std::nullopt;
 }
@@ -221,7 +222,8 @@ bool SessionsHost::may_renew(StreamId stream, SessionId session) {
   if (!rules.enabled()) return true;
   const access::UserId owner = keyspace::user_of_session(context_.keyspace().tables(), session);
   if (owner != 0) return rules.rights(owner) != nullptr;
-  if (const access::Rights* const rights = check_caller(stream).rights()) adoptions_.offer(session, rights->user);
+  if (const access::Rights* const rights = check_caller(stream).rights())
+    adoptions_.adopt_if_unowned(session, rights->user);
   return true;
 }
 
@@ -230,7 +232,7 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
   if (!rules.enabled()) return true;
   const keyspace::Tables& tables = context_.keyspace().tables();
   access::Check check(tables, rules.rights(keyspace::user_of_session(tables, session)));
-  return check.require_read_name(name).require_write_name(name).allows();
+  return check.require_read_below(name).require_write_below(name).allows();
 }
 
 // ---- The remaining functions of SessionsBackend ----
@@ -249,7 +251,7 @@ std::string SessionsHost::hash_of(ByteView secret) const {
 
 void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
   // A worker that lost its right still learns which items it has to give back, but not their values.
-  if (response.has_items() && !check_caller(stream).require_read_name(response.items().pool()).allows()) {
+  if (response.has_items() && !check_caller(stream).require_read_below(response.items().pool()).allows()) {
     for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
       item.clear_value();
       item.set_large(true);

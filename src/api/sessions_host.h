@@ -41,9 +41,9 @@ class SessionsHost final : public layers::SessionsBackend, public Waiter, public
   [[nodiscard]] const SessionStreams& streams() const { return streams_; }
 
   // ---- Called by Service ----
-  void on_entry();  // called for each applied entry, after the proposer has received its result
+  void on_entry_applied();  // called for each applied entry, after the proposer has received its result
   void on_access_changed() { sessions_.on_access_changed(); }
-  void on_state_replaced() { was_state_replaced_ = true; }
+  void before_state_replaced() { was_state_replaced_ = true; }
   void on_role_changed() override { update_leader_term(); }
   void turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const { return sessions_.next_deadline(); }
@@ -52,7 +52,7 @@ class SessionsHost final : public layers::SessionsBackend, public Waiter, public
   // ---- Results from the replica ----
   void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
   void on_ready(node::RequestId request_id) override;
-  void on_kept_alive(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
   void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
   // ---- layers::SessionsBackend ----
@@ -65,7 +65,7 @@ class SessionsHost final : public layers::SessionsBackend, public Waiter, public
   [[nodiscard]] std::string hash_of(ByteView secret) const override;
   void send(StreamId stream, v1::SessionResponse&& response) override;
   [[nodiscard]] std::optional<layers::Refusal> check_access(StreamId stream, const v1::SessionRequest& request,
-                                                            bool is_fresh) override;
+                                                            bool is_state_current) override;
   void write_checked(StreamId stream, layers::BackendRequestId request_id, const keyspace::CommandHeader& header,
                      ByteView body) override;
   [[nodiscard]] bool may_renew(StreamId stream, SessionId session) override;
@@ -81,7 +81,7 @@ class SessionsHost final : public layers::SessionsBackend, public Waiter, public
   };
 
   template <class Step>
-  void call_sessions(Step step);
+  void call_into_sessions(Step step);
   void update_leader_term();
   [[nodiscard]] access::Check check_caller(StreamId stream);
   void propose(layers::BackendRequestId request_id, const Gate::Admission& admission,

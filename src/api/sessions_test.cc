@@ -113,9 +113,9 @@ TEST_F(SessionsTest, LocksAreHeldInOrder) {
   const auto waiting = second.acquire({"orders"});
   const auto behind = third.acquire({"orders"});
   EXPECT_EQ(waiting->outcome(), "open");
-  EXPECT_TRUE(metric_is("claims_waiting 2"));
-  EXPECT_TRUE(metric_is("sessions_attached 2"));
-  EXPECT_TRUE(metric_is("session_streams 2"));
+  EXPECT_TRUE(expect_metric("claims_waiting 2"));
+  EXPECT_TRUE(expect_metric("sessions_attached 2"));
+  EXPECT_TRUE(expect_metric("session_streams 2"));
   auto released = first.release("orders", token);
   ASSERT_EQ(released->outcome(), "OK");
   EXPECT_TRUE(released->answer<v1::Released>().held());
@@ -132,10 +132,10 @@ TEST_F(SessionsTest, LocksAreHeldInOrder) {
   // Closing the holder's session grants the lock to the next waiter.
   ASSERT_EQ(cluster_.call("/conclave.v1.Sessions/Close", second.identity())->outcome(), "OK");
   EXPECT_EQ(behind->outcome(), "OK");
-  EXPECT_TRUE(metric_is("session_operations_total{operation=\"acquire\",outcome=\"OK\"} 3"));
-  EXPECT_TRUE(metric_is("session_operations_total{operation=\"release\",outcome=\"OK\"} 2"));
-  EXPECT_TRUE(metric_is("session_operations_total{operation=\"open\",outcome=\"OK\"} 3"));
-  EXPECT_TRUE(metric_is("session_streams 0"));
+  EXPECT_TRUE(expect_metric("session_operations_total{operation=\"acquire\",outcome=\"OK\"} 3"));
+  EXPECT_TRUE(expect_metric("session_operations_total{operation=\"release\",outcome=\"OK\"} 2"));
+  EXPECT_TRUE(expect_metric("session_operations_total{operation=\"open\",outcome=\"OK\"} 3"));
+  EXPECT_TRUE(expect_metric("session_streams 0"));
 }
 
 TEST_F(SessionsTest, ARepeatedCallIsOneOperation) {
@@ -228,7 +228,7 @@ TEST_F(SessionsTest, ACallThatItsClientEndsIsWithdrawn) {
   v1::ResignRequest resign;
   resign.mutable_resign()->set_name("e");
   resign.mutable_resign()->set_token(led->answer<v1::Elected>().token());
-  EXPECT_EQ(owner.operate("Elections/Resign", resign)->outcome(), "OK");
+  EXPECT_EQ(owner.send_operation("Elections/Resign", resign)->outcome(), "OK");
   EXPECT_EQ(cluster_.get("e/", "e0").count(), 0) << "nobody is elected who is gone";
   EXPECT_EQ(owner.release("a", token)->outcome(), "OK");
 }
@@ -272,19 +272,19 @@ TEST_F(SessionsTest, Elections) {
   proclaim.mutable_proclaim()->set_name("e");
   proclaim.mutable_proclaim()->set_token(token);
   proclaim.mutable_proclaim()->set_value("one, still");
-  const auto proclaimed = first.operate("Elections/Proclaim", proclaim);
+  const auto proclaimed = first.send_operation("Elections/Proclaim", proclaim);
   ASSERT_EQ(proclaimed->outcome(), "OK");
   EXPECT_GT(proclaimed->answer<v1::Proclaimed>().revision(), token);
   proclaim.mutable_proclaim()->set_token(token + 100);
-  EXPECT_EQ(code_and_reason(*first.operate("Elections/Proclaim", proclaim)), "9 NOT_OWNER");
+  EXPECT_EQ(code_and_reason(*first.send_operation("Elections/Proclaim", proclaim)), "9 NOT_OWNER");
 
   v1::TransferRequest transfer;
   transfer.mutable_transfer()->set_name("e");
   transfer.mutable_transfer()->set_token(token);
   transfer.mutable_transfer()->set_to(99);
-  EXPECT_EQ(code_and_reason(*first.operate("Elections/Transfer", transfer)), "5 NO_CANDIDATE");
+  EXPECT_EQ(code_and_reason(*first.send_operation("Elections/Transfer", transfer)), "5 NO_CANDIDATE");
   transfer.mutable_transfer()->set_to(2);
-  const auto transferred = first.operate("Elections/Transfer", transfer);
+  const auto transferred = first.send_operation("Elections/Transfer", transfer);
   ASSERT_EQ(transferred->outcome(), "OK");
   EXPECT_TRUE(transferred->answer<v1::TermEnded>().held());
   ASSERT_EQ(low->outcome(), "OK") << "though the other has the higher priority";
@@ -293,8 +293,9 @@ TEST_F(SessionsTest, Elections) {
   v1::ResignRequest resign;
   resign.mutable_resign()->set_name("e");
   resign.mutable_resign()->set_token(low->answer<v1::Elected>().token());
-  EXPECT_TRUE(second.operate("Elections/Resign", resign)->answer<v1::TermEnded>().held());
-  EXPECT_FALSE(second.operate("Elections/Resign", resign)->answer<v1::TermEnded>().held()) << "it was over before";
+  EXPECT_TRUE(second.send_operation("Elections/Resign", resign)->answer<v1::TermEnded>().held());
+  EXPECT_FALSE(second.send_operation("Elections/Resign", resign)->answer<v1::TermEnded>().held())
+      << "it was over before";
   ASSERT_EQ(high->outcome(), "OK");
   // A transfer must not bypass a waiting client of etcd's recipe.
   cluster_.grant(60, 0xabc);
@@ -302,7 +303,7 @@ TEST_F(SessionsTest, Elections) {
   transfer.mutable_transfer()->set_token(high->answer<v1::Elected>().token());
   transfer.mutable_transfer()->set_to(1);
   const auto again = first.campaign("e", "one");
-  EXPECT_EQ(code_and_reason(*third.operate("Elections/Transfer", transfer)), "9 FOREIGN_WAITERS");
+  EXPECT_EQ(code_and_reason(*third.send_operation("Elections/Transfer", transfer)), "9 FOREIGN_WAITERS");
 
   std::vector<std::string> values;
   for (size_t i = 1; i < observer->sent.size(); ++i) values.push_back(observer->answer<v1::Leadership>(i).value());
@@ -366,7 +367,7 @@ TEST(Sessions, AServerThatLagsHandsThemOver) {
   const Term term = cluster.server(at).replica->raft().status().term;
   cluster.server(at).replica->on_frame(
       cluster.clock.instant, NodeId(leader),
-      encode(node::AppliedUpTo{.group = Cluster::kGroup, .term = term, .index = LogIndex(1'000'000)}));
+      encode(node::LeaderAppliedIndex{.group = Cluster::kGroup, .term = term, .index = LogIndex(1'000'000)}));
   cluster.advance(900ms);
   EXPECT_TRUE(stream.take_responses().empty());
   EXPECT_NE(metrics_of(cluster.service(at)).find("\nconclave_raft_is_lagging 0\n"), std::string::npos);
@@ -392,7 +393,7 @@ TEST(Sessions, WithoutAQuorum) {
   const uint64_t at = cluster.follower();
   UnaryClient calls(cluster, 7, at);
   ASSERT_EQ(calls.open(60'000), "OK");
-  for (uint64_t id = 1; id <= 3; ++id) cluster.server(id).cut_off = id != at;
+  for (uint64_t id = 1; id <= 3; ++id) cluster.server(id).is_partitioned = id != at;
   cluster.advance(3s);
   // A read certainly had no effect, but a write that was forwarded to a lost leader has an unknown outcome.
   v1::GetLeader leader_request;
@@ -476,7 +477,7 @@ TEST(Sessions, Overload) {
   cluster.elect();
   UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");
-  cluster.server().disk_stopped = true;
+  cluster.server().is_disk_stalled = true;
   const auto first = calls.acquire({"a"});
   const auto second = calls.acquire({"b"});
   const auto refused = calls.acquire({"c"});

@@ -28,7 +28,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
 
   void on_admitted(ByteView) override {
     if (!is_open() || std::exchange(has_request_, true)) return;
-    if (context().metrics().snapshots_open >= kSnapshotsMax) {
+    if (context().metrics().snapshots_open >= kSnapshotDownloadsMax) {
       REACHED(snapshot_streams_refused);
       fail(ErrorId::kTooManyRequests);
       return;
@@ -39,17 +39,17 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
     context().jobs().start(*this);
     slow_reader_timeout_.begin();
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
   }
   void on_refused(node::RequestId, ErrorId) override {}
   void on_drained() override {
     if (is_open()) context().jobs().start(*this);
   }
-  void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
   bool run(uint32_t& units) override {
-    if (!content_reader_ && !read_all_) {
+    if (!content_reader_ && !has_read_all_content_) {
       keyspace::Keyspace& keyspace = context().keyspace();
       if (keyspace.is_busy()) return false;
       size_reader_.emplace(keyspace);
@@ -62,17 +62,17 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
       remaining_bytes_ += content.size();
       if (!all) return false;
       size_reader_.reset();
-      remaining_bytes_ += padding(remaining_bytes_);
+      remaining_bytes_ += padding_bytes(remaining_bytes_);
       return false;
     }
     if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
     if (content_reader_->read(buffer_, share)) {
-      read_all_ = true;
+      has_read_all_content_ = true;
       content_reader_.reset();
-      buffer_.append(padding(sent_bytes_ + buffer_.size()), '\0');
+      buffer_.append(padding_bytes(sent_bytes_ + buffer_.size()), '\0');
       ASSERT_CMP(buffer_.size(), ==, remaining_bytes_);
     }
-    while (buffer_.size() >= kChunkBytes || (read_all_ && !buffer_.empty())) {
+    while (buffer_.size() >= kChunkBytes || (has_read_all_content_ && !buffer_.empty())) {
       const std::string chunk = buffer_.substr(0, kChunkBytes);
       buffer_.erase(0, chunk.size());
       sent_bytes_ += chunk.size();
@@ -80,7 +80,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
       hash_.add(chunk);
       send_blob(chunk);
     }
-    if (!read_all_) return false;
+    if (!has_read_all_content_) return false;
     send_blob(hash_.finish());
     finish({});
     return true;
@@ -98,7 +98,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
   }
 
  private:
-  static size_t padding(uint64_t bytes) {
+  static size_t padding_bytes(uint64_t bytes) {
     return (kSnapshotBlockBytes - bytes % kSnapshotBlockBytes) % kSnapshotBlockBytes;
   }
 
@@ -120,7 +120,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
   uint64_t remaining_bytes_ = 0;  // the bytes of content and padding still to send
   bool has_request_ = false;
   bool counted_as_open_ = false;  // this call is included in Metrics::snapshots_open
-  bool read_all_ = false;
+  bool has_read_all_content_ = false;
 };
 
 }  // namespace

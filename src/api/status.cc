@@ -46,8 +46,8 @@ keyspace::ErrorId error_of(node::ChangeRefusal refusal) {
     case node::ChangeRefusal::kNotCaughtUp:
       return keyspace::ErrorId::kLearnerNotReady;
     case node::ChangeRefusal::kLastVoter:
-      return keyspace::ErrorId::kNotEnoughStarted;
-    case node::ChangeRefusal::kTooFewActive:
+      return keyspace::ErrorId::kTooFewStartedMembers;
+    case node::ChangeRefusal::kTooFewActiveVoters:
     case node::ChangeRefusal::kChangePending:  // etcd's clients retry on this error
       return keyspace::ErrorId::kUnhealthy;
     case node::ChangeRefusal::kTooManyMembers:
@@ -62,7 +62,7 @@ net::GrpcStatus status_of(const v1::Error& error) {
   return {.code = error.code(), .message = error.reason() + ": " + error.message(), .reason = error.reason()};
 }
 
-v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message) {
+v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message) {
   v1::Error error;
   error.set_code(static_cast<uint32_t>(code));
   error.set_reason(std::string(reason));
@@ -70,12 +70,12 @@ v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::s
   return error;
 }
 
-v1::Error session_error(const layers::Refusal& refusal) {
-  return session_error(refusal.code, refusal.reason, refusal.message);
+v1::Error native_error(const layers::Refusal& refusal) {
+  return native_error(refusal.code, refusal.reason, refusal.message);
 }
 
-v1::Error session_error(keyspace::ErrorId error) {
-  return session_error(layers::refusal_of(error));
+v1::Error native_error(keyspace::ErrorId error) {
+  return native_error(layers::refusal_of(error));
 }
 
 }  // namespace conclave::api

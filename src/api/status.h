@@ -19,9 +19,9 @@ namespace conclave::api {
 
 // The status of a native call has the text "REASON: message" and repeats the reason in its details.
 [[nodiscard]] net::GrpcStatus status_of(const v1::Error& error);
-[[nodiscard]] v1::Error session_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
-[[nodiscard]] v1::Error session_error(const layers::Refusal& refusal);
-[[nodiscard]] v1::Error session_error(keyspace::ErrorId error);
+[[nodiscard]] v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
+[[nodiscard]] v1::Error native_error(const layers::Refusal& refusal);
+[[nodiscard]] v1::Error native_error(keyspace::ErrorId error);
 
 inline constexpr std::string_view kNoQuorumReason = "NO_QUORUM";
 inline constexpr std::string_view kOverloadedReason = "OVERLOADED";
@@ -32,9 +32,9 @@ inline constexpr std::string_view kSessionExpiredReason = "SESSION_EXPIRED";
 inline constexpr std::string_view kTakenOverReason = "TAKEN_OVER";
 
 // etcd's lock and election services send these texts with the code UNKNOWN, and clients match them exactly.
-inline constexpr std::string_view kSessionIsExpired = "mutex: session is expired";
-inline constexpr std::string_view kNoElectionLeader = "election: no leader";
-inline constexpr std::string_view kNotElectionLeader = "election: not leader";
-inline constexpr std::string_view kMissingLeaderKey = "\"leader\" field must be provided";
+inline constexpr std::string_view kSessionExpiredMessage = "mutex: session is expired";
+inline constexpr std::string_view kNoElectionLeaderMessage = "election: no leader";
+inline constexpr std::string_view kNotElectionLeaderMessage = "election: not leader";
+inline constexpr std::string_view kMissingLeaderKeyMessage = "\"leader\" field must be provided";
 
 }  // namespace conclave::api

@@ -12,14 +12,14 @@ void StreamPump::remove(keyspace::WatchStream& stream) {
   ASSERT(found != owners_.end());
   StreamOwner* owner = found->second;
   owners_.erase(found);
-  if (!owner->queued_) return;
-  owner->queued_ = false;
+  if (!owner->is_scheduled_) return;
+  owner->is_scheduled_ = false;
   std::erase(ready_owners_, owner);
 }
 
 void StreamPump::wake(StreamOwner& owner) {
-  if (owner.queued_) return;
-  owner.queued_ = true;
+  if (owner.is_scheduled_) return;
+  owner.is_scheduled_ = true;
   ready_owners_.push_back(&owner);
 }
 
@@ -31,11 +31,11 @@ bool StreamPump::wake(const keyspace::WatchStream& stream) {
 }
 
 void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
-  for (const keyspace::WatchStream* stream : hub.take_ready()) (void)wake(*stream);
+  for (const keyspace::WatchStream* stream : hub.take_ready_streams()) (void)wake(*stream);
   while (units > 0 && !ready_owners_.empty()) {
     StreamOwner* owner = ready_owners_.front();
     ready_owners_.pop_front();
-    owner->queued_ = false;
+    owner->is_scheduled_ = false;
     const uint32_t share = std::min(units, kFairShareUnits);
     uint32_t left = share;
     const bool again = owner->pump(left);

@@ -19,7 +19,7 @@ class StreamOwner {
 
  private:
   friend class StreamPump;
-  bool queued_ = false;
+  bool is_scheduled_ = false;
 };
 
 class StreamPump {

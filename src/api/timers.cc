@@ -4,13 +4,13 @@ namespace conclave::api {
 
 void Timers::set(TimerTarget& target, Instant at) {
   stop(target);
-  target.timer_ = {at, ++timer_sequence_};
-  timers_.emplace(*target.timer_, &target);
+  target.timer_key_ = {at, ++timer_sequence_};
+  timers_.emplace(*target.timer_key_, &target);
 }
 
 void Timers::stop(TimerTarget& target) {
-  if (target.timer_) timers_.erase(*target.timer_);
-  target.timer_.reset();
+  if (target.timer_key_) timers_.erase(*target.timer_key_);
+  target.timer_key_.reset();
 }
 
 Instant Timers::next_deadline() const {

@@ -17,7 +17,7 @@ class TimerTarget {
 
  private:
   friend class Timers;
-  std::optional<std::pair<Instant, uint64_t>> timer_;
+  std::optional<std::pair<Instant, uint64_t>> timer_key_;
 };
 
 class Timers {

@@ -15,7 +15,7 @@ constexpr Duration kRenewalInterval = std::chrono::hours(1);
 }  // namespace
 
 std::optional<std::string> TokenKeys::sign(const access::User& user) {
-  const bool is_published = context_.keyspace().record(access::token_key_record(key_lease_)) != nullptr;
+  const bool is_published = context_.keyspace().system_record(access::public_key_record_key(key_lease_)) != nullptr;
   if (!is_published || context_.now() >= signs_until_) return std::nullopt;
   return access::sign_token({.key = key_lease_, .user = user.id, .credentials_revision = user.credentials_revision},
                             private_key_);
@@ -34,19 +34,19 @@ void TokenKeys::turn_end(Instant now) {
     context_.requests().keep_alive(context_.requests().register_waiter(*this), std::move(used));
   }
   // The tokens that are still in use are verified again, and that renews their keys.
-  if (now >= next_renewals_) {
+  if (now >= next_renewal_at_) {
     tokens.clear();
-    next_renewals_ = now + kRenewalInterval;
+    next_renewal_at_ = now + kRenewalInterval;
   }
 }
 
 void TokenKeys::publish_key(Instant now) {
-  key_lease_ = context_.choose_lease();
-  private_key_ = context_.secret_bytes(access::kPrivateKeyBytes);
+  key_lease_ = context_.choose_lease_id();
+  private_key_ = context_.secure_random_bytes(access::kPrivateKeyBytes);
   signs_until_ = now + kKeySigningPeriod;
   layers::CommandBuilder command;
   command.grant(key_lease_, to_milliseconds(kKeyTtl))
-      .put_record(access::token_key_record(key_lease_), access::public_key_of(private_key_), key_lease_);
+      .put_record(access::public_key_record_key(key_lease_), access::public_key_of(private_key_), key_lease_);
   publish_request_id_ = context_.requests().register_waiter(*this);
   context_.requests().write(publish_request_id_, Permit::of_cluster(), {.kind = keyspace::CommandKind::kInternal},
                             command.build());

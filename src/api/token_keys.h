@@ -25,7 +25,7 @@ class TokenKeys final : public Waiter {
   void turn_end(Instant now);
 
   void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
-  void on_kept_alive(node::RequestId, std::span<const int64_t>) override {}
+  void on_keep_alive_done(node::RequestId, std::span<const int64_t>) override {}
   void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
 
  private:
@@ -39,7 +39,7 @@ class TokenKeys final : public Waiter {
   node::RequestId publish_request_id_ = 0;
   std::map<WaitId, std::function<void(keyspace::ErrorId)>> key_waiters_;
   WaitId last_wait_id_ = 0;
-  Instant next_renewals_{};
+  Instant next_renewal_at_{};
 };
 
 }  // namespace conclave::api

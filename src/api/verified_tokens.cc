@@ -4,7 +4,7 @@ namespace conclave::api {
 namespace {
 
 // A user gets one token per signing key. This is room for all users with seven servers and two keys each.
-constexpr size_t kTokensMax = 2 * 7 * access::kUsersMax;
+constexpr size_t kCachedTokensMax = 2 * 7 * access::kUsersMax;
 
 Caller login_of(const access::TokenClaims& claims) {
   return {
@@ -14,27 +14,28 @@ Caller login_of(const access::TokenClaims& claims) {
 }  // namespace
 
 Caller VerifiedTokens::caller_of(std::string_view token) const {
-  const auto found = claims_.find(token);
-  if (found != claims_.end()) return login_of(found->second);
+  const auto found = claims_by_token_.find(token);
+  if (found != claims_by_token_.end()) return login_of(found->second);
   return {.kind = Caller::Kind::kToken, .secret = std::string(token)};
 }
 
 void VerifiedTokens::verify(const keyspace::Keyspace& keyspace, Caller& caller) {
   const std::optional<access::TokenClaims> claims = access::parse_token(caller.secret);
-  const keyspace::Record* const key = claims ? keyspace.record(access::token_key_record(claims->key)) : nullptr;
+  const keyspace::Record* const key =
+      claims ? keyspace.system_record(access::public_key_record_key(claims->key)) : nullptr;
   if (claims && key == nullptr) return;
-  if (!claims || !(claims_.contains(caller.secret) || access::verify_token(caller.secret, key->value))) {
+  if (!claims || !(claims_by_token_.contains(caller.secret) || access::verify_token(caller.secret, key->value))) {
     caller = {.kind = Caller::Kind::kInvalid};
     return;
   }
-  if (claims_.size() >= kTokensMax) claims_.clear();
-  claims_.emplace(std::move(caller.secret), *claims);
+  if (claims_by_token_.size() >= kCachedTokensMax) claims_by_token_.clear();
+  claims_by_token_.emplace(std::move(caller.secret), *claims);
   if (used_keys_.insert(claims->key).second) newly_used_keys_.push_back(claims->key);
   caller = login_of(*claims);
 }
 
 void VerifiedTokens::clear() {
-  claims_.clear();
+  claims_by_token_.clear();
   used_keys_.clear();
 }
 

@@ -31,7 +31,7 @@ class VerifiedTokens {
     using is_transparent = void;
     size_t operator()(std::string_view token) const { return std::hash<std::string_view>()(token); }
   };
-  std::unordered_map<std::string, access::TokenClaims, Hash, std::equal_to<>> claims_;
+  std::unordered_map<std::string, access::TokenClaims, Hash, std::equal_to<>> claims_by_token_;
   std::set<LeaseId> used_keys_;
   std::vector<LeaseId> newly_used_keys_;
 };

@@ -18,7 +18,7 @@ namespace {
 using keyspace::ErrorId;
 
 // Looks for the `compact_revision` field, which is encoded before any events.
-bool is_end_by_compaction(ByteView body) {
+bool is_cancelled_by_compaction(ByteView body) {
   constexpr uint32_t kCompactRevision = 5;
   keyspace::WireReader fields(body);
   while (fields.next() && fields.field() <= kCompactRevision) {
@@ -40,7 +40,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
  public:
   WatchCall(Context& context, net::ServerCall& wire)
       : StreamCall(context, wire, Method::kWatch),
-        stream_(context.keyspace().watches()),
+        stream_(context.keyspace().watch_hub()),
         progress_timer_(*this),
         slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {
     context.streams().add(stream_.value(), *this);
@@ -51,7 +51,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   // A denial cancels only the requested watch, and the stream stays open.
   void on_denied(ErrorId error) override { receive({}, error); }
   // Watches continue after the client half-closes the stream.
-  void on_requests_end() override {}
+  void on_client_half_closed() override {}
   void on_drained() override {
     if (is_open()) context().streams().wake(*this);
   }
@@ -64,7 +64,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     fail(error);
   }
   // This error makes the client resume from its last revision, now against the new state.
-  void on_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
 
   bool pump(uint32_t& units) override {
     const bool more = send_events(units);
@@ -77,7 +77,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   bool is_still_authorized() override {
     access::Check check = check_caller();
     if (check.allows_everything()) return true;
-    stream_->each_range([&check](const keyspace::KeyRange& range) { check.require_read(range); });
+    stream_->for_each_watched_range([&check](const keyspace::KeyRange& range) { check.require_read(range); });
     for (const Request& request : queued_requests_) add_access_requirements(check, Method::kWatch, request.message);
     return check.allows();
   }
@@ -131,7 +131,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
       // Like etcd, omit the header's revision when compaction cancels a watch, because the watcher has not reached it.
-      const Revision revision = is_end_by_compaction(response.body) ? Revision() : response.revision;
+      const Revision revision = is_cancelled_by_compaction(response.body) ? Revision() : response.revision;
       wire().send(context().response(revision, response.body));
       if (slow_reader_timeout_.is_running()) slow_reader_timeout_.begin();
       process_queued_requests();
@@ -162,7 +162,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
 
   // Runs the slow-reader timeout while the stream pins history, which happens in the middle of a large revision.
   void update_slow_reader_timeout() {
-    if (!stream_->holds_history()) {
+    if (!stream_->pins_history()) {
       slow_reader_timeout_.stop();
     } else if (!slow_reader_timeout_.is_running()) {
       slow_reader_timeout_.begin();
@@ -192,13 +192,13 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   }
 
   void create(const etcdserverpb::WatchCreateRequest& request) {
-    keyspace::WatchCreate create{.key = request.key(),
-                                 .range_end = request.range_end(),
-                                 .start_revision = request.start_revision(),
-                                 .watch_id = request.watch_id(),
-                                 .progress_notify = request.progress_notify(),
-                                 .prev_kv = request.prev_kv(),
-                                 .fragment = request.fragment()};
+    keyspace::WatchCreateParams create{.key = request.key(),
+                                       .range_end = request.range_end(),
+                                       .start_revision = request.start_revision(),
+                                       .watch_id = request.watch_id(),
+                                       .progress_notify = request.progress_notify(),
+                                       .prev_kv = request.prev_kv(),
+                                       .fragment = request.fragment()};
     for (const int filter : request.filters()) {
       if (filter == etcdserverpb::WatchCreateRequest::NOPUT) create.no_put = true;
       if (filter == etcdserverpb::WatchCreateRequest::NODELETE) create.no_delete = true;
@@ -225,7 +225,7 @@ class RefusedWatchCall final : public StreamCall {
   void on_admitted(ByteView) override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
-  void on_requests_end() override {
+  void on_client_half_closed() override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
   void on_refused(node::RequestId, ErrorId) override {}

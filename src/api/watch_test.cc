@@ -114,7 +114,7 @@ TEST_F(WatchTest, CancelProgressAndTheEnd) {
   const size_t end = stream->sent.size();
   cluster_.put("a", "3");
   EXPECT_EQ(stream->sent.size(), end);
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 0U);
   auto garbage = cluster_.open("/etcdserverpb.Watch/Watch");
   garbage->send_request(std::string("\x0a\x7f"));
   EXPECT_EQ(garbage->outcome(), "3 MALFORMED_REQUEST");
@@ -172,7 +172,7 @@ TEST_F(WatchTest, WhoAsksWithoutReadingIsEnded) {
     if (requests % 64 == 0) cluster_.settle();
   }
   EXPECT_EQ(stream->outcome(), "8 etcdserver: too many requests");
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 0U);
   // The same number of requests is fine if the client keeps reading.
   stream = cluster_.open("/etcdserverpb.Watch/Watch");
   for (int i = 0; i < 5'000; ++i) {
@@ -273,9 +273,9 @@ TEST_F(WatchTest, WhoStopsReadingInALargeRevisionIsEnded) {
 
 TEST_F(WatchTest, WhenTheStateIsReplacedTheClientResumes) {
   auto stream = watch(create_request_for("a"));
-  cluster_.service().on_state_replaced();
+  cluster_.service().before_state_replaced();
   EXPECT_EQ(stream->outcome(), "14 etcdserver: leader changed");
-  EXPECT_EQ(cluster_.keyspace().watches().synced(), 0U);
+  EXPECT_EQ(cluster_.keyspace().watch_hub().synced_watchers(), 0U);
 }
 
 TEST_F(WatchTest, ManyStreamsShareATurn) {

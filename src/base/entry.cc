@@ -16,17 +16,17 @@ std::string_view to_string(EntryType type) {
   return "unknown";
 }
 
-std::string_view to_string(Certainty certainty) {
+std::string_view to_string(StateCertainty certainty) {
   switch (certainty) {
-    case Certainty::kCertain:
+    case StateCertainty::kCertain:
       return "certain";
-    case Certainty::kLastUncertain:
+    case StateCertainty::kLastBatchUncertain:
       return "last position uncertain";
-    case Certainty::kVoteUncertain:
+    case StateCertainty::kVoteUncertain:
       return "vote uncertain";
-    case Certainty::kEmpty:
+    case StateCertainty::kEmpty:
       return "empty";
-    case Certainty::kRolledBack:
+    case StateCertainty::kRolledBack:
       return "rolled back";
   }
   return "unknown";

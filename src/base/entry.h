@@ -44,7 +44,7 @@ struct Vote {
   Incarnation incarnation;
   // True if this server has ever promised a leader not to vote, as clock-lease reads require. The flag is persisted
   // before the first promise. After a restart, such a server does not vote for one election timeout.
-  bool promises = false;
+  bool has_promised_not_to_vote = false;
   friend bool operator==(const Vote&, const Vote&) = default;
 };
 
@@ -53,7 +53,7 @@ struct Vote {
 // D13).
 struct DurableWatermark {
   NodeId node;
-  Boot boot;
+  BootNumber boot;
   Incarnation incarnation;
   Term term;
   Position last;
@@ -68,26 +68,26 @@ struct SnapshotMetadata {
 };
 
 // Whether a server can trust its recovered state enough to vote, and if not, why.
-enum class Certainty : uint8_t {
+enum class StateCertainty : uint8_t {
   kCertain,
-  kLastUncertain,  // the last batch is damaged and may have been acknowledged
-  kVoteUncertain,  // the newest vote may have been lost
-  kEmpty,          // there is no state, although the server is not founding a new cluster
-  kRolledBack,     // the state is older than data that this server acknowledged to a peer
+  kLastBatchUncertain,  // the last batch is damaged and may have been acknowledged
+  kVoteUncertain,       // the newest vote may have been lost
+  kEmpty,               // there is no state, although the server is not founding a new cluster
+  kRolledBack,          // the state is older than data that this server acknowledged to a peer
 };
-[[nodiscard]] std::string_view to_string(Certainty certainty);
+[[nodiscard]] std::string_view to_string(StateCertainty certainty);
 
 // The state of one group after recovery from disk. `entries` is contiguous, starts no later than just after the
 // snapshot, and ends at `last`. Lost entries have type kHole.
-struct Recovered {
+struct RecoveredState {
   GroupId group;
-  Certainty certainty = Certainty::kEmpty;
+  StateCertainty certainty = StateCertainty::kEmpty;
   Vote vote;
   SnapshotMetadata snapshot;
   std::vector<Entry> entries;
   Position last;
-  LogIndex commit;                           // the persisted commit index, which may lag
-  std::vector<DurableWatermark> watermarks;  // the peers' watermarks, as persisted with `commit`
+  LogIndex commit;                                   // the persisted commit index, which may lag
+  std::vector<DurableWatermark> durable_watermarks;  // the peers' watermarks, as persisted with `commit`
 };
 
 }  // namespace conclave

@@ -8,7 +8,7 @@ extern conclave::Mark* const __stop_conclave_marks[] __attribute__((weak));   //
 
 namespace conclave {
 
-std::span<Mark* const> all_marks() {
+std::span<Mark* const> all_coverage_marks() {
   return {__start_conclave_marks, static_cast<size_t>(__stop_conclave_marks - __start_conclave_marks)};
 }
 

@@ -18,7 +18,7 @@ struct Mark {
 };
 
 // Returns all marks in the program, reached or not, in link order.
-[[nodiscard]] std::span<Mark* const> all_marks();
+[[nodiscard]] std::span<Mark* const> all_coverage_marks();
 
 }  // namespace conclave
 

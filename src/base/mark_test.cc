@@ -15,7 +15,7 @@ void marked_branch(bool taken) {
 }
 
 uint64_t hits(const char* name) {
-  for (const Mark* mark : all_marks()) {
+  for (const Mark* mark : all_coverage_marks()) {
     if (std::strcmp(mark->name, name) == 0) return mark->hits;
   }
   ADD_FAILURE() << "no mark " << name;

@@ -49,12 +49,12 @@ bool Membership::is_voter(NodeId id, Incarnation incarnation) const {
   const Member* member = find(id);
   if (member == nullptr || incarnation.value() == 0) return false;
   return (counts_as_voter(member->role) && member->incarnation == incarnation) ||
-         (joint_ && counts_as_voter(member->role_before) && member->incarnation_before == incarnation);
+         (joint_ && counts_as_voter(member->old_role) && member->old_incarnation == incarnation);
 }
 
 Incarnation Membership::incarnation_of(NodeId id) const {
   const Member* member = find(id);
-  return member == nullptr ? Incarnation() : std::max(member->incarnation, member->incarnation_before);
+  return member == nullptr ? Incarnation() : std::max(member->incarnation, member->old_incarnation);
 }
 
 bool Membership::set(const Member& member) {
@@ -87,8 +87,8 @@ Membership Membership::joint_with_target(const Membership& target) const {
   for (const Member& before : members()) {
     const Member* after = target.find(before.id);
     Member member = after != nullptr ? *after : Member{.id = before.id};
-    member.role_before = before.role;
-    member.incarnation_before = before.incarnation;
+    member.old_role = before.role;
+    member.old_incarnation = before.incarnation;
     const bool fits = joint.set(member);
     ASSERT(fits);
   }
@@ -99,8 +99,8 @@ Membership Membership::leave_joint() const {
   Membership target;
   for (Member member : members()) {
     if (member.role == MemberRole::kNone) continue;
-    member.role_before = MemberRole::kNone;
-    member.incarnation_before = Incarnation();
+    member.old_role = MemberRole::kNone;
+    member.old_incarnation = Incarnation();
     target.set(member);
   }
   return target;
@@ -113,15 +113,15 @@ std::string_view Membership::invalid_reason() const {
     const Member& member = members_[i];
     if (!member.id.is_set()) return "member without an id";
     if (i > 0 && !(members_[i - 1].id < member.id)) return "members out of order";
-    if (!joint_ && (member.role_before != MemberRole::kNone || member.incarnation_before.value() != 0)) {
+    if (!joint_ && (member.old_role != MemberRole::kNone || member.old_incarnation.value() != 0)) {
       return "leftovers of a joint change";
     }
-    if (member.role == MemberRole::kNone && member.role_before == MemberRole::kNone) return "member without a role";
+    if (member.role == MemberRole::kNone && member.old_role == MemberRole::kNone) return "member without a role";
     if (member.role == MemberRole::kVoter && member.incarnation.value() == 0) return "voter without an incarnation";
-    if (member.role_before == MemberRole::kVoter && member.incarnation_before.value() == 0)
+    if (member.old_role == MemberRole::kVoter && member.old_incarnation.value() == 0)
       return "voter without an incarnation";
     voters += member.role == MemberRole::kVoter ? 1 : 0;
-    voters_before += member.role_before == MemberRole::kVoter ? 1 : 0;
+    voters_before += member.old_role == MemberRole::kVoter ? 1 : 0;
   }
   if (voters == 0) return "no voter";
   if (joint_ && voters_before == 0) return "no voter before";
@@ -138,8 +138,8 @@ void Membership::encode(std::string& out) const {
     writer.fixed<uint8_t>(static_cast<uint8_t>(member.role));
     writer.varint(member.incarnation.value());
     if (joint_) {
-      writer.fixed<uint8_t>(static_cast<uint8_t>(member.role_before));
-      writer.varint(member.incarnation_before.value());
+      writer.fixed<uint8_t>(static_cast<uint8_t>(member.old_role));
+      writer.varint(member.old_incarnation.value());
     }
   }
 }
@@ -158,14 +158,14 @@ Result<Membership> Membership::decode(ByteView bytes) {
     member.id = NodeId(reader.varint());
     const auto role = reader.fixed<uint8_t>();
     member.incarnation = Incarnation(reader.varint());
-    uint8_t role_before = 0;
+    uint8_t old_role = 0;
     if (membership.joint_) {
-      role_before = reader.fixed<uint8_t>();
-      member.incarnation_before = Incarnation(reader.varint());
+      old_role = reader.fixed<uint8_t>();
+      member.old_incarnation = Incarnation(reader.varint());
     }
-    if (!reader.ok() || role > 3 || role_before > 3) return fail(ErrorCode::kMalformed, "membership: bad member");
+    if (!reader.ok() || role > 3 || old_role > 3) return fail(ErrorCode::kMalformed, "membership: bad member");
     member.role = static_cast<MemberRole>(role);
-    member.role_before = static_cast<MemberRole>(role_before);
+    member.old_role = static_cast<MemberRole>(old_role);
     // Keep the input order. Unsorted input is rejected below, so that each membership has only one encoding.
     membership.members_[membership.size_++] = member;
   }
@@ -186,7 +186,7 @@ std::string Membership::describe() const {
     if (incarnation > Incarnation(1)) list += fmt::format("/{}", incarnation);
   };
   for (const Member& member : members()) {
-    if (member.role_before == MemberRole::kVoter) add(before, member.id, member.incarnation_before);
+    if (member.old_role == MemberRole::kVoter) add(before, member.id, member.old_incarnation);
     if (member.role == MemberRole::kVoter) add(after, member.id, member.incarnation);
     if (member.role == MemberRole::kLearner || member.role == MemberRole::kPromotable)
       add(learners, member.id, Incarnation());

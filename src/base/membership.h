@@ -28,8 +28,8 @@ struct Member {
   MemberRole role = MemberRole::kNone;  // in the newest configuration
   Incarnation incarnation;
   // The role and incarnation in the old half of a joint configuration. They are unset otherwise.
-  MemberRole role_before = MemberRole::kNone;
-  Incarnation incarnation_before;
+  MemberRole old_role = MemberRole::kNone;
+  Incarnation old_incarnation;
   friend bool operator==(const Member&, const Member&) = default;
 };
 

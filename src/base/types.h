@@ -12,15 +12,15 @@ namespace conclave {
 
 // An identifier. It supports comparison but no arithmetic.
 template <class Tag, class Rep = uint64_t>
-class Identity {
+class StrongId {
  public:
   using rep = Rep;
-  constexpr Identity() = default;
-  explicit constexpr Identity(Rep value) : value_(value) {}
+  constexpr StrongId() = default;
+  explicit constexpr StrongId(Rep value) : value_(value) {}
   [[nodiscard]] constexpr Rep value() const { return value_; }
   // Zero is never a valid identifier.
   [[nodiscard]] constexpr bool is_set() const { return value_ != 0; }
-  friend constexpr auto operator<=>(const Identity&, const Identity&) = default;
+  friend constexpr auto operator<=>(const StrongId&, const StrongId&) = default;
 
  private:
   Rep value_ = 0;
@@ -53,17 +53,17 @@ class Ordinal {
 using Term = Ordinal<struct TermTag>;
 using LogIndex = Ordinal<struct LogIndexTag>;            // the first entry has index 1
 using WriteSequence = Ordinal<struct WriteSequenceTag>;  // numbers the log writes of one boot
-using NodeId = Identity<struct NodeIdTag>;               // identifies a server; never reused
-using GroupId = Identity<struct GroupIdTag>;             // identifies a Raft group
-using ClusterId = Identity<struct ClusterIdTag>;
-using Boot = Ordinal<struct BootTag>;                // increases with each start of a server
+using NodeId = StrongId<struct NodeIdTag>;               // identifies a server; never reused
+using GroupId = StrongId<struct GroupIdTag>;             // identifies a Raft group
+using ClusterId = StrongId<struct ClusterIdTag>;
+using BootNumber = Ordinal<struct BootTag>;          // increases with each start of a server
 using Incarnation = Ordinal<struct IncarnationTag>;  // a server's voting identity; zero cannot vote
 using ReadId = Ordinal<struct ReadIdTag>;            // a read-index round; unique within a boot
 
 // Revisions and lease ids are signed because they are signed in etcd's API.
 using Revision = Ordinal<struct RevisionTag, int64_t>;
-using LeaseId = Identity<struct LeaseIdTag, int64_t>;
-using SessionId = Identity<struct SessionIdTag>;
+using LeaseId = StrongId<struct LeaseIdTag, int64_t>;
+using SessionId = StrongId<struct SessionIdTag>;
 
 // Mixes the bits of `x` with the finalizer of splitmix64. The result is the same on every platform.
 [[nodiscard]] constexpr uint64_t mix64(uint64_t x) {
@@ -75,17 +75,17 @@ using SessionId = Identity<struct SessionIdTag>;
 }  // namespace conclave
 
 template <class Tag, class Rep>
-struct std::hash<conclave::Identity<Tag, Rep>> {
-  size_t operator()(const conclave::Identity<Tag, Rep>& id) const noexcept {
+struct std::hash<conclave::StrongId<Tag, Rep>> {
+  size_t operator()(const conclave::StrongId<Tag, Rep>& id) const noexcept {
     // Use our own hash, so that hash values do not depend on the standard library.
     return static_cast<size_t>(conclave::mix64(static_cast<uint64_t>(id.value())));
   }
 };
 
 template <class Tag, class Rep>
-struct fmt::formatter<conclave::Identity<Tag, Rep>> : fmt::formatter<Rep> {
+struct fmt::formatter<conclave::StrongId<Tag, Rep>> : fmt::formatter<Rep> {
   template <class Context>
-  auto format(const conclave::Identity<Tag, Rep>& id, Context& context) const {
+  auto format(const conclave::StrongId<Tag, Rep>& id, Context& context) const {
     return fmt::formatter<Rep>::format(id.value(), context);
   }
 };

@@ -39,12 +39,12 @@ struct Arguments {
   bool json = false;
 };
 
-struct Keys {
+struct KeyRangeArgument {
   std::string key;
   std::string end;
 };
 
-Keys keys_of(const Arguments& arguments) {
+KeyRangeArgument key_range_of(const Arguments& arguments) {
   const std::string key = arguments.key.empty() ? std::string(kZeroKey) : arguments.key;
   if (arguments.from_key) return {key, std::string(kZeroKey)};
   if (!arguments.range_end.empty()) return {key, arguments.range_end};
@@ -53,7 +53,7 @@ Keys keys_of(const Arguments& arguments) {
 }
 
 // Writes the keys as they are typed, so that the output can be given to `role revoke`.
-std::string keys_text(const Keys& keys) {
+std::string key_range_text(const KeyRangeArgument& keys) {
   const std::string key = keys.key.empty() || keys.key == kZeroKey ? "''" : keys.key;
   if (keys.end.empty()) return key.ends_with('/') ? key + " --exact" : key;
   if (keys.end == kZeroKey) return key + (key == "''" ? " --prefix" : " --from-key");
@@ -105,7 +105,7 @@ class AccessCommands {
 
   int explain_access() {
     const std::string& action = arguments_.action;
-    Keys keys = keys_of(arguments_);
+    KeyRangeArgument keys = key_range_of(arguments_);
     if (action == "lock" || action == "elect") {
       if (!keys.key.ends_with('/')) keys.key += '/';
       keys.end = end_of_prefix(keys.key);
@@ -119,12 +119,12 @@ class AccessCommands {
     const auto answer = read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
     if (!answer) return report(answer.error());
     std::vector<std::string> grants;
-    JsonList permissions;
+    JsonBuilder permissions;
     if (answer->root()) grants.emplace_back("role root, which allows everything");
     for (const v1::RolePermission& each : answer->permissions()) {
       const char* const access = access_text(each.read(), each.write());
-      const Keys granted{each.key(), each.range_end()};
-      grants.push_back(fmt::format("role {}, {} {}", each.role(), access, keys_text(granted)));
+      const KeyRangeArgument granted{each.key(), each.range_end()};
+      grants.push_back(fmt::format("role {}, {} {}", each.role(), access, key_range_text(granted)));
       permissions.add(permission_json(each.role(), access, granted));
     }
     const std::string listed = escape_controls(fmt::format("{}", fmt::join(grants, "; ")));
@@ -135,7 +135,7 @@ class AccessCommands {
       fmt::print("yes: {}\n", listed);
     } else {
       fmt::print("no: {} needs {} {}{}\n", escape_controls(arguments_.user),
-                 access_text(request.read(), request.write()), escape_controls(keys_text(keys)),
+                 access_text(request.read(), request.write()), escape_controls(key_range_text(keys)),
                  listed.empty() ? "" : " and has only " + listed);
     }
     if (!answer->enabled()) print_progress("access control is disabled, so everything is allowed for now");
@@ -227,12 +227,12 @@ class AccessCommands {
     const auto answer = read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
     if (!answer) return report(answer.error());
     Table table({"ACCESS", "KEYS"});
-    JsonList permissions;
+    JsonBuilder permissions;
     for (const authpb::Permission& each : answer->perm()) {
       const char* const access =
           access_text(each.permtype() != authpb::Permission::WRITE, each.permtype() != authpb::Permission::READ);
-      const Keys keys{each.key(), each.range_end()};
-      table.add({access, keys_text(keys)});
+      const KeyRangeArgument keys{each.key(), each.range_end()};
+      table.add({access, key_range_text(keys)});
       permissions.add(permission_json(arguments_.role, access, keys));
     }
     fmt::print("{}", arguments_.json ? fmt::format("{{\"permissions\":{}}}\n", permissions.array()) : table.text());
@@ -245,7 +245,7 @@ class AccessCommands {
   }
 
   int grant_permission() {
-    const Keys keys = keys_of(arguments_);
+    const KeyRangeArgument keys = key_range_of(arguments_);
     pb::AuthRoleGrantPermissionRequest request;
     request.set_name(arguments_.role);
     authpb::Permission& permission = *request.mutable_perm();
@@ -255,18 +255,18 @@ class AccessCommands {
     permission.set_key(keys.key);
     permission.set_range_end(keys.end);
     return change(etcd_path("RoleGrantPermission"), request,
-                  fmt::format("granted {} {}{} to role {}", arguments_.action, keys_text(keys),
+                  fmt::format("granted {} {}{} to role {}", arguments_.action, key_range_text(keys),
                               keys.end.empty() ? " (this key only)" : "", arguments_.role));
   }
 
   int revoke_permission() {
-    const Keys keys = keys_of(arguments_);
+    const KeyRangeArgument keys = key_range_of(arguments_);
     pb::AuthRoleRevokePermissionRequest request;
     request.set_role(arguments_.role);
     request.set_key(keys.key);
     request.set_range_end(keys.end);
     return change(etcd_path("RoleRevokePermission"), request,
-                  fmt::format("revoked {} from role {}", keys_text(keys), arguments_.role));
+                  fmt::format("revoked {} from role {}", key_range_text(keys), arguments_.role));
   }
 
  private:
@@ -312,8 +312,8 @@ class AccessCommands {
   [[nodiscard]] int print_names(std::string_view what,
                                 const google::protobuf::RepeatedPtrField<std::string>& names) const {
     if (arguments_.json) {
-      JsonList list;
-      for (const std::string& name : names) list.add(json_text(name));
+      JsonBuilder list;
+      for (const std::string& name : names) list.add(json_string(name));
       fmt::print("{{\"{}\":{}}}\n", what, list.array());
       return kOk;
     }
@@ -322,10 +322,10 @@ class AccessCommands {
     return kOk;
   }
 
-  static std::string permission_json(std::string_view role, std::string_view access, const Keys& keys) {
-    JsonList fields;
-    fields.field("role", json_text(role));
-    fields.field("access", json_text(access));
+  static std::string permission_json(std::string_view role, std::string_view access, const KeyRangeArgument& keys) {
+    JsonBuilder fields;
+    fields.field("role", json_string(role));
+    fields.field("access", json_string(access));
     fields.bytes_field("key", keys.key);
     fields.bytes_field("range_end", keys.end);
     return fields.object();
@@ -387,7 +387,7 @@ class SubcommandBuilder {
     verb_.add_flag("--no-password", arguments_->no_password, "the user is known by a client certificate only")
         ->excludes("--new-password-file");
   }
-  void output() { add_output(verb_, arguments_->json); }
+  void output() { add_output_flag(verb_, arguments_->json); }
 
  private:
   CLI::App& verb_;

@@ -45,7 +45,7 @@ void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
   fmt::print(
       "{{\"workload\":{},\"ops_per_s\":{:.1f},\"operations\":{},\"p50_ms\":{:.4f},\"p90_ms\":{:.4f},\"p99_ms\":{:.4f},"
       "\"p999_ms\":{:.4f},\"max_ms\":{:.4f},\"errors\":{}}}\n",
-      json_text(options.workload), rate, meter.operations, at(0.5), at(0.9), at(0.99), at(0.999),
+      json_string(options.workload), rate, meter.operations, at(0.5), at(0.9), at(0.99), at(0.999),
       milliseconds(meter.latency.max()), meter.errors);
 }
 
@@ -61,14 +61,14 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       loop.cancel(too_long);
       load->begin();
       const Instant from = loop.now() + warm_up_duration(options);
-      loop.call_at(from, [&] { context.meter().measuring = true; });
+      loop.call_at(from, [&] { context.meter().is_measuring = true; });
       loop.call_at(from + options.run_duration, [&] {
-        context.meter().measuring = false;
+        context.meter().is_measuring = false;
         loop.stop();
       });
     });
   });
-  loop.add_turn_end([&](Instant) {
+  loop.add_turn_end_callback([&](Instant) {
     if (context.meter().refusal) loop.stop();
   });
   loop.run();
@@ -110,7 +110,7 @@ struct Arguments {
 
 void BenchMeter::record_failure(const net::GrpcStatus& status) {
   if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
-  if (measuring) ++errors;
+  if (is_measuring) ++errors;
   // The session loads rewrite the error message, so check the status code too.
   if (!refusal && (client::is_access_refusal(status) || status.code == net::grpc_code::kPermissionDenied))
     refusal = access_failure(client::reason_of(status), status.message);
@@ -164,7 +164,8 @@ void add_bench(CLI::App& app, int& exit_code) {
   const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
     CLI::App* added = bench->add_subcommand(name, text);
     add_connection_flags(*added, arguments->common);
-    add_duration(*added, "--for", options.run_duration, "how long to measure, after a short warm-up (default 10s)");
+    add_duration_flag(*added, "--for", options.run_duration,
+                      "how long to measure, after a short warm-up (default 10s)");
     added->add_option("--connections", options.connections, "connections, spread over the endpoints (default 16)")
         ->check(CLI::Range(1, 10'000));
     added->add_flag("--json", arguments->json, "print the results as one line of JSON");

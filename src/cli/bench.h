@@ -29,17 +29,17 @@ struct BenchOptions {
   uint64_t seed = 1;
 };
 
-// Collects the results of a run. It counts only while `measuring` is set.
+// Collects the results of a run. It counts only while `is_measuring` is set.
 struct BenchMeter {
   Histogram latency;
   uint64_t operations = 0;
   uint64_t errors = 0;
   std::optional<Failure> refusal;  // an access control error, which aborts the run
   std::string first_error;
-  bool measuring = false;
+  bool is_measuring = false;
 
   void done(Duration took) {
-    if (!measuring) return;
+    if (!is_measuring) return;
     ++operations;
     latency.add(took);
   }

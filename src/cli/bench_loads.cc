@@ -45,14 +45,14 @@ std::string grant_request(int64_t lease, int64_t seconds) {
 // A pre-encoded request whose key digits are overwritten for each call.
 class KeyedRequest {
  public:
-  static constexpr size_t kDigits = 10;
+  static constexpr size_t kKeyNumberDigits = 10;
   static std::string key(size_t number) { return fmt::format("bench/{:010}", number); }
 
   explicit KeyedRequest(std::string encoded) : encoded_(std::move(encoded)) {
     key_digits_offset_ = encoded_.find("bench/") + std::strlen("bench/");
   }
   std::string_view with_key_number(uint64_t number) {
-    for (size_t i = kDigits; i > 0; --i, number /= 10)
+    for (size_t i = kKeyNumberDigits; i > 0; --i, number /= 10)
       encoded_[key_digits_offset_ + i - 1] = static_cast<char>('0' + number % 10);
     return encoded_;
   }
@@ -133,13 +133,14 @@ class KvLoad final : public BenchLoad {
 // time since the previous grant.
 class LockLoad final : public BenchLoad {
  public:
-  explicit LockLoad(BenchContext& context) : context_(context), contended_(context.options().workload == "contended") {
+  explicit LockLoad(BenchContext& context)
+      : context_(context), is_contended_(context.options().workload == "contended") {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     const uint64_t run = random.next();
     for (size_t i = 0; i < context.options().clients; ++i) {
       Client client{.lease = random_lease(random), .lock_request = {}, .unlock_request = {}};
       v3lockpb::LockRequest lock;
-      lock.set_name(contended_ ? fmt::format("bench/lock/{:x}", run) : fmt::format("bench/lock/{:x}/{}", run, i));
+      lock.set_name(is_contended_ ? fmt::format("bench/lock/{:x}", run) : fmt::format("bench/lock/{:x}/{}", run, i));
       lock.set_lease(client.lease);
       v3lockpb::UnlockRequest unlock;
       unlock.set_key(fmt::format("{}/{:x}", lock.name(), static_cast<uint64_t>(client.lease)));
@@ -158,7 +159,7 @@ class LockLoad final : public BenchLoad {
         std::move(ready));
   }
   void begin() override {
-    last_grant_ = context_.now();
+    last_grant_at_ = context_.now();
     for (size_t i = 0; i < clients_.size(); ++i) lock(i);
   }
 
@@ -173,9 +174,9 @@ class LockLoad final : public BenchLoad {
     const Instant from = context_.now();
     context_.call(index, kLockPath, clients_[index].lock_request, [this, index, from](bool ok, ByteView) {
       if (!ok) return lock(index);
-      if (contended_) {
+      if (is_contended_) {
         const Instant now = context_.now();
-        context_.meter().done(now - std::exchange(last_grant_, now));
+        context_.meter().done(now - std::exchange(last_grant_at_, now));
       }
       unlock(index, from);
     });
@@ -183,15 +184,15 @@ class LockLoad final : public BenchLoad {
   void unlock(size_t index, Instant from) {
     context_.call(index, kUnlockPath, clients_[index].unlock_request, [this, index, from](bool ok, ByteView) {
       if (!ok) return unlock(index, from);
-      if (!contended_) context_.meter().done(context_.now() - from);
+      if (!is_contended_) context_.meter().done(context_.now() - from);
       lock(index);
     });
   }
 
   BenchContext& context_;
-  const bool contended_;
+  const bool is_contended_;
   std::vector<Client> clients_;
-  Instant last_grant_;
+  Instant last_grant_at_;
 };
 
 // Whether an encoded WatchResponse has events (field 11), without decoding them.
@@ -244,7 +245,7 @@ class WatchLoad final : public BenchLoad {
   void put() {
     etcdserverpb::PutRequest request;
     request.set_key(key_);
-    request.set_value(fmt::format("{}", ++puts_));
+    request.set_value(fmt::format("{}", ++put_count_));
     pending_deliveries_ = calls_.size();
     put_started_at_ = context_.now();
     context_.call(0, kPutPath, request.SerializeAsString(), [this](bool ok, ByteView) {
@@ -261,7 +262,7 @@ class WatchLoad final : public BenchLoad {
   std::string key_;
   std::string request_;
   std::vector<std::unique_ptr<net::ClientCall>> calls_;
-  uint64_t puts_ = 0;
+  uint64_t put_count_ = 0;
   size_t pending_deliveries_ = 0;
   Instant put_started_at_;
 };

@@ -23,7 +23,7 @@ constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr size_t kPutBatchSize = 100;
 // A worker takes as many tasks as a session may have operations in flight.
-constexpr uint32_t kCapacity = 64;
+constexpr uint32_t kWorkerCapacity = 64;
 
 // An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
 // sessions outlast the run without renewal, and then expire.
@@ -36,7 +36,7 @@ class QueueLoad final : public BenchLoad {
     for (size_t i = 0; i < context.options().clients; ++i) {
       const auto session = static_cast<int64_t>(random.next() >> 1 | 1);
       workers_.push_back({.session = session, .on_opened = {}, .start_times = {}});
-      by_session_.emplace(session, i);
+      worker_index_by_session_.emplace(session, i);
     }
   }
 
@@ -47,11 +47,11 @@ class QueueLoad final : public BenchLoad {
           {.on_message = [this](ByteView message) { on_message(message); },
            .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }
-    const size_t backlog_tasks = context_.options().backlog_tasks + kCapacity * workers_.size();
+    const size_t backlog_tasks = context_.options().backlog_tasks + kWorkerCapacity * workers_.size();
     context_.for_each((backlog_tasks + kPutBatchSize - 1) / kPutBatchSize,
                       [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
                       [this, ready = std::move(ready)]() mutable {
-                        ready_ = std::move(ready);
+                        on_ready_ = std::move(ready);
                         open_sessions([this] { consume(); });
                       });
   }
@@ -95,7 +95,7 @@ class QueueLoad final : public BenchLoad {
     for (size_t i = 0; i < workers_.size(); ++i) {
       v1::SessionRequest request = operation_of(workers_[i]);
       request.mutable_consume()->add_queues(queue_);
-      request.mutable_consume()->set_capacity(kCapacity);
+      request.mutable_consume()->set_capacity(kWorkerCapacity);
       send(i, request);
     }
   }
@@ -113,8 +113,8 @@ class QueueLoad final : public BenchLoad {
   void on_message(ByteView message) {
     v1::SessionResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) return;
-    const auto found = by_session_.find(response.session());
-    if (found == by_session_.end()) return;
+    const auto found = worker_index_by_session_.find(response.session());
+    if (found == worker_index_by_session_.end()) return;
     Worker& worker = workers_[found->second];
     if (response.has_error() || response.has_ended()) {
       context_.meter().record_failure(
@@ -123,7 +123,7 @@ class QueueLoad final : public BenchLoad {
       std::exchange(worker.on_opened, nullptr)();
     } else if (response.has_items()) {
       for (const v1::OwnedItem& task : response.items().yours()) complete_task(found->second, task);
-      if (response.items().yours_size() > 0 && ready_) std::exchange(ready_, nullptr)();
+      if (response.items().yours_size() > 0 && on_ready_) std::exchange(on_ready_, nullptr)();
     } else if (response.has_task_ended()) {
       const auto start_times = worker.start_times.extract(response.sequence());
       if (!start_times.empty()) context_.meter().done(context_.now() - start_times.mapped());
@@ -150,10 +150,10 @@ class QueueLoad final : public BenchLoad {
   BenchContext& context_;
   std::string queue_;
   uint64_t task_count_ = 0;
-  std::function<void()> ready_;
+  std::function<void()> on_ready_;
   std::vector<std::unique_ptr<net::ClientCall>> streams_;
   std::vector<Worker> workers_;
-  std::unordered_map<int64_t, size_t> by_session_;
+  std::unordered_map<int64_t, size_t> worker_index_by_session_;
 };
 
 }  // namespace

@@ -26,7 +26,7 @@ constexpr Duration kPauseAfterRefusal = 10ms;
 class SessionLockLoad final : public BenchLoad {
  public:
   explicit SessionLockLoad(BenchContext& context)
-      : context_(context), contended_(context.options().workload == "contended") {
+      : context_(context), is_contended_(context.options().workload == "contended") {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     const uint64_t run = random.next();
     const size_t streams = std::min(context.options().connections, context.options().clients);
@@ -35,8 +35,8 @@ class SessionLockLoad final : public BenchLoad {
       Client client;
       client.session = static_cast<int64_t>(random.next() >> 1 | 1);
       client.stream = i % streams;
-      client.name = contended_ ? fmt::format("bench/locks/{:x}", run) : fmt::format("bench/locks/{:x}/{}", run, i);
-      by_session_.emplace(client.session, clients_.size());
+      client.name = is_contended_ ? fmt::format("bench/locks/{:x}", run) : fmt::format("bench/locks/{:x}/{}", run, i);
+      client_index_by_session_.emplace(client.session, clients_.size());
       clients_.push_back(std::move(client));
     }
   }
@@ -66,7 +66,7 @@ class SessionLockLoad final : public BenchLoad {
   }
 
   void begin() override {
-    last_grant_ = context_.now();
+    last_grant_at_ = context_.now();
     for (Client& client : clients_) acquire(client);
   }
 
@@ -99,9 +99,9 @@ class SessionLockLoad final : public BenchLoad {
     // An immediate grant may be reported twice, by the response and by a notification.
     if (client.token != 0) return;
     client.token = token;
-    if (contended_) {
+    if (is_contended_) {
       const Instant now = context_.now();
-      context_.meter().done(now - std::exchange(last_grant_, now));
+      context_.meter().done(now - std::exchange(last_grant_at_, now));
     }
     send_operation(client);
     client.request.mutable_release()->set_name(client.name);
@@ -112,8 +112,8 @@ class SessionLockLoad final : public BenchLoad {
   void on_message(ByteView message) {
     v1::SessionResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) return;
-    const auto found = by_session_.find(response.session());
-    if (found == by_session_.end()) return;
+    const auto found = client_index_by_session_.find(response.session());
+    if (found == client_index_by_session_.end()) return;
     Client& client = clients_[found->second];
     if (response.has_error()) return on_error(client, response);
     if (response.has_opened() && client.opened) {
@@ -128,7 +128,7 @@ class SessionLockLoad final : public BenchLoad {
       context_.meter().record_failure(
           {.code = net::grpc_code::kUnavailable, .message = "a session was ended or handed over"});
     } else if (response.has_released() && response.sequence() == client.sequence) {
-      if (!contended_) context_.meter().done(context_.now() - client.acquire_started_at);
+      if (!is_contended_) context_.meter().done(context_.now() - client.acquire_started_at);
       acquire(client);
     }
   }
@@ -142,11 +142,11 @@ class SessionLockLoad final : public BenchLoad {
   }
 
   BenchContext& context_;
-  const bool contended_;
+  const bool is_contended_;
   std::vector<std::unique_ptr<net::ClientCall>> streams_;
   std::vector<Client> clients_;
-  std::unordered_map<int64_t, size_t> by_session_;
-  Instant last_grant_;
+  std::unordered_map<int64_t, size_t> client_index_by_session_;
+  Instant last_grant_at_;
 };
 
 }  // namespace

@@ -86,7 +86,7 @@ net::Validity validity_of(int64_t days) {
 int init(const Arguments& arguments) {
   const std::string base = arguments.directory + "/ca";
   if (::mkdir(arguments.directory.c_str(), 0700) != 0 && errno != EEXIST) return io_failure(arguments.directory);
-  const auto made = net::make_authority(arguments.name, validity_of(arguments.days));
+  const auto made = net::make_certificate_authority(arguments.name, validity_of(arguments.days));
   if (!made) return report(usage_failure(made.error()));
   return write_certificate_and_key(base, *made, arguments.force);
 }

@@ -21,8 +21,8 @@
 namespace conclave::cli {
 namespace {
 
-constexpr int kNotExecutable = 126;
-constexpr int kNotFoundCommand = 127;
+constexpr int kExitNotExecutable = 126;
+constexpr int kExitCommandNotFound = 127;
 constexpr int kFirstNonStdioFd = STDERR_FILENO + 1;
 
 // Blocks SIGTTOU while it exists. Otherwise the kernel would stop a background process that changes the terminal's
@@ -49,21 +49,21 @@ struct ExecPlan {
   pid_t parent;
   int terminal;  // the terminal to take over, or -1
   std::span<const int> files;
-  bool has_all_files;
+  bool inherits_all_descriptors;
 };
 
 // This runs between fork and exec in a multi-threaded process, so it must not take any lock.
-[[noreturn]] void exec_child(const ExecPlan& what) {
+[[noreturn]] void exec_child(const ExecPlan& plan) {
   setpgid(0, 0);
   prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (getppid() != what.parent) _exit(kNotExecutable);  // The parent died before prctl() took effect.
-  if (what.terminal >= 0) {
+  if (getppid() != plan.parent) _exit(kExitNotExecutable);  // The parent died before prctl() took effect.
+  if (plan.terminal >= 0) {
     const ScopedSigttouBlock change;
-    tcsetpgrp(what.terminal, getpid());
+    tcsetpgrp(plan.terminal, getpid());
   }
-  if (!what.has_all_files) {
+  if (!plan.inherits_all_descriptors) {
     int first = kFirstNonStdioFd;
-    for (const int file : what.files) {
+    for (const int file : plan.files) {
       if (file > first) syscall(SYS_close_range, first, file - 1, 0);
       first = file + 1;
     }
@@ -73,19 +73,19 @@ struct ExecPlan {
   sigset_t none;
   sigemptyset(&none);
   sigprocmask(SIG_SETMASK, &none, nullptr);  // NOLINT(concurrency-mt-unsafe): the only thread of the new process
-  environ = what.environment;
-  execvp(what.arguments[0], what.arguments);
+  environ = plan.environment;
+  execvp(plan.arguments[0], plan.arguments);
   const int error = errno;
   const auto say = [](std::string_view text) { (void)!write(STDERR_FILENO, text.data(), text.size()); };
   say("conclave: ");
-  say(what.arguments[0]);
+  say(plan.arguments[0]);
   say(error == ENOENT ? ": not found\n" : ": cannot be run\n");
-  _exit(error == ENOENT ? kNotFoundCommand : kNotExecutable);
+  _exit(error == ENOENT ? kExitCommandNotFound : kExitNotExecutable);
 }
 
 }  // namespace
 
-std::vector<int> open_files() {
+std::vector<int> open_descriptors() {
   std::vector<int> files;
   std::error_code error;
   for (const auto& entry : std::filesystem::directory_iterator("/proc/self/fd", error)) {
@@ -124,15 +124,15 @@ Result<Child> Child::start(const ChildOptions& options) {
   const bool has_terminal = options.gets_terminal && terminal >= 0 && tcgetpgrp(terminal) == parent_group;
   const std::vector<int> no_files;
   const std::vector<int>& files = options.files ? *options.files : no_files;
-  const ExecPlan what{.arguments = arguments.data(),
+  const ExecPlan plan{.arguments = arguments.data(),
                       .environment = environment.data(),
                       .parent = getpid(),
                       .terminal = has_terminal ? terminal : -1,
                       .files = files,
-                      .has_all_files = !options.files};
+                      .inherits_all_descriptors = !options.files};
   const pid_t pid = fork();
   if (pid < 0) return fail(ErrorCode::kIo, "cannot start a process: {}", std::generic_category().message(errno));
-  if (pid == 0) exec_child(what);
+  if (pid == 0) exec_child(plan);
   setpgid(pid, pid);  // Parent and child both set the group, to avoid a race.
   return Child(pid, terminal, parent_group, has_terminal);
 }
@@ -177,20 +177,20 @@ bool Child::has_descendants() const {
 }
 
 bool Child::offer_terminal() {
-  if (terminal_ < 0) return false;
-  const pid_t owner = tcgetpgrp(terminal_);
+  if (terminal_fd_ < 0) return false;
+  const pid_t owner = tcgetpgrp(terminal_fd_);
   if (owner != parent_group_ && owner != pid_) return false;
   const ScopedSigttouBlock change;
-  tcsetpgrp(terminal_, pid_);
+  tcsetpgrp(terminal_fd_, pid_);
   has_terminal_ = true;
   kill(-pid_, SIGCONT);
   return true;
 }
 
-void Child::take_terminal_back() const {
+void Child::reclaim_terminal() const {
   if (!has_terminal_) return;
   const ScopedSigttouBlock change;
-  tcsetpgrp(terminal_, parent_group_);
+  tcsetpgrp(terminal_fd_, parent_group_);
 }
 
 }  // namespace conclave::cli

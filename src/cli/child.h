@@ -25,7 +25,7 @@ struct ChildOptions {
 };
 
 // Returns the open descriptors above 2, in ascending order.
-[[nodiscard]] std::vector<int> open_files();
+[[nodiscard]] std::vector<int> open_descriptors();
 
 class Child {
  public:
@@ -44,13 +44,13 @@ class Child {
   // Moves the command to the foreground and continues it, if `parent_group` has the terminal.
   bool offer_terminal();
   // Returns the terminal to `parent_group`.
-  void take_terminal_back() const;
+  void reclaim_terminal() const;
 
  private:
   Child(pid_t pid, int terminal, pid_t parent_group, bool has_terminal)
-      : pid_(pid), terminal_(terminal), parent_group_(parent_group), has_terminal_(has_terminal) {}
+      : pid_(pid), terminal_fd_(terminal), parent_group_(parent_group), has_terminal_(has_terminal) {}
   pid_t pid_;
-  int terminal_;  // never closed; -1 if there is no terminal
+  int terminal_fd_;  // never closed; -1 if there is no terminal
   pid_t parent_group_;
   bool has_terminal_;
 };

@@ -18,8 +18,8 @@ using namespace std::chrono_literals;
 
 ChildSupervisor::ChildSupervisor(const Guardian& guardian, Duration ttl, Duration run_max)
     : guardian_(guardian),
-      margin_(std::max<Duration>(ttl / 50, 100ms)),
-      grace_(std::max<Duration>(std::min<Duration>(5s, ttl / 4), 2 * margin_)),
+      sigkill_lead_time_(std::max<Duration>(ttl / 50, 100ms)),
+      sigterm_lead_time_(std::max<Duration>(std::min<Duration>(5s, ttl / 4), 2 * sigkill_lead_time_)),
       run_max_(run_max) {}
 
 Result<void> ChildSupervisor::start(const std::string& name, std::vector<std::string> command,
@@ -27,7 +27,8 @@ Result<void> ChildSupervisor::start(const std::string& name, std::vector<std::st
   const auto child =
       Child::start({.command = std::move(command), .environment = std::move(environment), .gets_terminal = false});
   if (!child) return std::unexpected(child.error());
-  running_[name] = {.pid = child->pid(), .run_deadline = run_max_ > Duration() ? boot_now() + run_max_ : kNever};
+  running_children_[name] = {.pid = child->pid(),
+                             .run_deadline = run_max_ > Duration() ? boot_clock_now() + run_max_ : kNever};
   return {};
 }
 
@@ -39,20 +40,21 @@ void ChildSupervisor::stop_child(RunningChild& running, int signal) {
 }
 
 void ChildSupervisor::terminate(const std::string& name) {
-  const auto found = running_.find(name);
-  if (found != running_.end()) stop_child(found->second, SIGTERM);
+  const auto found = running_children_.find(name);
+  if (found != running_children_.end()) stop_child(found->second, SIGTERM);
 }
 
 void ChildSupervisor::kill_all() {
-  for (auto& [name, running] : running_) stop_child(running, SIGKILL);
+  for (auto& [name, running] : running_children_) stop_child(running, SIGKILL);
 }
 
 std::vector<ChildSupervisor::ExitedChild> ChildSupervisor::reap_exited() {
   std::vector<ExitedChild> out;
   int status = 0;
   for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
-    const auto found = std::ranges::find_if(running_, [&](const auto& each) { return each.second.pid == pid; });
-    if (found == running_.end()) continue;
+    const auto found =
+        std::ranges::find_if(running_children_, [&](const auto& each) { return each.second.pid == pid; });
+    if (found == running_children_.end()) continue;
     const int code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     const bool was_terminated = found->second.is_terminated || found->second.is_killed;
     out.push_back({.name = found->first,
@@ -60,18 +62,18 @@ std::vector<ChildSupervisor::ExitedChild> ChildSupervisor::reap_exited() {
                    .was_terminated = was_terminated,
                    .ran_too_long = found->second.ran_too_long});
     kill(-pid, SIGKILL);  // Kill any processes that the command left behind.
-    running_.erase(found);
+    running_children_.erase(found);
   }
   return out;
 }
 
-Instant ChildSupervisor::signal_overdue(Instant now) {
+Instant ChildSupervisor::signal_overdue_children(Instant now) {
   Instant next = kNever;
-  for (auto& [name, running] : running_) {
+  for (auto& [name, running] : running_children_) {
     if (now >= running.run_deadline) {
       const bool was_warned = std::exchange(running.ran_too_long, true);
       stop_child(running, was_warned ? SIGKILL : SIGTERM);
-      running.run_deadline = was_warned ? kNever : now + grace_;
+      running.run_deadline = was_warned ? kNever : now + sigterm_lead_time_;
     }
     next = std::min(next, running.run_deadline);
   }
@@ -79,16 +81,17 @@ Instant ChildSupervisor::signal_overdue(Instant now) {
 }
 
 Instant ChildSupervisor::enforce_deadlines(Instant now, Instant deadline) {
-  if (running_.empty()) {
+  if (running_children_.empty()) {
     guardian_.set_schedule({});
     return kNever;
   }
-  const Instant terminate_at = deadline - grace_;
-  const Instant kill_at = deadline - margin_;
-  guardian_.set_schedule(
-      {.has_command = true, .terminate_at = terminate_at + margin_ / 4, .kill_at = kill_at + margin_ / 4});
-  if (now < terminate_at) return std::min(terminate_at, signal_overdue(now));
-  for (auto& [name, running] : running_) {
+  const Instant terminate_at = deadline - sigterm_lead_time_;
+  const Instant kill_at = deadline - sigkill_lead_time_;
+  guardian_.set_schedule({.has_command = true,
+                          .terminate_at = terminate_at + sigkill_lead_time_ / 4,
+                          .kill_at = kill_at + sigkill_lead_time_ / 4});
+  if (now < terminate_at) return std::min(terminate_at, signal_overdue_children(now));
+  for (auto& [name, running] : running_children_) {
     if (!running.is_terminated) {
       print_progress(fmt::format("terminating '{}': the session could not be renewed in time", name));
     }

@@ -21,8 +21,8 @@ class ChildSupervisor {
 
   [[nodiscard]] Result<void> start(const std::string& name, std::vector<std::string> command,
                                    std::vector<std::string> environment);
-  [[nodiscard]] bool is_running(const std::string& name) const { return running_.contains(name); }
-  [[nodiscard]] size_t count() const { return running_.size(); }
+  [[nodiscard]] bool is_running(const std::string& name) const { return running_children_.contains(name); }
+  [[nodiscard]] size_t count() const { return running_children_.size(); }
   // Sends SIGTERM. kill_all() sends SIGKILL.
   void terminate(const std::string& name);
   void kill_all();
@@ -48,13 +48,13 @@ class ChildSupervisor {
   };
   static void stop_child(RunningChild& running, int signal);
   // Returns when the next signal is due.
-  [[nodiscard]] Instant signal_overdue(Instant now);
+  [[nodiscard]] Instant signal_overdue_children(Instant now);
 
   const Guardian& guardian_;
-  const Duration margin_;
-  const Duration grace_;
+  const Duration sigkill_lead_time_;
+  const Duration sigterm_lead_time_;
   const Duration run_max_;
-  std::map<std::string, RunningChild> running_;
+  std::map<std::string, RunningChild> running_children_;
 };
 
 }  // namespace conclave::cli

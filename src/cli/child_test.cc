@@ -139,7 +139,7 @@ TEST(Children, InheritIgnoredSignals) {
 
 TEST(Children, GetNoFilesButThoseThatWereThere) {
   const int there = open("/dev/null", O_RDONLY);
-  const std::vector<int> files = open_files();
+  const std::vector<int> files = open_descriptors();
   const int own = open("/dev/null", O_RDONLY);
   auto child = Child::start(
       {.command = {"sh", "-c", fmt::format("[ -e /proc/self/fd/{} ] && [ ! -e /proc/self/fd/{} ]", there, own)},

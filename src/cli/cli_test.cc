@@ -80,12 +80,12 @@ TEST(EndpointLists, AreRefused) {
 }
 
 TEST(Json, TextIsEscaped) {
-  EXPECT_EQ(json_text("a\"b\\c\n"), "\"a\\\"b\\\\c\\u000a\"");
-  EXPECT_EQ(json_text("\xc3\xa9"), "\"\xc3\xa9\"");
+  EXPECT_EQ(json_string("a\"b\\c\n"), "\"a\\\"b\\\\c\\u000a\"");
+  EXPECT_EQ(json_string("\xc3\xa9"), "\"\xc3\xa9\"");
 }
 
 TEST(Json, BytesThatAreNoTextAreInBase64) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("key", "plain");
   fields.bytes_field("value", std::string_view("\xff\x00z", 3));
   EXPECT_EQ(fields.object(), R"({"key":"plain","value_base64":"/wB6"})");
@@ -148,7 +148,7 @@ TEST(UnaryCaller, ToADeadPortAreNotApplied) {
   for (const RetryPolicy retry_policy : {RetryPolicy::kIdempotent, RetryPolicy::kNonIdempotent}) {
     const Answer answer = endpoints.call("/etcdserverpb.KV/Put", "", retry_policy, 5s);
     EXPECT_FALSE(answer.status.ok());
-    EXPECT_FALSE(answer.may_have_happened);
+    EXPECT_FALSE(answer.may_have_applied);
     EXPECT_EQ(endpoints.failure_of(answer).code, kUnavailable);
   }
 }

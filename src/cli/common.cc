@@ -10,7 +10,7 @@
 
 namespace conclave::cli {
 
-CLI::Option* add_duration(CLI::App& verb, const std::string& name, Duration& target, const std::string& text) {
+CLI::Option* add_duration_flag(CLI::App& verb, const std::string& name, Duration& target, const std::string& text) {
   return verb
       .add_option_function<std::string>(
           name,
@@ -25,7 +25,7 @@ CLI::Option* add_duration(CLI::App& verb, const std::string& name, Duration& tar
 
 namespace {
 
-constexpr std::string_view kPasswordSources =
+constexpr std::string_view kPasswordSourcesHint =
     "a password is read from the terminal, --password-file or CONCLAVE_PASSWORD, because `ps` shows command lines";
 
 std::string flag_or_variable(const std::string& typed, const char* variable) {
@@ -43,7 +43,7 @@ Result<std::string> password_of(const std::string& user, const ConnectionFlags& 
 
 Result<std::shared_ptr<const net::Credentials>> load_credentials(const ConnectionFlags& common) {
   std::string user = flag_or_variable(common.user, "CONCLAVE_USER");
-  if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSources);
+  if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSourcesHint);
   if (user.empty() && !common.password_file.empty())
     return fail(ErrorCode::kIo, "--password-file is for logging in, and needs --user or CONCLAVE_USER");
   if (user.empty()) return nullptr;
@@ -65,7 +65,7 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
           },
           "servers to ask, HOST:PORT,https://HOST:PORT (default CONCLAVE_ENDPOINTS, or 127.0.0.1:2379)")
       ->type_name("LIST");
-  add_duration(verb, "--timeout", common.timeout, "how long one request may take (default 5s)");
+  add_duration_flag(verb, "--timeout", common.timeout, "how long one request may take (default 5s)");
   verb.add_option("--cacert", common.tls.ca, "TLS: the CA of the servers (default CONCLAVE_CACERT, or the system's)")
       ->type_name("FILE");
   verb.add_option("--cert", common.tls.certificate, "TLS: the client certificate (default CONCLAVE_CERT)")
@@ -75,7 +75,7 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
           "--user",
           [&common](const std::string& value) {
             if (value.contains(':'))
-              throw CLI::ValidationError("--user takes only a name", std::string(kPasswordSources));
+              throw CLI::ValidationError("--user takes only a name", std::string(kPasswordSourcesHint));
             common.user = value;
           },
           "the user to log in as (default CONCLAVE_USER)")
@@ -86,7 +86,7 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
   // etcdctl has this flag. If it were unknown here, the error would repeat the password.
   verb.add_option_function<std::string>(
           "--password",
-          [](const std::string&) { throw CLI::ValidationError("--password", std::string(kPasswordSources)); })
+          [](const std::string&) { throw CLI::ValidationError("--password", std::string(kPasswordSourcesHint)); })
       ->group("");
 }
 
@@ -117,7 +117,7 @@ Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common) {
   return endpoints;
 }
 
-void add_output(CLI::App& verb, bool& json) {
+void add_output_flag(CLI::App& verb, bool& json) {
   verb.add_option_function<std::string>(
           "-o,--output", [&json](const std::string& output) { json = output == "json"; }, "table or json")
       ->check(CLI::IsMember({"table", "json"}));

@@ -33,8 +33,8 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.
-void add_output(CLI::App& verb, bool& json);
+void add_output_flag(CLI::App& verb, bool& json);
 // Adds a flag that takes a duration. The current value of `target` is its default.
-CLI::Option* add_duration(CLI::App& verb, const std::string& name, Duration& target, const std::string& text);
+CLI::Option* add_duration_flag(CLI::App& verb, const std::string& name, Duration& target, const std::string& text);
 
 }  // namespace conclave::cli

@@ -16,7 +16,7 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kConfig = "config";
+constexpr std::string_view kConfigFlagName = "config";
 
 std::string name_in_file(const CLI::Option& option) {
   std::string name = option.get_lnames().empty() ? std::string() : option.get_lnames().front();
@@ -35,7 +35,7 @@ std::vector<CLI::Option*> configurable_options(CLI::App& verb) {
   std::vector<CLI::Option*> options;
   for (CLI::Option* option : verb.get_options()) {
     const std::string name = name_in_file(*option);
-    if (!name.empty() && name != "help" && name != kConfig && name != "effective" && name != "output") {
+    if (!name.empty() && name != "help" && name != kConfigFlagName && name != "effective" && name != "output") {
       options.push_back(option);
     }
   }
@@ -59,7 +59,7 @@ std::string display_value(const CLI::Option& option) {
   return option.get_default_str();
 }
 
-void refuse_unknown(const ConfigFile& file, const std::vector<CLI::Option*>& options, const std::string& path) {
+void refuse_unknown_keys(const ConfigFile& file, const std::vector<CLI::Option*>& options, const std::string& path) {
   std::vector<std::string> known;
   for (const CLI::Option* option : options) known.push_back(name_in_file(*option));
   for (const auto& [key, value] : file) {
@@ -72,7 +72,7 @@ void refuse_unknown(const ConfigFile& file, const std::vector<CLI::Option*>& opt
 }
 
 // Kubernetes sets such variables for every service, so also for one named "conclave" or "conclave-peer".
-bool is_service_link(std::string_view name) {
+bool is_kubernetes_service_variable(std::string_view name) {
   static const std::regex kLink("(.*_)?(SERVICE_(HOST|PORT)(_.*)?|PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)");
   return std::regex_match(name.begin(), name.end(), kLink);
 }
@@ -105,8 +105,8 @@ Result<ConfigFile> parse_config(std::string_view toml) {
   return file;
 }
 
-void add_config(CLI::App& verb) {
-  verb.add_option("--" + std::string(kConfig),
+void add_config_flag(CLI::App& verb) {
+  verb.add_option("--" + std::string(kConfigFlagName),
                   "TOML file with flags' values, dashes as underscores: client_listen = \"...\"")
       ->type_name("FILE");
   verb.footer(
@@ -114,7 +114,7 @@ void add_config(CLI::App& verb) {
       "environment,\nwhich overrides the --config file.");
 }
 
-std::optional<std::string> process_environment(const std::string& name) {
+std::optional<std::string> get_environment_variable(const std::string& name) {
   const char* const value = std::getenv(name.c_str());  // NOLINT(concurrency-mt-unsafe): before any thread is made
   return value == nullptr || *value == '\0' ? std::nullopt : std::optional<std::string>(value);
 }
@@ -132,7 +132,7 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
     const std::string_view variable = *entry;
     const std::string name(variable.substr(0, variable.find('=')));
     if (!name.starts_with(kPrefix) || std::ranges::find(known, name) != known.end()) continue;
-    if (is_service_link(std::string_view(name).substr(kPrefix.size()))) continue;
+    if (is_kubernetes_service_variable(std::string_view(name).substr(kPrefix.size()))) continue;
     std::string meant = closest_match(name, known);
     for (const std::string& each : known) {
       if (name.starts_with(each + "_")) meant = each;
@@ -158,10 +158,10 @@ void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all) {
   }
 }
 
-std::vector<Setting> resolve_settings(CLI::App& verb, const Environment& environment) {
+std::vector<Setting> resolve_settings(CLI::App& verb, const EnvironmentLookup& environment) {
   const std::vector<CLI::Option*> options = configurable_options(verb);
   std::string path;
-  if (const CLI::Option* given_flags = verb.get_option("--" + std::string(kConfig)); given_flags->count() > 0) {
+  if (const CLI::Option* given_flags = verb.get_option("--" + std::string(kConfigFlagName)); given_flags->count() > 0) {
     path = given_flags->results().front();
   } else {
     path = environment("CONCLAVE_CONFIG").value_or("");
@@ -169,11 +169,11 @@ std::vector<Setting> resolve_settings(CLI::App& verb, const Environment& environ
   ConfigFile file;
   if (!path.empty()) {
     const auto text = read_file(path);
-    if (!text) throw CLI::ValidationError("--" + std::string(kConfig), text.error().message);
+    if (!text) throw CLI::ValidationError("--" + std::string(kConfigFlagName), text.error().message);
     auto parsed = parse_config(*text);
     if (!parsed) throw CLI::ValidationError(path, parsed.error().message);
     file = std::move(*parsed);
-    refuse_unknown(file, options, path);
+    refuse_unknown_keys(file, options, path);
   }
   std::vector<Setting> settings;
   for (CLI::Option* option : options) {

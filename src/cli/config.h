@@ -36,11 +36,11 @@ struct Setting {
 };
 
 // Adds --config. The command's flags must not use CLI11's own environment support.
-void add_config(CLI::App& verb);
+void add_config_flag(CLI::App& verb);
 // After the command line is parsed, resolve_settings() fills in the unset flags from the environment and the file. It
 // throws CLI::ParseError for an unreadable file, an unknown key or an invalid value.
-using Environment = std::function<std::optional<std::string>(const std::string& name)>;
-std::vector<Setting> resolve_settings(CLI::App& verb, const Environment& environment);
+using EnvironmentLookup = std::function<std::optional<std::string>(const std::string& name)>;
+std::vector<Setting> resolve_settings(CLI::App& verb, const EnvironmentLookup& environment);
 // A flag from the command line. The flags are captured before resolve_settings() and replayed on a reload, so that only
 // the environment and the file are read again.
 struct GivenFlag {
@@ -49,7 +49,7 @@ struct GivenFlag {
 };
 [[nodiscard]] std::vector<GivenFlag> given_flags(const CLI::App& verb);
 void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all);
-[[nodiscard]] std::optional<std::string> process_environment(const std::string& name);
+[[nodiscard]] std::optional<std::string> get_environment_variable(const std::string& name);
 
 // Returns a warning for each CONCLAVE_ variable that matches no setting.
 [[nodiscard]] std::vector<std::string> misspelt_variables(CLI::App& verb);

@@ -16,7 +16,7 @@ class ConfigTest : public ::testing::Test {
     verb_.add_option("--client-listen", listen_, "")->capture_default_str();
     verb_.add_option("--snapshot-log-mib", mib_, "")->check(CLI::Range(1, 1000))->capture_default_str();
     verb_.add_flag("--insecure-plaintext", plain_, "");
-    add_config(verb_);
+    add_config_flag(verb_);
     verb_.callback([this] {
       settings_ = resolve_settings(verb_, [this](const std::string& name) -> std::optional<std::string> {
         const auto found = environment_.find(name);
@@ -107,7 +107,7 @@ TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
     verb.add_option("--client-listen", listen, "");
     verb.add_option("--snapshot-log-mib", mib, "")->check(CLI::Range(1, 1000));
     verb.add_flag("--insecure-plaintext", plain, "");
-    add_config(verb);
+    add_config_flag(verb);
     replay_flags(verb, saved_flags);
     (void)resolve_settings(verb, [](const std::string&) { return std::nullopt; });
     return fmt::format("{} {} {}", listen, mib, plain);

@@ -16,12 +16,12 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
 // The timeout for each of several servers. It exceeds the time that a server waits for its leader's view.
-constexpr Duration kViewTimeout = 1500ms;
+constexpr Duration kClusterViewTimeout = 1500ms;
 // The timeout for fetching the cluster's status to explain an error.
 constexpr Duration kDiagnosisTimeout = 1s;
 constexpr Duration kElectionPause = 200ms;
 
-Failure outcome_unknown(const std::string& why) {
+Failure unknown_outcome_failure(const std::string& why) {
   return {kOutcomeUnknown, fmt::format("the outcome is unknown: {}", why),
           "The request may have been applied, or may still be. Check before you retry it."};
 }
@@ -53,14 +53,14 @@ Endpoints::Endpoints(std::vector<Endpoint> endpoints)
   // Send the password with each call. A login needs a quorum, and operators need these commands most when there is
   // none.
   const net::Credentials& credentials = *endpoints_.front().credentials;
-  on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
+  run_on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
 }
 
 Endpoints::~Endpoints() {
   io_->close();
 }
 
-void Endpoints::on_loop(std::move_only_function<void()> work) {
+void Endpoints::run_on_loop(std::move_only_function<void()> work) {
   (void)io_->post_and_wait<bool>([&work](client::Io&, client::Promise<bool> done) {
     work();
     done.set_value(true);
@@ -89,19 +89,19 @@ Answer Endpoints::call(std::string_view path, std::string_view request, RetryPol
 
 std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   const Instant end = clock_.now() + timeout;
-  view_refusal_.reset();
+  view_access_failure_.reset();
   size_t first = 0;
-  on_loop([&] { first = calls().preferred(); });
+  run_on_loop([&] { first = calls().preferred_endpoint(); });
   std::optional<v1::StatusResponse> best;
   std::optional<v1::StatusResponse> before;  // the result of the previous round
   // Retry while an election may be in progress, but not if a majority is down.
   while (true) {
     for (size_t i = 0; i < size(); ++i) {
-      const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kViewTimeout);
+      const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kClusterViewTimeout);
       if (left <= Duration::zero()) return best ? best : before;
       const Answer answer = call_at((first + i) % size(), kClusterStatusPath, {}, left);
       if (client::is_access_refusal(answer.status)) {
-        view_refusal_ = failure_from_status(answer);
+        view_access_failure_ = failure_from_status(answer);
         return best;
       }
       v1::StatusResponse view;
@@ -123,13 +123,13 @@ Failure Endpoints::failure_of(const Answer& answer) {
       answer.status.code == net::grpc_code::kUnavailable || answer.status.code == net::grpc_code::kDeadlineExceeded;
   const std::string cause = is_silence ? describe_critical_finding(view(kDiagnosisTimeout)) : "";
   if (cause.empty()) return failure_from_status(answer);
-  if (answer.may_have_happened) return outcome_unknown(cause);
+  if (answer.may_have_applied) return unknown_outcome_failure(cause);
   return {kUnavailable, cause, ""};
 }
 
 Failure Endpoints::failure_from_status(const Answer& answer) const {
   const std::string text = fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
-  if (answer.may_have_happened) return outcome_unknown(text);
+  if (answer.may_have_applied) return unknown_outcome_failure(text);
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
   if (answer.status.message.find("does not speak TLS") != std::string::npos) {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
@@ -173,7 +173,7 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
   }
 }
 
-Failure Endpoints::unreadable_answer(size_t endpoint) const {
+Failure Endpoints::unparsable_response_failure(size_t endpoint) const {
   return {kInternal, fmt::format("{}: the answer could not be read", endpoints_[endpoint].text()), ""};
 }
 

@@ -57,7 +57,7 @@ class Endpoints {
     const Answer answer = call(path, request.SerializeAsString(), retry_policy, timeout);
     if (!answer.status.ok()) return std::unexpected(failure_of(answer));
     Response response;
-    if (!response.ParseFromString(answer.message)) return std::unexpected(unreadable_answer(answer.endpoint));
+    if (!response.ParseFromString(answer.message)) return std::unexpected(unparsable_response_failure(answer.endpoint));
     return response;
   }
 
@@ -71,12 +71,12 @@ class Endpoints {
   // responds or supports the call.
   [[nodiscard]] std::optional<v1::StatusResponse> view(Duration timeout);
   // Set if access control refused the last view().
-  [[nodiscard]] const std::optional<Failure>& view_refusal() const { return view_refusal_; }
-  [[nodiscard]] Failure unreadable_answer(size_t endpoint) const;
+  [[nodiscard]] const std::optional<Failure>& view_access_failure() const { return view_access_failure_; }
+  [[nodiscard]] Failure unparsable_response_failure(size_t endpoint) const;
   [[nodiscard]] env::Clock& clock() { return clock_; }
 
   // Runs `work` on the loop's thread and waits until it is done.
-  void on_loop(std::move_only_function<void()> work);
+  void run_on_loop(std::move_only_function<void()> work);
   // Use these only on the loop's thread.
   [[nodiscard]] net::Loop& loop() { return io_->loop(); }
   [[nodiscard]] client::UnaryCaller& calls() { return io_->calls(); }
@@ -85,7 +85,7 @@ class Endpoints {
   const std::vector<Endpoint> endpoints_;
   env::PosixClock clock_;
   const std::shared_ptr<client::Io> io_;
-  std::optional<Failure> view_refusal_;
+  std::optional<Failure> view_access_failure_;
 };
 
 }  // namespace conclave::cli

@@ -16,7 +16,7 @@ namespace conclave::cli {
 namespace {
 
 // Signals that were ignored when this process was started, as by nohup, stay ignored.
-bool is_ignored(int number) {
+bool is_signal_ignored(int number) {
   struct sigaction action{};
   return ::sigaction(number, nullptr, &action) == 0 && action.sa_handler == SIG_IGN;
 }
@@ -25,7 +25,7 @@ sigset_t watched_signals() {
   sigset_t set;
   sigemptyset(&set);
   for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGCHLD, SIGWINCH, SIGCONT}) {
-    if (!is_ignored(number)) sigaddset(&set, number);
+    if (!is_signal_ignored(number)) sigaddset(&set, number);
   }
   return set;
 }
@@ -34,7 +34,7 @@ sigset_t watched_signals() {
 
 EventWaiter::EventWaiter() {
   // If SIGCHLD were ignored, waitpid() could not report exit codes.
-  if (is_ignored(SIGCHLD)) ::signal(SIGCHLD, SIG_DFL);
+  if (is_signal_ignored(SIGCHLD)) ::signal(SIGCHLD, SIG_DFL);
   const sigset_t watched = watched_signals();
   sigset_t blocked = watched;
   sigaddset(&blocked, SIGTTOU);  // This allows passing the terminal to the command and back.
@@ -60,7 +60,7 @@ void EventWaiter::notify() const {
 namespace {
 
 // Files and /dev/null reach their end immediately, so their end is not a request to stop.
-bool input_can_end() {
+bool stdin_can_end() {
   struct stat input{};
   return ::fstat(STDIN_FILENO, &input) == 0 &&
          (S_ISFIFO(input.st_mode) || S_ISSOCK(input.st_mode) || ::isatty(STDIN_FILENO) == 1);
@@ -68,8 +68,8 @@ bool input_can_end() {
 
 }  // namespace
 
-Wakeup EventWaiter::wait(Instant until, bool with_input) const {
-  with_input = with_input && input_can_end();
+Wakeup EventWaiter::wait(Instant until, bool until_stdin_ends) const {
+  until_stdin_ends = until_stdin_ends && stdin_can_end();
   itimerspec when = {};
   if (until != kNever) {
     const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(until), 1);  // Zero would disarm the timer.
@@ -81,16 +81,16 @@ Wakeup EventWaiter::wait(Instant until, bool with_input) const {
                     {.fd = notify_fd_, .events = POLLIN, .revents = 0},
                     {.fd = STDIN_FILENO, .events = POLLIN, .revents = 0}};
   Wakeup wakeup;
-  if (poll(waits, with_input ? 4 : 3, -1) <= 0) return wakeup;
+  if (poll(waits, until_stdin_ends ? 4 : 3, -1) <= 0) return wakeup;
   uint64_t count = 0;
   if (waits[2].revents != 0) (void)!read(notify_fd_, &count, sizeof(count));
   signalfd_siginfo taken;
   if (waits[0].revents != 0 && read(signal_fd_, &taken, sizeof(taken)) == static_cast<ssize_t>(sizeof(taken))) {
     wakeup.signal = static_cast<int>(taken.ssi_signo);
   }
-  if (with_input && waits[3].revents != 0) {
+  if (until_stdin_ends && waits[3].revents != 0) {
     char dropped[4096];
-    wakeup.input_ended = read(STDIN_FILENO, dropped, sizeof(dropped)) <= 0;
+    wakeup.stdin_ended = read(STDIN_FILENO, dropped, sizeof(dropped)) <= 0;
   }
   return wakeup;
 }

@@ -10,7 +10,7 @@ namespace conclave::cli {
 
 struct Wakeup {
   int signal = 0;  // zero if no signal arrived
-  bool input_ended = false;
+  bool stdin_ended = false;
 };
 
 class EventWaiter {
@@ -24,9 +24,9 @@ class EventWaiter {
 
   // Wakes up wait(). Safe to call from any thread.
   void notify() const;
-  // Waits for a signal, a notification or the time `until`. If `with_input` is set, it also discards standard input and
-  // returns at its end.
-  [[nodiscard]] Wakeup wait(Instant until, bool with_input = false) const;
+  // Waits for a signal, a notification or the time `until`. If `until_stdin_ends` is set, it also discards standard
+  // input and returns at its end.
+  [[nodiscard]] Wakeup wait(Instant until, bool until_stdin_ends = false) const;
 
  private:
   int signal_fd_;

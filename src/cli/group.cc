@@ -41,7 +41,7 @@ struct Arguments {
   std::string value;
   Duration ttl = 15s;
   std::string check;
-  Duration check_every = 2s;
+  Duration check_interval = 2s;
   size_t members = 0;
   Duration wait{-1};  // negative means no limit
   bool json = false;
@@ -50,7 +50,7 @@ struct Arguments {
 
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
-constexpr Duration kCheckMin = 100ms;
+constexpr Duration kCheckIntervalMin = 100ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenAttemptTimeout = 1s;
 constexpr Duration kRetryDelay = 500ms;
@@ -81,14 +81,14 @@ class HealthCheck {
       is_healthy_ = found->second == 0;
       exit_code_ = found->second;
       pid_ = 0;
-    } else if (pid_ != 0 && boot_now() >= next_check_at_) {
+    } else if (pid_ != 0 && boot_clock_now() >= next_check_at_) {
       kill_check();
       is_healthy_ = false;
       exit_code_ = 128 + SIGKILL;
     }
-    if (pid_ == 0 && boot_now() >= next_check_at_) {
+    if (pid_ == 0 && boot_clock_now() >= next_check_at_) {
       start();
-      next_check_at_ = boot_now() + interval_;
+      next_check_at_ = boot_clock_now() + interval_;
     }
     return before != is_healthy_;
   }
@@ -130,7 +130,10 @@ class HealthCheck {
 class JoinCommand {
  public:
   JoinCommand(const Arguments& arguments, client::Client& client, const EventWaiter& waiter)
-      : arguments_(arguments), client_(client), waiter_(waiter), check_(arguments.check, arguments.check_every) {}
+      : arguments_(arguments),
+        client_(client),
+        waiter_(waiter),
+        health_check_(arguments.check, arguments.check_interval) {}
   JoinCommand(const JoinCommand&) = delete;
   JoinCommand& operator=(const JoinCommand&) = delete;
 
@@ -147,9 +150,9 @@ class JoinCommand {
       code = step();
       if (code) break;
       const Instant again =
-          membership_ || !check_.is_healthy() || has_left_permanently_ ? kNever : boot_now() + kRetryDelay;
-      const Wakeup wakeup = waiter_.wait(std::min(check_.next_check_at(), again), !child_);
-      if (is_termination_signal(wakeup.signal) || wakeup.input_ended) {
+          membership_ || !health_check_.is_healthy() || has_left_permanently_ ? kNever : boot_clock_now() + kRetryDelay;
+      const Wakeup wakeup = waiter_.wait(std::min(health_check_.next_check_at(), again), !child_);
+      if (is_termination_signal(wakeup.signal) || wakeup.stdin_ended) {
         // Leave the group before stopping the command, so that no new clients are sent to it.
         has_left_permanently_ = true;
         leave();
@@ -159,7 +162,7 @@ class JoinCommand {
       if (child_ && wakeup.signal != 0 && wakeup.signal != SIGCHLD) child_->signal(wakeup.signal);
     }
     leave();
-    if (child_) child_->take_terminal_back();
+    if (child_) child_->reclaim_terminal();
     return *code;
   }
 
@@ -179,14 +182,14 @@ class JoinCommand {
       for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0;)
         ended[pid] = WIFEXITED(status) ? WEXITSTATUS(status) : 1;
     }
-    if (check_.step(ended)) {
-      print_progress(check_.is_healthy()
-                         ? fmt::format("the check succeeds: '{}' joins", arguments_.member)
-                         : fmt::format("the check fails with {}: '{}' leaves", check_.code(), arguments_.member));
+    if (health_check_.step(ended)) {
+      print_progress(health_check_.is_healthy() ? fmt::format("the check succeeds: '{}' joins", arguments_.member)
+                                                : fmt::format("the check fails with {}: '{}' leaves",
+                                                              health_check_.code(), arguments_.member));
     }
     if (membership_ && membership_->stop_token().stop_requested()) on_membership_lost();
-    if (!check_.is_healthy()) leave();
-    if (membership_ || has_left_permanently_ || !check_.is_healthy()) return {};
+    if (!health_check_.is_healthy()) leave();
+    if (membership_ || has_left_permanently_ || !health_check_.is_healthy()) return {};
     return join();
   }
 
@@ -208,14 +211,14 @@ class JoinCommand {
   std::optional<int> join() {
     if (!session_ && !open_session()) {
       if (refusal_) return give_up(*refusal_);
-      if (child_ || is_blocked_by_cluster_alarm_ || boot_now() < connect_deadline_) return {};
+      if (child_ || is_blocked_by_cluster_alarm_ || boot_clock_now() < connect_deadline_) return {};
       return report({kUnavailable, failure_, ""});
     }
     if (!pending_join_) {
       pending_join_ = std::make_shared<PendingResult>();
       session_->join(
           arguments_.group, arguments_.member, arguments_.value,
-          {.if_free = join_only_if_name_free_, .cancel = cancel_.get_token()},
+          {.if_free = join_only_if_name_free_, .cancel = join_stop_source_.get_token()},
           [&waiter = waiter_, asked = pending_join_](std::expected<client::Membership, client::Error> answer) {
             {
               const std::lock_guard lock(asked->mutex);
@@ -233,13 +236,13 @@ class JoinCommand {
       was_member_ = true;
       is_blocked_by_cluster_alarm_ = false;
       membership_.emplace(std::move(*answer));
-      on_end_.emplace(membership_->stop_token(), [this] { waiter_.notify(); });
+      on_membership_end_.emplace(membership_->stop_token(), [this] { waiter_.notify(); });
       if (!child_)
         fmt::print("{} is a member of {}\n", escape_controls(arguments_.member), escape_controls(arguments_.group));
       std::fflush(stdout);
       return {};
     }
-    if (wait_out_alarm(answer.error())) return {};
+    if (should_wait_for_alarm(answer.error())) return {};
     if (answer.error().kind == ErrorKind::kRejected) return give_up(answer.error());
     if (answer.error().kind == ErrorKind::kLost) session_.reset();
     return {};
@@ -254,7 +257,7 @@ class JoinCommand {
   }
 
   // A member that is already running keeps retrying during a CORRUPT alarm. Returns whether that applies to `error`.
-  bool wait_out_alarm(const client::Error& error) {
+  bool should_wait_for_alarm(const client::Error& error) {
     if (error.reason != client::reason::kCorrupt || (!child_ && !was_member_)) return false;
     if (!std::exchange(is_blocked_by_cluster_alarm_, true))
       print_progress(fmt::format("waiting for the cluster: {}", error.message));
@@ -269,25 +272,26 @@ class JoinCommand {
                                         .description = whole.size() <= kDescriptionBytesMax ? whole : machine});
     if (opened) {
       session_.emplace(std::move(*opened));
-      reported_waiting_ = false;
+      has_reported_waiting_ = false;
       return true;
     }
-    if (wait_out_alarm(opened.error())) return false;
+    if (should_wait_for_alarm(opened.error())) return false;
     if (client::is_access_refusal(opened.error().reason) || opened.error().reason == client::reason::kCorrupt) {
       refusal_ = opened.error();
       return false;
     }
     failure_ = opened.error().message;
-    if (!std::exchange(reported_waiting_, true)) print_progress(fmt::format("waiting for the cluster: {}", failure_));
+    if (!std::exchange(has_reported_waiting_, true))
+      print_progress(fmt::format("waiting for the cluster: {}", failure_));
     return false;
   }
 
   void leave() {
-    on_end_.reset();
+    on_membership_end_.reset();
     if (pending_join_) {
-      cancel_.request_stop();
+      join_stop_source_.request_stop();
       pending_join_.reset();
-      cancel_ = {};
+      join_stop_source_ = {};
     }
     if (membership_) (void)membership_->leave();
     membership_.reset();
@@ -298,19 +302,19 @@ class JoinCommand {
   const Arguments& arguments_;
   client::Client& client_;
   const EventWaiter& waiter_;
-  const Instant connect_deadline_ = boot_now() + arguments_.common.timeout;
-  HealthCheck check_;
+  const Instant connect_deadline_ = boot_clock_now() + arguments_.common.timeout;
+  HealthCheck health_check_;
   std::optional<Child> child_;
   std::optional<client::Session> session_;
   std::shared_ptr<PendingResult> pending_join_;
   bool was_member_ = false;
   bool is_blocked_by_cluster_alarm_ = false;
-  std::stop_source cancel_;
+  std::stop_source join_stop_source_;
   std::optional<client::Membership> membership_;
-  std::optional<std::stop_callback<std::function<void()>>> on_end_;
+  std::optional<std::stop_callback<std::function<void()>>> on_membership_end_;
   bool join_only_if_name_free_ = false;
   bool has_left_permanently_ = false;
-  bool reported_waiting_ = false;
+  bool has_reported_waiting_ = false;
   std::string failure_;
   std::optional<client::Error> refusal_;
 };
@@ -318,7 +322,7 @@ class JoinCommand {
 int run_join(const Arguments& arguments) {
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
     return report({kUsage, "--ttl must be between 2s and 24h", ""});
-  if (arguments.check_every < kCheckMin) return report({kUsage, "--check-every must be at least 100ms", ""});
+  if (arguments.check_interval < kCheckIntervalMin) return report({kUsage, "--check-every must be at least 100ms", ""});
   const EventWaiter waiter;
   return with_group(arguments, std::min(arguments.common.timeout, kOpenAttemptTimeout),
                     [&](client::Client& client) { return JoinCommand(arguments, client, waiter).run(); });
@@ -343,7 +347,7 @@ int run_leave(const Arguments& arguments) {
 }
 
 std::string json_of(const client::Member& member) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("name", member.name);
   fields.bytes_field("value", member.value);
   fields.field("session", json_number(member.session));
@@ -353,14 +357,14 @@ std::string json_of(const client::Member& member) {
 }
 
 std::string json_of(const std::vector<client::Member>& members) {
-  JsonList list;
+  JsonBuilder list;
   for (const client::Member& member : members) list.add(json_of(member));
   return list.array();
 }
 
 void print_view(const client::GroupView& view, bool json) {
   if (json) {
-    JsonList fields;
+    JsonBuilder fields;
     fields.field("number", json_number(view.number));
     fields.field("members", json_of(view.members));
     fmt::print("{}\n", fields.object());
@@ -384,7 +388,7 @@ int run_view(const Arguments& arguments) {
 
 void print_change(const client::GroupChange& change, bool json) {
   if (json) {
-    JsonList fields;
+    JsonBuilder fields;
     fields.field("number", json_number(change.number));
     fields.field("whole", change.whole ? "true" : "false");
     fields.field("joined", json_of(change.joined));
@@ -470,10 +474,10 @@ void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_das
   join->add_option("MEMBER", arguments->member, "the member's name; an existing member of that name is replaced")
       ->required();
   join->add_option("--value", arguments->value, "the value to publish, such as an address");
-  add_duration(*join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
+  add_duration_flag(*join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
   join->add_option("--check", arguments->check, "a health check for the shell; the member leaves while it fails");
-  add_duration(*join, "--check-every", arguments->check_every,
-               "the interval and the timeout of the check (default 2s)");
+  add_duration_flag(*join, "--check-every", arguments->check_interval,
+                    "the interval and the timeout of the check (default 2s)");
   join->add_option("CMD", arguments->command,
                    "after --: the command; without one, until a signal or the end of standard input");
   join->callback([arguments, command = std::move(after_dashes), &exit_code] {
@@ -483,14 +487,14 @@ void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_das
   });
   CLI::App* leave = add("leave", "remove a member; its command keeps running", &run_leave);
   leave->add_option("MEMBER", arguments->member, "its name")->required();
-  add_output(*add("view", "list the current members", &run_view), arguments->json);
-  add_output(*add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
-             arguments->json);
+  add_output_flag(*add("view", "list the current members", &run_view), arguments->json);
+  add_output_flag(*add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
+                  arguments->json);
   CLI::App* wait = add("wait", "wait until the group has enough members", &run_wait);
-  add_output(*wait, arguments->json);
+  add_output_flag(*wait, arguments->json);
   wait->add_option("--members", arguments->members, "the minimum number of members; 0 waits until the group is empty")
       ->required();
-  add_duration(*wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
+  add_duration_flag(*wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
 }
 
 }  // namespace conclave::cli

@@ -32,31 +32,31 @@ void kill_descendants(pid_t wrapper) {
 }
 
 // The guardian's main loop. It exits when the wrapper does.
-[[noreturn]] void guard(const EventWaiter& waiter, int pipe, pid_t wrapper) {
+[[noreturn]] void run_guardian(const EventWaiter& waiter, int pipe, pid_t wrapper) {
   env::PosixClock clock;
-  KillSchedule order;
+  KillSchedule schedule;
   const auto take_orders = [&] {
-    for (KillSchedule next; read(pipe, &next, sizeof(next)) == static_cast<ssize_t>(sizeof(next));) order = next;
+    for (KillSchedule next; read(pipe, &next, sizeof(next)) == static_cast<ssize_t>(sizeof(next));) schedule = next;
   };
   while (true) {
     int status = 0;
     for (pid_t pid = 0; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
       if (pid != wrapper) continue;
       take_orders();
-      if (order.has_command) kill_descendants(0);
+      if (schedule.has_command) kill_descendants(0);
       _exit(WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status));
     }
-    const Wakeup wakeup = waiter.wait(std::min(order.terminate_at, order.kill_at));
+    const Wakeup wakeup = waiter.wait(std::min(schedule.terminate_at, schedule.kill_at));
     take_orders();
     if (wakeup.signal != 0 && wakeup.signal != SIGCHLD) kill(wrapper, wakeup.signal);
     const Instant now = clock.now();
-    if (now >= order.kill_at) {
+    if (now >= schedule.kill_at) {
       kill_descendants(wrapper);
-      order.kill_at = order.terminate_at = kNever;
-    } else if (now >= order.terminate_at) {
+      schedule.kill_at = schedule.terminate_at = kNever;
+    } else if (now >= schedule.terminate_at) {
       signal_descendants(wrapper, SIGTERM);
       signal_descendants(wrapper, SIGCONT);
-      order.terminate_at = kNever;
+      schedule.terminate_at = kNever;
     }
   }
 }
@@ -80,7 +80,7 @@ Result<Guardian> Guardian::start() {
   }
   if (wrapper > 0) {
     close(ends[1]);
-    guard(*waiter, ends[0], wrapper);
+    run_guardian(*waiter, ends[0], wrapper);
   }
   // Leave the guardian's process group, so that the wrapper gets only the signals that the guardian forwards.
   setpgid(0, 0);
@@ -91,16 +91,16 @@ Result<Guardian> Guardian::start() {
 
 Guardian::Guardian(Guardian&& other) noexcept
     : pid_(other.pid_),
-      group_(other.group_),
-      pipe_(std::exchange(other.pipe_, -1)),
+      process_group_(other.process_group_),
+      pipe_fd_(std::exchange(other.pipe_fd_, -1)),
       guardian_waiter_(std::move(other.guardian_waiter_)) {}
 
 Guardian::~Guardian() {
-  if (pipe_ >= 0) close(pipe_);
+  if (pipe_fd_ >= 0) close(pipe_fd_);
 }
 
-void Guardian::set_schedule(const KillSchedule& order) const {
-  (void)!write(pipe_, &order, sizeof(order));  // A write below PIPE_BUF is atomic.
+void Guardian::set_schedule(const KillSchedule& schedule) const {
+  (void)!write(pipe_fd_, &schedule, sizeof(schedule));  // A write below PIPE_BUF is atomic.
   guardian_waiter_->notify();
 }
 

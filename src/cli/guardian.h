@@ -31,19 +31,19 @@ class Guardian {
   ~Guardian();
 
   // Replaces the previous deadlines.
-  void set_schedule(const KillSchedule& order) const;
+  void set_schedule(const KillSchedule& schedule) const;
   [[nodiscard]] pid_t pid() const { return pid_; }
   // The process group to which the terminal belongs.
-  [[nodiscard]] pid_t group() const { return group_; }
+  [[nodiscard]] pid_t group() const { return process_group_; }
   // Returns false once the guardian has died. The wrapper receives SIGCHLD when that happens.
   [[nodiscard]] bool is_alive() const;
 
  private:
   Guardian(pid_t pid, pid_t group, int pipe, std::unique_ptr<EventWaiter> guardian_waiter)
-      : pid_(pid), group_(group), pipe_(pipe), guardian_waiter_(std::move(guardian_waiter)) {}
+      : pid_(pid), process_group_(group), pipe_fd_(pipe), guardian_waiter_(std::move(guardian_waiter)) {}
   pid_t pid_;
-  pid_t group_;
-  int pipe_;
+  pid_t process_group_;
+  int pipe_fd_;
   std::unique_ptr<EventWaiter> guardian_waiter_;
 };
 

@@ -14,19 +14,19 @@ class Histogram {
   void add(Duration value);
   void merge(const Histogram& other);
   [[nodiscard]] uint64_t count() const { return count_; }
-  // Returns the quantile for `share` (0 to 1), rounded up to its bucket's bound. It is zero for an empty histogram.
-  [[nodiscard]] Duration quantile(double share) const;
+  // Returns the quantile for `fraction` (0 to 1), rounded up to its bucket's bound. It is zero for an empty histogram.
+  [[nodiscard]] Duration quantile(double fraction) const;
   // The maximum and the mean are exact.
   [[nodiscard]] Duration max() const { return Duration(static_cast<int64_t>(max_)); }
   [[nodiscard]] Duration mean() const;
 
  private:
-  static constexpr unsigned kBits = 7;  // 128 buckets for each power of two
-  static constexpr size_t kBuckets = (64 - kBits + 1) << kBits;
+  static constexpr unsigned kSubBucketBits = 7;  // 128 buckets for each power of two
+  static constexpr size_t kBucketCount = (64 - kSubBucketBits + 1) << kSubBucketBits;
   [[nodiscard]] static size_t bucket_of(uint64_t value);
   [[nodiscard]] static uint64_t upper_bound_of(size_t bucket);
 
-  std::array<uint64_t, kBuckets> buckets_{};
+  std::array<uint64_t, kBucketCount> buckets_{};
   uint64_t count_ = 0;
   uint64_t max_ = 0;
   double sum_ = 0;

@@ -49,7 +49,7 @@ int run(const Arguments& arguments) {
   // The server's own message is the best explanation.
   if (!answer.status.ok()) return report(endpoints.failure_from_status(answer));
   v1::InitResponse begun;
-  if (!begun.ParseFromString(answer.message)) return report(endpoints.unreadable_answer(answer.endpoint));
+  if (!begun.ParseFromString(answer.message)) return report(endpoints.unparsable_response_failure(answer.endpoint));
   if (arguments.json) {
     fmt::print("{{\"cluster\":\"{:x}\",\"already\":{}}}\n", begun.cluster_id(), begun.already());
   } else {
@@ -64,7 +64,7 @@ void add_init(CLI::App& app, int& exit_code) {
   CLI::App* verb = app.add_subcommand("init", "create a cluster from running, empty servers");
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(*verb, arguments->common);
-  add_output(*verb, arguments->json);
+  add_output_flag(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
 }
 

@@ -39,10 +39,11 @@ void print_table(const wal::LogInspection& log) {
   fmt::print("\n{:>8} {:>9} {:>10} {:>8} {:>9} {:>7} {:>8} {:>5}  {}\n", "SEGMENT", "FILE", "KIB USED", "BATCHES",
              "RECORDS", "MARKS", "DAMAGED", "GAPS", "END");
   for (const wal::InspectedSegment& segment : log.segments) {
-    fmt::print("{:>8} {:>9} {:>10} {:>8} {:>9} {:>7} {:>8} {:>5}  {}\n", segment.listed.sequence,
-               segment.file_missing ? std::string("missing") : fmt::format("{:08}", segment.listed.slot),
+    fmt::print("{:>8} {:>9} {:>10} {:>8} {:>9} {:>7} {:>8} {:>5}  {}\n", segment.manifest_entry.sequence,
+               segment.file_missing ? std::string("missing") : fmt::format("{:08}", segment.manifest_entry.slot),
                segment.end_sector * kSectorBytes >> 10, segment.batches, segment.records, segment.idle_marks,
-               segment.damaged_batches, segment.gaps, segment.listed.sealed ? "sealed" : to_string(segment.tail));
+               segment.damaged_batches, segment.gaps,
+               segment.manifest_entry.sealed ? "sealed" : to_string(segment.tail));
   }
   fmt::print("\n{:>8} {:>10} {:>10} {:>8} {:>8} {:>8} {:>10} {:>8} {:>7}  {}\n", "GROUP", "FIRST", "LAST", "TERM",
              "COMMIT", "SNAPSHOT", "VOTE TERM", "VOTE", "HOLES", "CERTAINTY");
@@ -58,44 +59,44 @@ void print_table(const wal::LogInspection& log) {
     fmt::print("  {}\n", text);
   };
   for (const std::string& text : log.manifest_damage) damage(text);
-  for (const wal::Finding& finding : log.findings) {
+  for (const wal::DamageFinding& finding : log.findings) {
     damage(fmt::format("segment {} file {:08} sectors {} to {}: {}", finding.sequence, finding.slot,
                        finding.from_sector, finding.to_sector, finding.what));
   }
   for (const wal::InspectedGroup& group : log.groups) {
     for (const wal::Hole& hole : group.holes) damage(describe(hole));
   }
-  if (log.unknown_groups) damage("groups may be missing altogether");
+  if (log.may_have_lost_groups) damage("groups may be missing altogether");
 }
 
 void print_json(const wal::LogInspection& log) {
-  JsonList segments;
+  JsonBuilder segments;
   for (const wal::InspectedSegment& segment : log.segments) {
-    JsonList fields;
-    fields.field("sequence", json_number(segment.listed.sequence));
-    fields.field("slot", fmt::format("{}", segment.listed.slot));
+    JsonBuilder fields;
+    fields.field("sequence", json_number(segment.manifest_entry.sequence));
+    fields.field("slot", fmt::format("{}", segment.manifest_entry.slot));
     fields.field("missing", segment.file_missing ? "true" : "false");
-    fields.field("sealed", segment.listed.sealed ? "true" : "false");
+    fields.field("sealed", segment.manifest_entry.sealed ? "true" : "false");
     fields.field("bytes", json_number(segment.end_sector * kSectorBytes));
     fields.field("batches", json_number(segment.batches));
     fields.field("records", json_number(segment.records));
     fields.field("idle_marks", json_number(segment.idle_marks));
     fields.field("damaged_batches", json_number(segment.damaged_batches));
     fields.field("gaps", json_number(segment.gaps));
-    fields.field("end", json_text(to_string(segment.tail)));
+    fields.field("end", json_string(to_string(segment.tail)));
     segments.add(fields.object());
   }
-  JsonList groups;
+  JsonBuilder groups;
   for (const wal::InspectedGroup& group : log.groups) {
-    JsonList holes;
+    JsonBuilder holes;
     for (const wal::Hole& hole : group.holes) {
-      JsonList fields;
+      JsonBuilder fields;
       fields.field("index", json_number(hole.index));
       fields.field("term", json_number(hole.term));
       if (hole.payload_checksum) fields.field("payload_checksum", fmt::format("{}", *hole.payload_checksum));
       holes.add(fields.object());
     }
-    JsonList fields;
+    JsonBuilder fields;
     fields.field("group", json_number(group.state.group));
     fields.field("first_index", json_number(group.first));
     fields.field("entries", json_number(group.entries));
@@ -106,28 +107,28 @@ void print_json(const wal::LogInspection& log) {
     fields.field("vote_term", json_number(group.state.vote.term));
     fields.field("vote_candidate", json_number(group.state.vote.candidate));
     fields.field("incarnation", json_number(group.state.vote.incarnation));
-    fields.field("certainty", json_text(to_string(group.state.certainty)));
+    fields.field("certainty", json_string(to_string(group.state.certainty)));
     fields.field("holes", holes.array());
     groups.add(fields.object());
   }
-  JsonList damage;
-  for (const std::string& text : log.manifest_damage) damage.add(fmt::format("{{\"what\":{}}}", json_text(text)));
-  for (const wal::Finding& finding : log.findings) {
-    JsonList fields;
+  JsonBuilder damage;
+  for (const std::string& text : log.manifest_damage) damage.add(fmt::format("{{\"what\":{}}}", json_string(text)));
+  for (const wal::DamageFinding& finding : log.findings) {
+    JsonBuilder fields;
     fields.field("sequence", json_number(finding.sequence));
     fields.field("slot", fmt::format("{}", finding.slot));
     fields.field("from_sector", fmt::format("{}", finding.from_sector));
     fields.field("to_sector", fmt::format("{}", finding.to_sector));
-    fields.field("what", json_text(finding.what));
+    fields.field("what", json_string(finding.what));
     damage.add(fields.object());
   }
-  JsonList all;
+  JsonBuilder all;
   all.field("cluster", json_number(log.manifest.owner.cluster));
   all.field("node", json_number(log.manifest.owner.node));
   all.field("generation", json_number(log.manifest.generation));
   all.field("segment_bytes", json_number(log.manifest.segment_bytes));
   all.field("damaged", log.damaged() ? "true" : "false");
-  all.field("unknown_groups", log.unknown_groups ? "true" : "false");
+  all.field("unknown_groups", log.may_have_lost_groups ? "true" : "false");
   all.field("segments", segments.array());
   all.field("groups", groups.array());
   all.field("damage", damage.array());
@@ -187,21 +188,21 @@ InspectedSnapshot read_snapshot(env::Disk& disk, const std::string& file) {
 
 void print_snapshots(const std::vector<InspectedSnapshot>& snapshots, bool json) {
   if (json) {
-    JsonList list;
+    JsonBuilder list;
     for (const InspectedSnapshot& snapshot : snapshots) {
-      JsonList fields;
-      fields.field("file", json_text(snapshot.file));
+      JsonBuilder fields;
+      fields.field("file", json_string(snapshot.file));
       if (snapshot.header) {
         fields.field("cluster", json_number(snapshot.header->cluster));
         fields.field("group", json_number(snapshot.header->group));
         fields.field("index", json_number(snapshot.header->metadata.last.index));
         fields.field("term", json_number(snapshot.header->metadata.last.term));
-        fields.field("membership", json_text(snapshot.header->metadata.membership.describe()));
+        fields.field("membership", json_string(snapshot.header->metadata.membership.describe()));
       }
       fields.field("blocks", json_number(snapshot.blocks));
       fields.field("content_bytes", json_number(snapshot.content_bytes));
       fields.field("file_bytes", json_number(snapshot.file_bytes));
-      fields.field("damage", snapshot.damage.empty() ? "null" : json_text(snapshot.damage));
+      fields.field("damage", snapshot.damage.empty() ? "null" : json_string(snapshot.damage));
       list.add(fields.object());
     }
     fmt::print("{{\"snapshots\":{}}}\n", list.array());
@@ -256,7 +257,7 @@ void add_inspect(CLI::App& app, int& exit_code) {
   const auto arguments = std::make_shared<Arguments>();
   const auto options = [&](CLI::App* verb, const char* what) {
     verb->add_option("PATH", arguments->path, what)->required();
-    add_output(*verb, arguments->json);
+    add_output_flag(*verb, arguments->json);
   };
   CLI::App* wal = inspect->add_subcommand("wal", "segments, batches, groups and damage of a log");
   options(wal, "the data directory");

@@ -6,7 +6,7 @@
 
 namespace conclave::cli {
 
-std::string json_text(std::string_view text) {
+std::string json_string(std::string_view text) {
   std::string out = "\"";
   for (const char c : text) {
     if (c == '"' || c == '\\') {
@@ -36,11 +36,11 @@ std::string base64(std::string_view bytes) {
   return out;
 }
 
-void JsonList::bytes_field(std::string_view name, std::string_view bytes) {
+void JsonBuilder::bytes_field(std::string_view name, std::string_view bytes) {
   if (is_utf8(bytes)) {
-    field(name, json_text(bytes));
+    field(name, json_string(bytes));
   } else {
-    field(fmt::format("{}_base64", name), json_text(base64(bytes)));
+    field(fmt::format("{}_base64", name), json_string(base64(bytes)));
   }
 }
 

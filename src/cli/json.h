@@ -11,7 +11,7 @@
 namespace conclave::cli {
 
 // Returns `text`, which must be UTF-8, as a JSON string.
-[[nodiscard]] std::string json_text(std::string_view text);
+[[nodiscard]] std::string json_string(std::string_view text);
 [[nodiscard]] std::string base64(std::string_view bytes);
 // Formats a message as the servers' JSON API does.
 [[nodiscard]] std::string json_message(const google::protobuf::Message& message);
@@ -22,13 +22,13 @@ template <class T>
 }
 
 // Joins the elements of an array or object.
-class JsonList {
+class JsonBuilder {
  public:
   void add(const std::string& element) {
     if (!text_.empty()) text_ += ',';
     text_ += element;
   }
-  void field(std::string_view name, const std::string& value) { add(fmt::format("{}:{}", json_text(name), value)); }
+  void field(std::string_view name, const std::string& value) { add(fmt::format("{}:{}", json_string(name), value)); }
   // Adds the bytes as field NAME if they are UTF-8, and otherwise in base64 as NAME_base64.
   void bytes_field(std::string_view name, std::string_view bytes);
   [[nodiscard]] std::string array() const { return '[' + text_ + ']'; }

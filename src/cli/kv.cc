@@ -41,7 +41,7 @@ struct Arguments {
 };
 
 // CLI11's own validator prints a 309-digit upper bound in its error message.
-const CLI::Validator kNotNegative(
+const CLI::Validator kNonNegativeValidator(
     [](const std::string& text) { return text.starts_with('-') ? std::string("must not be negative") : std::string(); },
     "");
 
@@ -50,13 +50,13 @@ void print(std::string_view text) {
 }
 
 std::string json_of(const mvccpb::KeyValue& kv) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("key", kv.key());
   fields.bytes_field("value", kv.value());
   fields.field("create_revision", json_number(kv.create_revision()));
   fields.field("mod_revision", json_number(kv.mod_revision()));
   fields.field("version", json_number(kv.version()));
-  if (kv.lease() != 0) fields.field("lease", json_text(fmt::format("{:x}", static_cast<uint64_t>(kv.lease()))));
+  if (kv.lease() != 0) fields.field("lease", json_string(fmt::format("{:x}", static_cast<uint64_t>(kv.lease()))));
   return fields.object();
 }
 
@@ -107,7 +107,7 @@ int put(const Arguments& arguments) {
 
 void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& answer) {
   if (arguments.json()) {
-    JsonList kvs;
+    JsonBuilder kvs;
     for (const mvccpb::KeyValue& kv : answer.kvs()) kvs.add(json_of(kv));
     print(fmt::format("{{\"revision\":{},\"count\":{},\"more\":{},\"kvs\":{}}}\n",
                       json_number(answer.header().revision()), json_number(answer.count()), answer.more(),
@@ -194,25 +194,25 @@ int watch(const Arguments& arguments) {
   int code = kOk;  // written before `ended` is set
   uint64_t seen = 0;
   std::unique_ptr<WatchFeed> feed;
-  const WatchFeedEvents events{.on_events =
-                                   [&](const etcdserverpb::WatchResponse& response) {
-                                     print_events(arguments, response, seen);
-                                     const bool over = std::ferror(stdout) != 0;
-                                     // A closed pipe is not an error.
-                                     if (over && errno == EPIPE) std::clearerr(stdout);
-                                     if (over || (arguments.count != 0 && seen >= arguments.count)) ended = true;
-                                     waiter.notify();
-                                   },
-                               .on_failed =
-                                   [&](const Failure& failure) {
-                                     code = report(failure);
-                                     ended = true;
-                                     waiter.notify();
-                                   }};
-  endpoints->on_loop([&] { feed = std::make_unique<WatchFeed>(*endpoints, std::move(request), events); });
+  const WatchFeedCallbacks events{.on_events =
+                                      [&](const etcdserverpb::WatchResponse& response) {
+                                        print_events(arguments, response, seen);
+                                        const bool over = std::ferror(stdout) != 0;
+                                        // A closed pipe is not an error.
+                                        if (over && errno == EPIPE) std::clearerr(stdout);
+                                        if (over || (arguments.count != 0 && seen >= arguments.count)) ended = true;
+                                        waiter.notify();
+                                      },
+                                  .on_failed =
+                                      [&](const Failure& failure) {
+                                        code = report(failure);
+                                        ended = true;
+                                        waiter.notify();
+                                      }};
+  endpoints->run_on_loop([&] { feed = std::make_unique<WatchFeed>(*endpoints, std::move(request), events); });
   int signal = 0;
   while (!ended && !is_termination_signal(signal)) signal = waiter.wait(kNever).signal;
-  endpoints->on_loop([&] { feed.reset(); });
+  endpoints->run_on_loop([&] { feed.reset(); });
   // A script that waits for a number of events must not mistake an interruption for success.
   if (!ended && arguments.count != 0) return 128 + signal;
   return code;
@@ -240,8 +240,8 @@ void add_kv(CLI::App& app, int& exit_code) {
   getting->add_option("KEY", arguments->key)->required();
   getting->get_option("--output")->description("the output format; raw prints the values without line endings");
   getting->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  getting->add_option("--revision", arguments->revision, "as of this revision")->check(kNotNegative);
-  getting->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNotNegative);
+  getting->add_option("--revision", arguments->revision, "as of this revision")->check(kNonNegativeValidator);
+  getting->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNonNegativeValidator);
   getting->add_flag("--serializable", arguments->serializable, "read the server's local state, which may be stale");
   getting->callback([arguments, &exit_code] {
     if (arguments->output.empty()) arguments->output = "value";
@@ -250,8 +250,8 @@ void add_kv(CLI::App& app, int& exit_code) {
 
   CLI::App* listing = verb("ls", "list keys; exit code 1 if there are none", {"table", "json", "value"});
   listing->add_option("PREFIX", arguments->key, "list only keys with this prefix");
-  listing->add_option("--revision", arguments->revision, "as of this revision")->check(kNotNegative);
-  listing->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNotNegative);
+  listing->add_option("--revision", arguments->revision, "as of this revision")->check(kNonNegativeValidator);
+  listing->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNonNegativeValidator);
   listing->callback([arguments, &exit_code] {
     arguments->prefix = arguments->keys_only = true;
     exit_code = get(*arguments);
@@ -266,8 +266,9 @@ void add_kv(CLI::App& app, int& exit_code) {
       verb("watch", "print changes as they happen; JSON has one line for each", {"table", "json", "value"});
   watching->add_option("KEY", arguments->key)->required();
   watching->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  watching->add_option("--revision", arguments->revision, "start at this revision, inclusive")->check(kNotNegative);
-  watching->add_option("--count", arguments->count, "exit after this many events")->check(kNotNegative);
+  watching->add_option("--revision", arguments->revision, "start at this revision, inclusive")
+      ->check(kNonNegativeValidator);
+  watching->add_option("--count", arguments->count, "exit after this many events")->check(kNonNegativeValidator);
   watching->callback([arguments, &exit_code] { exit_code = watch(*arguments); });
 }
 

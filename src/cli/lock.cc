@@ -56,12 +56,12 @@ constexpr Duration kRetryDelay = 200ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenAttemptTimeout = 1s;
 // Processes that the command left behind get this long between SIGTERM and SIGKILL.
-constexpr Duration kLeftoversGrace = 1s;
+constexpr Duration kLeftoverProcessGrace = 1s;
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
 constexpr Duration kLockDelayMax = 60s;
 constexpr size_t kNoteBytesMax = 256;
-constexpr uint32_t kAtOnceMax = 1000;
+constexpr uint32_t kHolderLimitMax = 1000;
 
 // How long before the session's deadline the command is signalled.
 struct SignalLeadTimes {
@@ -113,7 +113,7 @@ class LockCommand {
     const int code = arguments_.command.empty() ? hold_until_stopped(hold) : run_command(hold);
     // If the command was killed along with its guardian process, its last requests may still reach other systems. The
     // lock delay protects the next holder from those, but a release would skip it. So let the session expire instead.
-    if (is_abandoned() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
+    if (has_guardian_died() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
     release(hold);
     return code;
   }
@@ -138,13 +138,13 @@ class LockCommand {
   }
   // Returns a silent failure with the signal's exit code if the wait should be aborted.
   [[nodiscard]] std::optional<Failure> failure_if_interrupted(const Wakeup& wakeup) {
-    if (is_abandoned()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
+    if (has_guardian_died()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
     if (!is_termination_signal(wakeup.signal)) return {};
     return Failure{static_cast<ExitCode>(128 + wakeup.signal), "", ""};
   }
 
   // Returns whether the guardian was killed, which to the user means that this command was killed.
-  [[nodiscard]] bool is_abandoned() const { return guardian_ != nullptr && !guardian_->is_alive(); }
+  [[nodiscard]] bool has_guardian_died() const { return guardian_ != nullptr && !guardian_->is_alive(); }
 
   // Describes the current holder as ": HOST pid PID: COMMAND (NOTE)", omitting unknown parts.
   [[nodiscard]] std::string describe_current_holder();
@@ -165,8 +165,8 @@ class LockCommand {
   const Guardian* guardian_;
   const Instant acquire_deadline_;  // the deadline for acquiring the lock
   const Instant connect_deadline_;  // the deadline for the first response from a server
-  bool reported_waiting_ = false;
-  bool reached_cluster_ = false;  // a server of the cluster has answered
+  bool has_reported_waiting_ = false;
+  bool has_reached_cluster_ = false;  // a server of the cluster has answered
   client::Client client_;
   std::optional<client::Session> session_;
 };
@@ -192,7 +192,7 @@ std::expected<void, Failure> LockCommand::open_session() {
          }});
     if (opened) {
       session_.emplace(std::move(*opened));
-      reached_cluster_ = true;
+      has_reached_cluster_ = true;
       return {};
     }
     if (client::is_access_refusal(opened.error().reason)) {
@@ -200,12 +200,12 @@ std::expected<void, Failure> LockCommand::open_session() {
     }
     if (opened.error().kind == ErrorKind::kRejected)
       return std::unexpected(Failure{kNegativeResult, opened.error().message, ""});
-    if (now() >= (reached_cluster_ ? acquire_deadline_ : connect_deadline_)) {
+    if (now() >= (has_reached_cluster_ ? acquire_deadline_ : connect_deadline_)) {
       const auto view = Endpoints(endpoints_).view(kOpenAttemptTimeout);
       const std::string cause = describe_critical_finding(view);
       Failure failure{kUnavailable, cause.empty() ? opened.error().message : cause, ""};
-      if (reached_cluster_ || !view || now() >= acquire_deadline_) return std::unexpected(std::move(failure));
-      reached_cluster_ = true;
+      if (has_reached_cluster_ || !view || now() >= acquire_deadline_) return std::unexpected(std::move(failure));
+      has_reached_cluster_ = true;
       print_progress(fmt::format("waiting for the cluster: {}", failure.message));
     }
     if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
@@ -233,12 +233,12 @@ std::expected<client::Hold, client::Error> LockCommand::request_lock(std::option
                  });
   const Instant tell_at = now() + kWaitMessageDelay;
   while (!pending->is_answered()) {
-    if (!ended) ended = failure_if_interrupted(waiter_.wait(reported_waiting_ ? kNever : tell_at));
+    if (!ended) ended = failure_if_interrupted(waiter_.wait(has_reported_waiting_ ? kNever : tell_at));
     if (ended) {
       cancel.request_stop();
       (void)waiter_.wait(now() + kRetryDelay);
-    } else if (!reported_waiting_ && now() >= tell_at && !pending->is_answered()) {
-      reported_waiting_ = true;
+    } else if (!has_reported_waiting_ && now() >= tell_at && !pending->is_answered()) {
+      has_reported_waiting_ = true;
       print_progress(fmt::format("waiting for '{}'", arguments_.name));
     }
   }
@@ -299,7 +299,7 @@ int LockCommand::hold_until_stopped(const client::Hold& hold) {
   std::fflush(stdout);
   while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - signal_lead_times_.margin) {
     const Wakeup wakeup = waiter_.wait(deadline_of(hold) - signal_lead_times_.margin, true);
-    if (is_termination_signal(wakeup.signal) || wakeup.input_ended) return kOk;
+    if (is_termination_signal(wakeup.signal) || wakeup.stdin_ended) return kOk;
   }
   return report({kLost, fmt::format("'{}' is lost", arguments_.name), ""});
 }
@@ -340,7 +340,7 @@ int LockCommand::run_command(const client::Hold& hold) {
       lost = terminated = true;
       child.signal(SIGTERM);
     }
-    if (!killed && (now() >= kill_at || is_abandoned())) {
+    if (!killed && (now() >= kill_at || has_guardian_died())) {
       killed = true;
       child.signal(SIGKILL);
     }
@@ -352,7 +352,7 @@ int LockCommand::run_command(const client::Hold& hold) {
   // renewed.
   if (now() >= order.terminate_at) lost = true;
   kill_leftover_processes(child, hold);
-  child.take_terminal_back();
+  child.reclaim_terminal();
   if (lost) return report({kLost, fmt::format("'{}' was lost", arguments_.name), ""});
   return *code;
 }
@@ -361,12 +361,12 @@ int LockCommand::run_command(const client::Hold& hold) {
 void LockCommand::kill_leftover_processes(Child& child, const client::Hold& hold) {
   if (child.has_descendants()) {
     child.signal(SIGTERM);
-    const Instant end = std::min(now() + kLeftoversGrace, deadline_of(hold) - signal_lead_times_.margin);
+    const Instant end = std::min(now() + kLeftoverProcessGrace, deadline_of(hold) - signal_lead_times_.margin);
     while (child.has_descendants() && now() < end) {
       (void)waiter_.wait(std::min(end, now() + 10ms));
       (void)child.ended();
     }
-    while (child.has_descendants() && now() < end + kLeftoversGrace) {
+    while (child.has_descendants() && now() < end + kLeftoverProcessGrace) {
       child.signal(SIGKILL);
       (void)waiter_.wait(now() + 10ms);
       (void)child.ended();
@@ -408,7 +408,7 @@ int run(const Arguments& arguments) {
   }
   auto endpoints = load_endpoints(arguments.common);
   if (!endpoints) return report(usage_failure(endpoints.error()));
-  std::vector<int> files = open_files();
+  std::vector<int> files = open_descriptors();
   std::optional<Guardian> guardian;
   if (!arguments.command.empty()) {
     auto started = Guardian::start();
@@ -434,19 +434,19 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
   add_connection_flags(*verb, arguments->common);
   verb->add_option("NAME", arguments->name, "the lock's name; it also excludes etcd clients that lock the same name")
       ->required();
-  add_duration(*verb, "--ttl", arguments->ttl, "how long the lock outlives a holder that is gone (default 15s)");
-  CLI::Option* wait = add_duration(*verb, "--wait", arguments->wait, "give up after this time (default: never)");
+  add_duration_flag(*verb, "--ttl", arguments->ttl, "how long the lock outlives a holder that is gone (default 15s)");
+  CLI::Option* wait = add_duration_flag(*verb, "--wait", arguments->wait, "give up after this time (default: never)");
   verb->add_flag("--try", arguments->try_once, "give up at once if somebody holds it")->excludes(wait);
   CLI::Option* at_once =
       verb->add_option("--at-once", arguments->at_once, "the maximum number of simultaneous holders (default 1)");
-  at_once->check(CLI::Range(1U, kAtOnceMax));
+  at_once->check(CLI::Range(1U, kHolderLimitMax));
   verb->add_flag("--shared", arguments->is_shared, "share the lock with any number of other --shared holders")
       ->excludes(at_once);
-  add_duration(
+  add_duration_flag(
       *verb, "--grace", arguments->grace,
       "how long before the lease expires the command gets SIGTERM (default 5s, scaled for a very short or long --ttl)");
-  add_duration(*verb, "--lock-delay", arguments->lock_delay,
-               "keep the lock unavailable for this long if the holder's session expires (default 0s)");
+  add_duration_flag(*verb, "--lock-delay", arguments->lock_delay,
+                    "keep the lock unavailable for this long if the holder's session expires (default 0s)");
   verb->add_option("--note", arguments->note, "tells operators why the lock is held");
   verb->add_option("-E", arguments->not_acquired_code, "the exit code for 'not acquired' instead of 75")
       ->check(CLI::Range(0, 255));

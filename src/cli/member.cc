@@ -36,22 +36,22 @@ struct Arguments {
 constexpr Duration kLinearizableListTimeout = std::chrono::seconds(3);
 
 std::string json_of(const Member& member) {
-  JsonList fields;
-  fields.field("id", json_text(fmt::format("{:x}", member.id())));
-  fields.field("name", json_text(member.name()));
-  fields.field("role", json_text(member.islearner() ? "learner" : "voter"));
-  JsonList peers;
-  for (const std::string& url : member.peerurls()) peers.add(json_text(url));
+  JsonBuilder fields;
+  fields.field("id", json_string(fmt::format("{:x}", member.id())));
+  fields.field("name", json_string(member.name()));
+  fields.field("role", json_string(member.islearner() ? "learner" : "voter"));
+  JsonBuilder peers;
+  for (const std::string& url : member.peerurls()) peers.add(json_string(url));
   fields.field("peer_urls", peers.array());
-  JsonList clients;
-  for (const std::string& url : member.clienturls()) clients.add(json_text(url));
+  JsonBuilder clients;
+  for (const std::string& url : member.clienturls()) clients.add(json_string(url));
   fields.field("client_urls", clients.array());
   return fields.object();
 }
 
 template <class Members>
 std::string json_members(const Members& members) {
-  JsonList list;
+  JsonBuilder list;
   for (const Member& member : members) list.add(json_of(member));
   return list.array();
 }
@@ -95,7 +95,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
     members = *known;
   }
   if (arguments.json) {
-    fmt::print("{{\"cluster\":{},\"members\":{}}}\n", json_text(fmt::format("{:x}", members->header().cluster_id())),
+    fmt::print("{{\"cluster\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", members->header().cluster_id())),
                json_members(members->members()));
     return kOk;
   }
@@ -163,10 +163,10 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   if (!members) return report(members.error());
   const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
   if (arguments.json) {
-    JsonList fields;
-    fields.field("cluster", json_text(fmt::format("{:x}", answer->cluster_id())));
-    fields.field("id", json_text(fmt::format("{:x}", answer->id())));
-    fields.field("start", json_text(line));
+    JsonBuilder fields;
+    fields.field("cluster", json_string(fmt::format("{:x}", answer->cluster_id())));
+    fields.field("id", json_string(fmt::format("{:x}", answer->id())));
+    fields.field("start", json_string(line));
     fields.field("members", json_members(members->members()));
     fmt::print("{}\n", fields.object());
     return kOk;
@@ -191,7 +191,7 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
   const auto answer = endpoints.ask<Response>(path, request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (arguments.json) {
-    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_text(fmt::format("{:x}", member->id())),
+    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
                json_members(answer->members()));
   } else {
     fmt::print("{} ({:x}) {}\n", name_of(*member), member->id(), what);
@@ -217,7 +217,7 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
       "/etcdserverpb.Cluster/MemberUpdate", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   if (arguments.json) {
-    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_text(fmt::format("{:x}", member->id())),
+    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
                json_members(answer->members()));
   } else {
     fmt::print("{} ({:x}) is looked for at {}\n", name_of(*member), member->id(), wanted.address().text());
@@ -259,8 +259,8 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
                                arguments.common.timeout);
     if (!answer.status.ok()) continue;
     if (arguments.json) {
-      fmt::print("{{\"leader\":{},\"name\":{}}}\n", json_text(fmt::format("{:x}", target.id())),
-                 json_text(target.name()));
+      fmt::print("{{\"leader\":{},\"name\":{}}}\n", json_string(fmt::format("{:x}", target.id())),
+                 json_string(target.name()));
     } else {
       fmt::print("{} ({:x}) leads\n", name_of(target), target.id());
     }
@@ -305,7 +305,7 @@ CLI::App* add_member_subcommand(CLI::App& parent, const char* name, const char* 
                                 const std::shared_ptr<Arguments>& arguments, int& exit_code, SubcommandHandler run) {
   CLI::App* verb = parent.add_subcommand(name, text);
   add_connection_flags(*verb, arguments->common);
-  add_output(*verb, arguments->json);
+  add_output_flag(*verb, arguments->json);
   verb->callback([arguments, &exit_code, run] {
     auto parsed = load_endpoints(arguments->common);
     if (!parsed) {

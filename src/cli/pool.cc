@@ -96,12 +96,13 @@ class ServeCommand {
     while (true) {
       handle_item_events(*worker);
       reap_exited_children(*worker);
-      const Instant next = children_.enforce_deadlines(boot_now(), Instant(worker->deadline().time_since_epoch()));
-      if (is_leaving_ && children_.count() == 0 && worker->items() == 0) break;
+      const Instant next =
+          children_.enforce_deadlines(boot_clock_now(), Instant(worker->deadline().time_since_epoch()));
+      if (is_draining_ && children_.count() == 0 && worker->items() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
       // Poll while draining, because no event signals that the last returned item was confirmed.
-      const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
+      const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
       if (is_termination_signal(wakeup.signal)) drain_or_kill(*worker);
     }
     guardian_.set_schedule({});
@@ -174,7 +175,7 @@ class ServeCommand {
 
   // The first call drains the worker gracefully. A second call kills all processes.
   void drain_or_kill(client::Worker& worker) {
-    if (!std::exchange(is_leaving_, true)) {
+    if (!std::exchange(is_draining_, true)) {
       worker.set_capacity(0);
       print_progress(fmt::format("handing over {} items", worker.items()));
       return;
@@ -188,7 +189,7 @@ class ServeCommand {
   ChildSupervisor children_;  // by item
   std::map<std::string, client::WorkItem>
       items_to_start_;  // items that were assigned again before their old process exited
-  bool is_leaving_ = false;
+  bool is_draining_ = false;
   std::atomic<bool> is_refused_ = false;
   std::mutex mutex_;
   std::deque<ItemEvent> item_events_;  // guarded by the mutex
@@ -264,7 +265,7 @@ int run_drain(const Arguments& arguments) {
 // ---- status ----
 
 // Explains a reason from pool.proto in words.
-std::string text_of(const std::string& reason) {
+std::string reason_text(const std::string& reason) {
   static const std::map<std::string, std::string> texts{
       {"NO_WORKERS", "nobody serves the pool"},
       {"NO_ROOM", "all workers have as many as they take"},
@@ -279,19 +280,19 @@ std::string text_of(const std::string& reason) {
 }
 
 std::string json_of(const client::PoolDescription& pool) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("name", pool.name);
   fields.field("ends", pool.ends ? "true" : "false");
   fields.field("delay_ms", json_number(pool.delay.count()));
   fields.field("rejoin_ms", json_number(pool.rejoin.count()));
   fields.field("items", json_number(pool.items));
   fields.field("asked_back", json_number(pool.asked_back));
-  JsonList unserved;
+  JsonBuilder unserved;
   for (const auto& [reason, items] : pool.unserved) unserved.field(reason, json_number(items));
   fields.field("unserved", unserved.object());
-  JsonList workers;
+  JsonBuilder workers;
   for (const client::PoolWorker& worker : pool.workers) {
-    JsonList each;
+    JsonBuilder each;
     each.bytes_field("name", worker.name);
     each.field("session", json_number(worker.session));
     each.field("items", json_number(worker.items));
@@ -307,7 +308,7 @@ std::string json_of(const client::PoolDescription& pool) {
 }
 
 std::string json_of(const client::PoolItemStanding& item) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("item", item.name);
   fields.bytes_field("worker", item.worker);
   fields.bytes_field("next", item.next);
@@ -328,7 +329,7 @@ int list(const Arguments& arguments, client::Client& client) {
   const auto pools = client.list_pools();
   if (!pools) return report_pool_error(pools.error());
   if (arguments.json) {
-    JsonList out;
+    JsonBuilder out;
     for (const client::PoolDescription& pool : *pools) out.add(json_of(pool));
     fmt::print("{}\n", out.array());
     return kOk;
@@ -365,9 +366,9 @@ int run_status(const Arguments& arguments) {
     const bool is_served =
         std::ranges::none_of(*items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
     if (arguments.json) {
-      JsonList unsettled;
+      JsonBuilder unsettled;
       for (const client::PoolItemStanding& item : *items) unsettled.add(json_of(item));
-      JsonList fields;
+      JsonBuilder fields;
       fields.field("pool", json_of(*pool));
       fields.field("unsettled", unsettled.array());
       fmt::print("{}\n", fields.object());
@@ -379,7 +380,7 @@ int run_status(const Arguments& arguments) {
     if (items->empty()) return static_cast<int>(kOk);
     Table table({"ITEM", "WORKER", "WHY"});
     for (const client::PoolItemStanding& item : *items) {
-      std::string why = item.worker.empty() ? text_of(item.reason) : fmt::format("asked back for {}", item.next);
+      std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("asked back for {}", item.next);
       if (item.next == "-") why = "asked back";
       if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
       if (item.is_late) why += ", more than a minute ago: the worker does not give it back";
@@ -411,10 +412,11 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
   CLI::App* create = add("create", "declare a pool", &run_create);
   create->add_option("--shards", arguments->options.shards, "create this many items, named POOL/0 and so on")
       ->check(CLI::Range(0U, 100'000U));
-  add_duration(*create, "--delay", arguments->delay,
-               "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
-  add_duration(*create, "--rejoin", arguments->rejoin,
-               "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
+  add_duration_flag(
+      *create, "--delay", arguments->delay,
+      "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
+  add_duration_flag(*create, "--rejoin", arguments->rejoin,
+                    "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
   CLI::App* serve = add("serve", "run a command for each item that this worker is given", &run_serve);
   serve->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
   serve->add_option("--address", arguments->address, "the address to publish to routers");
@@ -422,7 +424,7 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
       ->check(CLI::Range(0U, 4000U));
   serve->add_option("--weight", arguments->weight, "this worker's relative share of the items (default 1)")
       ->check(CLI::Range(1U, 1000U));
-  add_duration(*serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
+  add_duration_flag(*serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
   serve->add_option("CMD", arguments->command,
                     "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
                     "SIGTERM asks it to end when another worker is to have the item");
@@ -431,7 +433,7 @@ void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
     exit_code = run_serve(*arguments);
   });
-  add_output(
+  add_output_flag(
       *add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
       arguments->json);
   CLI::App* move = add("move", "move an item to a specific worker", &run_move);

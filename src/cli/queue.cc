@@ -56,7 +56,7 @@ struct Arguments {
 
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
-constexpr Duration kHoldMax = 24h * 30;
+constexpr Duration kHoldTimeMax = 24h * 30;
 constexpr Duration kDrainPollInterval = 20ms;
 constexpr uint32_t kDeadTasksShownMax = 20;
 
@@ -126,11 +126,12 @@ class WorkCommand {
       while (const auto task = consumer->take(0ms)) start(*consumer, *task);
       reap_exited_children(*consumer);
       terminate_lost_tasks(*consumer);
-      const Instant next = children_.enforce_deadlines(boot_now(), Instant(consumer->deadline().time_since_epoch()));
-      if (is_leaving_ && children_.count() == 0) break;
+      const Instant next =
+          children_.enforce_deadlines(boot_clock_now(), Instant(consumer->deadline().time_since_epoch()));
+      if (is_draining_ && children_.count() == 0) break;
       if (is_refused_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
-      const Wakeup wakeup = waiter_.wait(is_leaving_ ? std::min(next, boot_now() + kDrainPollInterval) : next);
+      const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
       if (is_termination_signal(wakeup.signal)) drain_or_kill(*consumer);
     }
     guardian_.set_schedule({});
@@ -192,14 +193,14 @@ class WorkCommand {
   // Ends the processes of lost tasks, which another worker may have by now.
   void terminate_lost_tasks(const client::Consumer& consumer) {
     for (const auto& [name, task] : tasks_) {
-      if (!consumer.owns(task) && boot_now() >= Instant(consumer.deadline().time_since_epoch()))
+      if (!consumer.owns(task) && boot_clock_now() >= Instant(consumer.deadline().time_since_epoch()))
         children_.terminate(name);
     }
   }
 
   // The first call lets the running tasks finish. A second call kills them.
   void drain_or_kill(client::Consumer& consumer) {
-    if (std::exchange(is_leaving_, true)) {
+    if (std::exchange(is_draining_, true)) {
       children_.kill_all();
       return;
     }
@@ -212,7 +213,7 @@ class WorkCommand {
   const Guardian& guardian_;
   ChildSupervisor children_;  // by queue and task
   std::map<std::string, client::Task> tasks_;
-  bool is_leaving_ = false;
+  bool is_draining_ = false;
   std::atomic<bool> is_refused_ = false;
 };
 
@@ -274,7 +275,7 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
 }
 
 int run_take(const Arguments& arguments) {
-  if (arguments.hold < kTtlMin || arguments.hold > kHoldMax)
+  if (arguments.hold < kTtlMin || arguments.hold > kHoldTimeMax)
     return report({kUsage, "--for must be between 2s and 30 days", ""});
   auto found = load_endpoints(arguments.common);
   if (!found) return report(usage_failure(found.error()));
@@ -314,13 +315,13 @@ int run_take(const Arguments& arguments) {
   receipt.queue = taken->tasks(0).queue();
   receipt.task = task.item();
   if (arguments.json) {
-    JsonList fields;
+    JsonBuilder fields;
     fields.bytes_field("queue", receipt.queue);
     fields.bytes_field("task", receipt.task);
     fields.field("token", json_number(receipt.token));
     fields.field("attempt", json_number(task.attempts() + 1));
     fields.bytes_field("value", task.value());
-    fields.field("ticket", json_text(encode(receipt)));
+    fields.field("ticket", json_string(encode(receipt)));
     fmt::print("{}\n", fields.object());
   } else {
     fmt::print("{}\n{}\n", encode(receipt), task.value());
@@ -372,9 +373,9 @@ int run_failed(const Arguments& arguments) {
 // ---- status, retry, delete ----
 
 std::string json_of(const client::TaskDescription& task) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("task", task.name);
-  fields.field("state", json_text(task.state));
+  fields.field("state", json_string(task.state));
   fields.bytes_field("worker", task.worker);
   fields.field("session", json_number(task.session));
   fields.field("token", json_number(task.token));
@@ -385,7 +386,7 @@ std::string json_of(const client::TaskDescription& task) {
 }
 
 std::string json_of(const client::QueueDescription& queue) {
-  JsonList fields;
+  JsonBuilder fields;
   fields.bytes_field("name", queue.name);
   fields.field("waiting", json_number(queue.waiting));
   fields.field("running", json_number(queue.running));
@@ -401,7 +402,7 @@ int list(const Arguments& arguments, client::Client& client) {
   const auto queues = client.list_queues();
   if (!queues) return report_queue_error(queues.error());
   if (arguments.json) {
-    JsonList out;
+    JsonBuilder out;
     for (const client::QueueDescription& queue : *queues) out.add(json_of(queue));
     fmt::print("{}\n", out.array());
     return kOk;
@@ -426,9 +427,9 @@ int run_status(const Arguments& arguments) {
     if (!dead) return report_queue_error(dead.error());
     const bool is_healthy = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0);
     if (arguments.json) {
-      JsonList tasks;
+      JsonBuilder tasks;
       for (const client::TaskDescription& task : *dead) tasks.add(json_of(task));
-      JsonList fields;
+      JsonBuilder fields;
       fields.field("queue", json_of(*queue));
       fields.field("dead", tasks.array());
       fmt::print("{}\n", fields.object());
@@ -499,16 +500,17 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
       "the task's value (default: standard input)");
   put->add_option("--task", arguments->task,
                   "the task's name; an existing task of that name is overwritten (default: random)");
-  add_duration(*put, "--delay", arguments->delay, "do not hand out the task before this delay has passed (default 0s)");
+  add_duration_flag(*put, "--delay", arguments->delay,
+                    "do not hand out the task before this delay has passed (default 0s)");
 
   CLI::App* work = add("work", "run a command for each task that this worker is given", &run_work);
   work->add_option("QUEUE", arguments->queues, "tasks come from the first queue that has any")->required();
   work->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
   work->add_option("--capacity", arguments->capacity, "the number of tasks to run in parallel (default 1)")
       ->check(CLI::Range(1U, 1000U));
-  add_duration(*work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
-  add_duration(*work, "--run-max", arguments->run_max,
-               "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
+  add_duration_flag(*work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
+  add_duration_flag(*work, "--run-max", arguments->run_max,
+                    "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
   work->add_option("CMD", arguments->command,
                    "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
                    "its environment; exit code 0: done, otherwise it is tried again later");
@@ -520,11 +522,11 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
 
   CLI::App* take = add("take", "take one task, and print a ticket for it and its value", &run_take);
   take->add_option("QUEUE", arguments->queues, "the task comes from the first queue that has any")->required();
-  add_duration(*take, "--for", arguments->hold,
-               "reassign the task if it is not finished within this time (default 1m)");
-  add_duration(*take, "--wait", arguments->wait, "how long to wait for a task (default: half of --for)");
+  add_duration_flag(*take, "--for", arguments->hold,
+                    "reassign the task if it is not finished within this time (default 1m)");
+  add_duration_flag(*take, "--wait", arguments->wait, "how long to wait for a task (default: half of --for)");
   take->add_option("--name", arguments->worker, "the worker's name, shown to operators");
-  add_output(*take, arguments->json);
+  add_output_flag(*take, arguments->json);
   const char* const receipt = "the ticket that `conclave queue take` printed";
   add("done", "mark a taken task as done", &run_done)->add_option("TICKET", arguments->task, receipt)->required();
   CLI::App* failed = add("failed", "mark a taken task as failed", &run_failed);
@@ -534,7 +536,7 @@ void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_das
   CLI::App* status =
       add("status", "count the waiting, running and dead tasks; without QUEUE, list all queues", &run_status);
   add_queue_name(status);
-  add_output(*status, arguments->json);
+  add_output_flag(*status, arguments->json);
   CLI::App* retry = add("retry", "retry failed or dead tasks now", &run_retry);
   add_queue_name(retry)->required();
   retry->add_option("TASK", arguments->task, "the task's name, without the queue prefix");

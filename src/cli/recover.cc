@@ -37,7 +37,7 @@ std::string certainty_text(const server::Survivor& survivor) {
   return survivor.has_diverged() ? "diverged" : std::string(to_string(survivor.certainty));
 }
 
-std::string verdict(const server::RecoverPlan& plan) {
+std::string verdict(const server::RecoveryPlan& plan) {
   const server::Survivor& best = plan.survivors.front();
   if (plan.complete) {
     return fmt::format(
@@ -51,7 +51,7 @@ std::string verdict(const server::RecoverPlan& plan) {
       plan.surviving_voters, plan.members, best.last_readable, best.directory);
 }
 
-void print_table(const server::RecoverPlan& plan) {
+void print_table(const server::RecoveryPlan& plan) {
   Table table({"DIRECTORY", "NAME", "CLUSTER", "CERTAINTY", ">TERM", ">LAST", ">OF TERM", ">READABLE", ">COMMITTED"});
   for (const server::Survivor& each : plan.survivors) {
     table.add({each.directory, each.identity.name, fmt::format("{:x}", each.identity.cluster.value()),
@@ -66,14 +66,14 @@ void print_table(const server::RecoverPlan& plan) {
       plan.survivors.front().directory);
 }
 
-void print_json(const server::RecoverPlan& plan) {
-  JsonList survivors;
+void print_json(const server::RecoveryPlan& plan) {
+  JsonBuilder survivors;
   for (const server::Survivor& each : plan.survivors) {
-    JsonList fields;
-    fields.field("directory", json_text(each.directory));
-    fields.field("name", json_text(each.identity.name));
-    fields.field("cluster", json_text(fmt::format("{:x}", each.identity.cluster.value())));
-    fields.field("certainty", json_text(certainty_text(each)));
+    JsonBuilder fields;
+    fields.field("directory", json_string(each.directory));
+    fields.field("name", json_string(each.identity.name));
+    fields.field("cluster", json_string(fmt::format("{:x}", each.identity.cluster.value())));
+    fields.field("certainty", json_string(certainty_text(each)));
     fields.field("term", json_number(each.term));
     fields.field("last", json_number(each.last.index));
     fields.field("last_term", json_number(each.last.term));
@@ -81,7 +81,7 @@ void print_json(const server::RecoverPlan& plan) {
     fields.field("committed", json_number(each.commit));
     survivors.add(fields.object());
   }
-  JsonList fields;
+  JsonBuilder fields;
   fields.field("survivors", survivors.array());
   fields.field("voters", fmt::format("{}", plan.members));
   fields.field("here", fmt::format("{}", plan.surviving_voters));
@@ -127,7 +127,7 @@ void add_recover(CLI::App& app, int& exit_code) {
   CLI::App* plan = recover->add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
   const auto plan_arguments = std::make_shared<PlanArguments>();
   plan->add_option("directories", plan_arguments->directories, "data directories that survived")->required();
-  add_output(*plan, plan_arguments->json);
+  add_output_flag(*plan, plan_arguments->json);
   plan->callback([plan_arguments, &exit_code] { exit_code = run_plan(*plan_arguments); });
 
   CLI::App* apply = recover->add_subcommand("apply", "make the data directory of one server of a new cluster");

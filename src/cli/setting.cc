@@ -37,7 +37,7 @@ void print(const v1::SettingsResponse& answer, bool json) {
   const v1::Settings& settings = answer.settings();
   const bool on = settings.clock_lease_reads();
   if (json) {
-    JsonList fields;
+    JsonBuilder fields;
     fields.field("clock_lease_reads", on ? "true" : "false");
     fields.field("quota_bytes", json_number(settings.quota_bytes()));
     fields.field("feature_level", json_number(answer.feature_level()));
@@ -75,7 +75,7 @@ int call_and_print(const Arguments& arguments, const char* path, const Request& 
 
 void add_common_flags(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
   add_connection_flags(verb, arguments->common);
-  add_output(verb, arguments->json);
+  add_output_flag(verb, arguments->json);
 }
 
 }  // namespace

@@ -55,25 +55,25 @@ class Download {
     const bool is_good = response.ParseFromArray(message.data(), static_cast<int>(message.size()));
     if (is_good) file_.write(response.blob().data(), static_cast<std::streamsize>(response.blob().size()));
     const std::lock_guard lock(mutex_);
-    bytes_ += response.blob().size();
+    received_bytes_ += response.blob().size();
     if (!is_good) finish_download({.code = net::grpc_code::kInternal, .message = "the answer could not be read"});
     if (!file_)
       finish_download({.code = net::grpc_code::kOk, .message = "the file cannot be written: the disk may be full"});
-    changed_.notify_one();
+    progress_changed_.notify_one();
   }
   void finish(const net::GrpcStatus& status) {
     file_.close();
     const std::lock_guard lock(mutex_);
     finish_download(status);
-    changed_.notify_one();
+    progress_changed_.notify_one();
   }
   // Returns the stream's final status, or nullopt if the stream stalls.
   std::optional<net::GrpcStatus> wait() {
     std::unique_lock lock(mutex_);
     while (!final_status_) {
-      const uint64_t before = bytes_;
-      changed_.wait_for(lock, kStallTimeout, [&] { return final_status_ || bytes_ != before; });
-      if (!final_status_ && bytes_ == before) return std::nullopt;
+      const uint64_t before = received_bytes_;
+      progress_changed_.wait_for(lock, kStallTimeout, [&] { return final_status_ || received_bytes_ != before; });
+      if (!final_status_ && received_bytes_ == before) return std::nullopt;
     }
     return final_status_;
   }
@@ -86,9 +86,9 @@ class Download {
 
   std::ofstream file_;
   std::mutex mutex_;
-  std::condition_variable changed_;
+  std::condition_variable progress_changed_;
   std::optional<net::GrpcStatus> final_status_;  // mutex_ guards this and the following fields.
-  uint64_t bytes_ = 0;
+  uint64_t received_bytes_ = 0;
 };
 
 std::error_code sync(const std::string& path) {
@@ -144,7 +144,7 @@ int save(const Arguments& arguments) {
   Download download(part);
   if (!download.is_written()) return report({kLocalIo, fmt::format("{} cannot be written", part), ""});
   std::unique_ptr<net::ClientCall> call;
-  endpoints.on_loop([&] {
+  endpoints.run_on_loop([&] {
     call = endpoints.calls()
                .channel(reached.endpoint)
                .open("/etcdserverpb.Maintenance/Snapshot",
@@ -154,7 +154,7 @@ int save(const Arguments& arguments) {
     call->half_close();
   });
   const std::optional<net::GrpcStatus> ended = download.wait();
-  endpoints.on_loop([&] { call.reset(); });
+  endpoints.run_on_loop([&] { call.reset(); });
   const auto give_up = [&](const Failure& failure) {
     std::error_code ignored;
     std::filesystem::remove(part, ignored);
@@ -180,7 +180,7 @@ int verify(const Arguments& arguments) {
   const auto saved = server::verify_snapshot_file(arguments.file);
   if (!saved) return fail_with(saved.error());
   if (arguments.json) {
-    JsonList fields;
+    JsonBuilder fields;
     fields.field("revision", json_number(saved->revision));
     fields.field("keys", json_number(saved->keys));
     fields.field("leases", json_number(saved->leases));
@@ -221,7 +221,7 @@ void add_snapshot(CLI::App& app, int& exit_code) {
   verb = snapshot->add_subcommand("verify", "verify a snapshot file and summarize its contents");
   verb->add_option("FILE", arguments->file, "a file from `conclave snapshot save` or `etcdctl snapshot save`")
       ->required();
-  add_output(*verb, arguments->json);
+  add_output_flag(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = verify(*arguments); });
 
   const auto options = std::make_shared<server::RestoreOptions>(server::RestoreOptions{.name = "default"});

@@ -35,7 +35,7 @@ struct StartOptions {
   uint64_t history_mib = server.history.bytes_max >> 20;
 };
 
-int code_of(const Error& error) {
+int exit_code_of(const Error& error) {
   return error.code == ErrorCode::kInvalidArgument || error.code == ErrorCode::kNotFound ? kUsage : kLocalIo;
 }
 
@@ -59,10 +59,10 @@ Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::S
 
 int report(const Error& error) {
   std::fputs(fmt::format("conclave: cannot start: {}\n", error.message).c_str(), stderr);
-  return code_of(error);
+  return exit_code_of(error);
 }
 
-server::LogLevel level_of(const StartOptions& options) {
+server::LogLevel log_level_of(const StartOptions& options) {
   return options.log_level == "info"      ? server::LogLevel::kInfo
          : options.log_level == "warning" ? server::LogLevel::kWarning
                                           : server::LogLevel::kError;
@@ -81,7 +81,7 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
   RETURN_IF_ERROR(server::parse_client_urls(server.client_advertise));
   ASSIGN_OR_RETURN(server.allowed_hosts, net::parse_hosts(options.allowed_hosts));
   RETURN_IF_ERROR(server::parse_join(server.join));
-  server.snapshot_log_bytes = options.snapshot_log_mib << 20;
+  server.snapshot_threshold_bytes = options.snapshot_log_mib << 20;
   server.history.bytes_max = options.history_mib == 0 ? UINT64_MAX : options.history_mib << 20;
   if (server.history.age_max == Duration::zero()) server.history.age_max = Duration::max();
   return server;
@@ -103,12 +103,12 @@ class ConfigReloader {
     std::vector<Setting> settings;
     try {
       replay_flags(again, given_flags_);
-      settings = resolve_settings(again, process_environment);
+      settings = resolve_settings(again, get_environment_variable);
     } catch (const CLI::ParseError& error) {
       return reject_reload(error.what());
     }
     if (const auto checked = server_options(options); !checked) return reject_reload(checked.error().message);
-    server::ReloadableSettings reload{.log_level = level_of(options)};
+    server::ReloadableSettings reload{.log_level = log_level_of(options)};
     // Compare with the settings at startup, not at the last reload, because those are still in effect.
     for (size_t i = 0; i < settings.size(); ++i) {
       const bool is_taken = settings[i].name == "log_level";
@@ -155,7 +155,7 @@ int run(const StartOptions& options, const ConfigReloader& configuration) {
   std::signal(SIGPIPE, SIG_IGN);
 
   server::configure_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
-                        level_of(options));
+                        log_level_of(options));
 
   auto server = start_when_host_resolves(*wanted, signals);
   if (!server) return report(server.error());
@@ -184,7 +184,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
     return option;
   };
   const auto duration = [&verb](const std::string& flag, Duration& value, const char* meaning) {
-    add_duration(verb, flag, value, meaning)->default_str(format_duration_flag(value));
+    add_duration_flag(verb, flag, value, meaning)->default_str(format_duration_flag(value));
   };
   text("--name", server.name, "this server's name in --join");
   text("--join", server.join,
@@ -224,7 +224,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
   text("--log-level", options.log_level, "the lowest level to log: info, warning or error; reloaded on SIGHUP")
       ->check(CLI::IsMember({"info", "warning", "error"}));
   // These flags have etcd's names and defaults.
-  duration("--grpc-keepalive-min-time", server.keep_alive.min_time,
+  duration("--grpc-keepalive-min-time", server.keep_alive.min_client_ping_interval,
            "disconnect clients that ping more often than this");
   duration("--grpc-keepalive-interval", server.keep_alive.interval,
            "ping a client with open calls after this much silence; 0s disables pings");
@@ -235,7 +235,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
   verb.add_flag("--insecure-plaintext", server.insecure_plaintext,
                 "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
                 "access control is enabled, and passwords are not encrypted");
-  add_config(verb);
+  add_config_flag(verb);
 }
 
 struct ShowOptions {
@@ -260,15 +260,15 @@ std::string_view to_string(Source source) {
 
 void print(const std::vector<Setting>& settings, const ShowOptions& options) {
   Table table({"NAME", "VALUE", "FROM"});
-  JsonList list;
+  JsonBuilder list;
   for (const Setting& setting : settings) {
     if (setting.source == Source::kDefault && !options.effective) continue;
     table.add({setting.name, setting.value, setting.where});
-    JsonList fields;
-    fields.field("name", json_text(setting.name));
-    fields.field("value", json_text(setting.value));
-    fields.field("from", json_text(to_string(setting.source)));
-    fields.field("where", json_text(setting.where));
+    JsonBuilder fields;
+    fields.field("name", json_string(setting.name));
+    fields.field("value", json_string(setting.value));
+    fields.field("from", json_string(to_string(setting.source)));
+    fields.field("where", json_string(setting.where));
     list.add(fields.object());
   }
   fmt::print("{}", options.json ? list.array() + "\n" : table.text());
@@ -282,7 +282,8 @@ void add_start(CLI::App& app, int& exit_code) {
   add_options(*start, *options);
   start->callback([start, options, &exit_code] {
     std::vector<GivenFlag> command_line_flags = given_flags(*start);
-    const ConfigReloader configuration(std::move(command_line_flags), resolve_settings(*start, process_environment));
+    const ConfigReloader configuration(std::move(command_line_flags),
+                                       resolve_settings(*start, get_environment_variable));
     for (const std::string& line : misspelt_variables(*start)) print_progress(line);
     exit_code = run(*options, configuration);
   });
@@ -294,9 +295,9 @@ void add_start(CLI::App& app, int& exit_code) {
       config->add_subcommand("show", "show the configuration that `conclave start` would use with the same flags");
   add_options(*show, display_value->start);
   show->add_flag("--effective", display_value->effective, "also show default values");
-  add_output(*show, display_value->json);
+  add_output_flag(*show, display_value->json);
   show->callback([show, display_value, &exit_code] {
-    print(resolve_settings(*show, process_environment), *display_value);
+    print(resolve_settings(*show, get_environment_variable), *display_value);
     exit_code = kOk;
   });
 }

@@ -187,24 +187,24 @@ void print_table(const Overview& overview) {
 }
 
 void print_json(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
-  JsonList servers;
+  JsonBuilder servers;
   for (const ServerStatus& server : overview.servers) {
-    JsonList fields;
-    fields.field("endpoint", json_text(server.endpoint));
+    JsonBuilder fields;
+    fields.field("endpoint", json_string(server.endpoint));
     fields.field("reachable", server.reachable() ? "true" : "false");
     if (!server.reachable()) {
-      fields.field("error", json_text(server.failure));
+      fields.field("error", json_string(server.failure));
     } else {
-      fields.field("name", json_text(server.name));
-      fields.field("id", json_text(fmt::format("{:x}", server.id())));
-      fields.field("role", json_text(server.role()));
-      fields.field("leader", json_text(fmt::format("{:x}", server.status.leader())));
+      fields.field("name", json_string(server.name));
+      fields.field("id", json_string(fmt::format("{:x}", server.id())));
+      fields.field("role", json_string(server.role()));
+      fields.field("leader", json_string(fmt::format("{:x}", server.status.leader())));
       fields.field("term", json_number(server.status.raftterm()));
       fields.field("index", json_number(server.status.raftindex()));
       fields.field("applied", json_number(server.status.raftappliedindex()));
       fields.field("db_bytes", json_number(server.status.dbsize()));
       fields.field("revision", json_number(server.status.header().revision()));
-      fields.field("version", json_text(server.status.version()));
+      fields.field("version", json_string(server.status.version()));
     }
     servers.add(fields.object());
   }
@@ -219,7 +219,7 @@ int run(const Arguments& arguments) {
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
   const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
-  if (const auto& refusal = endpoints.view_refusal(); refusal && !view) return report(*refusal);
+  if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return report(*refusal);
   // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
   if (view && !arguments.json) {
     print_view(*view, endpoints.clock().wall_milliseconds() / 1000);
@@ -241,7 +241,7 @@ void add_status(CLI::App& app, int& exit_code) {
       app.add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(*verb, arguments->common);
-  add_output(*verb, arguments->json);
+  add_output_flag(*verb, arguments->json);
   verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
 }
 

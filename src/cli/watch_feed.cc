@@ -13,48 +13,49 @@ constexpr Duration kReopenPause = std::chrono::milliseconds(50);
 
 }  // namespace
 
-WatchFeed::WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedEvents events)
+WatchFeed::WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedCallbacks events)
     : endpoints_(endpoints),
       request_(std::move(request)),
-      events_(std::move(events)),
-      endpoint_(endpoints.calls().preferred()) {
+      callbacks_(std::move(events)),
+      endpoint_index_(endpoints.calls().preferred_endpoint()) {
   open();
 }
 
 WatchFeed::~WatchFeed() {
-  endpoints_.loop().cancel(timer_);
+  endpoints_.loop().cancel(reopen_timer_);
 }
 
 void WatchFeed::open() {
-  call_ = endpoints_.calls().channel(endpoint_).open(
-      "/etcdserverpb.Watch/Watch",
-      {.on_message = [this](ByteView message) { on_message(message); },
-       .on_finished =
-           [this](const net::GrpcStatus& status) {
-             if (!client::is_access_refusal(status)) return reopen_later();
-             if (!std::exchange(ended_, true))
-               events_.on_failed(access_failure(client::reason_of(status), status.message));
-           }});
+  call_ = endpoints_.calls()
+              .channel(endpoint_index_)
+              .open("/etcdserverpb.Watch/Watch",
+                    {.on_message = [this](ByteView message) { on_message(message); },
+                     .on_finished =
+                         [this](const net::GrpcStatus& status) {
+                           if (!client::is_access_refusal(status)) return reopen_later();
+                           if (!std::exchange(has_ended_, true))
+                             callbacks_.on_failed(access_failure(client::reason_of(status), status.message));
+                         }});
   etcdserverpb::WatchRequest request;
   *request.mutable_create_request() = request_;
   call_->send(request.SerializeAsString());
 }
 
 void WatchFeed::reopen_later() {
-  if (ended_ || timer_ != 0) return;
-  timer_ = endpoints_.loop().call_at(endpoints_.loop().now() + kReopenPause, [this] {
-    timer_ = 0;
-    endpoint_ = (endpoint_ + 1) % endpoints_.size();
+  if (has_ended_ || reopen_timer_ != 0) return;
+  reopen_timer_ = endpoints_.loop().call_at(endpoints_.loop().now() + kReopenPause, [this] {
+    reopen_timer_ = 0;
+    endpoint_index_ = (endpoint_index_ + 1) % endpoints_.size();
     open();
   });
 }
 
 void WatchFeed::on_message(ByteView message) {
-  if (ended_) return;
+  if (has_ended_) return;
   etcdserverpb::WatchResponse response;
   const auto failed = [&](ExitCode code, const std::string& text) {
-    ended_ = true;
-    events_.on_failed({code, fmt::format("{}: {}", endpoints_.at(endpoint_).text(), text), ""});
+    has_ended_ = true;
+    callbacks_.on_failed({code, fmt::format("{}: {}", endpoints_.at(endpoint_index_).text(), text), ""});
   };
   if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
     return failed(kInternal, "an event could not be read");
@@ -78,7 +79,7 @@ void WatchFeed::on_message(ByteView message) {
   for (const mvccpb::Event& event : response.events()) {
     request_.set_start_revision(std::max(request_.start_revision(), event.kv().mod_revision() + 1));
   }
-  if (response.events_size() > 0) events_.on_events(response);
+  if (response.events_size() > 0) callbacks_.on_events(response);
 }
 
 }  // namespace conclave::cli

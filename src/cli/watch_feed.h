@@ -11,7 +11,7 @@
 
 namespace conclave::cli {
 
-struct WatchFeedEvents {
+struct WatchFeedCallbacks {
   // Receives the events of one response. It must not destroy the feed.
   std::function<void(const etcdserverpb::WatchResponse& response)> on_events;
   // Called once if the watch fails permanently, by compaction or a refusal. Unreachable servers are retried instead.
@@ -21,7 +21,7 @@ struct WatchFeedEvents {
 class WatchFeed {
  public:
   // A start revision of zero watches from now on.
-  WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedEvents events);
+  WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedCallbacks events);
   WatchFeed(const WatchFeed&) = delete;
   WatchFeed& operator=(const WatchFeed&) = delete;
   ~WatchFeed();
@@ -33,11 +33,11 @@ class WatchFeed {
 
   Endpoints& endpoints_;
   etcdserverpb::WatchCreateRequest request_;  // Its start revision advances as events arrive.
-  WatchFeedEvents events_;
-  size_t endpoint_;
+  WatchFeedCallbacks callbacks_;
+  size_t endpoint_index_;
   std::unique_ptr<net::ClientCall> call_;
-  net::TimerId timer_ = 0;
-  bool ended_ = false;
+  net::TimerId reopen_timer_ = 0;
+  bool has_ended_ = false;
 };
 
 }  // namespace conclave::cli

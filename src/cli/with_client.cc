@@ -4,7 +4,7 @@
 
 namespace conclave::cli {
 
-Instant boot_now() {
+Instant boot_clock_now() {
   static env::PosixClock clock;
   return clock.now();
 }

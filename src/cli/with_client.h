@@ -16,7 +16,7 @@ namespace conclave::cli {
 }
 
 // Reads the clock that keeps running during system suspend.
-[[nodiscard]] Instant boot_now();
+[[nodiscard]] Instant boot_clock_now();
 // Prints an error of the client library and returns the matching exit code.
 int report_error(const client::Error& error, const std::string& hint = {});
 // Removes the slashes that users often type because groups, pools and queues look like directories.

@@ -37,7 +37,7 @@ std::string random_secret(env::Random& random) {
 }
 
 // Sleeps for `length`. Returns false if a stop is requested first.
-bool pause(const std::stop_token& stop, std::chrono::milliseconds length) {
+bool sleep_unless_stopped(const std::stop_token& stop, std::chrono::milliseconds length) {
   std::mutex mutex;
   std::condition_variable_any over;
   std::unique_lock lock(mutex);
@@ -145,7 +145,7 @@ std::expected<void, Error> Client::elect(const std::string& name, const std::str
     }
     if (failure->kind == ErrorKind::kCancelled) break;
     if (options.on_error) options.on_error(*failure);
-    if (!pause(options.stop, length)) break;
+    if (!sleep_unless_stopped(options.stop, length)) break;
     length = std::min(2 * length, kElectBackoffMax);
   }
   return stopped();

@@ -30,10 +30,10 @@ class Consumer::State final : public WorkingSession {
   [[nodiscard]] std::optional<Task> next(std::chrono::milliseconds timeout) {
     std::unique_lock lock(mutex_);
     (void)changed_.wait_for(lock, clamp_timeout(timeout),
-                            [this] { return !ready_.empty() || is_stopped_ || has_ended(); });
-    if (ready_.empty()) return std::nullopt;
-    Task task = std::move(ready_.front());
-    ready_.pop_front();
+                            [this] { return !ready_tasks_.empty() || is_stopped_ || has_ended(); });
+    if (ready_tasks_.empty()) return std::nullopt;
+    Task task = std::move(ready_tasks_.front());
+    ready_tasks_.pop_front();
     return task;
   }
   [[nodiscard]] bool owns(const Task& task) const {
@@ -58,7 +58,7 @@ class Consumer::State final : public WorkingSession {
       std::deque<Task> untaken;
       {
         const std::lock_guard lock(mutex_);
-        untaken.swap(ready_);
+        untaken.swap(ready_tasks_);
         is_stopped_ = true;
         changed_.notify_all();
       }
@@ -76,7 +76,7 @@ class Consumer::State final : public WorkingSession {
     request.mutable_give_back()->set_token(task.token);
     return request;
   }
-  [[nodiscard]] static v1::SessionRequest failure_of(const Task& task, const std::string& error) {
+  [[nodiscard]] static v1::SessionRequest make_failure_request(const Task& task, const std::string& error) {
     v1::SessionRequest request;
     request.mutable_failed()->set_queue(task.queue);
     request.mutable_failed()->set_task(task.name);
@@ -137,16 +137,16 @@ class Consumer::State final : public WorkingSession {
     for (const auto& [kind, item] : changes) {
       const Task task{.queue = queue, .name = item.name, .token = item.token};
       if (kind == OwnedItems::Change::Kind::kAssigned) {
-        ready_.push_back({.queue = queue,
-                          .name = item.name,
-                          .token = item.token,
-                          .value = item.value,
-                          .is_large = item.is_large,
-                          .attempts = item.attempts});
+        ready_tasks_.push_back({.queue = queue,
+                                .name = item.name,
+                                .token = item.token,
+                                .value = item.value,
+                                .is_large = item.is_large,
+                                .attempts = item.attempts});
         if (options_.run_max.count() > 0)
           run_deadlines_.push_back({task, BootClock::now() + clamp_timeout(options_.run_max)});
       } else {
-        remove_ready(task);
+        remove_ready_task(task);
         remove_run_deadline(task);
       }
     }
@@ -157,8 +157,8 @@ class Consumer::State final : public WorkingSession {
     return a.token == b.token && a.name == b.name && a.queue == b.queue;
   }
   // Needs the mutex. Returns whether the task was still waiting to be taken.
-  bool remove_ready(const Task& task) {
-    return std::erase_if(ready_, [&](const Task& each) { return is_same_task(each, task); }) > 0;
+  bool remove_ready_task(const Task& task) {
+    return std::erase_if(ready_tasks_, [&](const Task& each) { return is_same_task(each, task); }) > 0;
   }
   void remove_run_deadline(const Task& task) {
     const auto found =
@@ -170,9 +170,10 @@ class Consumer::State final : public WorkingSession {
     while (!run_deadlines_.empty() && run_deadlines_.front().at <= BootClock::now()) {
       const Task task = run_deadlines_.front().task;
       std::unique_lock lock(mutex_);
-      const bool was_taken = !remove_ready(task);
+      const bool was_taken = !remove_ready_task(task);
       lock.unlock();
-      end_task(task, was_taken ? failure_of(task, "it ran longer than run_max") : make_give_back_request(task), {});
+      end_task(task,
+               was_taken ? make_failure_request(task, "it ran longer than run_max") : make_give_back_request(task), {});
       if (options_.changed) options_.changed();
     }
     return run_deadlines_.empty() ? BootClock::time_point::max() : run_deadlines_.front().at;
@@ -214,7 +215,8 @@ class Consumer::State final : public WorkingSession {
 
   [[nodiscard]] size_t task_count_locked() const {
     size_t count = 0;
-    for (const auto& [queue, book] : items_by_queue_) count += book.owned().size() + (book.is_returning() ? 1 : 0);
+    for (const auto& [queue, book] : items_by_queue_)
+      count += book.owned().size() + (book.has_pending_returns() ? 1 : 0);
     return count;
   }
 
@@ -222,7 +224,7 @@ class Consumer::State final : public WorkingSession {
   ConsumerOptions options_;
   std::deque<TimeLimit> run_deadlines_;               // the earliest first
   std::map<std::string, OwnedItems> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
-  std::deque<Task> ready_;                            // guarded by the mutex
+  std::deque<Task> ready_tasks_;                      // guarded by the mutex
   bool is_stopped_ = false;                           // guarded by the mutex
 };
 
@@ -257,7 +259,7 @@ std::expected<void, Error> Consumer::done(const Task& task) {
 }
 std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
                                             std::optional<std::chrono::milliseconds> retry_after) {
-  v1::SessionRequest request = State::failure_of(task, error);
+  v1::SessionRequest request = State::make_failure_request(task, error);
   if (retry_after)
     request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(clamp_timeout(*retry_after).count()));
   return state_->end_task(task, std::move(request));

@@ -4,7 +4,7 @@ namespace conclave::client {
 
 void Observation::State::notify(const Leader& leader) {
   const std::lock_guard lock(mutex_);
-  if (!live_) return;
+  if (!is_live_) return;
   if (options_.candidates || leader.waiting == 0) return on_leader_(leader);
   // The candidates were requested by another observer, so strip them.
   Leader without = leader;
@@ -15,17 +15,17 @@ void Observation::State::notify(const Leader& leader) {
 
 void Observation::State::refuse(const Error& error) {
   const std::lock_guard lock(mutex_);
-  if (std::exchange(live_, false) && options_.on_error) options_.on_error(error);
+  if (std::exchange(is_live_, false) && options_.on_error) options_.on_error(error);
 }
 
 void Observation::State::end() {
   const std::lock_guard lock(mutex_);
-  live_ = false;
+  is_live_ = false;
 }
 
 bool Observation::State::is_live() {
   const std::lock_guard lock(mutex_);
-  return live_;
+  return is_live_;
 }
 
 bool ElectionObservers::add(const std::shared_ptr<Observation::State>& observer) {

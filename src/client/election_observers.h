@@ -44,7 +44,7 @@ class Observation::State {
   const std::function<void(const Leader&)> on_leader_;
   const ObserveOptions options_;
   std::recursive_mutex mutex_;
-  bool live_ = true;  // guarded by the mutex
+  bool is_live_ = true;  // guarded by the mutex
 };
 
 class ElectionObservers {

@@ -6,7 +6,7 @@
 namespace conclave::client {
 namespace {
 
-constexpr std::string_view kPath = "/conclave.v1.Groups/Watch";
+constexpr std::string_view kGroupWatchPath = "/conclave.v1.Groups/Watch";
 // This delay spares servers during an election, and is too short for users to notice.
 constexpr Duration kReopenDelay = std::chrono::milliseconds(50);
 
@@ -23,7 +23,7 @@ Member member_of(const v1::GroupMember& member) {
 void GroupWatch::State::begin() {
   io_->post([self = shared_from_this()](Io& io) {
     io.group_watches().insert(self);
-    self->endpoint_ = io.calls().preferred();
+    self->endpoint_index_ = io.calls().preferred_endpoint();
     self->open();
   });
 }
@@ -31,7 +31,7 @@ void GroupWatch::State::begin() {
 void GroupWatch::State::end() {
   {
     const std::lock_guard lock(mutex_);
-    live_ = false;
+    is_live_ = false;
   }
   io_->post([self = shared_from_this()](Io& io) {
     self->shut_down();
@@ -46,64 +46,65 @@ void GroupWatch::State::shut_down() {
 
 void GroupWatch::State::notify(const GroupChange& change) {
   const std::lock_guard lock(mutex_);
-  if (live_) on_change_(change);
+  if (is_live_) on_change_(change);
 }
 
 void GroupWatch::State::log_in() {
   call_.reset();
-  io_->calls().log_in(endpoint_, io_->request_timeout(),
+  io_->calls().log_in(endpoint_index_, io_->request_timeout(),
                       [self = shared_from_this()](const UnaryCaller::Answer& answer) {
                         if (!self->io_->group_watches().contains(self)) return;
                         if (is_wrong_password(answer.status)) return self->fail(answer.status);
-                        if (!answer.status.ok()) return self->open_later();
-                        self->endpoint_ = answer.endpoint;
+                        if (!answer.status.ok()) return self->schedule_reopen();
+                        self->endpoint_index_ = answer.endpoint;
                         self->open();
                       });
 }
 
 void GroupWatch::State::open() {
   if (io_->calls().needs_login()) return log_in();
-  token_ = io_->calls().token();
+  auth_token_ = io_->calls().token();
   partial_view_.reset();
-  call_ = io_->calls().channel(endpoint_).open(
-      kPath, {.on_message = [this](ByteView message) { on_message(message); },
-              .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
+  call_ = io_->calls()
+              .channel(endpoint_index_)
+              .open(kGroupWatchPath, {.on_message = [this](ByteView message) { on_message(message); },
+                                      .on_finished = [this](const net::GrpcStatus& status) { on_finished(status); }});
   v1::WatchGroup request;
   request.set_group(group_);
   request.set_number(view_number_);
   call_->send(request.SerializeAsString());
 }
 
-void GroupWatch::State::open_later() {
+void GroupWatch::State::schedule_reopen() {
   if (reopen_timer_ != 0) return;
   reopen_timer_ = io_->loop().call_at(io_->loop().now() + kReopenDelay, [this] {
     reopen_timer_ = 0;
-    endpoint_ = (endpoint_ + 1) % io_->calls().endpoints();
+    endpoint_index_ = (endpoint_index_ + 1) % io_->calls().endpoints();
     open();
   });
 }
 
 void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
-  if (io_->calls().may_login_help(status, token_) && !std::exchange(was_refused_, true)) {
-    io_->calls().forget_token(token_);
-    return open_later();
+  if (io_->calls().may_login_help(status, auth_token_) && !std::exchange(was_access_refused_, true)) {
+    io_->calls().forget_token(auth_token_);
+    return schedule_reopen();
   }
   if (status.code != net::grpc_code::kInvalidArgument && status.code != net::grpc_code::kUnimplemented &&
       !is_access_refusal(status))
-    return open_later();
+    return schedule_reopen();
   fail(status);
 }
 
 void GroupWatch::State::fail(const net::GrpcStatus& status) {
   const std::lock_guard lock(mutex_);
-  if (live_ && options_.on_error) options_.on_error({ErrorKind::kRejected, reason_of(status), status.message});
+  if (is_live_ && options_.on_error) options_.on_error({ErrorKind::kRejected, reason_of(status), status.message});
 }
 
 void GroupWatch::State::on_message(ByteView message) {
   v1::GroupChange change;
   if (reopen_timer_ != 0 || !change.ParseFromArray(message.data(), static_cast<int>(message.size())))
-    return open_later();
-  was_refused_ = false;
+    return schedule_reopen();
+  was_access_refused_ = false;
   if (change.whole()) partial_view_.emplace(GroupChange{.whole = true});
   GroupChange told;
   GroupChange& into = partial_view_ ? *partial_view_ : told;
@@ -175,7 +176,7 @@ std::expected<GroupView, Error> Gathering::wait_for_goal(const WaitOptions& opti
 
 std::expected<void, Error> Gathering::wait(const WaitOptions& options,
                                            const std::function<bool(const MemberHistory& seen)>& is_enough) {
-  if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
+  if (io_->is_own_thread()) return std::unexpected(Io::client_thread_error());
   std::unique_lock lock(state_->mutex);
   bool is_there = false;
   const auto is_over = [&] {

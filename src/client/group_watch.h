@@ -37,7 +37,7 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   void shut_down();
 
  private:
-  void open_later();
+  void schedule_reopen();
   void log_in();
   void fail(const net::GrpcStatus& status);
   void on_message(ByteView message);
@@ -49,14 +49,14 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   const ChangeCallback on_change_;
   const WatchGroupOptions options_;
   std::recursive_mutex mutex_;
-  bool live_ = true;  // guarded by the mutex
+  bool is_live_ = true;  // guarded by the mutex
 
-  size_t endpoint_ = 0;
+  size_t endpoint_index_ = 0;
   int64_t view_number_ = 0;
   std::optional<GroupChange> partial_view_;  // a full member list whose remaining parts are still to come
   std::unique_ptr<net::ClientCall> call_;
-  std::string token_;         // the authentication token of the current stream
-  bool was_refused_ = false;  // Access was refused since the last message.
+  std::string auth_token_;           // the authentication token of the current stream
+  bool was_access_refused_ = false;  // Access was refused since the last message.
   net::TimerId reopen_timer_ = 0;
 };
 

@@ -39,15 +39,15 @@ std::expected<void, Error> HeldState::wait_held(std::chrono::milliseconds at_mos
     std::unique_lock lock(view_->mutex);
     view_->changed.wait_for(lock, clamp_timeout(at_most), [this] { return is_over() || is_held(); });
   }
-  if (is_over()) return std::unexpected(loss());
+  if (is_over()) return std::unexpected(loss_error());
   if (is_held()) return {};
   return std::unexpected(
       Error{ErrorKind::kNotApplied, reason::kInJeopardy, "the session was not renewed in time and may have expired"});
 }
 
-Error HeldState::loss() const {
+Error HeldState::loss_error() const {
   const std::lock_guard lock(mutex_);
-  if (lost_) return loss_error_;
+  if (was_lost_) return loss_error_;
   return {ErrorKind::kLost, reason::kReleased, "it was released"};
 }
 
@@ -56,7 +56,7 @@ void HeldState::run(std::move_only_function<void(std::stop_token)> body) {
   ASSERT(!body_thread_.joinable());
   is_body_running_ = true;
   body_thread_ = std::thread([self = shared_from_this(), body = std::move(body)]() mutable noexcept {
-    body(self->stop_.get_token());
+    body(self->stop_source_.get_token());
     bool release = false;
     {
       const std::lock_guard ending(self->mutex_);
@@ -69,8 +69,8 @@ void HeldState::run(std::move_only_function<void(std::stop_token)> body) {
 
 bool HeldState::add_holder() {
   const std::lock_guard lock(mutex_);
-  if (lost_ || ending_) return false;
-  ++holders_;
+  if (was_lost_ || is_ending_) return false;
+  ++holder_count_;
   return true;
 }
 
@@ -90,18 +90,18 @@ HeldEnd HeldState::end() {
   const bool may_wait = !io_->is_own_thread();
   {
     std::unique_lock lock(mutex_);
-    if (holders_ > 1) {
-      --holders_;
-      return lost_ ? outcome_after_loss() : HeldEnd::kReleased;
+    if (holder_count_ > 1) {
+      --holder_count_;
+      return was_lost_ ? outcome_after_loss() : HeldEnd::kReleased;
     }
-    if (ending_) {
-      if (may_wait) ended_.wait(lock, [this] { return result_.has_value(); });
-      return result_.value_or(HeldEnd::kUnknown);
+    if (is_ending_) {
+      if (may_wait) result_ready_.wait(lock, [this] { return end_result_.has_value(); });
+      return end_result_.value_or(HeldEnd::kUnknown);
     }
-    ending_ = true;
+    is_ending_ = true;
   }
   has_ended_.store(true, std::memory_order_release);
-  stop_.request_stop();
+  stop_source_.request_stop();
 
   HeldEnd result = HeldEnd::kUnknown;
   if (may_wait) {
@@ -120,38 +120,38 @@ HeldEnd HeldState::end() {
   }
 
   const std::lock_guard lock(mutex_);
-  result_ = lost_ ? outcome_after_loss() : result;
-  ended_.notify_all();
-  return *result_;
+  end_result_ = was_lost_ ? outcome_after_loss() : result;
+  result_ready_.notify_all();
+  return *end_result_;
 }
 
-void HeldState::release(ReleaseCallback given) {
-  io_->post([self = shared_from_this(), given = std::move(given)](Io&) mutable {
-    self->release_on_client_thread(std::move(given));
+void HeldState::release(ReleaseCallback on_released) {
+  io_->post([self = shared_from_this(), on_released = std::move(on_released)](Io&) mutable {
+    self->release_on_client_thread(std::move(on_released));
   });
 }
 
-void HeldState::release_on_client_thread(ReleaseCallback given) {
+void HeldState::release_on_client_thread(ReleaseCallback on_released) {
   // Each name is released separately, and this combines the outcomes.
   struct PendingRelease {
     size_t left = 0;
     HeldEnd end = HeldEnd::kReleased;
-    ReleaseCallback given;
+    ReleaseCallback on_released;
     net::TimerId timer = 0;
   };
   const auto releasing = std::make_shared<PendingRelease>();
-  releasing->given = std::move(given);
+  releasing->on_released = std::move(on_released);
   SessionManager& sessions = io_->sessions();
   std::vector<HeldClaim> held;
   for (const HeldClaim& claim : claims_) {
     if (sessions.holds(session_, claim)) held.push_back(claim);
   }
   if (held.size() < claims_.size()) releasing->end = HeldEnd::kAlreadyLost;
-  if (held.empty()) return std::exchange(releasing->given, nullptr)(releasing->end);
+  if (held.empty()) return std::exchange(releasing->on_released, nullptr)(releasing->end);
   releasing->left = held.size();
   net::Loop& loop = io_->loop();
   releasing->timer = loop.call_at(loop.now() + clamp_timeout(options_.release_timeout), [releasing] {
-    if (releasing->given) std::exchange(releasing->given, nullptr)(HeldEnd::kUnknown);
+    if (releasing->on_released) std::exchange(releasing->on_released, nullptr)(HeldEnd::kUnknown);
   });
   for (const HeldClaim& claim : held) {
     sessions.release(session_, options_.kind, claim, [releasing, &loop](OperationEnded&& ended) {
@@ -163,7 +163,7 @@ void HeldState::release_on_client_thread(ReleaseCallback given) {
       }
       if (--releasing->left > 0) return;
       loop.cancel(releasing->timer);
-      if (releasing->given) std::exchange(releasing->given, nullptr)(releasing->end);
+      if (releasing->on_released) std::exchange(releasing->on_released, nullptr)(releasing->end);
     });
   }
 }
@@ -172,8 +172,8 @@ void HeldState::lose(EndCause how, std::string reason, std::string message) {
   {
     const std::lock_guard lock(mutex_);
     // If a release is in progress, its outcome takes precedence.
-    if (lost_ || ending_) return;
-    lost_ = true;
+    if (was_lost_ || is_ending_) return;
+    was_lost_ = true;
     end_cause_ = how;
     loss_error_ = {ErrorKind::kLost, std::move(reason), std::move(message)};
   }
@@ -182,11 +182,11 @@ void HeldState::lose(EndCause how, std::string reason, std::string message) {
     const std::lock_guard lock(view_->mutex);
     view_->changed.notify_all();
   }
-  stop_.request_stop();
+  stop_source_.request_stop();
 }
 
 void HeldState::on_jeopardy() {
-  if (options_.stop_in_jeopardy) stop_.request_stop();
+  if (options_.stop_in_jeopardy) stop_source_.request_stop();
 }
 
 }  // namespace conclave::client

@@ -40,13 +40,13 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   [[nodiscard]] int64_t session() const { return session_; }
   [[nodiscard]] SessionView& view() const { return *view_; }
   [[nodiscard]] Io& io() const { return *io_; }
-  [[nodiscard]] std::stop_token stop_token() const { return stop_.get_token(); }
+  [[nodiscard]] std::stop_token stop_token() const { return stop_source_.get_token(); }
 
   [[nodiscard]] bool is_held() const;
   [[nodiscard]] bool is_over() const { return has_ended_.load(std::memory_order_acquire); }
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
   // Returns the error that explains why the claims are no longer held.
-  [[nodiscard]] Error loss() const;
+  [[nodiscard]] Error loss_error() const;
 
   void run(std::move_only_function<void(std::stop_token)> body);
   // Requests a stop, waits for the body of run(), releases the claims and waits for the outcome. A reentrant lock is
@@ -70,27 +70,27 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
  private:
   using ReleaseCallback = std::move_only_function<void(HeldEnd)>;
   [[nodiscard]] HeldEnd outcome_after_loss() const;
-  void release(ReleaseCallback given);
-  void release_on_client_thread(ReleaseCallback given);
+  void release(ReleaseCallback on_released);
+  void release_on_client_thread(ReleaseCallback on_released);
 
   const std::shared_ptr<Io> io_;
   const int64_t session_;
   const std::shared_ptr<SessionView> view_;
   const std::vector<HeldClaim> claims_;
   const Options options_;
-  std::stop_source stop_;
+  std::stop_source stop_source_;
 
   std::atomic<bool> has_ended_{false};
   std::atomic<bool> transfer_pending_{false};
 
   mutable std::mutex mutex_;
-  size_t holders_ = 1;                    // the number of reentrant holders; guarded by mutex_
-  bool lost_ = false;                     // ended by lose() rather than end(); guarded by mutex_
+  size_t holder_count_ = 1;               // the number of reentrant holders; guarded by mutex_
+  bool was_lost_ = false;                 // ended by lose() rather than end(); guarded by mutex_
   EndCause end_cause_ = EndCause::kLost;  // guarded by the mutex
   Error loss_error_;                      // guarded by the mutex
-  bool ending_ = false;                   // guarded by the mutex
-  std::optional<HeldEnd> result_;         // guarded by the mutex
-  std::condition_variable ended_;         // signalled when result_ is set
+  bool is_ending_ = false;                // guarded by the mutex
+  std::optional<HeldEnd> end_result_;     // guarded by the mutex
+  std::condition_variable result_ready_;  // signalled when end_result_ is set
   // The thread of run(), guarded by mutex_. The client's thread must not block, so it leaves the release to a body that
   // is still running.
   std::thread body_thread_;

@@ -12,11 +12,11 @@ namespace conclave::client {
 
 Io::Io(const std::vector<net::Endpoint>& endpoints, Duration request_timeout, uint64_t seed)
     : request_timeout_(request_timeout),
-      calls_(loop_, endpoints),
-      sessions_(loop_, calls_, endpoints, seed),
+      unary_caller_(loop_, endpoints),
+      sessions_(loop_, unary_caller_, endpoints, seed),
       // The alarm only needs to wake the loop, because turn_end() handles all deadlines.
       alarm_(loop_, [] {}) {
-  loop_.add_turn_end([this](Instant now) { turn_end(now); });
+  loop_.add_turn_end_callback([this](Instant now) { turn_end(now); });
   loop_.set_deadline([this] { return sessions_.next_deadline(); });
 }
 
@@ -45,22 +45,22 @@ void Io::turn_end(Instant now) {
 
 void Io::post(std::move_only_function<void(Io&)> work) {
   const std::lock_guard lock(mutex_);
-  if (closed_) return;
+  if (is_closed_) return;
   loop_.post([this, work = std::move(work)]() mutable { work(*this); });
 }
 
-Error Io::on_client_thread() {
+Error Io::client_thread_error() {
   return {ErrorKind::kRejected, reason::kOnClientThread, "a blocking function was called on the client's own thread"};
 }
 
 void Io::close() {
   {
     const std::lock_guard lock(mutex_);
-    if (std::exchange(closed_, true)) return;
+    if (std::exchange(is_closed_, true)) return;
     loop_.post([this] {
       for (const auto& watch : std::exchange(group_watches_, {})) watch->shut_down();
       sessions_.shut_down();
-      calls_.shut_down();
+      unary_caller_.shut_down();
       loop_.stop();
     });
   }

@@ -36,13 +36,13 @@ class Io : public std::enable_shared_from_this<Io> {
   // error there.
   template <class T, class Work>
   [[nodiscard]] std::expected<T, Error> post_and_wait(Work work) {
-    if (is_own_thread()) return std::unexpected(on_client_thread());
+    if (is_own_thread()) return std::unexpected(client_thread_error());
     Promise<T> promise;
     auto answer = promise.get_future();
     post([work = std::move(work), promise = std::move(promise)](Io& io) mutable { work(io, std::move(promise)); });
     return answer.wait();
   }
-  [[nodiscard]] static Error on_client_thread();
+  [[nodiscard]] static Error client_thread_error();
 
   // Fails all pending work and stops the thread. It waits for the thread, unless it is called on that thread.
   void close();
@@ -50,7 +50,7 @@ class Io : public std::enable_shared_from_this<Io> {
   // ---- Only on the client's thread ----
   [[nodiscard]] net::Loop& loop() { return loop_; }
   [[nodiscard]] SessionManager& sessions() { return sessions_; }
-  [[nodiscard]] UnaryCaller& calls() { return calls_; }
+  [[nodiscard]] UnaryCaller& calls() { return unary_caller_; }
   // Returns the active watches, which are stopped when the client closes.
   [[nodiscard]] std::set<std::shared_ptr<GroupWatch::State>>& group_watches() { return group_watches_; }
 
@@ -61,12 +61,12 @@ class Io : public std::enable_shared_from_this<Io> {
   const Duration request_timeout_;
   env::PosixClock clock_;
   net::Loop loop_{clock_};
-  UnaryCaller calls_;
+  UnaryCaller unary_caller_;
   SessionManager sessions_;
   std::set<std::shared_ptr<GroupWatch::State>> group_watches_;
   net::Alarm alarm_;
   std::mutex mutex_;
-  bool closed_ = false;  // guarded by the mutex
+  bool is_closed_ = false;  // guarded by the mutex
   std::thread thread_;
   std::thread::id thread_id_;  // set before the object is shared
 };

@@ -7,12 +7,12 @@
 namespace conclave::client {
 
 void ObservedElections::observe(const std::string& name, bool candidates) {
-  Subscription& seen = observed_[name];
+  Subscription& seen = subscriptions_[name];
   seen.wants_candidates = candidates;
-  if (!session_.attached) return;
+  if (!session_status_.attached) return;
   seen.awaits_first_response = true;
   v1::SessionRequest request;
-  request.set_session(session_.id);
+  request.set_session(session_status_.id);
   request.mutable_observe()->set_name(name);
   request.mutable_observe()->set_token(seen.token);
   request.mutable_observe()->set_mod_revision(seen.revision);
@@ -21,20 +21,20 @@ void ObservedElections::observe(const std::string& name, bool candidates) {
 }
 
 void ObservedElections::stop_observing(const std::string& name) {
-  if (observed_.erase(name) == 0 || !session_.attached) return;
+  if (subscriptions_.erase(name) == 0 || !session_status_.attached) return;
   v1::SessionRequest request;
-  request.set_session(session_.id);
+  request.set_session(session_status_.id);
   request.mutable_stop_observing()->set_name(name);
   outbox_.requests.push_back(std::move(request));
 }
 
 void ObservedElections::resubscribe() {
-  for (const auto& [name, seen] : observed_) observe(name, seen.wants_candidates);
+  for (const auto& [name, seen] : subscriptions_) observe(name, seen.wants_candidates);
 }
 
 void ObservedElections::on_leadership(const v1::Leadership& leadership) {
-  const auto observed = observed_.find(leadership.name());
-  if (observed == observed_.end()) return;
+  const auto observed = subscriptions_.find(leadership.name());
+  if (observed == subscriptions_.end()) return;
   Subscription& seen = observed->second;
   // Drop notifications that belong to an earlier, cancelled subscription.
   if (seen.awaits_first_response && !leadership.first()) {

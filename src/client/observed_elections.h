@@ -12,7 +12,7 @@ namespace conclave::client {
 
 class ObservedElections {
  public:
-  ObservedElections(const SessionStatus& session, SessionOutbox& outbox) : session_(session), outbox_(outbox) {}
+  ObservedElections(const SessionStatus& session, SessionOutbox& outbox) : session_status_(session), outbox_(outbox) {}
 
   void observe(const std::string& name, bool candidates);
   void stop_observing(const std::string& name);
@@ -27,9 +27,9 @@ class ObservedElections {
     bool wants_candidates = false;
   };
 
-  const SessionStatus& session_;
+  const SessionStatus& session_status_;
   SessionOutbox& outbox_;
-  std::map<std::string, Subscription> observed_;
+  std::map<std::string, Subscription> subscriptions_;
 };
 
 }  // namespace conclave::client

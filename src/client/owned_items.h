@@ -25,7 +25,7 @@ class OwnedItems {
   struct Change {
     enum class Kind : uint8_t {
       kAssigned,
-      kWanted,  // The item is recalled: the worker should stop and give it back.
+      kRecalled,  // The item is recalled: the worker should stop and give it back.
       kLost,
     };
     Kind kind = Kind::kAssigned;
@@ -37,20 +37,20 @@ class OwnedItems {
 
   // Returns the item's token, or zero if it is not owned.
   [[nodiscard]] int64_t token_of(const std::string& item) const;
-  [[nodiscard]] const std::map<std::string, PoolItem>& owned() const { return owned_; }
-  [[nodiscard]] bool is_wanted(const std::string& item) const { return recalled_.contains(item); }
+  [[nodiscard]] const std::map<std::string, PoolItem>& owned() const { return owned_items_; }
+  [[nodiscard]] bool is_recalled(const std::string& item) const { return recalled_items_.contains(item); }
   // Marks the item as given back. Until end_return(), stale assignments with this token are ignored.
   void begin_return(const std::string& item, int64_t token);
-  [[nodiscard]] bool is_returning() const { return !returned_.empty(); }
-  void end_return(const std::string& item, int64_t token) { returned_.erase({item, token}); }
+  [[nodiscard]] bool has_pending_returns() const { return !pending_returns_.empty(); }
+  void end_return(const std::string& item, int64_t token) { pending_returns_.erase({item, token}); }
 
  private:
   void add(const v1::OwnedItem& assignment, std::vector<Change>& out);
   void lose(const std::string& item, std::vector<Change>& out);
 
-  std::map<std::string, PoolItem> owned_;
-  std::set<std::string> recalled_;  // the owned items that are being recalled
-  std::set<std::pair<std::string, int64_t>> returned_;
+  std::map<std::string, PoolItem> owned_items_;
+  std::set<std::string> recalled_items_;  // the owned items that are being recalled
+  std::set<std::pair<std::string, int64_t>> pending_returns_;
   std::set<std::string> items_in_full_list_;  // the items seen so far in a full list that has several parts
 };
 

@@ -65,7 +65,7 @@ class PendingClaim : public std::enable_shared_from_this<PendingClaim> {
     const auto held = std::make_shared<HeldState>(io_, session_, view_, std::move(ended.claims), std::move(options_));
     if (!io_->sessions().hold(held)) {
       held->lose(HeldState::EndCause::kLost, reason::kDeleted, "the claim was lost as it was granted");
-      return answer(std::unexpected(held->loss()));
+      return answer(std::unexpected(held->loss_error()));
     }
     answer(held);
   }

@@ -13,7 +13,7 @@
 namespace conclave::client {
 namespace {
 
-constexpr std::chrono::milliseconds kPutTtl{10'000};
+constexpr std::chrono::milliseconds kEnqueueSessionTtl{10'000};
 
 TaskDescription description_of(const v1::TaskDescription& task) {
   return {.name = task.task(),
@@ -44,7 +44,7 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
 std::expected<void, Error> Client::put_task(const std::string& queue, const std::string& task, const std::string& value,
                                             std::chrono::milliseconds delay) {
   const auto session =
-      open_session({.ttl = kPutTtl, .description = fmt::format("puts {}/{}", queue, task).substr(0, 256)});
+      open_session({.ttl = kEnqueueSessionTtl, .description = fmt::format("puts {}/{}", queue, task).substr(0, 256)});
   if (!session) return std::unexpected(session.error());
   v1::SessionRequest request;
   v1::Enqueue& enqueue = *request.mutable_enqueue();

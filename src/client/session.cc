@@ -125,7 +125,7 @@ std::expected<void, Error> Session::close() {
 
 std::expected<Hold, Error> Session::wait_lock(std::vector<std::string> names, bool try_once, LockOptions options) {
   if (names.empty()) return std::unexpected(missing_name_error());
-  if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
+  if (handle_->io->is_own_thread()) return std::unexpected(Io::client_thread_error());
   Promise<std::shared_ptr<HeldState>> promise;
   auto answer = promise.get_future();
   acquire(*handle_, std::move(names), try_once, std::move(options), adapt_callback(std::move(promise)));
@@ -169,7 +169,7 @@ std::expected<HeldEnd, Error> Session::with_lock(std::string name, LockOptions o
 // ---- Elections ----
 
 std::expected<Term, Error> Session::campaign(std::string name, std::string value, CampaignOptions options) {
-  if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
+  if (handle_->io->is_own_thread()) return std::unexpected(Io::client_thread_error());
   Promise<std::shared_ptr<HeldState>> promise;
   auto answer = promise.get_future();
   client::campaign(*handle_, std::move(name), std::move(value), std::move(options), adapt_callback(std::move(promise)));
@@ -196,7 +196,7 @@ Observation Session::observe(std::string name, std::function<void(const Leader& 
 
 std::expected<Membership, Error> Session::join(std::string group, std::string member, std::string value,
                                                JoinOptions options) {
-  if (handle_->io->is_own_thread()) return std::unexpected(Io::on_client_thread());
+  if (handle_->io->is_own_thread()) return std::unexpected(Io::client_thread_error());
   Promise<std::shared_ptr<HeldState>> promise;
   auto answer = promise.get_future();
   client::join(*handle_, group, member, std::move(value), std::move(options), adapt_callback(std::move(promise)));

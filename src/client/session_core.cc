@@ -61,7 +61,7 @@ class SessionCore::Impl {
  public:
   Impl(SessionCoreOptions options, Instant) : options_(std::move(options)) {
     ASSERT(options_.id > 0);
-    session_.id = options_.id;
+    status_.id = options_.id;
     ASSERT(options_.ttl > Duration());
   }
 
@@ -72,17 +72,17 @@ class SessionCore::Impl {
   void on_keep_alive_sent(Instant now) { keep_alive_at_ = now + options_.ttl / 3; }
   void on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept);
   void close(Instant now);
-  [[nodiscard]] bool wants_stream() const { return !session_.has_ended() || closing_; }
+  [[nodiscard]] bool wants_stream() const { return !status_.has_ended() || awaits_close_confirmation_; }
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
 
   const SessionCoreOptions options_;
-  SessionStatus session_;
+  SessionStatus status_;
   Instant safe_until_ = Instant::min();
   v1::Place place_;
   SessionOutbox outbox_;
-  SessionOperations operations_{session_, outbox_};
-  ObservedElections elections_{session_, outbox_};
+  SessionOperations operations_{status_, outbox_};
+  ObservedElections elections_{status_, outbox_};
 
  private:
   void attach(Instant now);
@@ -96,10 +96,10 @@ class SessionCore::Impl {
   void on_ended(const v1::SessionEnded& ended);
   void on_error(Instant now, uint64_t sequence, const v1::Error& error);
 
-  bool connected_ = false;
-  bool opened_ = false;
+  bool is_connected_ = false;
+  bool was_opened_ = false;
   bool attach_sent_ = false;  // An open or attach request was sent on this stream.
-  bool closing_ = false;
+  bool awaits_close_confirmation_ = false;
   uint64_t open_attempts_ = 0;
   Instant open_sent_at_{};  // when the latest open request was sent
   Instant attach_retry_at_ = kNever;
@@ -108,16 +108,16 @@ class SessionCore::Impl {
 };
 
 void SessionCore::Impl::on_connected(Instant now) {
-  connected_ = true;
+  is_connected_ = true;
   attach_sent_ = false;
-  session_.attached = false;
+  status_.attached = false;
   attach_retry_at_ = kNever;
   if (wants_stream()) attach(now);
 }
 
 void SessionCore::Impl::on_disconnected() {
-  connected_ = false;
-  session_.attached = false;
+  is_connected_ = false;
+  status_.attached = false;
   outbox_.requests.clear();
   operations_.on_disconnected();
 }
@@ -125,13 +125,13 @@ void SessionCore::Impl::on_disconnected() {
 void SessionCore::Impl::attach(Instant now) {
   attach_sent_ = true;
   v1::SessionRequest request;
-  request.set_session(session_.id);
-  if (!opened_) {
-    if (open_attempts_++ > 0) session_.id = session_id_for_attempt(options_.id, open_attempts_);
+  request.set_session(status_.id);
+  if (!was_opened_) {
+    if (open_attempts_++ > 0) status_.id = session_id_for_attempt(options_.id, open_attempts_);
     open_sent_at_ = now;
-    request.set_session(session_.id);
+    request.set_session(status_.id);
     v1::OpenSession& open = *request.mutable_open();
-    open.set_session(session_.id);
+    open.set_session(status_.id);
     open.set_secret(options_.secret);
     open.set_ttl_ms(to_milliseconds(options_.ttl));
     open.set_description(options_.description);
@@ -146,11 +146,11 @@ void SessionCore::Impl::attach(Instant now) {
 }
 
 Instant SessionCore::Impl::keep_alive_at() const {
-  return session_.attached && !session_.has_ended() ? keep_alive_at_ : kNever;
+  return status_.attached && !status_.has_ended() ? keep_alive_at_ : kNever;
 }
 
 void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliveResult kept) {
-  if (session_.has_ended()) return;
+  if (status_.has_ended()) return;
   switch (kept) {
     case KeepAliveResult::kRenewed:
       extend_deadline(now, sent);
@@ -168,31 +168,31 @@ void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliv
 // The TTL counts from when the keep-alive was sent, because the server cannot have renewed the session any earlier.
 void SessionCore::Impl::extend_deadline(Instant now, Instant sent) {
   safe_until_ = std::max(safe_until_, sent + options_.ttl);
-  if (now < safe_until_ && session_.state != SessionState::kSafe) set_state(SessionState::kSafe, {});
+  if (now < safe_until_ && status_.state != SessionState::kSafe) set_state(SessionState::kSafe, {});
 }
 
 void SessionCore::Impl::set_state(SessionState state, std::string reason) {
-  if (session_.state == state) return;
-  session_.state = state;
+  if (status_.state == state) return;
+  status_.state = state;
   outbox_.events.emplace_back(StateChanged{.state = state, .reason = std::move(reason)});
 }
 
 void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& response) {
-  if (!connected_ || response.session() != session_.id) return;
+  if (!is_connected_ || response.session() != status_.id) return;
   if (response.place().index() > place_.index()) place_.set_index(response.place().index());
   if (response.place().revision() > place_.revision()) place_.set_revision(response.place().revision());
-  if (closing_) {
+  if (awaits_close_confirmation_) {
     if (response.what_case() == v1::SessionResponse::kClosed ||
         (response.what_case() == v1::SessionResponse::kEnded && !is_move_request(response)) ||
         response.error().reason() == reason::kSessionExpired || response.error().reason() == reason::kWrongSecret ||
         response.error().reason() == reason::kTakenOver || response.error().reason() == reason::kPlaceUnknown) {
-      closing_ = false;
+      awaits_close_confirmation_ = false;
     } else if (response.what_case() == v1::SessionResponse::kOpened ||
                response.what_case() == v1::SessionResponse::kAttached) {
-      opened_ = true;
-      session_.attached = true;
+      was_opened_ = true;
+      status_.attached = true;
       v1::SessionRequest request;
-      request.set_session(session_.id);
+      request.set_session(status_.id);
       request.mutable_close();
       outbox_.requests.push_back(std::move(request));
     } else if (response.has_error() && response.sequence() == 0) {
@@ -200,29 +200,29 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
     }
     return;
   }
-  if (session_.has_ended()) return;
+  if (status_.has_ended()) return;
   if (response.has_error()) {
     on_error(now, response.sequence(), response.error());
     return;
   }
-  using What = v1::SessionResponse::WhatCase;
+  using ResponseKind = v1::SessionResponse::WhatCase;
   switch (response.what_case()) {
-    case What::kOpened:
+    case ResponseKind::kOpened:
       on_opened(now);
       return;
-    case What::kAttached:
+    case ResponseKind::kAttached:
       on_attached(now, response.attached());
       return;
-    case What::kClosed:
+    case ResponseKind::kClosed:
       expire(reason::kClosed);
       return;
-    case What::kEnded:
+    case ResponseKind::kEnded:
       on_ended(response.ended());
       return;
-    case What::kItems:
+    case ResponseKind::kItems:
       outbox_.events.emplace_back(ItemsUpdated{.items = response.items()});
       return;
-    case What::kLeadership:
+    case ResponseKind::kLeadership:
       elections_.on_leadership(response.leadership());
       return;
     default:
@@ -232,20 +232,20 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
 }
 
 void SessionCore::Impl::on_opened(Instant now) {
-  opened_ = true;
-  session_.attached = true;
+  was_opened_ = true;
+  status_.attached = true;
   keep_alive_at_ = open_sent_at_ + options_.ttl / 3;
   extend_deadline(now, open_sent_at_);
   // The response took longer than the TTL, so only a keep-alive can show whether the session is alive.
-  if (session_.state == SessionState::kOpening)
+  if (status_.state == SessionState::kOpening)
     set_state(SessionState::kJeopardy, "the response to the open request arrived after the TTL");
   elections_.resubscribe();
   operations_.flush(now);
 }
 
 void SessionCore::Impl::on_attached(Instant now, const v1::SessionAttached& attached) {
-  opened_ = true;
-  session_.attached = true;
+  was_opened_ = true;
+  status_.attached = true;
   keep_alive_at_ = now;
   operations_.reconcile(now, attached);
   elections_.resubscribe();
@@ -257,7 +257,7 @@ void SessionCore::Impl::on_ended(const v1::SessionEnded& ended) {
     case v1::SessionEnded::MOVED:
       REACHED(client_session_moved);
       // Send nothing more on this stream. Its owner is about to close it.
-      session_.attached = false;
+      status_.attached = false;
       return;
     case v1::SessionEnded::TAKEN_OVER:
       expire(reason::kTakenOver);
@@ -271,10 +271,10 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
   const std::string& reason = error.reason();
   if (sequence == 0) {
     if (is_transient(reason) || reason == reason::kUnknownOutcome) {
-      if (!session_.attached) attach_retry_at_ = now + kSessionRetryDelay;
+      if (!status_.attached) attach_retry_at_ = now + kSessionRetryDelay;
     } else if (reason == reason::kNotAttached) {
       // Ignore this error. The request that caused it is repeated after the next attach.
-    } else if (!session_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
+    } else if (!status_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
       expire(reason);
     }
     return;
@@ -285,31 +285,31 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
   }
   const bool must_reattach = operations_.on_error(now, sequence, error);
   // Attaching raises the incarnation, so a copy of the request that is still in flight can no longer take effect.
-  if (must_reattach && session_.attached) {
-    session_.attached = false;
+  if (must_reattach && status_.attached) {
+    status_.attached = false;
     attach(now);
   }
 }
 
 void SessionCore::Impl::close(Instant) {
-  if (session_.has_ended()) return;
-  const bool was_asked = opened_ || attach_sent_;
+  if (status_.has_ended()) return;
+  const bool was_asked = was_opened_ || attach_sent_;
   set_state(SessionState::kClosed, {});
   expire({});
   if (!was_asked) return;
-  closing_ = true;
-  if (!session_.attached) return;
+  awaits_close_confirmation_ = true;
+  if (!status_.attached) return;
   v1::SessionRequest request;
-  request.set_session(session_.id);
+  request.set_session(status_.id);
   request.mutable_close();
   outbox_.requests.push_back(std::move(request));
 }
 
 void SessionCore::Impl::expire(std::string reason, bool is_applied) {
   const bool proven = is_applied && reason == reason::kSessionExpired;
-  const std::string why = session_.state == SessionState::kClosed ? reason::kClosed : reason;
-  if (session_.state != SessionState::kClosed) {
-    if (session_.has_ended()) return;
+  const std::string why = status_.state == SessionState::kClosed ? reason::kClosed : reason;
+  if (status_.state != SessionState::kClosed) {
+    if (status_.has_ended()) return;
     set_state(SessionState::kExpired, std::move(reason));
   }
   operations_.end_all(why, proven);
@@ -318,13 +318,13 @@ void SessionCore::Impl::expire(std::string reason, bool is_applied) {
 void SessionCore::Impl::tick(Instant now) {
   if (attach_retry_at_ <= now) {
     attach_retry_at_ = kNever;
-    if (connected_ && !session_.attached && wants_stream()) {
+    if (is_connected_ && !status_.attached && wants_stream()) {
       attach(now);
     }
   }
-  if (session_.has_ended()) return;
-  if (session_.state == SessionState::kSafe && now >= safe_until_) set_state(SessionState::kJeopardy, {});
-  if (session_.state == SessionState::kJeopardy && now >= safe_until_ + options_.jeopardy_max) {
+  if (status_.has_ended()) return;
+  if (status_.state == SessionState::kSafe && now >= safe_until_) set_state(SessionState::kJeopardy, {});
+  if (status_.state == SessionState::kJeopardy && now >= safe_until_ + options_.jeopardy_max) {
     REACHED(client_jeopardy_too_long);
     expire(reason::kJeopardy);
     return;
@@ -333,10 +333,10 @@ void SessionCore::Impl::tick(Instant now) {
 }
 
 Instant SessionCore::Impl::next_deadline() const {
-  if (session_.has_ended()) return closing_ ? attach_retry_at_ : kNever;
+  if (status_.has_ended()) return awaits_close_confirmation_ ? attach_retry_at_ : kNever;
   Instant next = attach_retry_at_;
-  if (session_.state == SessionState::kSafe) next = std::min(next, safe_until_);
-  if (session_.state == SessionState::kJeopardy) next = std::min(next, safe_until_ + options_.jeopardy_max);
+  if (status_.state == SessionState::kSafe) next = std::min(next, safe_until_);
+  if (status_.state == SessionState::kJeopardy) next = std::min(next, safe_until_ + options_.jeopardy_max);
   return std::min(next, operations_.next_deadline());
 }
 
@@ -471,7 +471,7 @@ void SessionCore::close(Instant now) {
   impl_->close(now);
 }
 SessionState SessionCore::state() const {
-  return impl_->session_.state;
+  return impl_->status_.state;
 }
 Instant SessionCore::safe_until() const {
   return impl_->safe_until_;
@@ -483,7 +483,7 @@ const SessionCoreOptions& SessionCore::options() const {
   return impl_->options_;
 }
 int64_t SessionCore::id() const {
-  return impl_->session_.id;
+  return impl_->status_.id;
 }
 v1::Place SessionCore::place() const {
   return impl_->place_;

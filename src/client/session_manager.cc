@@ -21,7 +21,7 @@ constexpr size_t kOperationsMax = 4096;
 // Keep-alives that are due within this time are sent early, in the same message.
 constexpr Duration kKeepAliveSlack = 20ms;
 // How often a congested stream is checked for room.
-constexpr Duration kCongestedPause = 10ms;
+constexpr Duration kCongestionRetryDelay = 10ms;
 
 State public_state(SessionState state) {
   switch (state) {
@@ -39,7 +39,7 @@ State public_state(SessionState state) {
   return State::kExpired;
 }
 
-OperationEnded lost_with_session() {
+OperationEnded session_lost_outcome() {
   return {.outcome = Outcome::kLost, .reason = reason::kSessionExpired, .message = "the session has ended"};
 }
 
@@ -63,16 +63,16 @@ struct SessionManager::ManagedSession {
   EventListener listener;  // set by workers and consumers
 
   Instant due = kNever;
-  std::map<OperationId, OutcomeCallback> pending;
+  std::map<OperationId, OutcomeCallback> outcome_callbacks;
   HeldClaims held;
   ElectionObservers observers;
   OpenCallback opened;
-  std::string refusal;   // the message to report if opening is refused
-  bool is_open = false;  // The session has been safe at least once.
+  std::string open_refusal_message;  // the message to report if opening is refused
+  bool was_opened = false;           // The session has been safe at least once.
   std::move_only_function<void(bool)> closed;
   net::TimerId timer = 0;  // the timeout for opening or closing
-  bool processing_output = false;
-  bool backlogged = false;
+  bool is_processing_output = false;
+  bool is_backlogged = false;
 };
 
 SessionManager::SessionManager(net::Loop& loop, UnaryCaller& calls, std::vector<net::Endpoint> endpoints, uint64_t seed)
@@ -119,7 +119,7 @@ void SessionManager::open(SessionCoreOptions core, const SessionOptions& options
     process_output(*late);
   });
   sessions_.emplace(id, std::move(made));
-  ttls_.insert(managed.ttl);
+  session_ttls_.insert(managed.ttl);
   update_response_timeout();
   stream_.set_needed(true);
   if (stream_.is_connected()) managed.core.on_connected(now);
@@ -171,15 +171,15 @@ void SessionManager::erase_ended_sessions() {
     loop_.cancel(managed.timer);
     if (managed.closed) managed.closed(false);
     deadlines_.erase({managed.due, session});
-    ttls_.erase(ttls_.find(managed.ttl));
+    session_ttls_.erase(session_ttls_.find(managed.ttl));
     local_ids_.erase(managed.server_id);
-    for (auto& [operation, ended] : std::exchange(managed.pending, {})) ended(lost_with_session());
+    for (auto& [operation, ended] : std::exchange(managed.outcome_callbacks, {})) ended(session_lost_outcome());
     sessions_.erase(found);
   }
 }
 
 void SessionManager::update_response_timeout() {
-  if (!ttls_.empty()) stream_.set_response_timeout(*ttls_.begin() / 3);
+  if (!session_ttls_.empty()) stream_.set_response_timeout(*session_ttls_.begin() / 3);
 }
 
 // ---- Operations ----
@@ -187,24 +187,24 @@ void SessionManager::update_response_timeout() {
 OperationId SessionManager::submit(int64_t session, StartOperation start, OutcomeCallback ended) {
   ManagedSession* const managed = find(session);
   if (managed == nullptr) {
-    ended(lost_with_session());
+    ended(session_lost_outcome());
     return 0;
   }
-  if (managed->pending.size() >= kOperationsMax) {
+  if (managed->outcome_callbacks.size() >= kOperationsMax) {
     ended({.outcome = Outcome::kNotApplied,
            .reason = reason::kOverloaded,
            .message = fmt::format("the session has reached its limit of {} pending operations", kOperationsMax)});
     return 0;
   }
   const OperationId operation = start(managed->core, loop_.now());
-  managed->pending.emplace(operation, std::move(ended));
+  managed->outcome_callbacks.emplace(operation, std::move(ended));
   process_output(*managed);
   return operation;
 }
 
 void SessionManager::cancel(int64_t session, OperationId operation) {
   ManagedSession* const managed = find(session);
-  if (managed == nullptr || !managed->pending.contains(operation)) return;
+  if (managed == nullptr || !managed->outcome_callbacks.contains(operation)) return;
   managed->core.cancel(loop_.now(), operation);
   process_output(*managed);
 }
@@ -268,7 +268,7 @@ std::shared_ptr<HeldState> SessionManager::held(int64_t session, const std::stri
 
 void SessionManager::process_output(ManagedSession& managed) {
   // A callback may use the core again. The outer call then dispatches the new events in order.
-  if (std::exchange(managed.processing_output, true)) return;
+  if (std::exchange(managed.is_processing_output, true)) return;
   if (managed.server_id != managed.core.id()) {
     local_ids_.erase(managed.server_id);
     managed.server_id = managed.core.id();
@@ -280,7 +280,7 @@ void SessionManager::process_output(ManagedSession& managed) {
     dispatch_events(managed, std::move(events));
     send_requests(managed);
   }
-  managed.processing_output = false;
+  managed.is_processing_output = false;
   update_session_view(managed);
   if (managed.closed && !managed.core.wants_stream()) finish_closing(managed, true);
   deadlines_.erase({managed.due, managed.id});
@@ -291,7 +291,7 @@ void SessionManager::process_output(ManagedSession& managed) {
 void SessionManager::send_requests(ManagedSession& managed) {
   if (!stream_.is_connected()) return;
   if (stream_.is_congested()) {
-    if (!std::exchange(managed.backlogged, true)) backlog_.push_back(managed.id);
+    if (!std::exchange(managed.is_backlogged, true)) backlogged_sessions_.push_back(managed.id);
     return;
   }
   for (const v1::SessionRequest& request : managed.core.take_requests()) stream_.send(request);
@@ -320,10 +320,10 @@ void SessionManager::dispatch_events(ManagedSession& managed, std::vector<Sessio
     if (const auto* const changed = std::get_if<StateChanged>(&event)) {
       on_state(managed, *changed);
     } else if (auto* const ended = std::get_if<OperationEnded>(&event)) {
-      const auto found = managed.pending.find(ended->operation);
-      if (found == managed.pending.end()) continue;
+      const auto found = managed.outcome_callbacks.find(ended->operation);
+      if (found == managed.outcome_callbacks.end()) continue;
       OutcomeCallback call = std::move(found->second);
-      managed.pending.erase(found);
+      managed.outcome_callbacks.erase(found);
       call(std::move(*ended));
     } else if (const auto* const wanted = std::get_if<ReleaseWanted>(&event)) {
       if (managed.on_release_wanted) managed.on_release_wanted(wanted->name, wanted->token, wanted->note);
@@ -354,7 +354,7 @@ void SessionManager::on_state(ManagedSession& managed, const StateChanged& chang
     case SessionState::kOpening:
       break;
     case SessionState::kSafe:
-      if (!std::exchange(managed.is_open, true)) {
+      if (!std::exchange(managed.was_opened, true)) {
         loop_.cancel(std::exchange(managed.timer, 0));
         if (managed.opened) std::exchange(managed.opened, nullptr)({});
       }
@@ -368,10 +368,10 @@ void SessionManager::on_state(ManagedSession& managed, const StateChanged& chang
           fmt::format("the session has ended{}{}", changed.reason.empty() ? "" : ": ", changed.reason));
       if (managed.opened) {
         loop_.cancel(std::exchange(managed.timer, 0));
-        std::exchange(managed.opened, nullptr)(
-            std::unexpected(Error{ErrorKind::kRejected, changed.reason,
-                                  fmt::format("the session was not opened: {}",
-                                              managed.refusal.empty() ? changed.reason : managed.refusal)}));
+        std::exchange(managed.opened, nullptr)(std::unexpected(
+            Error{ErrorKind::kRejected, changed.reason,
+                  fmt::format("the session was not opened: {}",
+                              managed.open_refusal_message.empty() ? changed.reason : managed.open_refusal_message)}));
       }
       // The core reports the outcomes of the pending operations before the session is erased.
       remove(managed.id);
@@ -396,7 +396,7 @@ void SessionManager::shut_down() {
       managed->listener(StateChanged{.state = SessionState::kExpired, .reason = "the client has ended"});
     if (managed->opened) managed->opened(std::unexpected(client_closed()));
     if (managed->closed) managed->closed(false);
-    for (auto& [operation, ended] : std::exchange(managed->pending, {})) {
+    for (auto& [operation, ended] : std::exchange(managed->outcome_callbacks, {})) {
       ended({.operation = operation,
              .outcome = Outcome::kUnknown,
              .reason = client_closed().reason,
@@ -406,7 +406,7 @@ void SessionManager::shut_down() {
   sessions_.clear();
   local_ids_.clear();
   deadlines_.clear();
-  ttls_.clear();
+  session_ttls_.clear();
   stream_.set_needed(false);
   stream_.tick(loop_.now());
 }
@@ -432,10 +432,10 @@ void SessionManager::on_response(Instant now, const v1::SessionResponse& respons
   if (managed == nullptr) return;
   if (response.sequence() == 0 && is_access_refusal(response.error().reason())) {
     if (response.has_leadership()) return refuse_observers(*managed, response.leadership().name(), response.error());
-    managed->refusal = response.error().message();
+    managed->open_refusal_message = response.error().message();
   }
   if (response.sequence() == 0 && response.error().reason() == reason::kCorrupt) {
-    managed->refusal = "the cluster has the CORRUPT alarm; see `conclave status`";
+    managed->open_refusal_message = "the cluster has the CORRUPT alarm; see `conclave status`";
   }
   managed->core.on_response(now, response);
   process_output(*managed);
@@ -484,10 +484,10 @@ void SessionManager::tick(Instant now) {
     process_output(managed);
   }
   if (!stream_.is_congested()) {
-    for (const int64_t session : std::exchange(backlog_, {})) {
+    for (const int64_t session : std::exchange(backlogged_sessions_, {})) {
       ManagedSession* const managed = find(session);
       if (managed == nullptr) continue;
-      managed->backlogged = false;
+      managed->is_backlogged = false;
       process_output(*managed);
     }
     if (stream_.is_connected()) send_keep_alives(now);
@@ -501,10 +501,10 @@ void SessionManager::tick(Instant now) {
 Instant SessionManager::next_deadline() const {
   if (!ended_sessions_.empty()) return Instant{};
   Instant link = std::min(stream_.next_deadline(), stream_.probe_at());
-  if (!backlog_.empty()) link = std::min(link, loop_.now() + kCongestedPause);
+  if (!backlogged_sessions_.empty()) link = std::min(link, loop_.now() + kCongestionRetryDelay);
   if (deadlines_.empty()) return link;
   const Instant due = deadlines_.begin()->first;
-  return std::min(link, stream_.is_congested() ? std::max(due, loop_.now() + kCongestedPause) : due);
+  return std::min(link, stream_.is_congested() ? std::max(due, loop_.now() + kCongestionRetryDelay) : due);
 }
 
 }  // namespace conclave::client

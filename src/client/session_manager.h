@@ -88,9 +88,9 @@ class SessionManager final : public SessionStreamEvents {
   std::unordered_map<int64_t, std::unique_ptr<ManagedSession>> sessions_;  // keyed by local id
   std::unordered_map<int64_t, int64_t> local_ids_;  // maps the id that servers know (SessionCore::id) to the local id
   std::set<std::pair<Instant, int64_t>> deadlines_;
-  std::multiset<Duration> ttls_;
-  std::vector<int64_t> ended_sessions_;  // sessions to erase at the end of the turn
-  std::vector<int64_t> backlog_;         // sessions whose requests wait because the stream is congested
+  std::multiset<Duration> session_ttls_;
+  std::vector<int64_t> ended_sessions_;       // sessions to erase at the end of the turn
+  std::vector<int64_t> backlogged_sessions_;  // sessions whose requests wait because the stream is congested
 };
 
 }  // namespace conclave::client

@@ -42,7 +42,7 @@ bool SessionOperations::are_names_unreserved(const Operation& operation, Operati
     if (busy != reserved_names_.end() && busy->second != self) return false;
   }
   // Blocked operations get a name in arrival order.
-  for (const OperationId id : blocked_) {
+  for (const OperationId id : blocked_operations_) {
     if (id == self) return true;
     for (const std::string& name : operations_.at(id).names) {
       if (std::find(operation.names.begin(), operation.names.end(), name) != operation.names.end()) return false;
@@ -52,10 +52,10 @@ bool SessionOperations::are_names_unreserved(const Operation& operation, Operati
 }
 
 OperationId SessionOperations::add(Instant now, Operation operation) {
-  const OperationId id = ++last_operation_;
+  const OperationId id = ++last_operation_id_;
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
   added.started_at = now;
-  if (session_.has_ended()) {
+  if (session_status_.has_ended()) {
     finish_operation(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
     return id;
   }
@@ -66,7 +66,7 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
       return id;
     }
     added.stage = Stage::kBlocked;
-    blocked_.push_back(id);
+    blocked_operations_.push_back(id);
     return id;
   }
   if (added.claims) {
@@ -89,7 +89,7 @@ OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
   const std::string name = worker_name(serve.pool(), serve.worker());
   v1::SessionRequest request;
   *request.mutable_serve() = std::move(serve);
-  if (!held_.contains(name)) return join(now, std::move(request), name);
+  if (!held_tokens_.contains(name)) return join(now, std::move(request), name);
   // Send it as an update, so that a session that was replaced in the meantime does not take the name back.
   request.mutable_serve()->set_update(true);
   return submit(now, std::move(request), {name});
@@ -101,8 +101,8 @@ OperationId SessionOperations::join(Instant now, v1::SessionRequest request, con
   const auto busy = reserved_names_.find(name);
   const auto other = busy == reserved_names_.end() ? operations_.end() : operations_.find(busy->second);
   const bool is_wanted = other != operations_.end() && is_join_request(other->second.request);
-  if (!session_.has_ended() && (held_.contains(name) || is_wanted)) {
-    const OperationId id = ++last_operation_;
+  if (!session_status_.has_ended() && (held_tokens_.contains(name) || is_wanted)) {
+    const OperationId id = ++last_operation_id_;
     operations_.emplace(id, std::move(operation));
     finish_operation(now, id, Outcome::kRejected, reason::kAlreadyMember,
                      "the session has already joined under that name, or is waiting to join");
@@ -125,8 +125,8 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
     finish_operation(now, id, outcome, std::move(reason));
     return;
   }
-  operation.cancelled_outcome = outcome;
-  operation.cancelled_reason = std::move(reason);
+  operation.outcome_if_cancelled = outcome;
+  operation.reason_if_cancelled = std::move(reason);
   operation.cancel_deadline = now + kCancelTimeout;
   Operation cancel;
   cancel.request.mutable_cancel()->set_operation(operation.request.sequence());
@@ -138,18 +138,18 @@ void SessionOperations::begin_cancel(Instant now, OperationId id, Outcome outcom
     for (const std::string& name : operation.names) cancel.request.mutable_cancel()->add_names(name);
   }
   cancel.names = operation.names;
-  cancel.target = id;
+  cancel.cancel_target = id;
   cancel.suppress_outcome = true;
   // The original request is never resent. The response to the cancel decides its outcome.
-  unanswered_.erase(operation.request.sequence());
-  operation.cancel = last_operation_ + 1;
+  unanswered_sequences_.erase(operation.request.sequence());
+  operation.cancel = last_operation_id_ + 1;
   (void)add(now, std::move(cancel));
 }
 
 OperationId SessionOperations::release_claim(Instant now, const std::string& name, int64_t token,
                                              v1::SessionRequest request) {
-  const auto held = held_.find(name);
-  if (held != held_.end() && held->second == token) held_.erase(held);
+  const auto held = held_tokens_.find(name);
+  if (held != held_tokens_.end() && held->second == token) held_tokens_.erase(held);
   const OperationId id = submit(now, std::move(request), {name});
   // Keep the name reserved until the server has responded to the release.
   if (operations_.contains(id) && reserved_names_.contains(name) && !operations_.contains(reserved_names_.at(name)))
@@ -157,7 +157,7 @@ OperationId SessionOperations::release_claim(Instant now, const std::string& nam
   return id;
 }
 
-void SessionOperations::release_orphan(Instant now, const std::string& name, int64_t token) {
+void SessionOperations::release_orphaned_claim(Instant now, const std::string& name, int64_t token) {
   v1::SessionRequest request;
   request.mutable_release()->set_name(name);
   request.mutable_release()->set_token(token);
@@ -181,8 +181,8 @@ OperationId SessionOperations::transfer(Instant now, const std::string& name, in
 
 // Sends every request that is ready. Retries go first, because they have the lowest sequence numbers.
 void SessionOperations::flush(Instant now) {
-  if (!session_.attached || session_.has_ended()) return;
-  for (const auto& [sequence, id] : by_sequence_) {
+  if (!session_status_.attached || session_status_.has_ended()) return;
+  for (const auto& [sequence, id] : operation_by_sequence_) {
     const auto found = operations_.find(id);
     if (found == operations_.end() || found->second.stage != Stage::kReadyToSend || found->second.retry_at > now)
       continue;
@@ -192,20 +192,20 @@ void SessionOperations::flush(Instant now) {
   for (auto& [id, operation] : operations_) {
     if (operation.stage != Stage::kReadyToSend || operation.request.sequence() != 0 || operation.retry_at > now)
       continue;
-    if (!unanswered_.empty() && *unanswered_.begin() + kSequenceWindow <= last_sequence_ + 1) {
+    if (!unanswered_sequences_.empty() && *unanswered_sequences_.begin() + kSequenceWindow <= last_sequence_ + 1) {
       REACHED(client_window_full);
       return;
     }
     operation.request.set_sequence(++last_sequence_);
-    by_sequence_[last_sequence_] = id;
-    unanswered_.insert(last_sequence_);
+    operation_by_sequence_[last_sequence_] = id;
+    unanswered_sequences_.insert(last_sequence_);
     send(operation);
   }
 }
 
 void SessionOperations::send(Operation& operation) {
   // The session id may have changed since the operation was created.
-  operation.request.set_session(session_.id);
+  operation.request.set_session(session_status_.id);
   operation.request.set_again(operation.in_doubt);
   operation.in_doubt = true;
   operation.stage = Stage::kSent;
@@ -224,7 +224,7 @@ void SessionOperations::on_disconnected() {
 
 void SessionOperations::list_memberships(v1::AttachSession& attach) {
   listed_memberships_.clear();
-  for (const auto& [name, token] : held_) {
+  for (const auto& [name, token] : held_tokens_) {
     const std::optional<v1::Membership> membership = parse_member_name(name);
     if (!membership) continue;
     *attach.add_members() = *membership;
@@ -242,7 +242,7 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
     memberships.insert(member_name(member.group(), member.member()));
   }
   std::vector<HeldClaim> lost;
-  for (const auto& [name, token] : held_) {
+  for (const auto& [name, token] : held_tokens_) {
     if (parse_member_name(name)) {
       const bool is_judged = attached.knows_members() && listed_memberships_.contains(name);
       if (is_judged && !memberships.contains(name)) lost.push_back({.name = name, .token = token});
@@ -253,9 +253,9 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
   }
   for (const HeldClaim& claim : lost) {
     REACHED(client_claim_lost_while_away);
-    held_.erase(claim.name);
+    held_tokens_.erase(claim.name);
     outbox_.events.emplace_back(ClaimLost{.name = claim.name, .token = claim.token});
-    free_names(now, {claim.name}, 0);
+    unreserve_names(now, {claim.name}, 0);
   }
   for (auto& [id, operation] : operations_) {
     if (operation.transferred_token == 0) continue;
@@ -285,17 +285,17 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
     }
     if (operation.cancel != 0) continue;
     if (all_claims_exist) {
-      check_granted(now, id);
+      finish_if_all_granted(now, id);
     } else {
       REACHED(client_wait_lost_while_away);
-      lose_operation(now, id);
+      finish_as_lost(now, id);
     }
   }
   // Release orphaned claims, which were left by operations that ended with an unknown outcome.
   for (const auto& [name, claim] : listed) {
     if (claim->token() != 0 && !reserved_names_.contains(name)) {
       REACHED(client_orphan_released);
-      release_orphan(now, name, claim->token());
+      release_orphaned_claim(now, name, claim->token());
     }
   }
 }
@@ -303,30 +303,30 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
 // ---- Responses ----
 
 void SessionOperations::on_response(Instant now, const v1::SessionResponse& response) {
-  using What = v1::SessionResponse::WhatCase;
+  using ResponseKind = v1::SessionResponse::WhatCase;
   switch (response.what_case()) {
-    case What::kClaimed:
+    case ResponseKind::kClaimed:
       on_claimed(now, response.sequence(), response.claimed());
       return;
-    case What::kJoined:
+    case ResponseKind::kJoined:
       on_joined(now, response.sequence(), response.joined());
       return;
-    case What::kReplaced:
+    case ResponseKind::kReplaced:
       on_replaced(now, response.replaced());
       return;
-    case What::kCancelled:
+    case ResponseKind::kCancelled:
       on_cancelled(now, response.sequence());
       return;
-    case What::kReleased:
+    case ResponseKind::kReleased:
       on_done(now, response.sequence(), response.released().held());
       return;
-    case What::kGranted:
+    case ResponseKind::kGranted:
       on_granted(now, response.granted().name(), response.granted().token());
       return;
-    case What::kLost:
+    case ResponseKind::kLost:
       on_lost(now, response.lost());
       return;
-    case What::kReleaseRequested: {
+    case ResponseKind::kReleaseRequested: {
       const v1::ReleaseRequested& wanted = response.release_requested();
       if (!holds(wanted.name(), wanted.token())) return;
       outbox_.events.emplace_back(ReleaseWanted{.name = wanted.name(), .token = wanted.token(), .note = wanted.note()});
@@ -376,7 +376,7 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     flush(now);
   } else if (reason == reason::kClaimLost) {
     finish_operation(now, id, Outcome::kLost, reason, error.message());
-  } else if (operation.target != 0) {
+  } else if (operation.cancel_target != 0) {
     // A cancel should never be rejected. If it is, the claim is removed when the session ends.
     finish_operation(now, id, Outcome::kUnknown, reason, error.message());
   } else {
@@ -391,7 +391,7 @@ void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Cla
   Operation& operation = operations_.at(id);
   if (!operation.claims || operation.cancel != 0) return;
   operation.in_doubt = false;
-  unanswered_.erase(sequence);
+  unanswered_sequences_.erase(sequence);
   operation.stage = Stage::kQueuedAtServer;
   bool lost = false;
   for (const v1::ClaimState& state : claimed.claims()) {
@@ -399,9 +399,9 @@ void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Cla
     lost = lost || (state.token() == 0 && operation.request.has_acquire());
   }
   if (lost) {
-    lose_operation(now, id);
+    finish_as_lost(now, id);
   } else {
-    check_granted(now, id);
+    finish_if_all_granted(now, id);
   }
   flush(now);
 }
@@ -413,42 +413,42 @@ void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Join
   if (!operation.claims) return on_done(now, sequence, true);
   if (operation.cancel != 0) return;
   operation.in_doubt = false;
-  unanswered_.erase(sequence);
+  unanswered_sequences_.erase(sequence);
   operation.stage = Stage::kQueuedAtServer;
   if (!joined.waits()) {
     operation.granted[operation.names[0]] = joined.revision();
-    check_granted(now, id);
+    finish_if_all_granted(now, id);
   }
   flush(now);
 }
 
 // Prepares an operation that has had no effect to be sent again with a new sequence number.
 void SessionOperations::reset_sequence(Operation& operation) {
-  by_sequence_.erase(operation.request.sequence());
-  unanswered_.erase(operation.request.sequence());
+  operation_by_sequence_.erase(operation.request.sequence());
+  unanswered_sequences_.erase(operation.request.sequence());
   operation.request.clear_sequence();
   operation.stage = Stage::kReadyToSend;
 }
 
 void SessionOperations::on_replaced(Instant now, const v1::Replaced& replaced) {
   const std::string name = member_name(replaced.group(), replaced.member());
-  const auto held = held_.find(name);
-  if (held == held_.end()) return;
+  const auto held = held_tokens_.find(name);
+  if (held == held_tokens_.end()) return;
   const int64_t token = held->second;
-  held_.erase(held);
+  held_tokens_.erase(held);
   outbox_.events.emplace_back(ClaimLost{.name = name, .token = token, .by = replaced.by()});
-  free_names(now, {name}, 0);
+  unreserve_names(now, {name}, 0);
 }
 
-void SessionOperations::check_granted(Instant now, OperationId id) {
+void SessionOperations::finish_if_all_granted(Instant now, OperationId id) {
   Operation& operation = operations_.at(id);
   if (operation.granted.size() < operation.names.size()) return;
-  for (const auto& [name, token] : operation.granted) held_[name] = token;
+  for (const auto& [name, token] : operation.granted) held_tokens_[name] = token;
   finish_operation(now, id, Outcome::kDone);
 }
 
 // Fails a waiting operation that has lost one of its claims, and withdraws its other claims.
-void SessionOperations::lose_operation(Instant now, OperationId id) {
+void SessionOperations::finish_as_lost(Instant now, OperationId id) {
   Operation& operation = operations_.at(id);
   operation.granted.clear();
   if (operation.names.size() > 1) {
@@ -464,16 +464,16 @@ void SessionOperations::on_granted(Instant now, const std::string& name, int64_t
   const auto found = operations_.find(busy->second);
   if (found == operations_.end() || found->second.stage != Stage::kQueuedAtServer || found->second.cancel != 0) return;
   found->second.granted[name] = token;
-  check_granted(now, found->first);
+  finish_if_all_granted(now, found->first);
 }
 
 void SessionOperations::on_lost(Instant now, const v1::Lost& lost) {
-  const auto held = held_.find(lost.name());
-  if (held != held_.end() && held->second == lost.token()) {
-    held_.erase(held);
+  const auto held = held_tokens_.find(lost.name());
+  if (held != held_tokens_.end() && held->second == lost.token()) {
+    held_tokens_.erase(held);
     outbox_.events.emplace_back(
         ClaimLost{.name = lost.name(), .token = lost.token(), .reason = lost.reason(), .note = lost.note()});
-    free_names(now, {lost.name()}, 0);
+    unreserve_names(now, {lost.name()}, 0);
     return;
   }
   const auto busy = reserved_names_.find(lost.name());
@@ -486,22 +486,22 @@ void SessionOperations::on_lost(Instant now, const v1::Lost& lost) {
     return;
   }
   if (found == operations_.end() || found->second.stage != Stage::kQueuedAtServer || found->second.cancel != 0) return;
-  lose_operation(now, found->first);
+  finish_as_lost(now, found->first);
 }
 
 void SessionOperations::on_cancelled(Instant now, uint64_t sequence) {
   const OperationId id = find_by_sequence(sequence);
-  if (id == 0 || operations_.at(id).target == 0) return;
-  const OperationId target = operations_.at(id).target;
+  if (id == 0 || operations_.at(id).cancel_target == 0) return;
+  const OperationId cancel_target = operations_.at(id).cancel_target;
   finish_operation(now, id, Outcome::kDone);
-  const auto found = operations_.find(target);
+  const auto found = operations_.find(cancel_target);
   if (found == operations_.end()) return;
-  finish_operation(now, target, found->second.cancelled_outcome, found->second.cancelled_reason);
+  finish_operation(now, cancel_target, found->second.outcome_if_cancelled, found->second.reason_if_cancelled);
 }
 
 void SessionOperations::on_done(Instant now, uint64_t sequence, bool was_held) {
   const OperationId id = find_by_sequence(sequence);
-  if (id == 0 || operations_.at(id).claims || operations_.at(id).target != 0) return;
+  if (id == 0 || operations_.at(id).claims || operations_.at(id).cancel_target != 0) return;
   finish_operation(now, id, Outcome::kDone, {}, {}, was_held);
 }
 
@@ -510,10 +510,10 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
   const auto found = operations_.find(id);
   Operation operation = std::move(found->second);
   operations_.erase(found);
-  if (operation.stage == Stage::kBlocked) std::erase(blocked_, id);
+  if (operation.stage == Stage::kBlocked) std::erase(blocked_operations_, id);
   if (operation.request.sequence() != 0) {
-    unanswered_.erase(operation.request.sequence());
-    by_sequence_.erase(operation.request.sequence());
+    unanswered_sequences_.erase(operation.request.sequence());
+    operation_by_sequence_.erase(operation.request.sequence());
   }
   OperationEnded ended{.operation = id,
                        .outcome = outcome,
@@ -526,7 +526,7 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
     }
   }
   report_outcome(operation, std::move(ended));
-  if (session_.has_ended()) return;
+  if (session_status_.has_ended()) return;
   // The names stay reserved after a grant, and after a refused transfer.
   bool keeps = operation.claims && outcome == Outcome::kDone;
   if (operation.transferred_token != 0 && outcome != Outcome::kDone) {
@@ -534,11 +534,11 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
       outbox_.events.emplace_back(*operation.lost);
     } else {
       keeps = true;
-      held_[operation.names[0]] = operation.transferred_token;
+      held_tokens_[operation.names[0]] = operation.transferred_token;
       reserved_names_[operation.names[0]] = 0;
     }
   }
-  if (!keeps) free_names(now, operation.names, id);
+  if (!keeps) unreserve_names(now, operation.names, id);
   flush(now);
 }
 
@@ -548,7 +548,7 @@ void SessionOperations::report_outcome(Operation& operation, OperationEnded ende
   outbox_.events.emplace_back(std::move(ended));
 }
 
-void SessionOperations::free_names(Instant now, const std::vector<std::string>& names, OperationId of) {
+void SessionOperations::unreserve_names(Instant now, const std::vector<std::string>& names, OperationId of) {
   for (const std::string& name : names) {
     const auto busy = reserved_names_.find(name);
     if (busy == reserved_names_.end()) continue;
@@ -559,14 +559,14 @@ void SessionOperations::free_names(Instant now, const std::vector<std::string>& 
 }
 
 void SessionOperations::start_unblocked_operations(Instant now) {
-  for (size_t i = 0; i < blocked_.size();) {
-    const OperationId id = blocked_[i];
+  for (size_t i = 0; i < blocked_operations_.size();) {
+    const OperationId id = blocked_operations_[i];
     Operation& operation = operations_.at(id);
     if (!are_names_unreserved(operation, id)) {
       ++i;
       continue;
     }
-    blocked_.erase(blocked_.begin() + static_cast<std::ptrdiff_t>(i));
+    blocked_operations_.erase(blocked_operations_.begin() + static_cast<std::ptrdiff_t>(i));
     operation.stage = Stage::kReadyToSend;
     for (const std::string& name : operation.names) reserved_names_[name] = id;
   }
@@ -574,11 +574,11 @@ void SessionOperations::start_unblocked_operations(Instant now) {
 }
 
 void SessionOperations::end_all(const std::string& why, bool confirmed) {
-  held_.clear();
+  held_tokens_.clear();
   reserved_names_.clear();
-  blocked_.clear();
-  by_sequence_.clear();
-  unanswered_.clear();
+  blocked_operations_.clear();
+  operation_by_sequence_.clear();
+  unanswered_sequences_.clear();
   for (auto& [id, operation] : std::exchange(operations_, {})) {
     OperationEnded ended{.operation = id, .reason = why};
     if (operation.request.has_release() || operation.request.has_resign() || operation.request.has_give_back() ||
@@ -591,8 +591,8 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
       ended.outcome = Outcome::kUnknown;
     } else if (operation.claims && operation.cancel != 0) {
       // Unless a server has confirmed the expiry, a request in flight may still be applied.
-      ended.outcome = confirmed ? operation.cancelled_outcome : Outcome::kUnknown;
-      ended.reason = operation.cancelled_reason;
+      ended.outcome = confirmed ? operation.outcome_if_cancelled : Outcome::kUnknown;
+      ended.reason = operation.reason_if_cancelled;
     } else {
       ended.outcome = Outcome::kLost;
     }
@@ -619,7 +619,7 @@ void SessionOperations::tick(Instant now) {
         operation,
         {.operation = id,
          .outcome = Outcome::kUnknown,
-         .reason = operation.cancelled_reason,
+         .reason = operation.reason_if_cancelled,
          .message = "no server responded; the claim is withdrawn as soon as one does, or when the session ends"});
   }
   flush(now);
@@ -633,7 +633,7 @@ Instant SessionOperations::next_deadline() const {
     } else if (!operation.suppress_outcome) {
       next = std::min(next, operation.cancel_deadline);
     }
-    if (operation.stage == Stage::kReadyToSend && session_.attached && operation.retry_at != Instant::min()) {
+    if (operation.stage == Stage::kReadyToSend && session_status_.attached && operation.retry_at != Instant::min()) {
       next = std::min(next, operation.retry_at);
     }
   }

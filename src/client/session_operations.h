@@ -22,7 +22,7 @@ inline constexpr Duration kSessionRetryDelay = std::chrono::milliseconds(200);
 
 class SessionOperations {
  public:
-  SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_(session), outbox_(outbox) {}
+  SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_status_(session), outbox_(outbox) {}
 
   // Starts an operation that does not acquire a claim.
   OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {});
@@ -34,8 +34,8 @@ class SessionOperations {
   OperationId release_claim(Instant now, const std::string& name, int64_t token, v1::SessionRequest request);
   OperationId transfer(Instant now, const std::string& name, int64_t token, int64_t to);
   [[nodiscard]] bool holds(const std::string& name, int64_t token) const {
-    const auto held = held_.find(name);
-    return held != held_.end() && held->second == token && !session_.has_ended();
+    const auto held = held_tokens_.find(name);
+    return held != held_tokens_.end() && held->second == token && !session_status_.has_ended();
   }
 
   // Adds the session's group memberships to an attach request, so that the server verifies them.
@@ -73,11 +73,11 @@ class SessionOperations {
     // Set while the operation is being cancelled: the cancel operation, the outcome to report, and when to stop waiting
     // for the server.
     OperationId cancel = 0;
-    Outcome cancelled_outcome = Outcome::kCancelled;
-    std::string cancelled_reason;
+    Outcome outcome_if_cancelled = Outcome::kCancelled;
+    std::string reason_if_cancelled;
     Instant cancel_deadline = kNever;
     // For a cancel operation, the operation that it cancels.
-    OperationId target = 0;
+    OperationId cancel_target = 0;
     bool suppress_outcome = false;  // The outcome is not reported to the caller.
     // For a transfer, the token being given up. It is restored if the transfer is refused, unless the claim was lost in
     // the meantime.
@@ -87,14 +87,14 @@ class SessionOperations {
 
   OperationId add(Instant now, Operation operation);
   [[nodiscard]] bool are_names_unreserved(const Operation& operation, OperationId self) const;
-  void free_names(Instant now, const std::vector<std::string>& names, OperationId of);
+  void unreserve_names(Instant now, const std::vector<std::string>& names, OperationId of);
   void start_unblocked_operations(Instant now);
   void send(Operation& operation);
   void finish_operation(Instant now, OperationId id, Outcome outcome, std::string reason = {}, std::string message = {},
                         bool was_held = false);
   void report_outcome(Operation& operation, OperationEnded ended);
   void begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason);
-  void release_orphan(Instant now, const std::string& name, int64_t token);
+  void release_orphaned_claim(Instant now, const std::string& name, int64_t token);
 
   void on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed);
   void on_joined(Instant now, uint64_t sequence, const v1::Joined& joined);
@@ -104,24 +104,24 @@ class SessionOperations {
   void on_lost(Instant now, const v1::Lost& lost);
   void on_cancelled(Instant now, uint64_t sequence);
   void on_done(Instant now, uint64_t sequence, bool was_held);
-  void check_granted(Instant now, OperationId id);
-  void lose_operation(Instant now, OperationId id);
+  void finish_if_all_granted(Instant now, OperationId id);
+  void finish_as_lost(Instant now, OperationId id);
   [[nodiscard]] OperationId find_by_sequence(uint64_t sequence) const {
-    const auto found = by_sequence_.find(sequence);
-    return found == by_sequence_.end() ? 0 : found->second;
+    const auto found = operation_by_sequence_.find(sequence);
+    return found == operation_by_sequence_.end() ? 0 : found->second;
   }
 
-  const SessionStatus& session_;
+  const SessionStatus& session_status_;
   SessionOutbox& outbox_;
   std::map<OperationId, Operation> operations_;
-  OperationId last_operation_ = 0;
+  OperationId last_operation_id_ = 0;
   uint64_t last_sequence_ = 0;
-  std::map<uint64_t, OperationId> by_sequence_;
-  std::set<uint64_t> unanswered_;        // the sequence numbers that still await a response
-  std::map<std::string, int64_t> held_;  // the token of each granted claim
+  std::map<uint64_t, OperationId> operation_by_sequence_;
+  std::set<uint64_t> unanswered_sequences_;     // the sequence numbers that still await a response
+  std::map<std::string, int64_t> held_tokens_;  // the token of each granted claim
   // The operation that has reserved each name. A granted name stays reserved until it is released.
   std::map<std::string, OperationId> reserved_names_;
-  std::deque<OperationId> blocked_;
+  std::deque<OperationId> blocked_operations_;
   std::set<std::string> listed_memberships_;  // the memberships that the last attach request listed
 };
 

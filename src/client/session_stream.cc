@@ -26,24 +26,24 @@ constexpr Duration kBackoffMax = 1s;
 // The stream queues a few thousand requests. Further requests wait in their sessions, which have their own limits.
 constexpr size_t kQueuedBytesMax = size_t{4} << 20;
 // A safety limit on unanswered keep-alives. The stream normally times out long before it is reached.
-constexpr size_t kUnansweredMax = 1024;
+constexpr size_t kUnansweredKeepAlivesMax = 1024;
 
 }  // namespace
 
 SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, std::vector<net::Endpoint> endpoints, uint64_t seed,
                              SessionStreamEvents& events)
     : loop_(loop),
-      calls_(calls),
+      unary_caller_(calls),
       endpoints_(std::move(endpoints)),
       events_(events),
       random_(seed),
       response_timeout_(kResponseTimeoutMax),
-      endpoint_(static_cast<size_t>(random_.below(endpoints_.size()))) {}
+      endpoint_index_(static_cast<size_t>(random_.below(endpoints_.size()))) {}
 
 SessionStream::~SessionStream() = default;
 
 void SessionStream::set_needed(bool wanted) {
-  needed_ = wanted;
+  is_needed_ = wanted;
 }
 
 void SessionStream::set_response_timeout(Duration response_timeout) {
@@ -51,7 +51,7 @@ void SessionStream::set_response_timeout(Duration response_timeout) {
 }
 
 bool SessionStream::is_congested() const {
-  return call_ && (call_->queued_bytes() >= kQueuedBytesMax || pending_keep_alives_.size() >= kUnansweredMax);
+  return call_ && (call_->queued_bytes() >= kQueuedBytesMax || pending_keep_alives_.size() >= kUnansweredKeepAlivesMax);
 }
 
 void SessionStream::send(const v1::SessionRequest& request) {
@@ -62,9 +62,9 @@ void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
   if (!call_) return;
   v1::SessionRequest request;
   v1::KeepSessions& keep = *request.mutable_keep_alive();
-  keep.set_id(next_keep_alive_);
+  keep.set_id(next_keep_alive_id_);
   keep.mutable_sessions()->Add(sessions.begin(), sessions.end());
-  pending_keep_alives_.push_back({.id = next_keep_alive_++, .sent = now, .sessions = std::move(sessions)});
+  pending_keep_alives_.push_back({.id = next_keep_alive_id_++, .sent = now, .sessions = std::move(sessions)});
   send(request);
 }
 
@@ -81,32 +81,32 @@ Instant SessionStream::failover_deadline() const {
 }
 
 Instant SessionStream::next_deadline() const {
-  if (!needed_) return call_ ? Instant{} : kNever;
-  if (!call_) return connect_at_;
-  if (broken_) return Instant{};
+  if (!is_needed_) return call_ ? Instant{} : kNever;
+  if (!call_) return next_connect_at_;
+  if (is_broken_) return Instant{};
   return failover_deadline();
 }
 
 void SessionStream::tick(Instant now) {
-  if (!needed_) {
+  if (!is_needed_) {
     if (call_) disconnect(now);
     return;
   }
-  if (call_ && broken_) disconnect(now);
+  if (call_ && is_broken_) disconnect(now);
   if (call_ && now >= failover_deadline()) {
-    last_failure_ = fmt::format("{}: {} for {} ms", endpoints_[endpoint_].text(),
+    last_failure_ = fmt::format("{}: {} for {} ms", endpoints_[endpoint_index_].text(),
                                 unrenewed_since_ == kNever ? "no answer" : "no session was renewed",
                                 to_milliseconds(response_timeout_));
     disconnect(now);
   }
-  if (!call_ && now >= connect_at_) connect(now);
+  if (!call_ && now >= next_connect_at_) connect(now);
 }
 
 void SessionStream::log_in() {
   if (std::exchange(is_logging_in_, true)) return;
-  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_].text());
-  calls_.log_in(endpoint_, std::max(2 * response_timeout_, kLoginTimeoutMin),
-                [this](const UnaryCaller::Answer& answer) { on_login(answer); });
+  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_index_].text());
+  unary_caller_.log_in(endpoint_index_, std::max(2 * response_timeout_, kLoginTimeoutMin),
+                       [this](const UnaryCaller::Answer& answer) { on_login(answer); });
 }
 
 void SessionStream::on_login(const UnaryCaller::Answer& answer) {
@@ -114,20 +114,21 @@ void SessionStream::on_login(const UnaryCaller::Answer& answer) {
   last_failure_ =
       answer.status.ok() ? "" : fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
   login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
-  if (!needed_) return;
+  if (!is_needed_) return;
   // A stream keeps the identity that it began with, so a new token needs a new stream.
-  if (call_ && !awaits_login_ && token_ == calls_.token()) return;
-  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !calls_.token().empty());
+  if (call_ && !awaits_login_ && auth_token_ == unary_caller_.token()) return;
+  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !unary_caller_.token().empty());
   has_tried_login_ = true;
-  broken_ = true;
-  connect_at_ = loop_.now();
+  is_broken_ = true;
+  next_connect_at_ = loop_.now();
 }
 
-bool SessionStream::repeats_after_login(Instant now, v1::SessionResponse& response) {
-  if (!calls_.may_login_help({.code = net::grpc_code::kOk, .message = response.error().reason()}, token_)) return false;
+bool SessionStream::retries_after_login(Instant now, v1::SessionResponse& response) {
+  if (!unary_caller_.may_login_help({.code = net::grpc_code::kOk, .message = response.error().reason()}, auth_token_))
+    return false;
   if (!login_refusal_.empty()) response.mutable_error()->set_message(login_refusal_);
-  if (now < refusals_final_until_) return false;
-  calls_.forget_token(token_);
+  if (now < no_relogin_until_) return false;
+  unary_caller_.forget_token(auth_token_);
   log_in();
   // The refusal of an operation is final for its sequence; the login helps the next one.
   if (response.sequence() != 0) return false;
@@ -136,28 +137,28 @@ bool SessionStream::repeats_after_login(Instant now, v1::SessionResponse& respon
 }
 
 void SessionStream::connect(Instant now) {
-  if (calls_.can_log_in() && calls_.token().empty() && !has_tried_login_ && !is_logging_in_) {
+  if (unary_caller_.can_log_in() && unary_caller_.token().empty() && !has_tried_login_ && !is_logging_in_) {
     // The wait is short, because a session from before access control was enabled can attach without a token.
-    connect_at_ = now + response_timeout_ / 2;
+    next_connect_at_ = now + response_timeout_ / 2;
     return log_in();
   }
   has_tried_login_ = false;
   awaits_login_ = false;
-  refusals_final_until_ = std::exchange(is_login_conclusive_, false) ? now + response_timeout_ : Instant{};
-  token_ = calls_.token();
-  const net::Endpoint& endpoint = endpoints_[endpoint_];
+  no_relogin_until_ = std::exchange(is_login_conclusive_, false) ? now + response_timeout_ : Instant{};
+  auth_token_ = unary_caller_.token();
+  const net::Endpoint& endpoint = endpoints_[endpoint_index_];
   channel_ = net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls);
-  channel_->set_metadata("token", token_);
+  channel_->set_metadata("token", auth_token_);
   opened_at_ = now;
   last_response_at_ = kNever;
   unrenewed_since_ = kNever;
-  broken_ = false;
+  is_broken_ = false;
   call_ = channel_->open(kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
                                         .on_finished =
                                             [this](const net::GrpcStatus& status) {
-                                              broken_ = true;
-                                              last_failure_ =
-                                                  fmt::format("{}: {}", endpoints_[endpoint_].text(), status.message);
+                                              is_broken_ = true;
+                                              last_failure_ = fmt::format("{}: {}", endpoints_[endpoint_index_].text(),
+                                                                          status.message);
                                             }});
   events_.on_connected(now);
 }
@@ -166,11 +167,11 @@ void SessionStream::disconnect(Instant now) {
   call_.reset();
   channel_.reset();  // The connection may be dead too, so do not reuse it.
   pending_keep_alives_.clear();
-  ++failures_;  // reset when a stream works
-  endpoint_ = (endpoint_ + 1) % endpoints_.size();
-  const size_t rounds = std::min<size_t>(failures_ / endpoints_.size(), 16);
+  ++consecutive_failures_;  // reset when a stream works
+  endpoint_index_ = (endpoint_index_ + 1) % endpoints_.size();
+  const size_t rounds = std::min<size_t>(consecutive_failures_ / endpoints_.size(), 16);
   const Duration pause = std::min(kBackoffMin * (int64_t{1} << rounds), std::min(kBackoffMax, response_timeout_));
-  connect_at_ = now + random_.between(pause / 2, pause);
+  next_connect_at_ = now + random_.between(pause / 2, pause);
   events_.on_disconnected(now);
 }
 
@@ -178,22 +179,23 @@ void SessionStream::on_message(ByteView message) {
   const Instant now = loop_.now();
   v1::SessionResponse response;
   if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
-    broken_ = true;
-    last_failure_ = fmt::format("{}: malformed response", endpoints_[endpoint_].text());
+    is_broken_ = true;
+    last_failure_ = fmt::format("{}: malformed response", endpoints_[endpoint_index_].text());
     return;
   }
-  if (broken_) return;
+  if (is_broken_) return;
   last_response_at_ = now;
-  if (response.has_error() && repeats_after_login(now, response)) return;
-  if (response.has_opened() || response.has_attached()) failures_ = 0;
+  if (response.has_error() && retries_after_login(now, response)) return;
+  if (response.has_opened() || response.has_attached()) consecutive_failures_ = 0;
   if (response.has_kept()) {
     on_keep_alive_result(now, response.kept());
   } else {
     events_.on_response(now, response);
   }
   if (is_move_request(response)) {
-    broken_ = true;
-    last_failure_ = fmt::format("{}: the server is lagging and redirected the client", endpoints_[endpoint_].text());
+    is_broken_ = true;
+    last_failure_ =
+        fmt::format("{}: the server is lagging and redirected the client", endpoints_[endpoint_index_].text());
   }
 }
 
@@ -213,7 +215,7 @@ void SessionStream::on_keep_alive_result(Instant now, const v1::SessionsKept& ke
     events_.on_keep_alive_result(now, session, sent.sent, became);
   }
   if (renewed) {
-    failures_ = 0;
+    consecutive_failures_ = 0;
     unrenewed_since_ = kNever;
   } else if (unrenewed_since_ == kNever) {
     unrenewed_since_ = sent.sent;

@@ -71,7 +71,7 @@ class SessionStream {
   void log_in();
   void on_login(const UnaryCaller::Answer& answer);
   // Returns true if the refused request will be repeated on a new stream after a login.
-  [[nodiscard]] bool repeats_after_login(Instant now, v1::SessionResponse& response);
+  [[nodiscard]] bool retries_after_login(Instant now, v1::SessionResponse& response);
   void connect(Instant now);
   void disconnect(Instant now);
   void on_message(ByteView message);
@@ -79,15 +79,15 @@ class SessionStream {
   [[nodiscard]] Instant failover_deadline() const;
 
   net::Loop& loop_;
-  UnaryCaller& calls_;  // logs in and keeps the token
+  UnaryCaller& unary_caller_;  // logs in and keeps the token
   const std::vector<net::Endpoint> endpoints_;
   SessionStreamEvents& events_;
   Random random_;
   Duration response_timeout_;
-  bool needed_ = false;
-  size_t endpoint_;       // the endpoint of the current or next stream
-  Instant connect_at_{};  // the earliest time for the next attempt
-  size_t failures_ = 0;   // the number of consecutive streams that failed
+  bool is_needed_ = false;
+  size_t endpoint_index_;            // the endpoint of the current or next stream
+  Instant next_connect_at_{};        // the earliest time for the next attempt
+  size_t consecutive_failures_ = 0;  // the number of consecutive streams that failed
   std::string last_failure_;
 
   bool is_logging_in_ = false;
@@ -96,18 +96,18 @@ class SessionStream {
   std::string login_refusal_;         // empty unless the last login had a wrong password
 
   // The remaining fields describe the current stream.
-  std::string token_;
+  std::string auth_token_;
   bool awaits_login_ = false;  // a refusal was held back from its session
-  Instant refusals_final_until_{};
+  Instant no_relogin_until_{};
   std::unique_ptr<net::Channel> channel_;
   std::unique_ptr<net::ClientCall> call_;
-  bool broken_ = false;  // The stream has ended, and tick() will clean up.
+  bool is_broken_ = false;  // The stream has ended, and tick() will clean up.
   Instant opened_at_{};
   Instant last_response_at_ = kNever;  // kNever until the first response
   Instant idle_since_{};
   Instant unrenewed_since_ = kNever;               // set while the server responds but fails to renew sessions
   std::deque<SentKeepAlive> pending_keep_alives_;  // unanswered keep-alives, oldest first
-  uint64_t next_keep_alive_ = 1;
+  uint64_t next_keep_alive_id_ = 1;
 };
 
 }  // namespace conclave::client

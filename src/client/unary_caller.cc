@@ -17,10 +17,10 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
 constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
-constexpr std::string_view kAccessControlOff = "etcdserver: authentication is not enabled";
-constexpr std::string_view kNoLeader = "etcdserver: no leader";
+constexpr std::string_view kAccessControlOffMessage = "etcdserver: authentication is not enabled";
+constexpr std::string_view kNoLeaderMessage = "etcdserver: no leader";
 // The error for a membership change that would lose the quorum.
-constexpr std::string_view kUnhealthy = "etcdserver: unhealthy cluster";
+constexpr std::string_view kUnhealthyMessage = "etcdserver: unhealthy cluster";
 // The errors of a server whose replica has not started yet. A single server also sends them briefly at startup.
 constexpr std::array<std::string_view, 3> kNotReadyPrefixes = {
     "the cluster has not begun", "this server waits for a leader", "this server lost its data"};
@@ -32,7 +32,7 @@ constexpr Duration kBackoffMax = 200ms;
 
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
-  if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthy) return true;
+  if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthyMessage) return true;
   return status.code != net::grpc_code::kCancelled && status.code != net::grpc_code::kDeadlineExceeded &&
          status.code != net::grpc_code::kInternal && status.code != net::grpc_code::kUnavailable &&
          status.code != net::grpc_code::kResourceExhausted;
@@ -42,7 +42,7 @@ bool is_final_error(const net::GrpcStatus& status) {
 bool is_not_applied(const net::GrpcStatus& status) {
   if (status.code == net::grpc_code::kResourceExhausted) return true;
   if (status.code != net::grpc_code::kUnavailable) return false;
-  return status.message == kNoLeader || status.message.starts_with(reason::kNoQuorum) ||
+  return status.message == kNoLeaderMessage || status.message.starts_with(reason::kNoQuorum) ||
          std::ranges::any_of(kNotReadyPrefixes,
                              [&](std::string_view text) { return status.message.starts_with(text); });
 }
@@ -79,12 +79,12 @@ struct UnaryCaller::Call {
   bool waits_for_server = false;  // Keep retrying even if no server is reachable.
   Instant end{};
   Duration attempt_timeout{};
-  Duration pause = kBackoffMin;
+  Duration backoff = kBackoffMin;
   size_t endpoint = 0;
   size_t servers_tried = 0;  // the number of servers tried in this round
   std::string token{};       // sent with the last attempt
   bool was_refused = false;
-  Answer last;
+  Answer last_answer;
   AnswerCallback on_result;
 };
 
@@ -101,16 +101,16 @@ UnaryCaller::~UnaryCaller() = default;
 void UnaryCaller::shut_down() {
   is_shut_down_ = true;
   channels_.clear();
-  while (!calls_.empty()) finish(std::shared_ptr(*calls_.begin()), {});
+  while (!pending_calls_.empty()) finish(std::shared_ptr(*pending_calls_.begin()), {});
 }
 
 void UnaryCaller::finish(const std::shared_ptr<Call>& call, Answer answer) {
-  if (calls_.erase(call) != 0) call->on_result(std::move(answer));
+  if (pending_calls_.erase(call) != 0) call->on_result(std::move(answer));
 }
 
 void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                        Done done) {
-  start_call(path, std::move(request), retry_policy, timeout, true, preferred_,
+  start_call(path, std::move(request), retry_policy, timeout, true, preferred_endpoint_,
              [this, done = std::move(done)](Answer answer) mutable {
                if (is_shut_down_) return done(std::unexpected(client_closed()));
                if (answer.status.ok()) return done(std::move(answer.message));
@@ -118,7 +118,7 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
                    ErrorKind::kNotApplied,
                    answer.status.code == net::grpc_code::kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
                    fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
-               if (answer.may_have_happened) {
+               if (answer.may_have_applied) {
                  error.kind = ErrorKind::kOutcomeUnknown;
                  error.reason = reason::kUnknownOutcome;
                } else if (is_final_error(answer.status)) {
@@ -131,7 +131,7 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
 
 void UnaryCaller::call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                                  AnswerCallback on_result) {
-  start_call(path, std::move(request), retry_policy, timeout, false, preferred_, std::move(on_result));
+  start_call(path, std::move(request), retry_policy, timeout, false, preferred_endpoint_, std::move(on_result));
 }
 
 void UnaryCaller::start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
@@ -144,12 +144,12 @@ void UnaryCaller::start_call(std::string_view path, std::string request, RetryPo
       .end = loop_.now() + timeout,
       .attempt_timeout = endpoints_.size() == 1 ? timeout : std::max(kAttemptTimeoutMin, timeout / 2),
       .endpoint = endpoint,
-      .last = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
-               .message = {},
-               .endpoint = endpoint},
+      .last_answer = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
+                      .message = {},
+                      .endpoint = endpoint},
       .on_result = std::move(on_result),
   });
-  calls_.insert(call);
+  pending_calls_.insert(call);
   attempt(call);
 }
 
@@ -161,7 +161,7 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
              [this, on_result = std::move(on_result)](Answer answer) mutable {
                if (is_shut_down_) return;
                etcd::AuthenticateResponse response;
-               is_access_control_off_ = answer.status.message == kAccessControlOff;
+               is_access_control_off_ = answer.status.message == kAccessControlOffMessage;
                if (is_access_control_off_) {
                  answer.status = {};
                } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
@@ -202,12 +202,12 @@ void UnaryCaller::authorize_with(const std::string& header) {
 }
 
 void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
-  if (!calls_.contains(call)) return;
+  if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
-  if (left <= Duration::zero()) return finish(call, std::move(call->last));
+  if (left <= Duration::zero()) return finish(call, std::move(call->last_answer));
   if (needs_login() && call->path != kLoginPath) return log_in_for(call);
   net::Channel& channel = *channels_[call->endpoint];
-  const bool may_lead = channel.is_connected() && call->last.status.message != kNoLeader;
+  const bool may_lead = channel.is_connected() && call->last_answer.status.message != kNoLeaderMessage;
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
   channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
@@ -215,16 +215,17 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
     if (is_wrong_password(status)) return on_answer(call, status, response);
     const bool is_cut_off = status.ok() && has_no_leader(response);
     if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
-    call->last = {.status = is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeader)} : status,
-                  .message = {},
-                  .endpoint = call->endpoint};
-    try_next(call);
+    call->last_answer = {
+        .status = is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status,
+        .message = {},
+        .endpoint = call->endpoint};
+    try_next_endpoint(call);
   });
 }
 
 void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
-  if (left <= Duration::zero()) return finish(call, std::move(call->last));
+  if (left <= Duration::zero()) return finish(call, std::move(call->last_answer));
   call->token = token_;
   channels_[call->endpoint]->call(
       call->path, call->request,
@@ -241,24 +242,25 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
     return attempt(call);
   }
   if (status.ok() || is_final_error(status)) {
-    preferred_ = call->endpoint;
+    preferred_endpoint_ = call->endpoint;
     return finish(call, std::move(answer));
   }
   if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) {
-    call->last = std::move(answer);
-    return try_next(call);
+    call->last_answer = std::move(answer);
+    return try_next_endpoint(call);
   }
-  answer.may_have_happened = true;
+  answer.may_have_applied = true;
   finish(call, std::move(answer));
 }
 
-void UnaryCaller::try_next(const std::shared_ptr<Call>& call) {
+void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call) {
   call->endpoint = (call->endpoint + 1) % endpoints_.size();
   if (++call->servers_tried < endpoints_.size()) return attempt(call);
-  if (!call->waits_for_server && !is_temporary_error(call->last.status)) return finish(call, std::move(call->last));
+  if (!call->waits_for_server && !is_temporary_error(call->last_answer.status))
+    return finish(call, std::move(call->last_answer));
   call->servers_tried = 0;
-  loop_.call_at(std::min(loop_.now() + call->pause, call->end), [this, call] { attempt(call); });
-  call->pause = std::min(2 * call->pause, kBackoffMax);
+  loop_.call_at(std::min(loop_.now() + call->backoff, call->end), [this, call] { attempt(call); });
+  call->backoff = std::min(2 * call->backoff, kBackoffMax);
 }
 
 }  // namespace conclave::client

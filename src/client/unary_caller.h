@@ -38,7 +38,7 @@ class UnaryCaller {
     net::GrpcStatus status;
     std::string message;
     size_t endpoint = 0;
-    bool may_have_happened = false;  // The call failed, but may still have been applied.
+    bool may_have_applied = false;  // The call failed, but may still have been applied.
   };
   using AnswerCallback = std::move_only_function<void(Answer)>;
 
@@ -56,7 +56,7 @@ class UnaryCaller {
   [[nodiscard]] net::Channel& channel(size_t endpoint) { return *channels_[endpoint]; }
   [[nodiscard]] size_t endpoints() const { return endpoints_.size(); }
   // Returns the endpoint that responded last.
-  [[nodiscard]] size_t preferred() const { return preferred_; }
+  [[nodiscard]] size_t preferred_endpoint() const { return preferred_endpoint_; }
   // Fails all pending calls with an unknown outcome.
   void shut_down();
 
@@ -82,7 +82,7 @@ class UnaryCaller {
   void attempt(const std::shared_ptr<Call>& call);
   void send_request(const std::shared_ptr<Call>& call);
   void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
-  void try_next(const std::shared_ptr<Call>& call);
+  void try_next_endpoint(const std::shared_ptr<Call>& call);
   void finish(const std::shared_ptr<Call>& call, Answer answer);
 
   net::Loop& loop_;
@@ -91,9 +91,9 @@ class UnaryCaller {
   std::shared_ptr<const net::Credentials> credentials_;
   std::string token_;
   bool is_access_control_off_ = false;  // according to the last login
-  size_t preferred_ = 0;
+  size_t preferred_endpoint_ = 0;
   bool is_shut_down_ = false;
-  std::unordered_set<std::shared_ptr<Call>> calls_;
+  std::unordered_set<std::shared_ptr<Call>> pending_calls_;
 };
 
 }  // namespace conclave::client

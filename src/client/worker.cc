@@ -56,7 +56,7 @@ class Worker::State final : public WorkingSession {
     set_capacity(0);
     std::unique_lock lock(mutex_);
     return changed_.wait_for(lock, clamp_timeout(timeout),
-                             [this] { return is_drained_ && items_.owned().empty() && !items_.is_returning(); });
+                             [this] { return is_drained_ && items_.owned().empty() && !items_.has_pending_returns(); });
   }
 
  private:
@@ -129,7 +129,7 @@ class Worker::State final : public WorkingSession {
       case OwnedItems::Change::Kind::kAssigned:
         if (options_.assigned) options_.assigned(item);
         return;
-      case OwnedItems::Change::Kind::kWanted:
+      case OwnedItems::Change::Kind::kRecalled:
         if (!options_.wanted || options_.wanted(item)) return_item(item.name);
         return;
       case OwnedItems::Change::Kind::kLost:

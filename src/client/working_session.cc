@@ -41,10 +41,10 @@ WorkingSession::WorkingSession(std::shared_ptr<Io> io, Options options)
 // ---- Safe to call from any thread ----
 
 std::expected<void, Error> WorkingSession::begin() {
-  if (io_->is_own_thread()) return std::unexpected(Io::on_client_thread());
+  if (io_->is_own_thread()) return std::unexpected(Io::client_thread_error());
   Promise<void> promise;
   auto answer = promise.get_future();
-  started_.emplace(std::move(promise));
+  start_promise_.emplace(std::move(promise));
   thread_ = std::thread([self = shared_from_this()] { self->run(); });
   return answer.wait();
 }
@@ -64,7 +64,7 @@ void WorkingSession::post_to_worker(std::move_only_function<void()> what) {
   const std::lock_guard lock(mutex_);
   // Dropping the task destroys any promise in it, which wakes the waiting caller with an error.
   if (has_ended_) return;
-  tasks_.push_back(std::move(what));
+  posted_work_.push_back(std::move(what));
   changed_.notify_all();
 }
 
@@ -72,37 +72,37 @@ void WorkingSession::post_to_worker(std::move_only_function<void()> what) {
 
 void WorkingSession::run() {
   while (!should_stop_) {
-    if (!session_ && BootClock::now() >= open_at_) open();
+    if (!session_ && BootClock::now() >= next_open_at_) open();
     if (should_stop_) break;
-    const auto until = std::min(run_timers(), session_ ? register_at_ : open_at_);
+    const auto until = std::min(run_timers(), session_ ? next_register_at_ : next_open_at_);
     std::move_only_function<void()> what;
     {
       std::unique_lock lock(mutex_);
-      const auto has_next = [this] { return !tasks_.empty(); };
+      const auto has_next = [this] { return !posted_work_.empty(); };
       if (until != BootClock::time_point::max()) {
         (void)changed_.wait_for(lock, std::max<BootClock::duration>(until - BootClock::now(), 1ms), has_next);
       } else {
         changed_.wait(lock, has_next);
       }
-      if (!tasks_.empty()) {
-        what = std::move(tasks_.front());
-        tasks_.pop_front();
+      if (!posted_work_.empty()) {
+        what = std::move(posted_work_.front());
+        posted_work_.pop_front();
       }
     }
     if (what) what();
-    if (session_ && BootClock::now() >= register_at_) register_worker();
+    if (session_ && BootClock::now() >= next_register_at_) register_worker();
   }
   session_.reset();
   stop_with_error({ErrorKind::kCancelled, reason::kCancelled, "the worker has ended"});
   std::deque<std::move_only_function<void()>> dropped;
   const std::lock_guard lock(mutex_);
   has_ended_ = true;
-  dropped.swap(tasks_);
+  dropped.swap(posted_work_);
   changed_.notify_all();
 }
 
 void WorkingSession::open() {
-  open_at_ = BootClock::now() + kRetryDelay;
+  next_open_at_ = BootClock::now() + kRetryDelay;
   auto opened = Client::open_session(io_, {.ttl = options_.ttl, .description = options_.description.substr(0, 256)});
   if (!opened) {
     if (is_starting() || is_permanent(opened.error())) {
@@ -135,7 +135,7 @@ void WorkingSession::on_event(const SessionEvent& event) {
   report_status(fmt::format("the session has ended: {}", state->reason));
   session_.reset();
   cancel_registration_retry();
-  open_at_ = BootClock::now();
+  next_open_at_ = BootClock::now();
 }
 
 void WorkingSession::submit(SessionManager::StartOperation operation, OutcomeCallback then) {
@@ -154,20 +154,20 @@ void WorkingSession::submit(SessionManager::StartOperation operation, OutcomeCal
 }
 
 void WorkingSession::retry_registration_later() {
-  register_at_ = BootClock::now() + kRetryDelay;
+  next_register_at_ = BootClock::now() + kRetryDelay;
 }
 
 void WorkingSession::start() {
-  if (started_) std::exchange(started_, std::nullopt)->set_value({});
+  if (start_promise_) std::exchange(start_promise_, std::nullopt)->set_value({});
 }
 
 void WorkingSession::stop_with_error(Error error) {
   should_stop_ = true;
-  if (!started_ && is_access_refusal(error.reason)) {
+  if (!start_promise_ && is_access_refusal(error.reason)) {
     report_status(fmt::format("giving up: {}", error.message));
     if (options_.on_error) options_.on_error(error);
   }
-  if (started_) std::exchange(started_, std::nullopt)->set_value(std::unexpected(std::move(error)));
+  if (start_promise_) std::exchange(start_promise_, std::nullopt)->set_value(std::unexpected(std::move(error)));
 }
 
 void WorkingSession::report_status(const std::string& text) {

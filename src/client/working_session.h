@@ -66,8 +66,8 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   using OutcomeCallback = std::move_only_function<void(const OperationEnded& ended)>;
   void submit(SessionManager::StartOperation operation, OutcomeCallback then);
   void retry_registration_later();
-  void cancel_registration_retry() { register_at_ = BootClock::time_point::max(); }
-  [[nodiscard]] bool is_starting() const { return started_.has_value(); }
+  void cancel_registration_retry() { next_register_at_ = BootClock::time_point::max(); }
+  [[nodiscard]] bool is_starting() const { return start_promise_.has_value(); }
   [[nodiscard]] bool is_first_session() const { return session_count_ == 1; }
   void start();
   void stop_with_error(Error error);
@@ -84,17 +84,17 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
   const std::shared_ptr<Io> io_;
   const Options options_;
   std::thread thread_;
-  std::deque<std::move_only_function<void()>> tasks_;  // guarded by the mutex
-  std::shared_ptr<SessionView> view_;                  // guarded by the mutex
-  bool has_ended_ = false;                             // guarded by the mutex
+  std::deque<std::move_only_function<void()>> posted_work_;  // guarded by the mutex
+  std::shared_ptr<SessionView> view_;                        // guarded by the mutex
+  bool has_ended_ = false;                                   // guarded by the mutex
 
   // Only the worker's thread uses the remaining fields.
-  std::optional<Promise<void>> started_;
+  std::optional<Promise<void>> start_promise_;
   std::optional<Session> session_;
   uint64_t session_count_ = 0;  // the number of sessions opened so far
   bool should_stop_ = false;
-  BootClock::time_point open_at_{};
-  BootClock::time_point register_at_ = BootClock::time_point::max();
+  BootClock::time_point next_open_at_{};
+  BootClock::time_point next_register_at_ = BootClock::time_point::max();
   std::string last_status_;
 };
 

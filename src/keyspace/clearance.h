@@ -14,12 +14,12 @@
 
 namespace conclave::keyspace {
 
-// Holds a number that grows when access control is enabled and whenever a right is taken away after that.
-inline constexpr std::string_view kRulesRecord = "auth/rules";
+// Key of the record with the version of the access rules, which rises when they are enabled or a permission is revoked.
+inline constexpr std::string_view kAccessRulesVersionKey = "auth/rules";
 // Prefix of the records that map a session to its user's id. Each is attached to the session's lease.
-inline constexpr std::string_view kSessionUserRecords = "auth/session/";
+inline constexpr std::string_view kSessionUserRecordPrefix = "auth/session/";
 // Prefix of the records that hold public keys for auth tokens. Each is attached to a lease of its own.
-inline constexpr std::string_view kTokenKeyRecords = "auth/key/";
+inline constexpr std::string_view kTokenKeyRecordPrefix = "auth/key/";
 
 [[nodiscard]] std::string encode_number_record(uint64_t number);
 // Zero if the value is malformed.
@@ -34,7 +34,7 @@ inline constexpr std::string_view kTokenKeyRecords = "auth/key/";
 
 // Returns whether all keys attached to the lease are in `keys`. The ranges that cover them are added to `used`, which
 // may be null. The cost is one lookup per range, however many keys the lease has.
-[[nodiscard]] bool covers_lease(const KeySet& keys, const Lease& lease, KeySet* used = nullptr);
+[[nodiscard]] bool covers_lease_keys(const KeySet& keys, const Lease& lease, KeySet* used = nullptr);
 // Returns whether a non-root user with permission for `keys` may use the lease. A missing lease passes, so that the
 // client gets "lease not found" instead of "permission denied".
 [[nodiscard]] bool may_use_lease(const Tables& tables, LeaseId id, uint64_t user, const KeySet& keys,

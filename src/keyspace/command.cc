@@ -5,12 +5,12 @@
 namespace conclave::keyspace {
 namespace {
 
-constexpr uint8_t kVersion = 1;
+constexpr uint8_t kFormatVersion = 1;
 constexpr uint8_t kHasOrigin = 1;
 constexpr uint8_t kHasSession = 2;
 constexpr uint8_t kHasTerm = 4;
 constexpr uint8_t kHasLease = 8;
-constexpr uint8_t kHasRules = 16;
+constexpr uint8_t kHasRulesVersion = 16;
 constexpr uint8_t kHasUser = 32;
 constexpr uint8_t kHasLeaseKeys = 64;
 constexpr uint8_t kFlagsKnown = 127;
@@ -25,10 +25,10 @@ void encode_header(const CommandHeader& header, std::string& out) {
   if (header.session.is_set()) flags |= kHasSession;
   if (header.term != Term()) flags |= kHasTerm;
   if (header.lease.is_set()) flags |= kHasLease;
-  if (header.rules != 0) flags |= kHasRules;
+  if (header.rules_version != 0) flags |= kHasRulesVersion;
   if (header.user != 0) flags |= kHasUser;
   if (header.lease_keys) flags |= kHasLeaseKeys;
-  writer.fixed(kVersion);
+  writer.fixed(kFormatVersion);
   writer.fixed(static_cast<uint8_t>(header.kind));
   writer.fixed(flags);
   if (flags & kHasOrigin) {
@@ -46,7 +46,7 @@ void encode_header(const CommandHeader& header, std::string& out) {
     writer.varint(static_cast<uint64_t>(header.lease.value()));
     writer.varint(static_cast<uint64_t>(header.ttl_ms));
   }
-  if (flags & kHasRules) writer.varint(header.rules);
+  if (flags & kHasRulesVersion) writer.varint(header.rules_version);
   if (flags & kHasUser) writer.varint(header.user);
   if (header.lease_keys) writer.sized(*header.lease_keys);
 }
@@ -63,14 +63,14 @@ bool decode_command(ByteView bytes, Command& out) {
   uint8_t kind = reader.fixed<uint8_t>();
   uint8_t flags = reader.fixed<uint8_t>();
   bool kind_known = kind >= 1 && kind <= static_cast<uint8_t>(CommandKind::kInternal) && kind != kKindReserved;
-  if (!reader.ok() || version != kVersion || !kind_known || (flags & ~kFlagsKnown) != 0) {
+  if (!reader.ok() || version != kFormatVersion || !kind_known || (flags & ~kFlagsKnown) != 0) {
     return false;
   }
   CommandHeader& header = out.header;
   header = CommandHeader{.kind = static_cast<CommandKind>(kind)};
   if (flags & kHasOrigin) {
     header.origin = NodeId(reader.varint());
-    header.boot = Boot(reader.varint());
+    header.boot = BootNumber(reader.varint());
     header.request = reader.varint();
     if (!header.origin.is_set()) reader.reject();
   }
@@ -93,9 +93,9 @@ bool decode_command(ByteView bytes, Command& out) {
     header.ttl_ms = static_cast<int64_t>(reader.varint());
     if (!header.lease.is_set() || header.ttl_ms < 0 || header.ttl_ms > kLeaseTtlMsMax) reader.reject();
   }
-  if (flags & kHasRules) {
-    header.rules = reader.varint();
-    if (header.rules == 0) reader.reject();
+  if (flags & kHasRulesVersion) {
+    header.rules_version = reader.varint();
+    if (header.rules_version == 0) reader.reject();
   }
   if (flags & kHasUser) {
     header.user = reader.varint();

@@ -30,7 +30,7 @@ enum class CommandKind : uint8_t {
   kInternal = 10,    // InternalCommand in internal_command.h
 };
 
-// A value of CommandHeader::rules for commands that need no permission and so apply under any access rules.
+// A CommandHeader::rules_version for commands that need no permission and so apply under any access rules.
 inline constexpr uint64_t kAnyRulesVersion = UINT64_MAX;
 
 struct CommandHeader {
@@ -38,7 +38,7 @@ struct CommandHeader {
   // The proposing server, its boot count and its request id. They are copied into the reply so that the server can find
   // the waiting client.
   NodeId origin;
-  Boot boot;
+  BootNumber boot;
   uint64_t request = 0;
   // Zero if the command belongs to no session, in which case it is not deduplicated.
   SessionId session;
@@ -53,7 +53,7 @@ struct CommandHeader {
   // The version of the access rules that the command was authorized under (clearance.h). A command with an origin has
   // no effect unless this version is still current. This field and the next two are unset until access control is first
   // enabled.
-  uint64_t rules = 0;
+  uint64_t rules_version = 0;
   // The caller, if the command opens a session or has `lease_keys`.
   uint64_t user = 0;
   // An encoded KeySet: the command has no effect unless the keys of all leases that it names lie within it.

@@ -6,19 +6,19 @@
 
 namespace conclave::keyspace {
 
-bool ConditionEvaluator::choose_branches(const Program& program, uint32_t& units) {
-  while (position_ < reached_txns_.size()) {
-    uint32_t txn = reached_txns_[position_];
+bool ConditionEvaluator::choose_branches(const ParsedTxn& program, uint32_t& units) {
+  while (next_condition_index_ < reached_txns_.size()) {
+    uint32_t txn = reached_txns_[next_condition_index_];
     const TxnNode& node = program.txns[txn];
     bool holds = true;
     while (holds && compare_index_ < node.compares.size()) {
       if (!compare(program.compares[node.compares.begin + compare_index_], units, holds)) return false;
       ++compare_index_;
     }
-    succeeded_[txn] = holds ? 1 : 0;
+    txn_succeeded_[txn] = holds ? 1 : 0;
     compare_index_ = 0;
-    ++position_;
-    const Slice& chosen = holds ? node.success : node.failure;
+    ++next_condition_index_;
+    const IndexRange& chosen = holds ? node.success : node.failure;
     for (uint32_t i = chosen.begin; i < chosen.end; ++i) {
       const Operation& operation = program.operations[i];
       if (operation.kind == OperationKind::kTxn) reached_txns_.push_back(operation.at);
@@ -28,25 +28,25 @@ bool ConditionEvaluator::choose_branches(const Program& program, uint32_t& units
 }
 
 bool ConditionEvaluator::evaluate_guards(std::span<const Guard> guards, uint32_t& units) {
-  while (position_ < guards.size()) {
+  while (next_condition_index_ < guards.size()) {
     // The unit is charged after the guard, so that even a budget of one unit makes progress.
-    const Guard& guard = guards[position_];
+    const Guard& guard = guards[next_condition_index_];
     if (units == 0) return false;
     bool holds = false;
     switch (guard.kind) {
       case Guard::Kind::kCompare:
         if (!compare(guard.compare, units, holds)) return false;
         break;
-      case Guard::Kind::kRecordAt: {
+      case Guard::Kind::kRecordVersion: {
         auto record = tables_.records().find(guard.key);
-        uint64_t written = record == tables_.records().end() ? 0 : record->second.written_at.value();
+        uint64_t written = record == tables_.records().end() ? 0 : record->second.last_write_index.value();
         holds = written == guard.number;
         break;
       }
       case Guard::Kind::kLease:
         holds = tables_.lease(LeaseId(static_cast<int64_t>(guard.number))) != nullptr;
         break;
-      case Guard::Kind::kNoLease:
+      case Guard::Kind::kLeaseAbsent:
         holds = tables_.lease(LeaseId(static_cast<int64_t>(guard.number))) == nullptr;
         break;
       case Guard::Kind::kSession:
@@ -54,11 +54,11 @@ bool ConditionEvaluator::evaluate_guards(std::span<const Guard> guards, uint32_t
         break;
     }
     if (!holds) {
-      failed_guard_ = static_cast<uint32_t>(position_);
+      failed_guard_ = static_cast<uint32_t>(next_condition_index_);
       return true;
     }
     units -= std::min<uint32_t>(units, 1);
-    ++position_;
+    ++next_condition_index_;
   }
   return true;
 }

@@ -21,19 +21,19 @@ class ConditionEvaluator {
 
   // Call this at the start of every command.
   void reset() {
-    position_ = 0;
+    next_condition_index_ = 0;
     failed_guard_.reset();
   }
 
-  void begin_txn(const Program& program) {
+  void begin_txn(const ParsedTxn& program) {
     reached_txns_.clear();
     reached_txns_.push_back(0);
-    succeeded_.assign(program.txns.size(), 0);
+    txn_succeeded_.assign(program.txns.size(), 0);
   }
   // Evaluates the compares of the transaction and of those nested in its chosen branches. Returns false if `units` ran
   // out; call it again to continue.
-  [[nodiscard]] bool choose_branches(const Program& program, uint32_t& units);
-  [[nodiscard]] bool succeeded(uint32_t txn) const { return succeeded_[txn] != 0; }
+  [[nodiscard]] bool choose_branches(const ParsedTxn& program, uint32_t& units);
+  [[nodiscard]] bool succeeded(uint32_t txn) const { return txn_succeeded_[txn] != 0; }
 
   // Evaluates guards in order until one fails. Returns false if `units` ran out; call it again to continue.
   [[nodiscard]] bool evaluate_guards(std::span<const Guard> guards, uint32_t& units);
@@ -46,8 +46,8 @@ class ConditionEvaluator {
   const Store& store_;
   Tables& tables_;
   std::vector<uint32_t> reached_txns_;  // the transactions in the chosen branches, in evaluation order
-  std::vector<uint8_t> succeeded_;      // indexed like Program::txns
-  size_t position_ = 0;                 // the next index into reached_txns_ or into the guards
+  std::vector<uint8_t> txn_succeeded_;  // indexed like ParsedTxn::txns
+  size_t next_condition_index_ = 0;     // the next index into reached_txns_ or into the guards
   std::optional<uint32_t> failed_guard_;
 
   // The progress of the current compare, which may scan a range over several slices.

@@ -13,7 +13,7 @@ struct ErrorDescription {
   std::string_view text;
 };
 
-constexpr ErrorDescription kRows[] = {
+constexpr ErrorDescription kErrorDescriptions[] = {
 #define X(identifier, code, text) {GrpcCode::code, text},
     CONCLAVE_KEYSPACE_ERRORS(X)
 #undef X
@@ -21,8 +21,8 @@ constexpr ErrorDescription kRows[] = {
 
 const ErrorDescription& description_of(ErrorId error) {
   size_t at = static_cast<size_t>(error);
-  ASSERT_CMP(at, <, std::size(kRows));
-  return kRows[at];
+  ASSERT_CMP(at, <, std::size(kErrorDescriptions));
+  return kErrorDescriptions[at];
 }
 
 }  // namespace

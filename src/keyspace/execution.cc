@@ -13,26 +13,26 @@ namespace conclave::keyspace {
 namespace {
 
 // The work units for looking up and removing a lease that is not in the CPU cache. One key costs one unit.
-constexpr uint32_t kLeaseUnits = 3;
+constexpr uint32_t kWorkUnitsPerLease = 3;
 
 }  // namespace
 
 void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   ASSERT(stage_ == Stage::kDone);
-  bytes_ = command;
+  command_bytes_ = command;
   reply_.index = index;
   reply_.error = ErrorId::kNone;
   reply_.body.clear();
   if (reply_.body.capacity() > kReusedResponseBytesMax) std::string().swap(reply_.body);
   reply_.failed_guard = 0;
-  effects_.revision_before = Revision(store_.visible());
+  effects_.revision_before = Revision(store_.visible_revision());
   effects_.records.clear();
   effects_.leases_started.clear();
   effects_.leases_ended.clear();
   Command decoded;
   header_ = {};
   reply_.header = {};
-  if (!decode_command(bytes_.view(), decoded)) {
+  if (!decode_command(command_bytes_.view(), decoded)) {
     REACHED(keyspace_command_unknown);
     finish(ErrorId::kUnknownCommand);
     return;
@@ -43,17 +43,17 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
   builds_response_ = !response_options_.origin.is_set() ||
                      (header_.origin == response_options_.origin && header_.boot == response_options_.boot);
   response_too_large_ = false;
-  request_ = decoded.body;
-  revision_ = store_.visible() + 1;
-  first_event_ = store_.events_end();
-  conditions_.reset();
+  request_body_ = decoded.body;
+  write_revision_ = store_.visible_revision() + 1;
+  first_event_ordinal_ = store_.events_end();
+  condition_evaluator_.reset();
   operation_index_ = 0;
   operation_started_ = false;
   deleted_count_ = 0;
   has_resume_key_ = false;
-  frames_.clear();
+  txn_frames_.clear();
   pending_lease_exists_.clear();
-  record_operations_.clear();
+  record_operation_indexes_.clear();
   tables_.begin_command();
   stage_ = Stage::kEvaluateConditions;
   ErrorId error = prepare(term);
@@ -73,19 +73,20 @@ ErrorId Execution::prepare(Term term) {
     if (error != ErrorId::kNone) return error;
   }
   // Commands without an origin are the replica's own, such as expiries, and need no permission.
-  if (header_.origin.is_set() && header_.rules != tables_.rules() && header_.rules != kAnyRulesVersion) {
+  if (header_.origin.is_set() && header_.rules_version != tables_.rules_version() &&
+      header_.rules_version != kAnyRulesVersion) {
     REACHED(access_rules_changed_before_apply);
     return ErrorId::kAuthOldRevision;
   }
   const ErrorId error = prepare_body();
-  return error == ErrorId::kNone && header_.lease_keys ? confirm_leases() : error;
+  return error == ErrorId::kNone && header_.lease_keys ? check_lease_permissions() : error;
 }
 
 // A lease may have gained keys since the command was checked, or been unknown to the server that checked it.
-ErrorId Execution::confirm_leases() const {
+ErrorId Execution::check_lease_permissions() const {
   std::set<LeaseId> leases;
-  for (const PutRequest& put : program_.puts) leases.emplace(put.lease);
-  if (header_.kind == CommandKind::kLeaseRevoke) leases.insert(internal_.operations.front().lease);
+  for (const PutRequest& put : parsed_txn_.puts) leases.emplace(put.lease);
+  if (header_.kind == CommandKind::kLeaseRevoke) leases.insert(internal_command_.operations.front().lease);
   if (leases.empty()) return ErrorId::kNone;
   const std::optional<KeySet> keys = KeySet::decode(*header_.lease_keys);
   if (!keys) return ErrorId::kMalformed;
@@ -104,43 +105,43 @@ ErrorId Execution::prepare_session(const Session*& session) const {
     REACHED(keyspace_stale_incarnation);
     return ErrorId::kStaleIncarnation;
   }
-  return session->was_applied(header_.sequence) ? ErrorId::kRepeated : ErrorId::kNone;
+  return session->was_applied(header_.sequence) ? ErrorId::kAlreadyApplied : ErrorId::kNone;
 }
 
 ErrorId Execution::prepare_body() {
   body_kind_ = BodyKind::kSingle;
-  program_.clear();
-  internal_.clear();
+  parsed_txn_.clear();
+  internal_command_.clear();
   ErrorId error = ErrorId::kNone;
-  auto single = [this](OperationKind kind) { program_.operations.push_back({kind, 0}); };
+  auto single = [this](OperationKind kind) { parsed_txn_.operations.push_back({kind, 0}); };
   auto internal = [this](InternalOperation operation) {
     body_kind_ = BodyKind::kInternal;
-    internal_.operations.push_back(operation);
+    internal_command_.operations.push_back(operation);
   };
   switch (header_.kind) {
     case CommandKind::kPut:
       single(OperationKind::kPut);
-      return parse_and_validate(request_, program_.puts.emplace_back());
+      return parse_and_validate(request_body_, parsed_txn_.puts.emplace_back());
     case CommandKind::kDeleteRange:
       single(OperationKind::kDelete);
-      return parse_and_validate(request_, program_.deletes.emplace_back());
+      return parse_and_validate(request_body_, parsed_txn_.deletes.emplace_back());
     case CommandKind::kTxn:
       body_kind_ = BodyKind::kTxn;
-      error = parse_and_validate(request_, program_);
-      if (error == ErrorId::kNone) conditions_.begin_txn(program_);
+      error = parse_and_validate(request_body_, parsed_txn_);
+      if (error == ErrorId::kNone) condition_evaluator_.begin_txn(parsed_txn_);
       return error;
     case CommandKind::kCompact: {
       CompactionRequest request;
-      error = parse(request_, request);
+      error = parse(request_body_, request);
       if (error != ErrorId::kNone) return error;
-      if (request.revision <= store_.floor()) return ErrorId::kCompacted;
-      if (request.revision > store_.visible()) return ErrorId::kFutureRevision;
-      store_.set_floor(request.revision);
+      if (request.revision <= store_.compaction_revision()) return ErrorId::kCompacted;
+      if (request.revision > store_.visible_revision()) return ErrorId::kFutureRevision;
+      store_.set_compaction_revision(request.revision);
       return ErrorId::kNone;
     }
     case CommandKind::kLeaseGrant: {
       LeaseGrantRequest request;
-      error = parse(request_, request);
+      error = parse(request_body_, request);
       if (error != ErrorId::kNone) return error;
       if (!header_.lease.is_set()) return ErrorId::kMalformed;
       internal({.kind = InternalOperation::Kind::kLeaseGrant, .lease = header_.lease, .milliseconds = header_.ttl_ms});
@@ -152,7 +153,7 @@ ErrorId Execution::prepare_body() {
     }
     case CommandKind::kLeaseRevoke: {
       LeaseRevokeRequest request;
-      error = parse(request_, request);
+      error = parse(request_body_, request);
       if (error != ErrorId::kNone) return error;
       if (request.id == 0) return ErrorId::kLeaseNotFound;
       internal({.kind = InternalOperation::Kind::kLeaseRevoke, .lease = LeaseId(request.id)});
@@ -160,16 +161,16 @@ ErrorId Execution::prepare_body() {
     }
     case CommandKind::kLeaseExpire: {
       std::vector<LeaseId> leases;
-      if (!decode_expire(request_, leases)) return ErrorId::kMalformed;
+      if (!decode_expire(request_body_, leases)) return ErrorId::kMalformed;
       body_kind_ = BodyKind::kExpire;
       for (LeaseId lease : leases) {
-        internal_.operations.push_back({.kind = InternalOperation::Kind::kLeaseRevoke, .lease = lease});
+        internal_command_.operations.push_back({.kind = InternalOperation::Kind::kLeaseRevoke, .lease = lease});
       }
       return ErrorId::kNone;
     }
     case CommandKind::kSessionOpen: {
       SessionOpen open;
-      if (!decode(request_, open)) return ErrorId::kMalformed;
+      if (!decode(request_body_, open)) return ErrorId::kMalformed;
       const Session* known = tables_.session(open.session);
       if (known != nullptr) {
         // A retry with the same secret and lease succeeds. Otherwise the id belongs to another client's session.
@@ -195,7 +196,7 @@ ErrorId Execution::prepare_body() {
     }
     case CommandKind::kInternal:
       body_kind_ = BodyKind::kInternal;
-      return decode(request_, internal_);
+      return decode(request_body_, internal_command_);
   }
   return ErrorId::kUnknownCommand;
 }
@@ -214,8 +215,8 @@ bool Execution::run(uint32_t& units) {
           break;
         }
         operation_index_ = 0;
-        frames_.clear();
-        if (body_kind_ == BodyKind::kTxn) open_frame(0);
+        txn_frames_.clear();
+        if (body_kind_ == BodyKind::kTxn) open_txn_frame(0);
         stage_ = Stage::kExecute;
         break;
       }
@@ -231,7 +232,7 @@ bool Execution::run(uint32_t& units) {
       case Stage::kCleanLeases:
         if (!clean_leases(units)) return false;
         finish(ErrorId::kNone);
-        if (response_too_large_) reply_.error = ErrorId::kAnswerTooLarge;
+        if (response_too_large_) reply_.error = ErrorId::kAppliedButResponseTooLarge;
         break;
       case Stage::kDone:
         break;
@@ -245,10 +246,10 @@ void Execution::finish(ErrorId error) {
   stage_ = Stage::kDone;
   tables_.commit();
   reply_.error = error;
-  reply_.revision = Revision(store_.visible());
+  reply_.revision = Revision(store_.visible_revision());
   if (error != ErrorId::kNone) {
     reply_.body.clear();
-    if (error == ErrorId::kAuthOldRevision && builds_response_) reply_.body.assign(request_);
+    if (error == ErrorId::kAuthOldRevision && builds_response_) reply_.body.assign(request_body_);
     if (header_.session.is_set() && error != ErrorId::kPastTerm) {
       // A failed command does not use up its sequence number, but a newer incarnation is still recorded.
       Session* session = tables_.session(header_.session);
@@ -257,13 +258,13 @@ void Execution::finish(ErrorId error) {
       }
     }
   }
-  bytes_ = {};
+  command_bytes_ = {};
 }
 
 // Makes all of the command's changes visible.
 void Execution::publish() {
-  for (size_t at : record_operations_) {
-    const InternalOperation& operation = internal_.operations[at];
+  for (size_t at : record_operation_indexes_) {
+    const InternalOperation& operation = internal_command_.operations[at];
     std::string key(operation.key);
     bool deleted = operation.kind == InternalOperation::Kind::kRecordDelete;
     if (deleted) {
@@ -278,9 +279,9 @@ void Execution::publish() {
     // The command may have ended its own session.
     if (session != nullptr) tables_.update_session(*session, header_.incarnation, header_.sequence);
   }
-  store_.publish(store_.written());
+  store_.publish(store_.written_revision());
   tables_.commit();
-  next_event_to_clean_ = first_event_;
+  next_event_to_clean_ = first_event_ordinal_;
   stage_ = Stage::kCleanKeys;
 }
 
@@ -288,13 +289,13 @@ void Execution::publish() {
 
 bool Execution::evaluate_conditions(uint32_t& units) {
   if (body_kind_ == BodyKind::kTxn) {
-    if (!conditions_.choose_branches(program_, units)) return false;
-    const TxnNode& root = program_.txns[0];
-    const Slice& chosen = conditions_.succeeded(0) ? root.success : root.failure;
-    frames_.push_back({.txn = 0, .next = chosen.begin, .end = chosen.end});
-  } else if (!internal_.guards.empty()) {
-    if (!conditions_.evaluate_guards(internal_.guards, units)) return false;
-    if (const std::optional<uint32_t> failed = conditions_.failed_guard()) {
+    if (!condition_evaluator_.choose_branches(parsed_txn_, units)) return false;
+    const TxnNode& root = parsed_txn_.txns[0];
+    const IndexRange& chosen = condition_evaluator_.succeeded(0) ? root.success : root.failure;
+    txn_frames_.push_back({.txn = 0, .next = chosen.begin, .end = chosen.end});
+  } else if (!internal_command_.guards.empty()) {
+    if (!condition_evaluator_.evaluate_guards(internal_command_.guards, units)) return false;
+    if (const std::optional<uint32_t> failed = condition_evaluator_.failed_guard()) {
       reply_.failed_guard = *failed;
       finish(ErrorId::kGuardFailed);
       return true;
@@ -309,30 +310,30 @@ bool Execution::evaluate_conditions(uint32_t& units) {
 bool Execution::check(uint32_t& units, ErrorId& error) {
   error = ErrorId::kNone;
   if (body_kind_ == BodyKind::kSingle) {
-    if (!program_.operations.empty()) error = check_operation(program_.operations[0]);
+    if (!parsed_txn_.operations.empty()) error = check_operation(parsed_txn_.operations[0]);
     return true;
   }
   if (body_kind_ != BodyKind::kTxn) {
-    for (; operation_index_ < internal_.operations.size() && error == ErrorId::kNone; ++operation_index_) {
+    for (; operation_index_ < internal_command_.operations.size() && error == ErrorId::kNone; ++operation_index_) {
       if (units == 0) return false;
       --units;
-      if (body_kind_ == BodyKind::kInternal) error = check_internal(internal_.operations[operation_index_]);
+      if (body_kind_ == BodyKind::kInternal) error = check_internal(internal_command_.operations[operation_index_]);
     }
     return true;
   }
-  while (!frames_.empty() && error == ErrorId::kNone) {
-    Frame& frame = frames_.back();
+  while (!txn_frames_.empty() && error == ErrorId::kNone) {
+    TxnFrame& frame = txn_frames_.back();
     if (frame.next == frame.end) {
-      frames_.pop_back();
+      txn_frames_.pop_back();
       continue;
     }
     if (units == 0) return false;
     --units;
-    const Operation& operation = program_.operations[frame.next++];
+    const Operation& operation = parsed_txn_.operations[frame.next++];
     if (operation.kind == OperationKind::kTxn) {
-      const TxnNode& node = program_.txns[operation.at];
-      const Slice& chosen = conditions_.succeeded(operation.at) ? node.success : node.failure;
-      frames_.push_back({.txn = operation.at, .next = chosen.begin, .end = chosen.end});
+      const TxnNode& node = parsed_txn_.txns[operation.at];
+      const IndexRange& chosen = condition_evaluator_.succeeded(operation.at) ? node.success : node.failure;
+      txn_frames_.push_back({.txn = operation.at, .next = chosen.begin, .end = chosen.end});
     } else {
       error = check_operation(operation);
     }
@@ -343,9 +344,9 @@ bool Execution::check(uint32_t& units, ErrorId& error) {
 ErrorId Execution::check_operation(const Operation& operation) const {
   switch (operation.kind) {
     case OperationKind::kPut:
-      return check_put(program_.puts[operation.at]);
+      return check_put(parsed_txn_.puts[operation.at]);
     case OperationKind::kRange:
-      return check_range(program_.ranges[operation.at]);
+      return check_range(parsed_txn_.ranges[operation.at]);
     case OperationKind::kNone:
     case OperationKind::kDelete:
     case OperationKind::kTxn:
@@ -361,8 +362,8 @@ ErrorId Execution::check_put(const PutRequest& put) const {
 }
 
 ErrorId Execution::check_range(const RangeRequest& range) const {
-  if (range.revision > store_.visible()) return ErrorId::kFutureRevision;
-  if (range.revision > 0 && range.revision < store_.floor()) return ErrorId::kCompacted;
+  if (range.revision > store_.visible_revision()) return ErrorId::kFutureRevision;
+  if (range.revision > 0 && range.revision < store_.compaction_revision()) return ErrorId::kCompacted;
   return ErrorId::kNone;
 }
 
@@ -401,26 +402,26 @@ ErrorId Execution::check_internal(const InternalOperation& operation) {
 
 bool Execution::execute(uint32_t& units) {
   if (body_kind_ == BodyKind::kSingle) {
-    return program_.operations.empty() || run_operation(program_.operations[0], units);
+    return parsed_txn_.operations.empty() || run_operation(parsed_txn_.operations[0], units);
   }
   return body_kind_ == BodyKind::kTxn ? execute_txn(units) : execute_internal(units);
 }
 
-void Execution::open_frame(uint32_t txn) {
-  const TxnNode& node = program_.txns[txn];
-  const Slice& chosen = conditions_.succeeded(txn) ? node.success : node.failure;
-  frames_.push_back({.txn = txn,
-                     .next = chosen.begin,
-                     .end = chosen.end,
-                     .response_offset = response_offset_,
-                     .body_offset = body_offset_});
-  if (builds_response_) append_bool_field(reply_.body, 2, conditions_.succeeded(txn));
+void Execution::open_txn_frame(uint32_t txn) {
+  const TxnNode& node = parsed_txn_.txns[txn];
+  const IndexRange& chosen = condition_evaluator_.succeeded(txn) ? node.success : node.failure;
+  txn_frames_.push_back({.txn = txn,
+                         .next = chosen.begin,
+                         .end = chosen.end,
+                         .response_offset = response_offset_,
+                         .body_offset = body_offset_});
+  if (builds_response_) append_bool_field(reply_.body, 2, condition_evaluator_.succeeded(txn));
 }
 
-void Execution::close_frame() {
-  Frame frame = frames_.back();
-  frames_.pop_back();
-  if (frames_.empty() || !builds_response_) return;
+void Execution::close_txn_frame() {
+  TxnFrame frame = txn_frames_.back();
+  txn_frames_.pop_back();
+  if (txn_frames_.empty() || !builds_response_) return;
   // A nested transaction has an empty header, because etcd fills in only the outermost one.
   close_message(reply_.body, open_message(reply_.body, 1));
   close_message(reply_.body, frame.body_offset);
@@ -428,10 +429,10 @@ void Execution::close_frame() {
 }
 
 // The header of an operation's response contains only the revision as of that operation.
-void Execution::append_inner_header() {
+void Execution::append_nested_response_header() {
   if (!builds_response_) return;
   size_t header = open_message(reply_.body, 1);
-  append_int64_field(reply_.body, 3, store_.written());
+  append_int64_field(reply_.body, 3, store_.written_revision());
   close_message(reply_.body, header);
 }
 
@@ -446,13 +447,13 @@ void Execution::enforce_response_limit() {
 }
 
 bool Execution::execute_txn(uint32_t& units) {
-  while (!frames_.empty()) {
-    Frame& frame = frames_.back();
+  while (!txn_frames_.empty()) {
+    TxnFrame& frame = txn_frames_.back();
     if (frame.next == frame.end) {
-      close_frame();
+      close_txn_frame();
       continue;
     }
-    const Operation& operation = program_.operations[frame.next];
+    const Operation& operation = parsed_txn_.operations[frame.next];
     if (!operation_started_) {
       if (units == 0) return false;
       --units;
@@ -462,18 +463,19 @@ bool Execution::execute_txn(uint32_t& units) {
       }
       if (operation.kind == OperationKind::kTxn) {
         ++frame.next;
-        open_frame(operation.at);
+        open_txn_frame(operation.at);
         continue;
       }
       operation_started_ = true;
       deleted_count_ = 0;
       has_resume_key_ = false;
-      if (operation.kind == OperationKind::kRange) range_.begin_in_command(store_, program_.ranges[operation.at]);
+      if (operation.kind == OperationKind::kRange)
+        range_read_.begin_in_command(store_, parsed_txn_.ranges[operation.at]);
     }
     bool done = run_operation(operation, units);
     enforce_response_limit();
     if (!done) return false;
-    append_inner_header();
+    append_nested_response_header();
     if (builds_response_) {
       close_message(reply_.body, body_offset_);
       close_message(reply_.body, response_offset_);
@@ -488,12 +490,12 @@ bool Execution::run_operation(const Operation& operation, uint32_t& units) {
   switch (operation.kind) {
     case OperationKind::kRange:
       // A read changes nothing, so it can be skipped when no response is being built.
-      return !builds_response_ || range_.step(units, reply_.body);
+      return !builds_response_ || range_read_.step(units, reply_.body);
     case OperationKind::kPut:
-      put(program_.puts[operation.at]);
+      put(parsed_txn_.puts[operation.at]);
       return true;
     case OperationKind::kDelete: {
-      const DeleteRangeRequest& request = program_.deletes[operation.at];
+      const DeleteRangeRequest& request = parsed_txn_.deletes[operation.at];
       if (!delete_range(KeyRange::of(request.key, request.range_end), request.prev_kv, units)) return false;
       if (builds_response_) append_int64_field(reply_.body, 2, deleted_count_);
       return true;
@@ -508,12 +510,12 @@ bool Execution::run_operation(const Operation& operation, uint32_t& units) {
 void Execution::put(const PutRequest& put) {
   const Version* version = nullptr;
   if (!put.ignore_value && !put.ignore_lease) {
-    version = store_.put(put.key, put.value, put.lease, revision_);
+    version = store_.put(put.key, put.value, put.lease, write_revision_);
   } else {
     const Version* before = store_.live_version(put.key);
     int64_t lease = put.ignore_lease && before != nullptr ? before->lease() : put.lease;
-    version = put.ignore_value ? store_.put_keeping_value(put.key, lease, revision_)
-                               : store_.put(put.key, put.value, lease, revision_);
+    version = put.ignore_value ? store_.put_keeping_value(put.key, lease, write_revision_)
+                               : store_.put(put.key, put.value, lease, write_revision_);
   }
   attach_to_lease(version);
   if (builds_response_ && put.prev_kv && version->previous != nullptr && !version->previous->is_tombstone()) {
@@ -550,7 +552,7 @@ bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& unit
         units -= std::min(units, key->head->value_size / 1024);
         enforce_response_limit();
       }
-      (void)store_.delete_key(path, revision_);
+      (void)store_.delete_key(path, write_revision_);
       ++deleted_count_;
     }
     if (range.is_point()) break;
@@ -561,14 +563,14 @@ bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& unit
 }
 
 bool Execution::execute_internal(uint32_t& units) {
-  for (; operation_index_ < internal_.operations.size(); ++operation_index_) {
+  for (; operation_index_ < internal_command_.operations.size(); ++operation_index_) {
     if (units == 0) return false;
-    const InternalOperation& operation = internal_.operations[operation_index_];
+    const InternalOperation& operation = internal_command_.operations[operation_index_];
     switch (operation.kind) {
       case InternalOperation::Kind::kPut: {
         int64_t lease = operation.lease.value();
-        attach_to_lease(operation.ignore_value ? store_.put_keeping_value(operation.key, lease, revision_)
-                                               : store_.put(operation.key, operation.value, lease, revision_));
+        attach_to_lease(operation.ignore_value ? store_.put_keeping_value(operation.key, lease, write_revision_)
+                                               : store_.put(operation.key, operation.value, lease, write_revision_));
         break;
       }
       case InternalOperation::Kind::kDelete:
@@ -580,7 +582,7 @@ bool Execution::execute_internal(uint32_t& units) {
         break;
       case InternalOperation::Kind::kRecordPut:
       case InternalOperation::Kind::kRecordDelete:
-        record_operations_.push_back(operation_index_);
+        record_operation_indexes_.push_back(operation_index_);
         break;
       case InternalOperation::Kind::kLeaseGrant:
         (void)tables_.grant(operation.lease, operation.milliseconds);
@@ -609,16 +611,16 @@ bool Execution::revoke(LeaseId id, uint32_t& units) {
     // The set may hold keys that this command has deleted or moved to another lease.
     if (key->head->is_tombstone() || key->head->lease() != id.value()) return true;
     store_.tree().find(key->bytes(), path);
-    (void)store_.delete_key(path, revision_);
+    (void)store_.delete_key(path, write_revision_);
     return true;
   });
   if (!all) return false;
   has_resume_key_ = false;
-  units -= std::min(units, kLeaseUnits);
+  units -= std::min(units, kWorkUnitsPerLease);
   tables_.end(*lease);
   effects_.leases_ended.push_back(id);
   // Leases that expire together each get their own revision, as if they had been revoked separately.
-  if (body_kind_ == BodyKind::kExpire) revision_ = store_.written() + 1;
+  if (body_kind_ == BodyKind::kExpire) write_revision_ = store_.written_revision() + 1;
   return true;
 }
 
@@ -628,7 +630,7 @@ bool Execution::clean_keys(uint32_t& units) {
   uint64_t end = store_.events_end();
   while (next_event_to_clean_ < end) {
     const Version* event = store_.event(next_event_to_clean_);
-    if (!hub_.is_dispatching()) hub_.begin_revision(event->mod, next_event_to_clean_);
+    if (!watch_hub_.is_dispatching()) watch_hub_.begin_revision(event->mod, next_event_to_clean_);
     if (units == 0) return false;
     --units;
     // Detach the key from its previous lease, unless its newest version has the same lease.
@@ -637,9 +639,9 @@ bool Execution::clean_keys(uint32_t& units) {
       Lease* lease = tables_.lease(LeaseId(before->lease()));
       if (lease != nullptr) lease->keys.erase(event->key);
     }
-    hub_.dispatch(event, units);
+    watch_hub_.dispatch(event, units);
     ++next_event_to_clean_;
-    if (next_event_to_clean_ == end || store_.event(next_event_to_clean_)->mod != event->mod) hub_.end_revision();
+    if (next_event_to_clean_ == end || store_.event(next_event_to_clean_)->mod != event->mod) watch_hub_.end_revision();
   }
   return true;
 }
@@ -648,9 +650,9 @@ bool Execution::clean_leases(uint32_t& units) {
   for (; next_lease_to_clean_ < effects_.leases_ended.size(); ++next_lease_to_clean_) {
     if (units == 0) return false;
     if (!tables_.remove_ended_lease(effects_.leases_ended[next_lease_to_clean_], units, effects_.records)) return false;
-    units -= std::min(units, kLeaseUnits);
+    units -= std::min(units, kWorkUnitsPerLease);
   }
-  for (LeaseId lease : effects_.leases_started) tables_.mark_started(lease);
+  for (LeaseId lease : effects_.leases_started) tables_.finish_grant(lease);
   return true;
 }
 

@@ -26,7 +26,7 @@ namespace conclave::keyspace {
 struct Reply {
   LogIndex index;
   CommandHeader header;            // the command's header; empty if it could not be decoded
-  ErrorId error = ErrorId::kNone;  // any error except kAnswerTooLarge means that nothing was changed
+  ErrorId error = ErrorId::kNone;  // any error except kAppliedButResponseTooLarge means that nothing was changed
   Revision revision;               // the keyspace's revision after the command
   // The serialized etcd response without its header, which the API prepends. It is empty if no local client is waiting
   // (see ResponseOptions). With kAuthOldRevision it holds the request instead, to be authorized and proposed again.
@@ -46,15 +46,15 @@ struct Effects {
 struct ResponseOptions {
   // If set, responses are built only for commands proposed by this server in this boot.
   NodeId origin;
-  Boot boot;
-  // A response that grows beyond this size is dropped, and the reply is kAnswerTooLarge.
+  BootNumber boot;
+  // A response that grows beyond this size is dropped, and the reply is kAppliedButResponseTooLarge.
   size_t bytes_max = kResponseBytesMax;
 };
 
 class Execution {
  public:
   Execution(Store& store, Tables& tables, WatchHub& hub)
-      : store_(store), tables_(tables), hub_(hub), conditions_(store, tables) {}
+      : store_(store), tables_(tables), watch_hub_(hub), condition_evaluator_(store, tables) {}
 
   void set_response_options(const ResponseOptions& options) { response_options_ = options; }
   // Starts a command. The previous command must be done.
@@ -69,7 +69,7 @@ class Execution {
   enum class Stage : uint8_t { kEvaluateConditions, kCheck, kExecute, kCleanKeys, kCleanLeases, kDone };
   enum class BodyKind : uint8_t { kSingle, kTxn, kInternal, kExpire };
   // The stack frame of a possibly nested transaction that is being executed.
-  struct Frame {
+  struct TxnFrame {
     uint32_t txn = 0;
     uint32_t next = 0;  // the index of the next operation
     uint32_t end = 0;
@@ -80,7 +80,7 @@ class Execution {
   [[nodiscard]] ErrorId prepare(Term term);
   [[nodiscard]] ErrorId prepare_session(const Session*& session) const;
   [[nodiscard]] ErrorId prepare_body();
-  [[nodiscard]] ErrorId confirm_leases() const;
+  [[nodiscard]] ErrorId check_lease_permissions() const;
   void finish(ErrorId error);
   void publish();
 
@@ -102,9 +102,9 @@ class Execution {
   [[nodiscard]] bool revoke(LeaseId id, uint32_t& units);
   void put(const PutRequest& put);
   void attach_to_lease(const Version* version);
-  void open_frame(uint32_t txn);
-  void close_frame();
-  void append_inner_header();
+  void open_txn_frame(uint32_t txn);
+  void close_txn_frame();
+  void append_nested_response_header();
   void enforce_response_limit();
 
   [[nodiscard]] bool clean_keys(uint32_t& units);
@@ -112,40 +112,40 @@ class Execution {
 
   Store& store_;
   Tables& tables_;
-  WatchHub& hub_;
-  ConditionEvaluator conditions_;
+  WatchHub& watch_hub_;
+  ConditionEvaluator condition_evaluator_;
   ResponseOptions response_options_;
   Reply reply_;
   Effects effects_;
 
   Stage stage_ = Stage::kDone;
   BodyKind body_kind_ = BodyKind::kSingle;
-  SharedBytes bytes_;  // keeps alive the bytes that the parsed command points to
+  SharedBytes command_bytes_;  // keeps alive the bytes that the parsed command points to
   CommandHeader header_;
-  ByteView request_;
-  Program program_;
-  InternalCommand internal_;
-  int64_t revision_ = 0;  // the revision of the next events written
+  ByteView request_body_;
+  ParsedTxn parsed_txn_;
+  InternalCommand internal_command_;
+  int64_t write_revision_ = 0;  // the revision of the next events written
   bool builds_response_ = true;
   bool response_too_large_ = false;
 
   // Progress through the checks and operations.
-  std::vector<Frame> frames_;
+  std::vector<TxnFrame> txn_frames_;
   size_t operation_index_ = 0;
   bool operation_started_ = false;
   size_t response_offset_ = 0;
   size_t body_offset_ = 0;
   int64_t deleted_count_ = 0;
-  RangeRead range_;
+  RangeRead range_read_;
   std::map<LeaseId, bool> pending_lease_exists_;  // whether each lease exists after the operations checked so far
-  std::vector<size_t> record_operations_;
+  std::vector<size_t> record_operation_indexes_;
 
   // The key at which an interrupted scan continues.
   bool has_resume_key_ = false;
   std::string resume_key_;
 
   // Progress through the cleanup stages.
-  uint64_t first_event_ = 0;
+  uint64_t first_event_ordinal_ = 0;
   uint64_t next_event_to_clean_ = 0;
   size_t next_lease_to_clean_ = 0;
 };

@@ -24,7 +24,7 @@ class HistoryBudget {
   explicit HistoryBudget(Options options) : options_(options) {}
 
   // Returns the revision to compact at, if a compaction is due. The leader calls this about once a second.
-  [[nodiscard]] std::optional<Revision> due(Instant now, const Keyspace& keyspace);
+  [[nodiscard]] std::optional<Revision> revision_to_compact(Instant now, const Keyspace& keyspace);
 
  private:
   struct RevisionSample {

@@ -67,7 +67,7 @@ void KeyspaceView::scan_records(ByteView prefix, ByteView from, size_t count,
   for (auto at = records.lower_bound(std::max(prefix, from)); at != records.end() && count > 0; ++at) {
     if (!at->first.starts_with(prefix)) return;
     // Skip records whose lease has ended but which have not been removed yet.
-    if (keyspace_.record(at->first) == nullptr) continue;
+    if (keyspace_.system_record(at->first) == nullptr) continue;
     if (!visit(at->first, at->second)) return;
     --count;
   }
@@ -78,7 +78,7 @@ void KeyspaceView::scan_lease_records(LeaseId id, ByteView from, size_t count,
   const Lease* lease = keyspace_.tables().visible_lease(id);
   if (lease == nullptr) return;
   for (auto at = lease->records.lower_bound(from); at != lease->records.end() && count > 0; ++at) {
-    const Record* record = keyspace_.record(*at);
+    const Record* record = keyspace_.system_record(*at);
     if (record == nullptr || record->lease != id) continue;  // changed by an unfinished command
     if (!visit(*at, *record)) return;
     --count;
@@ -90,10 +90,11 @@ Applied last_applied_changes(Keyspace& keyspace) {
   const Store& changed = keyspace.store();
   return {.reply = keyspace.reply(),
           .effects = keyspace.effects(),
-          .event_count = changed.events_end() - changed.first_event(keyspace.effects().revision_before.value() + 1),
+          .event_count =
+              changed.events_end() - changed.first_event_at_or_after(keyspace.effects().revision_before.value() + 1),
           .events = [&keyspace](const std::function<void(const Version&)>& visit) {
             const Store& store = keyspace.store();
-            uint64_t at = store.first_event(keyspace.effects().revision_before.value() + 1);
+            uint64_t at = store.first_event_at_or_after(keyspace.effects().revision_before.value() + 1);
             for (; at < store.events_end(); ++at) visit(*store.event(at));
           }};
 }

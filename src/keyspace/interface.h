@@ -46,9 +46,9 @@ class View {
   // examined. Returns the key to resume from, or nullopt at the end of the range.
   virtual std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                           const std::function<bool(const KeyValue&)>& visit) const = 0;
-  // record() looks up one system record. scan_records() visits up to `count` records under `prefix` in order, starting
+  // system_record() looks up one record. scan_records() visits up to `count` records under `prefix` in order, starting
   // at `from`.
-  [[nodiscard]] virtual const Record* record(ByteView key) const = 0;
+  [[nodiscard]] virtual const Record* system_record(ByteView key) const = 0;
   virtual void scan_records(ByteView prefix, ByteView from, size_t count,
                             const std::function<bool(ByteView key, const Record&)>& visit) const = 0;
   [[nodiscard]] virtual std::optional<LeaseInfo> lease(LeaseId id) const = 0;
@@ -88,7 +88,7 @@ class KeyspaceView final : public View {
   [[nodiscard]] std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const override;
   std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                   const std::function<bool(const KeyValue&)>& visit) const override;
-  [[nodiscard]] const Record* record(ByteView key) const override { return keyspace_.record(key); }
+  [[nodiscard]] const Record* system_record(ByteView key) const override { return keyspace_.system_record(key); }
   void scan_records(ByteView prefix, ByteView from, size_t count,
                     const std::function<bool(ByteView key, const Record&)>& visit) const override;
   [[nodiscard]] std::optional<LeaseInfo> lease(LeaseId id) const override { return keyspace_.lease(id); }

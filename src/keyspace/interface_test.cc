@@ -52,7 +52,7 @@ TEST(View, AppliedReportsEventsAndRecords) {
   command.operations.push_back({.kind = InternalOperation::Kind::kRecordPut, .key = "y", .value = "w"});
   std::string body;
   encode(command, body);
-  driver.apply({.kind = CommandKind::kInternal, .origin = NodeId(1), .boot = Boot(2), .request = 3}, body);
+  driver.apply({.kind = CommandKind::kInternal, .origin = NodeId(1), .boot = BootNumber(2), .request = 3}, body);
   EXPECT_EQ(driver.keyspace.reply().header.request, 3u);
   EXPECT_EQ(last_applied_changes(driver.keyspace).effects.records.size(), 3u);
   KeyspaceView view(driver.keyspace);

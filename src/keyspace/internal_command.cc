@@ -84,7 +84,7 @@ void encode(const InternalCommand& command, std::string& out) {
   }
 }
 
-bool adds_nothing(ByteView bytes) {
+bool has_no_puts_or_grants(ByteView bytes) {
   ByteReader reader(bytes);
   for (uint64_t guards = reader.varint(); guards > 0 && reader.ok(); --guards) {
     (void)reader.fixed<uint8_t>();

@@ -32,14 +32,14 @@ void encode_expire(const std::vector<LeaseId>& leases, std::string& out);
 // A precondition of an internal command. All guards are evaluated before anything changes.
 struct Guard {
   enum class Kind : uint8_t {
-    kCompare = 1,   // etcdserverpb.Compare over keys
-    kRecordAt = 2,  // the system record `key` was last written at log index `number`, or is absent if that is 0
-    kLease = 3,     // lease `number` exists
-    kNoLease = 4,   // lease `number` does not exist
-    kSession = 5,   // session `number` exists
+    kCompare = 1,        // etcdserverpb.Compare over keys
+    kRecordVersion = 2,  // the system record `key` was last written at log index `number`, or is absent if that is 0
+    kLease = 3,          // lease `number` exists
+    kLeaseAbsent = 4,    // lease `number` does not exist
+    kSession = 5,        // session `number` exists
   };
   Kind kind = Kind::kCompare;
-  ByteView key;  // the record's key for kRecordAt, or the encoded Compare for kCompare
+  ByteView key;  // the record's key for kRecordVersion, or the encoded Compare for kCompare
   uint64_t number = 0;
   Compare compare;  // decoded from `key` for kCompare
 };
@@ -77,6 +77,6 @@ void encode(const InternalCommand& command, std::string& out);
 // Fails with kMalformed, kTooManyOperations (see limits.h), kEmptyKey or kDuplicateKey.
 [[nodiscard]] ErrorId decode(ByteView bytes, InternalCommand& out);
 // Returns whether an encoded internal command has no puts and no lease grants. Returns false if it is malformed.
-[[nodiscard]] bool adds_nothing(ByteView bytes);
+[[nodiscard]] bool has_no_puts_or_grants(ByteView bytes);
 
 }  // namespace conclave::keyspace

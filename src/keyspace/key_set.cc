@@ -6,45 +6,45 @@ namespace conclave::keyspace {
 namespace {
 
 // Keys are never empty, so an empty start means the smallest possible key.
-ByteView first_key(ByteView begin) {
+ByteView smallest_key_from(ByteView begin) {
   return begin.empty() ? ByteView("\0", 1) : begin;
 }
 
-bool reaches(ByteView end, ByteView key) {
+bool end_reaches_key(ByteView end, ByteView key) {
   return end.empty() || end >= key;
 }
 
-KeyRange random_range(ByteView begin, ByteView end) {
+KeyRange to_key_range(ByteView begin, ByteView end) {
   return {.begin = begin, .end = end, .kind = end.empty() ? KeyRange::Kind::kFrom : KeyRange::Kind::kInterval};
 }
 
 }  // namespace
 
 void KeySet::add(const KeyRange& range) {
-  std::string begin(first_key(range.begin));
+  std::string begin(smallest_key_from(range.begin));
   std::string end;
   if (range.kind != KeyRange::Kind::kFrom) {
     end = range.is_point() ? begin + '\0' : std::string(range.end);
     if (end <= begin) return;
   }
-  auto at = ends_.upper_bound(begin);
-  if (at != ends_.begin() && reaches(std::prev(at)->second, begin)) begin = (--at)->first;
-  for (; at != ends_.end() && reaches(end, at->first); at = ends_.erase(at)) {
-    if (!end.empty() && reaches(at->second, end)) end = at->second;
+  auto at = range_end_by_start_.upper_bound(begin);
+  if (at != range_end_by_start_.begin() && end_reaches_key(std::prev(at)->second, begin)) begin = (--at)->first;
+  for (; at != range_end_by_start_.end() && end_reaches_key(end, at->first); at = range_end_by_start_.erase(at)) {
+    if (!end.empty() && end_reaches_key(at->second, end)) end = at->second;
   }
-  ends_.emplace(std::move(begin), std::move(end));
+  range_end_by_start_.emplace(std::move(begin), std::move(end));
 }
 
 std::optional<KeyRange> KeySet::range_containing(ByteView key) const {
-  auto at = ends_.upper_bound(key);
-  if (at == ends_.begin()) return std::nullopt;
+  auto at = range_end_by_start_.upper_bound(key);
+  if (at == range_end_by_start_.begin()) return std::nullopt;
   --at;
-  const KeyRange range = random_range(at->first, at->second);
+  const KeyRange range = to_key_range(at->first, at->second);
   return range.is_before(key) ? std::nullopt : std::optional(range);
 }
 
 bool KeySet::covers(const KeyRange& range) const {
-  const std::optional<KeyRange> around = range_containing(first_key(range.begin));
+  const std::optional<KeyRange> around = range_containing(smallest_key_from(range.begin));
   if (!around) return false;
   if (range.is_point() || around->kind == KeyRange::Kind::kFrom) return true;
   return range.kind == KeyRange::Kind::kInterval && range.end <= around->end;
@@ -53,7 +53,7 @@ bool KeySet::covers(const KeyRange& range) const {
 std::string KeySet::encode() const {
   std::string bytes;
   ByteWriter writer(bytes);
-  for (const auto& [begin, end] : ends_) {
+  for (const auto& [begin, end] : range_end_by_start_) {
     writer.sized(begin);
     writer.sized(end);
   }
@@ -66,7 +66,7 @@ std::optional<KeySet> KeySet::decode(ByteView bytes) {
     const ByteView begin = reader.sized();
     const ByteView end = reader.sized();
     if (!reader.ok()) return std::nullopt;
-    set.add(random_range(begin, end));
+    set.add(to_key_range(begin, end));
   }
   return set;
 }

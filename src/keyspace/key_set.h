@@ -25,7 +25,8 @@ class KeySet {
   [[nodiscard]] static std::optional<KeySet> decode(ByteView bytes);
 
  private:
-  std::map<std::string, std::string, std::less<>> ends_;  // maps each range's start to its end (empty if unbounded)
+  std::map<std::string, std::string, std::less<>>
+      range_end_by_start_;  // maps each range's start to its end (empty if unbounded)
 };
 
 }  // namespace conclave::keyspace

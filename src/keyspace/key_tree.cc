@@ -12,7 +12,7 @@ namespace conclave::keyspace {
 
 namespace {
 
-uint32_t shared_prefix(ByteView a, ByteView b) {
+uint32_t common_prefix_length(ByteView a, ByteView b) {
   size_t size = std::min(a.size(), b.size());
   size_t at = 0;
   while (at < size && a[at] == b[at]) ++at;
@@ -23,9 +23,9 @@ uint32_t shared_prefix(ByteView a, ByteView b) {
 template <class Node>
 void rebuild_heads(Node& node, uint32_t first) {
   if (node.count <= first) return;
-  node.prefix_length = shared_prefix(node.bytes(first), node.bytes(node.count - 1));
-  std::memcpy(node.prefix, node.bytes(first).data(), std::min(node.prefix_length, kPrefixBytes));
-  for (uint32_t i = first; i < node.count; ++i) node.heads[i] = head_of(node.bytes(i), node.prefix_length);
+  node.prefix_length = common_prefix_length(node.bytes(first), node.bytes(node.count - 1));
+  std::memcpy(node.prefix, node.bytes(first).data(), std::min(node.prefix_length, kInlinePrefixBytes));
+  for (uint32_t i = first; i < node.count; ++i) node.key_heads[i] = key_head_of(node.bytes(i), node.prefix_length);
 }
 
 // Prefetches all of a node's heads, so that a binary search does not take its cache misses one by one.
@@ -48,7 +48,7 @@ void close_gap(T* array, uint32_t count, uint32_t at) {
 
 }  // namespace
 
-void KeyTree::Totals::add(const Totals& other) {
+void KeyTree::SubtreeTotals::add(const SubtreeTotals& other) {
   live_keys += other.live_keys;
   oldest = std::min(oldest, other.oldest);
   newest = std::max(newest, other.newest);
@@ -60,7 +60,7 @@ KeyTree::KeyTree(Pool& pool) : pool_(pool) {
 
 // Returns the shortest byte string s with left < s <= right.
 KeyTree::Separator* KeyTree::separator_between(ByteView left, ByteView right) {
-  size_t size = std::min<size_t>(right.size(), shared_prefix(left, right) + size_t{1});
+  size_t size = std::min<size_t>(right.size(), common_prefix_length(left, right) + size_t{1});
   Separator* separator = static_cast<Separator*>(pool_.allocate(sizeof(Separator) + size));
   separator->size = static_cast<uint32_t>(size);
   std::memcpy(separator + 1, right.data(), size);
@@ -84,8 +84,8 @@ Key* KeyTree::find(ByteView key) const {
 }
 
 void KeyTree::prefetch(std::span<const ByteView> keys) const {
-  ASSERT_CMP(keys.size(), <=, kPrefetchedMax);
-  std::array<const void*, kPrefetchedMax> nodes;
+  ASSERT_CMP(keys.size(), <=, kPrefetchKeysMax);
+  std::array<const void*, kPrefetchKeysMax> nodes;
   nodes.fill(root_);
   for (uint32_t height = height_; height > 0; --height) {
     for (size_t i = 0; i < keys.size(); ++i) {
@@ -95,11 +95,11 @@ void KeyTree::prefetch(std::span<const ByteView> keys) const {
     }
   }
   // Compare only the heads, because reading the full keys would stall on cache misses.
-  std::array<Key* const*, kPrefetchedMax> places{};
+  std::array<Key* const*, kPrefetchKeysMax> places{};
   for (size_t i = 0; i < keys.size(); ++i) {
     const Leaf* leaf = static_cast<const Leaf*>(nodes[i]);
-    const uint64_t head = head_of(keys[i], leaf->prefix_length);
-    const auto at = std::lower_bound(leaf->heads, leaf->heads + leaf->count, head) - leaf->heads;
+    const uint64_t head = key_head_of(keys[i], leaf->prefix_length);
+    const auto at = std::lower_bound(leaf->key_heads, leaf->key_heads + leaf->count, head) - leaf->key_heads;
     if (at == leaf->count) continue;
     places[i] = leaf->keys + at;
     __builtin_prefetch(places[i]);
@@ -127,14 +127,14 @@ void KeyTree::find(ByteView key, Path& path) const {
     prefetch_heads(node);
   }
   path.leaf_ = static_cast<Leaf*>(node);
-  path.at_ = lower_bound_in_node(*path.leaf_, 0, key);
-  path.found_ = path.at_ < path.leaf_->count && path.leaf_->bytes(path.at_) == key;
+  path.index_in_leaf_ = lower_bound_in_node(*path.leaf_, 0, key);
+  path.key_found_ = path.index_in_leaf_ < path.leaf_->count && path.leaf_->bytes(path.index_in_leaf_) == key;
 }
 
 KeyTree::Position KeyTree::lower_bound(ByteView key) const {
   Path path;
   find(key, path);
-  if (path.at_ < path.leaf_->count) return {path.leaf_, path.at_};
+  if (path.index_in_leaf_ < path.leaf_->count) return {path.leaf_, path.index_in_leaf_};
   return {path.leaf_->next, 0};
 }
 
@@ -168,7 +168,7 @@ KeyTree::Position KeyTree::last_before(std::optional<ByteView> key) const {
     Path path;
     find(*key, path);
     leaf = path.leaf_;
-    at = path.at_;
+    at = path.index_in_leaf_;
   } else {
     void* node = root_;
     for (uint32_t height = height_; height > 0; --height) {
@@ -194,19 +194,19 @@ void KeyTree::retreat(Position& position) {
 
 bool KeyTree::seek(ByteView key, Path& path) const {
   find(key, path);
-  if (path.at_ < path.leaf_->count) {
-    path.found_ = true;
+  if (path.index_in_leaf_ < path.leaf_->count) {
+    path.key_found_ = true;
     return true;
   }
-  path.at_ = path.leaf_->count == 0 ? 0 : path.leaf_->count - 1;
+  path.index_in_leaf_ = path.leaf_->count == 0 ? 0 : path.leaf_->count - 1;
   return path.leaf_->count != 0 && advance(path);
 }
 
 bool KeyTree::advance(Path& path) const {
-  path.found_ = true;
-  prefetch_ahead(*path.leaf_, path.at_);
-  if (path.at_ + 1 < path.leaf_->count) {
-    ++path.at_;
+  path.key_found_ = true;
+  prefetch_ahead(*path.leaf_, path.index_in_leaf_);
+  if (path.index_in_leaf_ + 1 < path.leaf_->count) {
+    ++path.index_in_leaf_;
     return true;
   }
   // Climb to the first ancestor with a child further right, then descend to that child's leftmost leaf.
@@ -220,12 +220,12 @@ bool KeyTree::advance(Path& path) const {
     node = static_cast<Inner*>(node)->children[0];
   }
   path.leaf_ = static_cast<Leaf*>(node);
-  path.at_ = 0;
+  path.index_in_leaf_ = 0;
   return true;
 }
 
-KeyTree::Totals KeyTree::node_totals(const void* node, uint32_t height) const {
-  Totals sum;
+KeyTree::SubtreeTotals KeyTree::node_totals(const void* node, uint32_t height) const {
+  SubtreeTotals sum;
   if (height > 0) {
     const Inner* inner = static_cast<const Inner*>(node);
     for (uint32_t i = 0; i < inner->count; ++i) sum.add(inner->totals[i]);
@@ -283,9 +283,9 @@ void KeyTree::update_revision_list(Inner& inner, int64_t before, int64_t create)
 }
 
 void KeyTree::set_create_revision(const Path& path, int64_t create) {
-  ASSERT(path.found_);
-  int64_t before = path.leaf_->create_revisions[path.at_];
-  path.leaf_->create_revisions[path.at_] = create;
+  ASSERT(path.key_found_);
+  int64_t before = path.leaf_->create_revisions[path.index_in_leaf_];
+  path.leaf_->create_revisions[path.index_in_leaf_] = create;
   if (path.depth_ > 0 && path.steps_[path.depth_ - 1].node->create_revisions != nullptr) {
     update_revision_list(*path.steps_[path.depth_ - 1].node, before, create);
   }
@@ -294,7 +294,7 @@ void KeyTree::set_create_revision(const Path& path, int64_t create) {
   uint32_t height = 0;
   for (uint32_t level = path.depth_; level > 0; --level) {
     const Path::Step& step = path.steps_[level - 1];
-    Totals& totals = step.node->totals[step.child];
+    SubtreeTotals& totals = step.node->totals[step.child];
     if (before != 0 && (totals.oldest == before || totals.newest == before)) {
       totals = node_totals(node, height);
     } else {
@@ -310,12 +310,12 @@ void KeyTree::set_create_revision(const Path& path, int64_t create) {
 }
 
 void KeyTree::insert(Path& path, Key* key, int64_t create) {
-  ASSERT(!path.found_);
+  ASSERT(!path.key_found_);
   ++size_;
   Leaf* leaf = path.leaf_;
   if (leaf->count == kFanout) {
     // When appending at the end of the tree, leave the old leaf nearly full. Otherwise split it in half.
-    uint32_t keep = path.at_ == kFanout && leaf->next == nullptr ? kFanout - 2 : kFanout / 2;
+    uint32_t keep = path.index_in_leaf_ == kFanout && leaf->next == nullptr ? kFanout - 2 : kFanout / 2;
     Leaf* right = new (pool_.allocate(sizeof(Leaf))) Leaf;
     right->count = kFanout - keep;
     std::copy(leaf->keys + keep, leaf->keys + kFanout, right->keys);
@@ -332,24 +332,24 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
     insert_into_parent(path, path.depth_, leaf, right, separator);
     // The split invalidated the path. Splits are rare, so simply look the key up again.
     find(key->bytes(), path);
-    ASSERT(!path.found_ && path.leaf_ == (goes_right ? right : leaf));
+    ASSERT(!path.key_found_ && path.leaf_ == (goes_right ? right : leaf));
     leaf = path.leaf_;
   }
-  uint32_t at = path.at_;
+  uint32_t at = path.index_in_leaf_;
   ByteView bytes = key->bytes();
   bool fits = leaf->count > 0 && compare_with_prefix(*leaf, 0, bytes) == 0;
-  open_gap(leaf->heads, leaf->count, at);
+  open_gap(leaf->key_heads, leaf->count, at);
   open_gap(leaf->keys, leaf->count, at);
   open_gap(leaf->create_revisions, leaf->count, at);
   ++leaf->count;
   leaf->keys[at] = key;
   leaf->create_revisions[at] = 0;
   if (fits) {
-    leaf->heads[at] = head_of(bytes, leaf->prefix_length);
+    leaf->key_heads[at] = key_head_of(bytes, leaf->prefix_length);
   } else {
     rebuild_heads(*leaf, 0);
   }
-  path.found_ = true;
+  path.key_found_ = true;
   if (create != 0) set_create_revision(path, create);
 }
 
@@ -411,15 +411,15 @@ void KeyTree::insert_into_parent(Path& path, uint32_t level, void* left, void* r
 }
 
 void KeyTree::erase(Path& path) {
-  ASSERT(path.found_);
+  ASSERT(path.key_found_);
   Leaf* leaf = path.leaf_;
-  ASSERT(leaf->create_revisions[path.at_] == 0);
+  ASSERT(leaf->create_revisions[path.index_in_leaf_] == 0);
   --size_;
-  close_gap(leaf->heads, leaf->count, path.at_);
-  close_gap(leaf->keys, leaf->count, path.at_);
-  close_gap(leaf->create_revisions, leaf->count, path.at_);
+  close_gap(leaf->key_heads, leaf->count, path.index_in_leaf_);
+  close_gap(leaf->keys, leaf->count, path.index_in_leaf_);
+  close_gap(leaf->create_revisions, leaf->count, path.index_in_leaf_);
   --leaf->count;
-  path.found_ = false;
+  path.key_found_ = false;
   if (path.depth_ == 0) return;
   if (leaf->count == 0) {
     if (leaf->previous != nullptr) leaf->previous->next = leaf->next;
@@ -485,13 +485,14 @@ void KeyTree::merge_leaf(Path& path) {
   remove_child(path, path.depth_);
 }
 
-KeyTree::Totals KeyTree::totals(const KeyRange& range) const {
-  Totals sum;
+KeyTree::SubtreeTotals KeyTree::totals(const KeyRange& range) const {
+  SubtreeTotals sum;
   if (range.is_point()) {
     Path path;
     find(range.begin, path);
-    if (path.found_ && path.leaf_->create_revisions[path.at_] != 0) {
-      sum.add({1, path.leaf_->create_revisions[path.at_], path.leaf_->create_revisions[path.at_]});
+    if (path.key_found_ && path.leaf_->create_revisions[path.index_in_leaf_] != 0) {
+      sum.add(
+          {1, path.leaf_->create_revisions[path.index_in_leaf_], path.leaf_->create_revisions[path.index_in_leaf_]});
     }
     return sum;
   }
@@ -502,7 +503,7 @@ KeyTree::Totals KeyTree::totals(const KeyRange& range) const {
 
 // `open_left` and `open_right` say whether the node may contain keys before and after the range.
 void KeyTree::add_range_totals(const void* node, uint32_t height, const KeyRange& range, bool open_left,
-                               bool open_right, Totals& sum) const {
+                               bool open_right, SubtreeTotals& sum) const {
   if (height == 0) {
     const Leaf* leaf = static_cast<const Leaf*>(node);
     uint32_t begin = open_left ? lower_bound_in_node(*leaf, 0, range.begin) : 0;
@@ -535,7 +536,8 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
   if (height == 0) {
     const Leaf* leaf = static_cast<const Leaf*>(node);
     for (uint32_t i = 0; i < leaf->count; ++i) {
-      if (!within(leaf->bytes(i)) || leaf->heads[i] != head_of(leaf->bytes(i), leaf->prefix_length)) return false;
+      if (!within(leaf->bytes(i)) || leaf->key_heads[i] != key_head_of(leaf->bytes(i), leaf->prefix_length))
+        return false;
       if (leaf->bytes(i).substr(0, leaf->prefix_length) != leaf->bytes(0).substr(0, leaf->prefix_length)) return false;
       if (i > 0 && leaf->bytes(i - 1) >= leaf->bytes(i)) return false;
       const Version* head = leaf->keys[i]->head;
@@ -559,11 +561,11 @@ bool KeyTree::check_subtree(const void* node, uint32_t height, const ByteView* l
   for (uint32_t i = 0; i < inner->count; ++i) {
     ByteView begin = i > 0 ? inner->bytes(i) : ByteView();
     ByteView end = i + 1 < inner->count ? inner->bytes(i + 1) : ByteView();
-    if (i > 0 && (!within(begin) || inner->heads[i] != head_of(begin, inner->prefix_length))) return false;
+    if (i > 0 && (!within(begin) || inner->key_heads[i] != key_head_of(begin, inner->prefix_length))) return false;
     if (!check_subtree(inner->children[i], height - 1, i > 0 ? &begin : low, i + 1 < inner->count ? &end : high)) {
       return false;
     }
-    Totals totals = node_totals(inner->children[i], height - 1);
+    SubtreeTotals totals = node_totals(inner->children[i], height - 1);
     if (totals.live_keys != inner->totals[i].live_keys || totals.oldest != inner->totals[i].oldest ||
         totals.newest != inner->totals[i].newest) {
       return false;

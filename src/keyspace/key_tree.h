@@ -29,11 +29,11 @@ class KeyTree {
   static constexpr uint32_t kFanout = 64;  // a node's heads fill 8 cache lines, and about 2% of nodes are inner nodes
   // The number of live keys in a subtree and their lowest and highest create revision. The defaults mean "no live
   // keys".
-  struct Totals {
+  struct SubtreeTotals {
     int64_t live_keys = 0;
     int64_t oldest = INT64_MAX;
     int64_t newest = 0;
-    void add(const Totals& other);
+    void add(const SubtreeTotals& other);
   };
 
   struct Leaf;
@@ -51,7 +51,7 @@ class KeyTree {
 
   [[nodiscard]] Key* find(ByteView key) const;
   // prefetch() loads the memory that lookups of up to this many keys will read, so that their cache misses overlap.
-  static constexpr size_t kPrefetchedMax = 16;
+  static constexpr size_t kPrefetchKeysMax = 16;
   void prefetch(std::span<const ByteView> keys) const;
   // The first key >= `key`.
   [[nodiscard]] Position lower_bound(ByteView key) const;
@@ -66,7 +66,7 @@ class KeyTree {
   // The route from the root to a key, kept for a following update. Valid until the next insert or erase.
   class Path {
    public:
-    [[nodiscard]] Key* key() const { return found_ ? key_at({leaf_, at_}) : nullptr; }
+    [[nodiscard]] Key* key() const { return key_found_ ? key_at({leaf_, index_in_leaf_}) : nullptr; }
 
    private:
     friend class KeyTree;
@@ -78,8 +78,8 @@ class KeyTree {
     std::array<Step, kDepthMax> steps_;
     uint32_t depth_ = 0;
     Leaf* leaf_ = nullptr;
-    uint32_t at_ = 0;
-    bool found_ = false;
+    uint32_t index_in_leaf_ = 0;
+    bool key_found_ = false;
   };
   void find(ByteView key, Path& path) const;
   // Inserts `key` with create revision `create` at `path`, which must come from an unsuccessful find() of that key.
@@ -93,19 +93,19 @@ class KeyTree {
   // Positions `path` at the first key >= `key`; false if there is none.
   [[nodiscard]] bool seek(ByteView key, Path& path) const;
 
-  [[nodiscard]] Totals totals(const KeyRange& range) const;
+  [[nodiscard]] SubtreeTotals totals(const KeyRange& range) const;
 
-  // Selects the live keys created in [create_min, create_max] and orders them by create revision. Ties are always
-  // broken by ascending key.
-  struct CreateOrder {
+  // Selects the live keys created in [create_revision_min, create_revision_max] and orders them by create revision.
+  // Ties are always broken by ascending key.
+  struct CreateRevisionQuery {
     bool descending = false;
-    int64_t create_min = 1;
-    int64_t create_max = INT64_MAX;
+    int64_t create_revision_min = 1;
+    int64_t create_revision_max = INT64_MAX;
   };
   // Sets `out` to the first `count` keys of `range` in the given order, or fewer if there are not enough. Each node or
   // sorted list examined costs one of `units`, and building a list costs more. Returns false if `units` ran out;
   // finished lists are kept, so repeating the call makes progress.
-  [[nodiscard]] bool first_by_create_revision(const KeyRange& range, const CreateOrder& order, size_t count,
+  [[nodiscard]] bool first_by_create_revision(const KeyRange& range, const CreateRevisionQuery& order, size_t count,
                                               uint32_t& units, std::vector<Key*>& out) const;
 
   [[nodiscard]] size_t size() const { return size_; }
@@ -117,21 +117,21 @@ class KeyTree {
   struct Separator;
   struct CreateRevisionList;
   struct Candidate;
-  struct Search;
+  struct CreateRevisionSearch;
   void insert_into_parent(Path& path, uint32_t level, void* left, void* right, Separator* separator);
   void remove_child(Path& path, uint32_t level);
   void merge_leaf(Path& path);
   [[nodiscard]] Separator* separator_between(ByteView left, ByteView right);
   void free_separator(Separator* separator);
-  [[nodiscard]] Totals node_totals(const void* node, uint32_t height) const;
+  [[nodiscard]] SubtreeTotals node_totals(const void* node, uint32_t height) const;
   void add_range_totals(const void* node, uint32_t height, const KeyRange& range, bool open_left, bool open_right,
-                        Totals& sum) const;
+                        SubtreeTotals& sum) const;
   void free_inner(Inner* inner);
   [[nodiscard]] CreateRevisionList* allocate_revision_list(uint32_t capacity) const;
   void free_revision_list(Inner& inner) const;
   void build_revision_list(Inner& inner) const;
   void update_revision_list(Inner& inner, int64_t before, int64_t create) const;
-  static void expand(const Candidate& candidate, Search& search);
+  static void expand_candidate(const Candidate& candidate, CreateRevisionSearch& search);
   bool check_subtree(const void* node, uint32_t height, const ByteView* low, const ByteView* high) const;
 
   Pool& pool_;

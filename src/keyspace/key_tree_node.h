@@ -16,7 +16,7 @@ struct KeyTree::Separator {
 };
 
 // A node stores up to this many bytes of its entries' common prefix, which saves a cache miss on an entry.
-inline constexpr uint32_t kPrefixBytes = 32;
+inline constexpr uint32_t kInlinePrefixBytes = 32;
 
 // The sorted create revisions of all live keys under a parent of leaves. The list is built on first use and then kept
 // up to date, which usually means appending, since revisions grow.
@@ -30,10 +30,10 @@ struct KeyTree::CreateRevisionList {
 struct KeyTree::Leaf {
   uint32_t count = 0;
   uint32_t prefix_length = 0;  // the length of the prefix common to all keys
-  char prefix[kPrefixBytes];
+  char prefix[kInlinePrefixBytes];
   Leaf* next = nullptr;
   Leaf* previous = nullptr;
-  uint64_t heads[kFanout];  // the eight key bytes after the common prefix, big-endian and zero-padded
+  uint64_t key_heads[kFanout];  // the eight key bytes after the common prefix, big-endian and zero-padded
   Key* keys[kFanout];
   int64_t create_revisions[kFanout];
   [[nodiscard]] ByteView bytes(uint32_t at) const { return keys[at]->bytes(); }
@@ -43,15 +43,15 @@ struct KeyTree::Inner {
   uint32_t count = 0;                              // the number of children
   uint32_t prefix_length = 0;                      // the length of the prefix common to all separators
   CreateRevisionList* create_revisions = nullptr;  // built on demand, and only for a parent of leaves
-  char prefix[kPrefixBytes];
-  uint64_t heads[kFanout];
+  char prefix[kInlinePrefixBytes];
+  uint64_t key_heads[kFanout];
   Separator* separators[kFanout];  // keys of child i-1 < separators[i] <= keys of child i; [0] is unused
   void* children[kFanout];
-  Totals totals[kFanout];
+  SubtreeTotals totals[kFanout];
   [[nodiscard]] ByteView bytes(uint32_t at) const { return separators[at]->bytes(); }
 };
 
-static inline uint64_t head_of(ByteView bytes, uint32_t prefix_length) {
+static inline uint64_t key_head_of(ByteView bytes, uint32_t prefix_length) {
   if (bytes.size() <= prefix_length) return 0;
   bytes.remove_prefix(prefix_length);
   // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size is checked
@@ -64,8 +64,8 @@ static inline uint64_t head_of(ByteView bytes, uint32_t prefix_length) {
 // Compares `key` with the node's common prefix. Returns 0 if the key starts with it.
 template <class Node>
 static int compare_with_prefix(const Node& node, uint32_t first, ByteView key) {
-  ByteView prefix = node.prefix_length <= kPrefixBytes ? ByteView(node.prefix, node.prefix_length)
-                                                       : node.bytes(first).substr(0, node.prefix_length);
+  ByteView prefix = node.prefix_length <= kInlinePrefixBytes ? ByteView(node.prefix, node.prefix_length)
+                                                             : node.bytes(first).substr(0, node.prefix_length);
   return key.substr(0, node.prefix_length).compare(prefix);
 }
 
@@ -90,12 +90,12 @@ static uint32_t search_node(const Node& node, uint32_t first, ByteView key, bool
   if (node.count <= first) return first;
   int order = compare_with_prefix(node, first, key);
   if (order != 0) return order < 0 ? first : node.count;
-  uint64_t head = head_of(key, node.prefix_length);
-  const uint64_t* begin = std::lower_bound(node.heads + first, node.heads + node.count, head);
+  uint64_t head = key_head_of(key, node.prefix_length);
+  const uint64_t* begin = std::lower_bound(node.key_heads + first, node.key_heads + node.count, head);
   const uint64_t* end = begin;
-  while (end != node.heads + node.count && *end == head) ++end;
-  return search_by_full_key(node, static_cast<uint32_t>(begin - node.heads), static_cast<uint32_t>(end - node.heads),
-                            key, after_equal);
+  while (end != node.key_heads + node.count && *end == head) ++end;
+  return search_by_full_key(node, static_cast<uint32_t>(begin - node.key_heads),
+                            static_cast<uint32_t>(end - node.key_heads), key, after_equal);
 }
 
 template <class Node>

@@ -32,9 +32,9 @@ struct KeyTree::Candidate {
 };
 
 // A best-first search: a key at the front of the heap is better than every key not yet examined.
-struct KeyTree::Search {
+struct KeyTree::CreateRevisionSearch {
   const KeyRange& range;
-  const CreateOrder& order;
+  const CreateRevisionQuery& order;
   size_t count;
   std::vector<Candidate> heap = {};
   std::vector<int64_t> ranks = {};  // a max-heap of the best `count` key ranks, used for pruning
@@ -59,58 +59,60 @@ struct KeyTree::Search {
     return best;
   }
   void offer(Key* key, int64_t create) {
-    if (create < order.create_min || create > order.create_max) return;
+    if (create < order.create_revision_min || create > order.create_revision_max) return;
     push({.rank = order.descending ? -create : create, .node = nullptr, .key = key});
   }
-  void offer(void* node, uint32_t height, const Totals& totals, bool open_left, bool open_right) {
-    if (totals.live_keys == 0 || totals.newest < order.create_min || totals.oldest > order.create_max) return;
-    push({.rank =
-              order.descending ? -std::min(totals.newest, order.create_max) : std::max(totals.oldest, order.create_min),
+  void offer(void* node, uint32_t height, const SubtreeTotals& totals, bool open_left, bool open_right) {
+    if (totals.live_keys == 0 || totals.newest < order.create_revision_min || totals.oldest > order.create_revision_max)
+      return;
+    push({.rank = order.descending ? -std::min(totals.newest, order.create_revision_max)
+                                   : std::max(totals.oldest, order.create_revision_min),
           .node = node,
           .key = nullptr,
           .height = height,
           .open_left = open_left,
           .open_right = open_right,
-          .exact = order.descending ? totals.newest <= order.create_max : totals.oldest >= order.create_min});
+          .exact = order.descending ? totals.newest <= order.create_revision_max
+                                    : totals.oldest >= order.create_revision_min});
   }
   // Requeues a parent of leaves with its exact best rank, taken from its sorted list.
   void offer_exact(const Candidate& candidate, CreateRevisionList& create_revisions) {
     Candidate exact = candidate;
     exact.exact = true;
     if (order.descending) {
-      const int64_t* at = std::upper_bound(create_revisions.begin(), create_revisions.end(), order.create_max);
-      if (at == create_revisions.begin() || at[-1] < order.create_min) return;
+      const int64_t* at = std::upper_bound(create_revisions.begin(), create_revisions.end(), order.create_revision_max);
+      if (at == create_revisions.begin() || at[-1] < order.create_revision_min) return;
       exact.rank = -at[-1];
     } else {
-      const int64_t* at = std::lower_bound(create_revisions.begin(), create_revisions.end(), order.create_min);
-      if (at == create_revisions.end() || *at > order.create_max) return;
+      const int64_t* at = std::lower_bound(create_revisions.begin(), create_revisions.end(), order.create_revision_min);
+      if (at == create_revisions.end() || *at > order.create_revision_max) return;
       exact.rank = *at;
     }
     push(exact);
   }
 };
 
-bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder& order, size_t count, uint32_t& units,
-                                       std::vector<Key*>& out) const {
+bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateRevisionQuery& order, size_t count,
+                                       uint32_t& units, std::vector<Key*>& out) const {
   auto spend_work_units = [&units](size_t cost) { units = cost >= units ? 0 : units - static_cast<uint32_t>(cost); };
   out.clear();
   if (count == 0) return true;
-  Search search{range, order, count};
+  CreateRevisionSearch search{range, order, count};
   search.heap.reserve(kFanout + count);
   search.ranks.reserve(count + 1);
   if (range.is_point()) {
     Path path;
     find(range.begin, path);
-    if (path.found_ && path.leaf_->create_revisions[path.at_] != 0)
-      search.offer(path.key(), path.leaf_->create_revisions[path.at_]);
+    if (path.key_found_ && path.leaf_->create_revisions[path.index_in_leaf_] != 0)
+      search.offer(path.key(), path.leaf_->create_revisions[path.index_in_leaf_]);
   } else if (range.kind == KeyRange::Kind::kFrom || range.begin < range.end) {
-    expand({.rank = 0,
-            .node = root_,
-            .key = nullptr,
-            .height = height_,
-            .open_left = true,
-            .open_right = range.kind == KeyRange::Kind::kInterval},
-           search);
+    expand_candidate({.rank = 0,
+                      .node = root_,
+                      .key = nullptr,
+                      .height = height_,
+                      .open_left = true,
+                      .open_right = range.kind == KeyRange::Kind::kInterval},
+                     search);
   }
   spend_work_units(1);
   bool made = false;
@@ -121,7 +123,7 @@ bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder&
       continue;
     }
     if (best.height != 1 || best.exact || best.open_left || best.open_right) {
-      expand(best, search);
+      expand_candidate(best, search);
       spend_work_units(1);
       continue;
     }
@@ -139,7 +141,7 @@ bool KeyTree::first_by_create_revision(const KeyRange& range, const CreateOrder&
   return true;
 }
 
-void KeyTree::expand(const Candidate& candidate, Search& search) {
+void KeyTree::expand_candidate(const Candidate& candidate, CreateRevisionSearch& search) {
   const KeyRange& range = search.range;
   if (candidate.height == 0) {
     const Leaf* leaf = static_cast<const Leaf*>(candidate.node);

@@ -27,7 +27,7 @@ class KeyTreeTest : public testing::Test {
   }
   static void set(Key* key, int64_t create) {
     key->head->create = create;
-    key->head->sub_and_flags = create == 0 ? Version::kTombstoneFlag : 0;
+    key->head->sub_revision_and_flags = create == 0 ? Version::kTombstoneFlag : 0;
   }
   std::string random_key(Random& random) {
     static const std::string kStems[] = {"", "a", "registry/", "a/very/long/prefix/that/is/longer/than/what/fits/"};
@@ -103,25 +103,27 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
         std::string begin = random_key(random);
         std::string end = random_key(random);
         KeyRange range{.begin = begin, .end = end, .kind = static_cast<KeyRange::Kind>(random.below(3))};
-        KeyTree::Totals wanted;
+        KeyTree::SubtreeTotals wanted;
         std::vector<Key*> live;
         for (const auto& [name, key] : map) {
           if (!range.contains(name) || key->head->is_tombstone()) continue;
           wanted.add({1, key->head->create, key->head->create});
           live.push_back(key);
         }
-        KeyTree::Totals got = tree.totals(range);
+        KeyTree::SubtreeTotals got = tree.totals(range);
         ASSERT_EQ(got.live_keys, wanted.live_keys);
         ASSERT_EQ(got.oldest, wanted.oldest);
         ASSERT_EQ(got.newest, wanted.newest);
-        KeyTree::CreateOrder order{.descending = random.coin()};
-        if (random.coin()) order.create_max = static_cast<int64_t>(1 + random.below(static_cast<uint64_t>(create) + 1));
-        if (random.coin()) order.create_min = static_cast<int64_t>(1 + random.below(static_cast<uint64_t>(create) + 1));
+        KeyTree::CreateRevisionQuery order{.descending = random.coin()};
+        if (random.coin())
+          order.create_revision_max = static_cast<int64_t>(1 + random.below(static_cast<uint64_t>(create) + 1));
+        if (random.coin())
+          order.create_revision_min = static_cast<int64_t>(1 + random.below(static_cast<uint64_t>(create) + 1));
         std::sort(live.begin(), live.end(), [&](Key* a, Key* b) {
           return order.descending ? a->head->create > b->head->create : a->head->create < b->head->create;
         });
         std::erase_if(live, [&](Key* key) {
-          return key->head->create > order.create_max || key->head->create < order.create_min;
+          return key->head->create > order.create_revision_max || key->head->create < order.create_revision_min;
         });
         size_t count = random.below(7);
         if (live.size() > count) live.resize(count);
@@ -175,8 +177,8 @@ TEST_F(KeyTreeTest, KeysOfOneRevisionComeInKeyOrder) {
       for (const auto& [name, key] : map) {
         if (key->head->create == create && wanted.size() < 17) wanted.push_back(key);
       }
-      KeyTree::CreateOrder order{.descending = descending};
-      (descending ? order.create_max : order.create_min) = create;
+      KeyTree::CreateRevisionQuery order{.descending = descending};
+      (descending ? order.create_revision_max : order.create_revision_min) = create;
       std::vector<Key*> found;
       uint32_t units = UINT32_MAX;
       ASSERT_TRUE(tree.first_by_create_revision({.kind = KeyRange::Kind::kFrom}, order, 17, units, found));
@@ -228,12 +230,13 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
       waiting.erase(at);
     };
     // Runs a query, checks its result and returns its cost in work units.
-    auto ask = [&](const KeyTree::CreateOrder& order, uint32_t units_given, bool& done) {
+    auto ask = [&](const KeyTree::CreateRevisionQuery& order, uint32_t units_given, bool& done) {
       uint32_t units = units_given;
       std::vector<Key*> found;
       done = tree.first_by_create_revision(lock, order, 1, units, found);
       if (done) {
-        auto wanted = order.descending ? waiting.upper_bound(order.create_max) : waiting.lower_bound(order.create_min);
+        auto wanted = order.descending ? waiting.upper_bound(order.create_revision_max)
+                                       : waiting.lower_bound(order.create_revision_min);
         if (order.descending) wanted = wanted == waiting.begin() ? waiting.end() : std::prev(wanted);
         EXPECT_EQ(found, wanted == waiting.end() ? std::vector<Key*>() : std::vector<Key*>{wanted->second});
       }
@@ -247,7 +250,7 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
     }
     // The first query for a middle revision builds the sorted lists, over several slices.
     int slices = 0;
-    for (done = false; !done; ++slices) (void)ask({.descending = true, .create_max = create / 2}, 1024, done);
+    for (done = false; !done; ++slices) (void)ask({.descending = true, .create_revision_max = create / 2}, 1024, done);
     EXPECT_LE(slices, 40);
     uint32_t max_cost = 0;
     uint32_t max_join_cost = 0;
@@ -255,16 +258,18 @@ TEST_F(KeyTreeTest, AnswersByCreateRevisionCostTheSameInAnyKeyOrder) {
       auto middle =
           std::next(waiting.lower_bound(static_cast<int64_t>(random.below(static_cast<uint64_t>(create)))), 0);
       if (middle == waiting.end()) continue;
-      max_cost = std::max(max_cost, ask({.descending = true, .create_max = middle->first - 1}, 1'000'000, done));
-      max_cost = std::max(max_cost, ask({.create_min = middle->first + 1}, 1'000'000, done));
+      max_cost =
+          std::max(max_cost, ask({.descending = true, .create_revision_max = middle->first - 1}, 1'000'000, done));
+      max_cost = std::max(max_cost, ask({.create_revision_min = middle->first + 1}, 1'000'000, done));
       // A new waiter looks up its predecessor, a waiter in the middle gives up, and the holder releases the lock.
       wait(kWaiters + round);
-      max_join_cost = std::max(max_join_cost,
-                               ask({.descending = true, .create_max = waiting.rbegin()->first - 1}, 1'000'000, done));
+      max_join_cost =
+          std::max(max_join_cost,
+                   ask({.descending = true, .create_revision_max = waiting.rbegin()->first - 1}, 1'000'000, done));
       leave(middle->first);
       if (round % 4 == 0) leave(waiting.begin()->first);
-      max_cost =
-          std::max(max_cost, ask({.descending = true, .create_max = waiting.begin()->first - 1}, 1'000'000, done));
+      max_cost = std::max(
+          max_cost, ask({.descending = true, .create_revision_max = waiting.begin()->first - 1}, 1'000'000, done));
       EXPECT_LE(ask({}, 1'000'000, done), 8u);
     }
     EXPECT_TRUE(tree.check_invariants());

@@ -11,7 +11,7 @@
 
 namespace conclave::keyspace {
 
-Keyspace::Keyspace() : hub_(store_), execution_(store_, tables_, hub_) {}
+Keyspace::Keyspace() : watch_hub_(store_), execution_(store_, tables_, watch_hub_) {}
 
 void Keyspace::set_response_options(const ResponseOptions& options) {
   ASSERT(!is_busy());
@@ -20,7 +20,7 @@ void Keyspace::set_response_options(const ResponseOptions& options) {
 
 bool Keyspace::apply(LogIndex index, Term term, const SharedBytes& command, uint32_t units) {
   ASSERT(!is_busy());
-  ASSERT_CMP(index, >, applied_);
+  ASSERT_CMP(index, >, applied_index_);
   applying_index_ = index;
   execution_.begin(index, term, command);
   if (run_slice(units)) return true;
@@ -30,14 +30,14 @@ bool Keyspace::apply(LogIndex index, Term term, const SharedBytes& command, uint
 
 bool Keyspace::run_slice(uint32_t units) {
   if (!execution_.run(units)) return false;
-  applied_ = applying_index_;
+  applied_index_ = applying_index_;
   return true;
 }
 
 void Keyspace::skip(LogIndex index) {
   ASSERT(!is_busy());
-  ASSERT_CMP(index, >, applied_);
-  applied_ = index;
+  ASSERT_CMP(index, >, applied_index_);
+  applied_index_ = index;
 }
 
 void Keyspace::prefetch(std::span<const ByteView> commands) const {
@@ -87,29 +87,30 @@ std::vector<std::string> Keyspace::lease_keys(LeaseId id, ByteView from, size_t 
   if (lease == nullptr || count == 0) return out;
   lease->keys.for_each_from(from, [&](Key* key) {
     // The set may not match the visible revision while a command is applied, so check each key.
-    const Version* version = Store::at_revision(key, store_.visible());
+    const Version* version = Store::version_at_revision(key, store_.visible_revision());
     if (version != nullptr && version->lease() == id.value()) out.emplace_back(key->bytes());
     return out.size() < count;
   });
   return out;
 }
 
-bool Keyspace::run_background(uint32_t units) {
+bool Keyspace::run_background_slice(uint32_t units) {
   bool worked = store_.free_garbage_slice(units);
   worked |= tables_.free_garbage_slice(units);
-  if (!is_busy()) worked |= hub_.catch_up_watchers(units);
+  if (!is_busy()) worked |= watch_hub_.catch_up_watchers(units);
   return worked;
 }
 
 void Keyspace::bump_revision(int64_t by) {
   ASSERT(!is_busy() && by > 0);
-  store_.publish(store_.visible() + by);
-  store_.set_floor(store_.visible());
+  store_.publish(store_.visible_revision() + by);
+  store_.set_compaction_revision(store_.visible_revision());
 }
 
 uint64_t Keyspace::digest() const {
   ASSERT(!is_busy());
-  uint64_t digest = mix(static_cast<uint64_t>(store_.visible()), static_cast<uint64_t>(store_.floor()));
+  uint64_t digest =
+      mix(static_cast<uint64_t>(store_.visible_revision()), static_cast<uint64_t>(store_.compaction_revision()));
   digest = mix(digest, store_.live_digest());
   digest = mix(digest, store_.event_digest());
   return mix(digest, tables_.digest());

@@ -41,22 +41,22 @@ class Keyspace {
   // Applies the command of log entry `index`, which must be greater than the last. Returns true if the command
   // finished; reply() and effects() are then valid until the next command. Otherwise call run_slice() until it returns
   // true.
-  [[nodiscard]] bool apply(LogIndex index, Term term, const SharedBytes& command, uint32_t units = kSliceUnits);
-  [[nodiscard]] bool run_slice(uint32_t units = kSliceUnits);
+  [[nodiscard]] bool apply(LogIndex index, Term term, const SharedBytes& command, uint32_t units = kWorkUnitsPerSlice);
+  [[nodiscard]] bool run_slice(uint32_t units = kWorkUnitsPerSlice);
   [[nodiscard]] bool is_busy() const { return !execution_.is_done(); }
   // Advances past a log entry that carries no command.
   void skip(LogIndex index);
   // prefetch() loads into the CPU cache the keys that the next commands will put. It takes at most this many commands.
-  static constexpr size_t kPrefetchCommandsMax = KeyTree::kPrefetchedMax;
+  static constexpr size_t kPrefetchCommandsMax = KeyTree::kPrefetchKeysMax;
   void prefetch(std::span<const ByteView> commands) const;
   [[nodiscard]] Reply& reply() { return execution_.reply(); }
   [[nodiscard]] const Effects& effects() const { return execution_.effects(); }
 
   // The last entry whose command is done.
-  [[nodiscard]] LogIndex applied() const { return applied_; }
-  [[nodiscard]] Revision revision() const { return Revision(store_.visible()); }
+  [[nodiscard]] LogIndex applied() const { return applied_index_; }
+  [[nodiscard]] Revision revision() const { return Revision(store_.visible_revision()); }
   // Returns the compaction revision, below which reads fail, or -1 before the first compaction.
-  [[nodiscard]] int64_t compacted() const { return store_.floor(); }
+  [[nodiscard]] int64_t compacted_revision() const { return store_.compaction_revision(); }
 
   // Reads a whole range at once. Use this for small requests and in tests, and RangeRead otherwise.
   [[nodiscard]] ErrorId range(const RangeRequest& request, std::string& body);
@@ -70,11 +70,11 @@ class Keyspace {
   // Returns up to `count` keys attached to the lease, in order, starting at `from`.
   [[nodiscard]] std::vector<std::string> lease_keys(LeaseId id, ByteView from, size_t count) const;
   [[nodiscard]] const Session* session(SessionId id) const { return tables_.visible_session(id); }
-  [[nodiscard]] const Record* record(ByteView key) const { return tables_.visible_record(key); }
+  [[nodiscard]] const Record* system_record(ByteView key) const { return tables_.visible_record(key); }
   [[nodiscard]] Tables& tables() { return tables_; }
   [[nodiscard]] const Tables& tables() const { return tables_; }
 
-  [[nodiscard]] WatchHub& watches() { return hub_; }
+  [[nodiscard]] WatchHub& watch_hub() { return watch_hub_; }
 
   // Advances the revision by `by` and compacts all history. A cluster restored from this state then cannot reuse a
   // revision or fencing token that the old cluster may have issued later. Must not be called while is_busy().
@@ -82,7 +82,7 @@ class Keyspace {
 
   // Frees compacted versions and revoked leases, and lets lagging watchers catch up. Returns false if there was no
   // work.
-  bool run_background(uint32_t units = kSliceUnits);
+  bool run_background_slice(uint32_t units = kWorkUnitsPerSlice);
 
   // Returns a hash that is equal on all replicas at the same applied index. Must not be called while is_busy().
   [[nodiscard]] uint64_t digest() const;
@@ -91,9 +91,9 @@ class Keyspace {
   friend class SnapshotLoader;
   Store store_;
   Tables tables_;
-  WatchHub hub_;
+  WatchHub watch_hub_;
   Execution execution_;
-  LogIndex applied_;
+  LogIndex applied_index_;
   LogIndex applying_index_;
 };
 

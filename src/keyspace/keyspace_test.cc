@@ -58,7 +58,7 @@ TEST(Keyspace, ErrorsHaveTheirCodesAndTexts) {
   EXPECT_EQ(grpc_code(ErrorId::kEmptyKey), GrpcCode::kInvalidArgument);
   EXPECT_EQ(grpc_code(ErrorId::kNoSpace), GrpcCode::kResourceExhausted);
   EXPECT_EQ(error_text(ErrorId::kDuplicateKey), "etcdserver: duplicate key given in txn request");
-  EXPECT_EQ(error_text(ErrorId::kTimeoutApplied),
+  EXPECT_EQ(error_text(ErrorId::kTimeoutWaitingForApply),
             "etcdserver: request timed out, waiting for the applied index took too long");
 }
 
@@ -103,7 +103,7 @@ TEST(Keyspace, ALeaseWithManyKeysEndsInOneRevision) {
   EXPECT_EQ(driver.keyspace.revision().value(), before + 1);
   EXPECT_EQ(read_all_keys(driver.keyspace).count(), 0);
   const Store& store = driver.keyspace.store();
-  uint64_t first = store.first_event(before + 1);
+  uint64_t first = store.first_event_at_or_after(before + 1);
   EXPECT_EQ(store.events_end() - first, 5000u);
   for (uint64_t at = first; at < store.events_end(); ++at) {
     EXPECT_EQ(store.event(at)->mod, before + 1);
@@ -163,14 +163,14 @@ TEST(Keyspace, SessionsRejectDuplicateSequences) {
         .error;
   };
   EXPECT_EQ(send(1, 5), ErrorId::kNone);
-  EXPECT_EQ(send(1, 5), ErrorId::kRepeated);
+  EXPECT_EQ(send(1, 5), ErrorId::kAlreadyApplied);
   EXPECT_EQ(send(1, 3), ErrorId::kNone);  // out of order, in the window
   EXPECT_EQ(send(2, 6), ErrorId::kNone);
   EXPECT_EQ(send(1, 7), ErrorId::kStaleIncarnation);
   EXPECT_EQ(send(2, 69), ErrorId::kNone);
-  EXPECT_EQ(send(2, 5), ErrorId::kRepeated);  // 64 behind: outside the window, so treated as applied
-  EXPECT_EQ(send(2, 7), ErrorId::kNone);      // 62 behind, never applied
-  EXPECT_EQ(send(2, 6), ErrorId::kRepeated);  // 63 behind, applied
+  EXPECT_EQ(send(2, 5), ErrorId::kAlreadyApplied);  // 64 behind: outside the window, so treated as applied
+  EXPECT_EQ(send(2, 7), ErrorId::kNone);            // 62 behind, never applied
+  EXPECT_EQ(send(2, 6), ErrorId::kAlreadyApplied);  // 63 behind, applied
   // A failed command does not use up its sequence number.
   put.set_lease(1234);
   EXPECT_EQ(send(2, 70), ErrorId::kLeaseNotFound);
@@ -181,7 +181,7 @@ TEST(Keyspace, SessionsRejectDuplicateSequences) {
   encode(InternalCommand{}, mark);
   CommandHeader header{.kind = CommandKind::kInternal, .session = SessionId(9), .incarnation = 2, .sequence = 71};
   EXPECT_EQ(driver.apply(header, mark).error, ErrorId::kNone);
-  EXPECT_EQ(send(2, 71), ErrorId::kRepeated);
+  EXPECT_EQ(send(2, 71), ErrorId::kAlreadyApplied);
   driver.revoke(90);
   EXPECT_EQ(send(2, 72), ErrorId::kSessionExpired);
   EXPECT_EQ(driver.keyspace.session(SessionId(9)), nullptr);
@@ -225,11 +225,11 @@ TEST(Keyspace, RecordsEndWithTheirLease) {
   encode(command, body);
   ASSERT_EQ(driver.apply({.kind = CommandKind::kInternal}, body).error, ErrorId::kNone);
   EXPECT_EQ(driver.keyspace.revision(), Revision(1));  // writing a record creates no revision
-  EXPECT_EQ(driver.keyspace.record("claim/1")->written_at, LogIndex(driver.index));
+  EXPECT_EQ(driver.keyspace.system_record("claim/1")->last_write_index, LogIndex(driver.index));
   EXPECT_EQ(read_all_keys(driver.keyspace).count(), 0);
   driver.revoke(1);
-  EXPECT_EQ(driver.keyspace.record("claim/1"), nullptr);
-  ASSERT_NE(driver.keyspace.record("quota"), nullptr);
+  EXPECT_EQ(driver.keyspace.system_record("claim/1"), nullptr);
+  ASSERT_NE(driver.keyspace.system_record("quota"), nullptr);
   ASSERT_EQ(driver.keyspace.effects().records.size(), 1u);
   EXPECT_EQ(driver.keyspace.effects().records[0].key, "claim/1");
   EXPECT_TRUE(driver.keyspace.effects().records[0].deleted);
@@ -249,13 +249,13 @@ TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {
   std::string body;
   EXPECT_EQ(driver.keyspace.range({.key = "k1", .revision = 200}, body), ErrorId::kCompacted);
   driver.keyspace.store().unpin(100);
-  while (driver.keyspace.run_background()) {
+  while (driver.keyspace.run_background_slice()) {
   }
   // Tombstones at the compaction revision are kept, because a watch may start there.
   EXPECT_LT(driver.keyspace.store().used_bytes(), full / 2);
   driver.put("other", "1");
   driver.compact(driver.keyspace.revision().value());
-  while (driver.keyspace.run_background()) {
+  while (driver.keyspace.run_background_slice()) {
   }
   EXPECT_EQ(driver.keyspace.store().tree().size(), 1u);
   EXPECT_LT(driver.keyspace.store().history_bytes(), 100u);
@@ -265,9 +265,9 @@ TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
   for (uint64_t seed = 1; seed <= 12; ++seed) {
     Random random(seed);
     ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
-    Comparison first;
+    ModelComparison first;
     std::vector<Step> script;
-    auto run = [&](Comparison& comparison, const Step& step) {
+    auto run = [&](ModelComparison& comparison, const Step& step) {
       std::optional<std::string> difference = comparison.run(step);
       ASSERT_FALSE(difference.has_value()) << *difference;
     };
@@ -384,10 +384,10 @@ TEST(Keyspace, OnlyTheOriginBuildsAResponse) {
   Keyspace origin;
   Keyspace other;
   Keyspace later;  // the proposing server after a restart
-  origin.set_response_options({.origin = NodeId(1), .boot = Boot(5)});
-  other.set_response_options({.origin = NodeId(2), .boot = Boot(5)});
-  later.set_response_options({.origin = NodeId(1), .boot = Boot(6)});
-  Comparison everybody;
+  origin.set_response_options({.origin = NodeId(1), .boot = BootNumber(5)});
+  other.set_response_options({.origin = NodeId(2), .boot = BootNumber(5)});
+  later.set_response_options({.origin = NodeId(1), .boot = BootNumber(6)});
+  ModelComparison everybody;
   Random random(11);
   ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
   uint64_t index = 0;
@@ -396,7 +396,7 @@ TEST(Keyspace, OnlyTheOriginBuildsAResponse) {
     Step step = writer.next(everybody.model());
     if (step.kind != Step::Kind::kCommand) continue;
     step.header.origin = NodeId(1);
-    step.header.boot = Boot(5);
+    step.header.boot = BootNumber(5);
     step.header.request = index;
     ErrorId refused = ErrorId::kNone;
     std::optional<SharedBytes> command = encode_step(step, refused);
@@ -446,14 +446,14 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   put->set_value("1");
   CommandHeader header{.kind = CommandKind::kTxn, .session = SessionId(9), .incarnation = 1, .sequence = 1};
   int64_t before = driver.keyspace.revision().value();
-  EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kAnswerTooLarge);
+  EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kAppliedButResponseTooLarge);
   EXPECT_TRUE(driver.keyspace.reply().body.empty());
   EXPECT_LT(driver.keyspace.reply().body.capacity(), 1000u);
   EXPECT_EQ(driver.keyspace.revision().value(), before + 1);
   EXPECT_NE(driver.keyspace.store().live_version("last"), nullptr);
-  EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kRepeated);
-  EXPECT_EQ(error_text(ErrorId::kAnswerTooLarge), "APPLIED_BUT_ANSWER_TOO_LARGE");
-  EXPECT_EQ(grpc_code(ErrorId::kAnswerTooLarge), GrpcCode::kOutOfRange);
+  EXPECT_EQ(run(header, txn.SerializeAsString()), ErrorId::kAlreadyApplied);
+  EXPECT_EQ(error_text(ErrorId::kAppliedButResponseTooLarge), "APPLIED_BUT_ANSWER_TOO_LARGE");
+  EXPECT_EQ(grpc_code(ErrorId::kAppliedButResponseTooLarge), GrpcCode::kOutOfRange);
   // A response within the limit is complete.
   nested->mutable_success()->DeleteSubrange(2, 125);
   EXPECT_EQ(run({.kind = CommandKind::kTxn}, txn.SerializeAsString()), ErrorId::kNone);
@@ -466,7 +466,7 @@ TEST(Keyspace, AnAnswerIsBoundedAndTheCommandTakesEffect) {
   remove.set_key("k");
   remove.set_range_end("l");
   remove.set_prev_kv(true);
-  EXPECT_EQ(run({.kind = CommandKind::kDeleteRange}, remove.SerializeAsString()), ErrorId::kAnswerTooLarge);
+  EXPECT_EQ(run({.kind = CommandKind::kDeleteRange}, remove.SerializeAsString()), ErrorId::kAppliedButResponseTooLarge);
   EXPECT_TRUE(driver.keyspace.reply().body.empty());
   EXPECT_EQ(read_all_keys(driver.keyspace).count(), 1);
 }
@@ -490,35 +490,35 @@ TEST(Keyspace, HistoryHasABudget) {
   Driver driver;
   HistoryBudget budget({.age_max = std::chrono::minutes(60), .bytes_max = 100'000});
   Instant now{};
-  EXPECT_FALSE(budget.due(now, driver.keyspace).has_value());
+  EXPECT_FALSE(budget.revision_to_compact(now, driver.keyspace).has_value());
   for (int i = 0; i < 2000; ++i) driver.put("a", std::string(100, 'v'));
-  std::optional<Revision> due = budget.due(now, driver.keyspace);
-  ASSERT_TRUE(due.has_value());
-  EXPECT_GT(*due, Revision(500));
-  EXPECT_LT(*due, Revision(1500));
-  driver.compact(due->value());
-  EXPECT_FALSE(budget.due(now, driver.keyspace).has_value());  // still being freed
-  while (driver.keyspace.run_background()) {
+  std::optional<Revision> revision_to_compact = budget.revision_to_compact(now, driver.keyspace);
+  ASSERT_TRUE(revision_to_compact.has_value());
+  EXPECT_GT(*revision_to_compact, Revision(500));
+  EXPECT_LT(*revision_to_compact, Revision(1500));
+  driver.compact(revision_to_compact->value());
+  EXPECT_FALSE(budget.revision_to_compact(now, driver.keyspace).has_value());  // still being freed
+  while (driver.keyspace.run_background_slice()) {
   }
   HistoryBudget by_age;
   Revision marked = driver.keyspace.revision();
-  EXPECT_FALSE(by_age.due(now, driver.keyspace).has_value());
+  EXPECT_FALSE(by_age.revision_to_compact(now, driver.keyspace).has_value());
   driver.put("a", "new");
   now += std::chrono::minutes(59);
-  EXPECT_FALSE(by_age.due(now, driver.keyspace).has_value());
+  EXPECT_FALSE(by_age.revision_to_compact(now, driver.keyspace).has_value());
   now += std::chrono::minutes(2);
-  EXPECT_EQ(by_age.due(now, driver.keyspace), marked);
+  EXPECT_EQ(by_age.revision_to_compact(now, driver.keyspace), marked);
 }
 
 // Returns the i-th of 20,000 key names in ascending (0), descending (1) or scattered order.
-std::string name_in_order(int order, int i) {
+std::string key_for_order(int order, int i) {
   return fmt::format("lock/{:05}", order == 0 ? i : (order == 1 ? 20'000 - i : i * 7919 % 20'000));
 }
 
 TEST(Keyspace, FirstByCreateRevisionIsNoScan) {
   for (int order = 0; order < 3; ++order) {
     Driver driver;
-    for (int i = 0; i < 20'000; ++i) driver.put(name_in_order(order, i), "");
+    for (int i = 0; i < 20'000; ++i) driver.put(key_for_order(order, i), "");
     struct Case {
       bool newest;
       int64_t min;
@@ -581,7 +581,7 @@ TEST(Keyspace, LimitWithoutSortOrderAppliesBeforeSorting) {
 
 TEST(Keyspace, SearchByCreateRevisionIgnoresLaterWrites) {
   Driver driver;
-  for (int i = 0; i < 20'000; ++i) driver.put(name_in_order(2, i), "");
+  for (int i = 0; i < 20'000; ++i) driver.put(key_for_order(2, i), "");
   RangeRequest request{.key = "lock/",
                        .range_end = "lock0",
                        .limit = 2,
@@ -594,8 +594,8 @@ TEST(Keyspace, SearchByCreateRevisionIgnoresLaterWrites) {
   uint32_t units = 1;
   ASSERT_FALSE(read.step(units, body));
   // Delete and recreate the wanted key between two slices.
-  driver.remove(name_in_order(2, 14'998));
-  driver.put(name_in_order(2, 14'998), "again");
+  driver.remove(key_for_order(2, 14'998));
+  driver.put(key_for_order(2, 14'998), "again");
   for (units = 1000; !read.step(units, body);) units = 1000;
   etcdserverpb::RangeResponse response;
   ASSERT_TRUE(response.ParseFromString(body));

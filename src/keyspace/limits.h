@@ -13,7 +13,7 @@ inline constexpr uint32_t kTxnOperationsMax = 128;
 
 // Limits the operations and compares of a transaction, including nested ones. etcd limits each path only, so nesting
 // multiplies the total, and one request of 1.5 MiB could take seconds.
-inline constexpr size_t kTxnTotalMax = 8192;
+inline constexpr size_t kTxnOperationsAndComparesMax = 8192;
 
 // Limits the response to one command. Without a limit, a transaction could return the whole keyspace 128 times. The
 // value is far above what clients accept by default (a few MiB) and far below a server's memory.
@@ -27,10 +27,10 @@ inline constexpr int64_t kLeaseTtlMsMax = kLeaseTtlSecondsMax * 1000;
 
 // The work budget of one slice. A unit is about half a microsecond: examining one key or copying one KiB. A slice takes
 // under 2 ms even if every key is a cache miss (measured in docs/internals/keyspace.md).
-inline constexpr uint32_t kSliceUnits = 1024;
+inline constexpr uint32_t kWorkUnitsPerSlice = 1024;
 
 // The number of sequence numbers remembered per session for deduplication (docs/internals/safety.md, rule 4).
-inline constexpr uint64_t kSessionWindow = 64;
+inline constexpr uint64_t kSessionDedupWindow = 64;
 inline constexpr size_t kSecretHashBytes = 32;
 inline constexpr size_t kSessionDescriptionBytesMax = 256;
 

@@ -30,13 +30,13 @@ class ModelTest : public testing::TestWithParam<int> {};
 TEST_P(ModelTest, AgreesOnRandomScripts) {
   Random seeds(0x6b657973ULL + static_cast<uint64_t>(GetParam()));
   std::map<std::string, int64_t> succeeded;
-  int64_t answers = 0;
+  int64_t response_count = 0;
   int64_t errors = 0;
   int64_t steps = steps_per_shard();
   for (int64_t done = 0; done < steps; done += kStepsPerRound) {
     Random random = seeds.fork();
     ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
-    auto comparison = std::make_unique<Comparison>();
+    auto comparison = std::make_unique<ModelComparison>();
     std::vector<Step> script;
     for (int64_t i = 0; i < kStepsPerRound; ++i) {
       script.push_back(writer.next(comparison->model()));
@@ -44,7 +44,7 @@ TEST_P(ModelTest, AgreesOnRandomScripts) {
       if (!difference) continue;
       std::vector<Step> smallest = shrink(script);
       std::string text;
-      Comparison again;
+      ModelComparison again;
       for (const Step& step : smallest) {
         text += describe(step) + "\n";
         if (std::optional<std::string> what = again.run(step)) text += "=> " + *what + "\n";
@@ -52,10 +52,10 @@ TEST_P(ModelTest, AgreesOnRandomScripts) {
       FAIL() << "shard " << GetParam() << " step " << done + i << "; smallest script that differs:\n" << text;
     }
     for (const auto& [name, count] : comparison->succeeded) succeeded[name] += count;
-    answers += comparison->answers;
+    response_count += comparison->response_count;
     errors += comparison->errors;
   }
-  EXPECT_LE(errors * 2, answers);
+  EXPECT_LE(errors * 2, response_count);
   for (int target = 0; target < 5; ++target) {
     for (int result = 0; result < 4; ++result) succeeded.try_emplace(fmt::format("compare.{}.{}", target, result), 0);
     for (int order = 0; order < 3; ++order) succeeded.try_emplace(fmt::format("range.sort.{}.{}", target, order), 0);
@@ -114,7 +114,7 @@ TEST_P(ModelTest, AgreesOnRandomScripts) {
   }
   int64_t wanted = steps >= kStepsPerShard ? kSuccessesPerShard : 0;
   for (const auto& [name, count] : succeeded) EXPECT_GE(count, wanted) << name;
-  RecordProperty("answers", static_cast<int>(answers));
+  RecordProperty("answers", static_cast<int>(response_count));
   RecordProperty("errors", static_cast<int>(errors));
 }
 

@@ -24,8 +24,8 @@ Pool::~Pool() {
 
 void* Pool::allocate(size_t size) {
   size = (size + kSizeClassStep - 1) & ~(kSizeClassStep - 1);
-  used_ += size;
-  if (size > kPooledMax) {
+  used_bytes_ += size;
+  if (size > kPooledBytesMax) {
     LargeHeader* record = static_cast<LargeHeader*>(::operator new(sizeof(LargeHeader) + size));
     record->next = large_allocations_.next;
     record->previous = &large_allocations_;
@@ -34,14 +34,14 @@ void* Pool::allocate(size_t size) {
     return record + 1;
   }
   FreeNode*& head = free_lists_[size / kSizeClassStep];
-  if (head == nullptr) return refill(size);
+  if (head == nullptr) return allocate_from_block(size);
   FreeNode* at = head;
   ASAN_UNPOISON_MEMORY_REGION(at, size);
   head = at->next;
   return at;
 }
 
-void* Pool::refill(size_t size) {
+void* Pool::allocate_from_block(size_t size) {
   if (block_remainder_size_ < size) {
     // Put the remainder of the old block on the free list for its size.
     if (block_remainder_size_ >= kSizeClassStep) {
@@ -62,9 +62,9 @@ void* Pool::refill(size_t size) {
 
 void Pool::free(void* at, size_t size) {
   size = (size + kSizeClassStep - 1) & ~(kSizeClassStep - 1);
-  ASSERT_CMP(size, <=, used_);
-  used_ -= size;
-  if (size > kPooledMax) {
+  ASSERT_CMP(size, <=, used_bytes_);
+  used_bytes_ -= size;
+  if (size > kPooledBytesMax) {
     LargeHeader* record = static_cast<LargeHeader*>(at) - 1;
     record->next->previous = record->previous;
     record->previous->next = record->next;

@@ -10,7 +10,7 @@ namespace {
 
 // Up to this limit, a query sorted by create revision searches the tree, at about one descent per key. For larger
 // limits a scan with a heap is cheaper.
-constexpr int64_t kByCreateLimitMax = 16;
+constexpr int64_t kCreateRevisionSearchLimitMax = 16;
 
 void spend_work_units(uint32_t& units, size_t cost) {
   units = cost >= units ? 0 : units - static_cast<uint32_t>(cost);
@@ -23,30 +23,30 @@ size_t copy_cost(const Version* version) {
 }  // namespace
 
 ErrorId RangeRead::begin(Store& store, const RangeRequest& request) {
-  if (request.revision > store.visible()) return ErrorId::kFutureRevision;
-  if (request.revision > 0 && request.revision < store.floor()) return ErrorId::kCompacted;
-  int64_t revision = request.revision > 0 ? request.revision : store.visible();
-  bool newest = revision == store.visible() && store.is_published();
+  if (request.revision > store.visible_revision()) return ErrorId::kFutureRevision;
+  if (request.revision > 0 && request.revision < store.compaction_revision()) return ErrorId::kCompacted;
+  int64_t revision = request.revision > 0 ? request.revision : store.visible_revision();
+  bool newest = revision == store.visible_revision() && store.is_published();
   start(store, request, revision, newest);
   if (stage_ != Stage::kDone) {
     store.pin(revision_);
-    pinned_ = true;
+    revision_pinned_ = true;
   }
   return ErrorId::kNone;
 }
 
 void RangeRead::begin_in_command(Store& store, const RangeRequest& request) {
-  bool old = request.revision > 0 && request.revision <= store.visible();
+  bool old = request.revision > 0 && request.revision <= store.visible_revision();
   start(store, request, old ? request.revision : kHeadRevision, !old);
 }
 
-void RangeRead::release() {
-  if (pinned_) store_->unpin(revision_);
-  pinned_ = false;
+void RangeRead::unpin_revision() {
+  if (revision_pinned_) store_->unpin(revision_);
+  revision_pinned_ = false;
 }
 
 void RangeRead::start(Store& store, const RangeRequest& request, int64_t revision, bool heads) {
-  release();
+  unpin_revision();
   store_ = &store;
   request_ = request;
   range_ = KeyRange::of(request.key, request.range_end);
@@ -62,26 +62,26 @@ void RangeRead::start(Store& store, const RangeRequest& request, int64_t revisio
   resume_version_ = nullptr;
   candidates_.clear();
   emitted_count_ = 0;
-  stage_ = Stage::kWalk;
+  stage_ = Stage::kScanKeys;
   count_known_ = heads && !range_.is_point();
   if (count_known_) count_ = store.tree().totals(range_).live_keys;
   bool by_create = request.sort_target == SortTarget::kCreate && request.limit > 0 &&
-                   request.limit <= kByCreateLimitMax && request.min_mod_revision == 0 &&
+                   request.limit <= kCreateRevisionSearchLimitMax && request.min_mod_revision == 0 &&
                    request.max_mod_revision == 0 && !limit_before_sort_;
-  if (count_known_ && by_create && !request.count_only) stage_ = Stage::kByCreate;
+  if (count_known_ && by_create && !request.count_only) stage_ = Stage::kGatherByCreateRevision;
 }
 
 // Fetches the first limit + 1 keys by create revision from the tree. Returns false if `units` ran out.
-bool RangeRead::gather_by_create(uint32_t& units) {
+bool RangeRead::gather_by_create_revision(uint32_t& units) {
   // The tree indexes only the newest versions. If the store has moved past our revision, fall back to a scan.
-  if (pinned_ && (store_->visible() != revision_ || !store_->is_published())) {
+  if (revision_pinned_ && (store_->visible_revision() != revision_ || !store_->is_published())) {
     REACHED(keyspace_by_create_overtaken);
-    stage_ = Stage::kWalk;
+    stage_ = Stage::kScanKeys;
     return true;
   }
-  KeyTree::CreateOrder order{.descending = descending_};
-  if (request_.min_create_revision != 0) order.create_min = request_.min_create_revision;
-  if (request_.max_create_revision != 0) order.create_max = request_.max_create_revision;
+  KeyTree::CreateRevisionQuery order{.descending = descending_};
+  if (request_.min_create_revision != 0) order.create_revision_min = request_.min_create_revision;
+  if (request_.max_create_revision != 0) order.create_revision_max = request_.max_create_revision;
   size_t wanted = static_cast<size_t>(request_.limit) + 1;
   if (!store_->tree().first_by_create_revision(range_, order, wanted, units, keys_by_create_revision_)) return false;
   for (const Key* key : keys_by_create_revision_) candidates_.push_back(key->head);
@@ -94,11 +94,11 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
   while (stage_ != Stage::kDone) {
     if (units == 0) return false;
     switch (stage_) {
-      case Stage::kByCreate:
-        if (!gather_by_create(units)) return false;
+      case Stage::kGatherByCreateRevision:
+        if (!gather_by_create_revision(units)) return false;
         break;
-      case Stage::kWalk:
-        if (!walk(units, out)) return false;
+      case Stage::kScanKeys:
+        if (!scan_keys(units, out)) return false;
         unsorted_count_ = candidates_.size();
         stage_ = in_key_order_ || request_.count_only ? Stage::kDone : Stage::kSort;
         break;
@@ -134,13 +134,13 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
 }
 
 void RangeRead::finish(std::string& out) {
-  release();
+  unpin_revision();
   append_bool_field(out, 3, request_.limit > 0 && match_count_ > request_.limit);
   append_int64_field(out, 4, count_);
 }
 
 // Scans the keys in ascending or descending order. Returns true when the scan is complete.
-bool RangeRead::walk(uint32_t& units, std::string& out) {
+bool RangeRead::scan_keys(uint32_t& units, std::string& out) {
   // Only the count was requested, and it is already known.
   if (count_known_ && request_.count_only) return true;
   bool backwards = in_key_order_ && descending_ && !range_.is_point();

@@ -17,7 +17,7 @@ class RangeRead {
   RangeRead() = default;
   RangeRead(const RangeRead&) = delete;
   RangeRead& operator=(const RangeRead&) = delete;
-  ~RangeRead() { release(); }
+  ~RangeRead() { unpin_revision(); }
 
   // Starts the read, or fails with kCompacted or kFutureRevision. The bytes that `request` points to must outlive the
   // read.
@@ -31,22 +31,22 @@ class RangeRead {
   [[nodiscard]] int64_t count() const { return count_; }
 
  private:
-  enum class Stage : uint8_t { kByCreate, kWalk, kSort, kEmit, kDone };
+  enum class Stage : uint8_t { kGatherByCreateRevision, kScanKeys, kSort, kEmit, kDone };
   void start(Store& store, const RangeRequest& request, int64_t revision, bool heads);
-  void release();
-  bool walk(uint32_t& units, std::string& out);
+  void unpin_revision();
+  bool scan_keys(uint32_t& units, std::string& out);
   bool visit(const Version* version, uint32_t& units, std::string& out);
   void add_candidate(const Version* version);
   [[nodiscard]] bool passes_filters(const Version* version) const;
   [[nodiscard]] bool precedes(const Version* a, const Version* b) const;
-  bool gather_by_create(uint32_t& units);
+  bool gather_by_create_revision(uint32_t& units);
   void finish(std::string& out);
 
   Store* store_ = nullptr;
   RangeRequest request_;
   KeyRange range_;
   int64_t revision_ = 0;
-  bool pinned_ = false;
+  bool revision_pinned_ = false;
   bool count_known_ = false;  // count_ is known beforehand
   bool in_key_order_ = false;
   bool descending_ = false;

@@ -10,13 +10,13 @@ namespace {
 class FieldOrder {
  public:
   bool accept(uint32_t field, bool repeatable = false) {
-    bool fine = field > last_ || (repeatable && field == last_);
-    last_ = field;
+    bool fine = field > last_field_ || (repeatable && field == last_field_);
+    last_field_ = field;
     return fine;
   }
 
  private:
-  uint32_t last_ = 0;
+  uint32_t last_field_ = 0;
 };
 
 // Reads an enum with `count` known values. An unknown value sets `unknown` instead of failing, because a later parse
@@ -41,7 +41,7 @@ bool is_unknown_value(ErrorId error) {
   return error == ErrorId::kUnknownEnum || error == ErrorId::kInvalidSortOption;
 }
 
-ErrorId parse_node(uint32_t at, Program& out);
+ErrorId parse_txn_node(uint32_t at, ParsedTxn& out);
 
 }  // namespace
 
@@ -51,7 +51,7 @@ KeyRange KeyRange::of(ByteView key, ByteView range_end) {
   return {key, range_end, Kind::kInterval};
 }
 
-void Program::clear() {
+void ParsedTxn::clear() {
   compares.clear();
   operations.clear();
   ranges.clear();
@@ -170,7 +170,7 @@ ErrorId parse(ByteView bytes, Compare& out) {
   WireReader reader(bytes);
   FieldOrder order;
   bool unknown_enum = false;
-  uint32_t given = 0;
+  uint32_t given_oneof_field = 0;
   while (reader.next()) {
     if (!order.accept(reader.field())) return ErrorId::kMalformed;
     switch (reader.field()) {
@@ -188,10 +188,10 @@ ErrorId parse(ByteView bytes, Compare& out) {
       case 6:
       case 7:
       case 8:
-        if (given != 0) return ErrorId::kMalformed;
-        given = reader.field();
-        out.given = static_cast<CompareTarget>(given - 4);
-        if (given == 7) {
+        if (given_oneof_field != 0) return ErrorId::kMalformed;
+        given_oneof_field = reader.field();
+        out.given_oneof_field = static_cast<CompareTarget>(given_oneof_field - 4);
+        if (given_oneof_field == 7) {
           out.value = reader.bytes();
         } else {
           out.number = reader.int64();
@@ -207,29 +207,29 @@ ErrorId parse(ByteView bytes, Compare& out) {
   return parse_result(reader, unknown_enum);
 }
 
-ErrorId parse(ByteView bytes, Program& out) {
+ErrorId parse(ByteView bytes, ParsedTxn& out) {
   out.clear();
   out.txns.push_back({.bytes = bytes});
   ErrorId unknown = ErrorId::kNone;
-  // Parse breadth first: parse_node() appends nested transactions during the loop.
+  // Parse breadth first: parse_txn_node() appends nested transactions during the loop.
   for (uint32_t at = 0; at < out.txns.size(); ++at) {
     if (out.txns[at].depth > kTxnOperationsMax) return ErrorId::kTooManyOperations;
-    if (out.operations.size() + out.compares.size() > kTxnTotalMax) return ErrorId::kTooManyOperations;
-    ErrorId error = parse_node(at, out);
+    if (out.operations.size() + out.compares.size() > kTxnOperationsAndComparesMax) return ErrorId::kTooManyOperations;
+    ErrorId error = parse_txn_node(at, out);
     if (is_unknown_value(error)) {
       if (unknown != ErrorId::kUnknownEnum) unknown = error;
     } else if (error != ErrorId::kNone) {
       return error;
     }
   }
-  if (out.operations.size() + out.compares.size() > kTxnTotalMax) return ErrorId::kTooManyOperations;
+  if (out.operations.size() + out.compares.size() > kTxnOperationsAndComparesMax) return ErrorId::kTooManyOperations;
   return unknown;
 }
 
 namespace {
 
 // Parses one RequestOp, which may have at most one of its four fields.
-ErrorId parse_operation(ByteView bytes, uint32_t depth, Program& out) {
+ErrorId parse_operation(ByteView bytes, uint32_t depth, ParsedTxn& out) {
   WireReader reader(bytes);
   Operation operation;
   ErrorId error = ErrorId::kNone;
@@ -263,13 +263,13 @@ ErrorId parse_operation(ByteView bytes, uint32_t depth, Program& out) {
   return error;
 }
 
-ErrorId parse_node(uint32_t at, Program& out) {
+ErrorId parse_txn_node(uint32_t at, ParsedTxn& out) {
   ByteView bytes = out.txns[at].bytes;
   uint32_t depth = out.txns[at].depth;
-  Slice compares{static_cast<uint32_t>(out.compares.size()), static_cast<uint32_t>(out.compares.size())};
+  IndexRange compares{static_cast<uint32_t>(out.compares.size()), static_cast<uint32_t>(out.compares.size())};
   uint32_t operations = static_cast<uint32_t>(out.operations.size());
-  Slice success{operations, operations};
-  Slice failure{operations, operations};
+  IndexRange success{operations, operations};
+  IndexRange failure{operations, operations};
   WireReader reader(bytes);
   FieldOrder order;
   ErrorId unknown = ErrorId::kNone;

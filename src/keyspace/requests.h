@@ -73,25 +73,25 @@ struct Compare {
   CompareTarget target = CompareTarget::kVersion;
   // The member of the protobuf oneof that was set. If it differs from `target`, the expected value is zero or empty, as
   // in etcd.
-  CompareTarget given = CompareTarget::kVersion;
+  CompareTarget given_oneof_field = CompareTarget::kVersion;
   ByteView key;
   ByteView range_end;
   int64_t number = 0;
   ByteView value;
 
-  [[nodiscard]] int64_t expected_number() const { return given == target ? number : 0; }
-  [[nodiscard]] ByteView expected_value() const { return given == target ? value : ByteView(); }
+  [[nodiscard]] int64_t expected_number() const { return given_oneof_field == target ? number : 0; }
+  [[nodiscard]] ByteView expected_value() const { return given_oneof_field == target ? value : ByteView(); }
 };
 
 enum class OperationKind : uint8_t { kNone, kRange, kPut, kDelete, kTxn };
 
-// One operation of a transaction: `at` indexes the vector of its kind in Program.
+// One operation of a transaction: `at` indexes the vector of its kind in ParsedTxn.
 struct Operation {
   OperationKind kind = OperationKind::kNone;
   uint32_t at = 0;
 };
 
-struct Slice {
+struct IndexRange {
   uint32_t begin = 0;
   uint32_t end = 0;
   [[nodiscard]] uint32_t size() const { return end - begin; }
@@ -100,14 +100,14 @@ struct Slice {
 struct TxnNode {
   ByteView bytes;
   uint32_t depth = 0;
-  Slice compares;
-  Slice success;
-  Slice failure;
+  IndexRange compares;
+  IndexRange success;
+  IndexRange failure;
 };
 
 // A parsed transaction, flattened breadth first. txns[0] is the outermost, and each node's compares and operations are
 // contiguous. The object is reused between commands so that parsing normally allocates nothing.
-struct Program {
+struct ParsedTxn {
   std::vector<Compare> compares;
   std::vector<Operation> operations;
   std::vector<RangeRequest> ranges;
@@ -123,8 +123,8 @@ struct Program {
 [[nodiscard]] ErrorId parse(ByteView bytes, PutRequest& out);
 [[nodiscard]] ErrorId parse(ByteView bytes, DeleteRangeRequest& out);
 [[nodiscard]] ErrorId parse(ByteView bytes, Compare& out);
-// Returns kTooManyOperations if the nesting is deeper than kTxnOperationsMax or the total exceeds kTxnTotalMax.
-[[nodiscard]] ErrorId parse(ByteView bytes, Program& out);
+// Returns kTooManyOperations if nesting exceeds kTxnOperationsMax or the total kTxnOperationsAndComparesMax.
+[[nodiscard]] ErrorId parse(ByteView bytes, ParsedTxn& out);
 
 struct CompactionRequest {
   int64_t revision = 0;

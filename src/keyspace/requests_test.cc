@@ -152,7 +152,7 @@ TEST(Validate, DuplicateKeys) {
 TEST(Command, HeaderRoundTrip) {
   CommandHeader header{.kind = CommandKind::kLeaseGrant,
                        .origin = NodeId(3),
-                       .boot = Boot(4),
+                       .boot = BootNumber(4),
                        .request = 5,
                        .session = SessionId(6),
                        .incarnation = 7,

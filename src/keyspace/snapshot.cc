@@ -8,7 +8,7 @@
 namespace conclave::keyspace {
 namespace {
 
-constexpr uint32_t kFormat = 1;
+constexpr uint32_t kFormatVersion = 1;
 
 // Record types. They are stored on disk, so never renumber them.
 constexpr uint8_t kHeader = 1;
@@ -18,7 +18,7 @@ constexpr uint8_t kVersion = 4;
 constexpr uint8_t kEnd = 5;
 
 // Flags of a version.
-constexpr uint8_t kTombstone = 1;
+constexpr uint8_t kTombstoneFlag = 1;
 
 uint64_t to_unsigned(int64_t number) {
   return static_cast<uint64_t>(number);
@@ -29,24 +29,24 @@ uint64_t to_unsigned(int64_t number) {
 SnapshotReader::SnapshotReader(Keyspace& keyspace)
     : keyspace_(keyspace),
       index_(keyspace.applied()),
-      revision_(keyspace.store().visible()),
-      compaction_floor_(keyspace.store().floor()),
+      revision_(keyspace.store().visible_revision()),
+      compaction_revision_(keyspace.store().compaction_revision()),
       event_digest_(keyspace.store().event_digest()),
       digest_(keyspace.digest()) {
-  keyspace_.store().pin(compaction_floor_);
+  keyspace_.store().pin(compaction_revision_);
   keyspace_.tables().attach(&tables_snapshot_);
 }
 
 SnapshotReader::~SnapshotReader() {
-  keyspace_.store().unpin(compaction_floor_);
+  keyspace_.store().unpin(compaction_revision_);
   keyspace_.tables().detach(&tables_snapshot_);
 }
 
-void SnapshotReader::record(std::string& out, uint8_t type, ByteView payload) {
+void SnapshotReader::append_record(std::string& out, uint8_t type, ByteView payload) {
   ByteWriter writer(out);
   writer.fixed(type);
   writer.sized(payload);
-  ++records_;
+  ++record_count_;
 }
 
 bool SnapshotReader::read(std::string& out, uint32_t units) {
@@ -56,13 +56,13 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
       case Stage::kHeader: {
         scratch_.clear();
         ByteWriter writer(scratch_);
-        writer.fixed(kFormat);
+        writer.fixed(kFormatVersion);
         writer.varint(index_.value());
         writer.varint(to_unsigned(revision_));
-        writer.varint(to_unsigned(compaction_floor_));
+        writer.varint(to_unsigned(compaction_revision_));
         writer.fixed(event_digest_);
         writer.fixed(digest_);
-        record(out, kHeader, scratch_);
+        append_record(out, kHeader, scratch_);
         stage_ = Stage::kTables;
         break;
       }
@@ -75,7 +75,7 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
         }
         scratch_.assign(1, static_cast<char>(kind));
         scratch_.append(encoded);
-        record(out, kTable, scratch_);
+        append_record(out, kTable, scratch_);
         units -= std::min<uint32_t>(units, 2 + static_cast<uint32_t>(encoded.size() / 1024));
         break;
       }
@@ -85,8 +85,8 @@ bool SnapshotReader::read(std::string& out, uint32_t units) {
         break;
       case Stage::kEnd: {
         scratch_.clear();
-        ByteWriter(scratch_).varint(records_);
-        record(out, kEnd, scratch_);
+        ByteWriter(scratch_).varint(record_count_);
+        append_record(out, kEnd, scratch_);
         stage_ = Stage::kDone;
         break;
       }
@@ -116,8 +116,8 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
   const Version* version = resume_version_;
   if (version == nullptr) {
     version = key->head;
-    key_written_ = false;
-    floor_written_ = false;
+    key_record_written_ = false;
+    compaction_version_written_ = false;
     units -= std::min<uint32_t>(units, 1);
   }
   for (; version != nullptr; version = version->previous) {
@@ -130,17 +130,17 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
       units -= std::min<uint32_t>(units, 1);
       continue;
     }
-    bool below = version->mod < compaction_floor_;
+    bool below = version->mod < compaction_revision_;
     // Skip compacted versions, so that the output does not depend on whether they have been freed.
-    if (below && (floor_written_ || version->is_tombstone())) break;
-    if (!key_written_) {
-      record(out, kKey, key->bytes());
-      key_written_ = true;
+    if (below && (compaction_version_written_ || version->is_tombstone())) break;
+    if (!key_record_written_) {
+      append_record(out, kKey, key->bytes());
+      key_record_written_ = true;
     }
-    if (version->mod == compaction_floor_) floor_written_ = true;
+    if (version->mod == compaction_revision_) compaction_version_written_ = true;
     scratch_.clear();
     ByteWriter writer(scratch_);
-    writer.fixed(static_cast<uint8_t>(version->is_tombstone() ? kTombstone : 0));
+    writer.fixed(static_cast<uint8_t>(version->is_tombstone() ? kTombstoneFlag : 0));
     writer.varint(to_unsigned(version->mod));
     writer.varint(version->sub_revision());
     if (!version->is_tombstone()) {
@@ -149,7 +149,7 @@ bool SnapshotReader::read_key(const Key* key, std::string& out, uint32_t& units)
       writer.varint(to_unsigned(version->lease()));
       writer.raw(version->value());
     }
-    record(out, kVersion, scratch_);
+    append_record(out, kVersion, scratch_);
     units -= std::min<uint32_t>(units, 1 + version->value_size / 1024);
     if (below) break;
   }
@@ -170,12 +170,12 @@ Status SnapshotLoader::feed(ByteView bytes) {
     // A record header takes up to 11 bytes, so a shorter input may just be incomplete.
     if (!reader.ok() && bytes.size() < 11) break;
     if (!reader.ok() || size > kSnapshotRecordBytesMax) {
-      return fail(ErrorCode::kMalformed, "snapshot record {}: bad frame", records_);
+      return fail(ErrorCode::kMalformed, "snapshot record {}: bad frame", record_count_);
     }
     if (reader.rest().size() < size) break;
     ByteView payload = reader.raw(size);
     RETURN_IF_ERROR(load_record(type, payload));
-    ++records_;
+    ++record_count_;
     bytes = reader.rest();
   }
   partial_record_ = std::string(bytes);
@@ -184,20 +184,21 @@ Status SnapshotLoader::feed(ByteView bytes) {
 
 Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
   auto malformed = [this](const char* what) {
-    return fail(ErrorCode::kMalformed, "snapshot record {}: {}", records_, what);
+    return fail(ErrorCode::kMalformed, "snapshot record {}: {}", record_count_, what);
   };
   if (end_seen_) return malformed("after the end");
   if (header_seen_ == (type == kHeader)) return malformed("header out of place");
   ByteReader reader(payload);
   switch (type) {
     case kHeader: {
-      if (reader.fixed<uint32_t>() != kFormat) return fail(ErrorCode::kVersion, "snapshot of a format not known here");
+      if (reader.fixed<uint32_t>() != kFormatVersion)
+        return fail(ErrorCode::kVersion, "snapshot of a format not known here");
       index_ = LogIndex(reader.varint());
       revision_ = static_cast<int64_t>(reader.varint());
-      compaction_floor_ = static_cast<int64_t>(reader.varint());
+      compaction_revision_ = static_cast<int64_t>(reader.varint());
       event_digest_ = reader.fixed<uint64_t>();
       digest_ = reader.fixed<uint64_t>();
-      if (!reader.finished() || revision_ < 1 || compaction_floor_ < -1 || compaction_floor_ > revision_)
+      if (!reader.finished() || revision_ < 1 || compaction_revision_ < -1 || compaction_revision_ > revision_)
         return malformed("bad header");
       if (keyspace_.applied() != LogIndex() || keyspace_.store().tree().size() != 0) {
         return fail(ErrorCode::kInvalidArgument, "the keyspace is not new");
@@ -207,7 +208,7 @@ Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
     }
     case kTable: {
       uint8_t kind = reader.fixed<uint8_t>();
-      if (!reader.ok() || key_ != nullptr ||
+      if (!reader.ok() || current_key_ != nullptr ||
           !keyspace_.tables_.load_entry(static_cast<TableKind>(kind), reader.rest())) {
         return malformed("bad table entry");
       }
@@ -215,8 +216,8 @@ Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
     }
     case kKey: {
       RETURN_IF_ERROR(finish_key());
-      key_ = keyspace_.store_.load_key(payload);
-      if (key_ == nullptr) return malformed("key out of order");
+      current_key_ = keyspace_.store_.load_key(payload);
+      if (current_key_ == nullptr) return malformed("key out of order");
       key_has_version_ = false;
       return {};
     }
@@ -225,7 +226,7 @@ Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
     case kEnd: {
       RETURN_IF_ERROR(finish_key());
       uint64_t records = reader.varint();
-      if (!reader.finished() || records != records_) return malformed("bad end");
+      if (!reader.finished() || records != record_count_) return malformed("bad end");
       end_seen_ = true;
       return {};
     }
@@ -235,20 +236,20 @@ Status SnapshotLoader::load_record(uint8_t type, ByteView payload) {
 }
 
 Status SnapshotLoader::finish_key() {
-  if (key_ != nullptr && !key_has_version_) {
-    return fail(ErrorCode::kMalformed, "snapshot record {}: key without version", records_);
+  if (current_key_ != nullptr && !key_has_version_) {
+    return fail(ErrorCode::kMalformed, "snapshot record {}: key without version", record_count_);
   }
   return {};
 }
 
 Status SnapshotLoader::load_version_record(ByteView payload) {
-  auto malformed = [this] { return fail(ErrorCode::kMalformed, "snapshot record {}: bad version", records_); };
-  if (key_ == nullptr) return malformed();
+  auto malformed = [this] { return fail(ErrorCode::kMalformed, "snapshot record {}: bad version", record_count_); };
+  if (current_key_ == nullptr) return malformed();
   ByteReader reader(payload);
   Store::LoadedVersion loaded;
   uint8_t flags = reader.fixed<uint8_t>();
-  if (flags > kTombstone) return malformed();
-  loaded.tombstone = flags == kTombstone;
+  if (flags > kTombstoneFlag) return malformed();
+  loaded.tombstone = flags == kTombstoneFlag;
   loaded.mod = static_cast<int64_t>(reader.varint());
   uint64_t sub_revision = reader.varint();
   if (!reader.ok() || sub_revision >= Version::kSubRevisionMax) return malformed();
@@ -267,20 +268,20 @@ Status SnapshotLoader::load_version_record(ByteView payload) {
     lease = keyspace_.tables_.lease(LeaseId(loaded.lease));
     if (lease == nullptr) return malformed();
   }
-  if (!keyspace_.store_.load_version(key_, loaded)) return malformed();
-  if (lease != nullptr) lease->keys.insert(key_);
+  if (!keyspace_.store_.load_version(current_key_, loaded)) return malformed();
+  if (lease != nullptr) lease->keys.insert(current_key_);
   key_has_version_ = true;
   return {};
 }
 
 Status SnapshotLoader::finish() {
   if (!end_seen_ || !partial_record_.empty()) return fail(ErrorCode::kMalformed, "snapshot is cut short");
-  if (!keyspace_.store_.finish_load(revision_, compaction_floor_, event_digest_)) {
+  if (!keyspace_.store_.finish_load(revision_, compaction_revision_, event_digest_)) {
     return fail(ErrorCode::kMalformed, "snapshot: events out of order");
   }
-  keyspace_.applied_ = index_;
+  keyspace_.applied_index_ = index_;
   keyspace_.applying_index_ = index_;
-  keyspace_.hub_.restart();
+  keyspace_.watch_hub_.mark_all_dispatched();
   if (keyspace_.digest() != digest_) {
     REACHED(keyspace_snapshot_digest_differs);
     return fail(ErrorCode::kMalformed, "snapshot: the state loaded is not the state written");

@@ -25,7 +25,7 @@ class SnapshotReader {
   ~SnapshotReader();
 
   // Appends the next bytes. True when the snapshot is complete. May be called while the keyspace is busy.
-  [[nodiscard]] bool read(std::string& out, uint32_t units = kSliceUnits);
+  [[nodiscard]] bool read(std::string& out, uint32_t units = kWorkUnitsPerSlice);
   // Returns the applied index of the snapshot, which is used in its file name.
   [[nodiscard]] LogIndex index() const { return index_; }
 
@@ -33,17 +33,17 @@ class SnapshotReader {
   enum class Stage : uint8_t { kHeader, kTables, kKeys, kEnd, kDone };
   bool read_keys(std::string& out, uint32_t& units);
   bool read_key(const Key* key, std::string& out, uint32_t& units);
-  void record(std::string& out, uint8_t type, ByteView payload);
+  void append_record(std::string& out, uint8_t type, ByteView payload);
 
   Keyspace& keyspace_;
   LogIndex index_;
   int64_t revision_;
-  int64_t compaction_floor_;
+  int64_t compaction_revision_;
   uint64_t event_digest_;
   uint64_t digest_;
   Stage stage_ = Stage::kHeader;
   TablesSnapshot tables_snapshot_;
-  uint64_t records_ = 0;
+  uint64_t record_count_ = 0;
   std::string scratch_;
   // The scan continues at resume_key_, and at resume_version_ if that is not null. The pointer never refers to a key's
   // newest version, which may be a compacted tombstone that is freed between two slices. An older version is safe: it
@@ -51,8 +51,8 @@ class SnapshotReader {
   bool has_resume_key_ = false;
   std::string resume_key_;
   const Version* resume_version_ = nullptr;
-  bool key_written_ = false;
-  bool floor_written_ = false;  // whether this key's version at the compaction revision was written
+  bool key_record_written_ = false;
+  bool compaction_version_written_ = false;  // whether this key's version at the compaction revision was written
 };
 
 class SnapshotLoader {
@@ -75,11 +75,11 @@ class SnapshotLoader {
   bool end_seen_ = false;
   LogIndex index_;
   int64_t revision_ = 0;
-  int64_t compaction_floor_ = 0;
+  int64_t compaction_revision_ = 0;
   uint64_t event_digest_ = 0;
   uint64_t digest_ = 0;
-  uint64_t records_ = 0;
-  Key* key_ = nullptr;
+  uint64_t record_count_ = 0;
+  Key* current_key_ = nullptr;
   bool key_has_version_ = false;
 };
 

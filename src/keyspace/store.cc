@@ -32,10 +32,11 @@ Version* Store::make_version(Key* key, const NewVersion& fields) {
   version->previous = nullptr;
   version->key = key;
   version->value_size = static_cast<uint32_t>(fields.value.size());
-  version->sub_and_flags = fields.sub_revision | (fields.tombstone ? Version::kTombstoneFlag : 0) |
-                           (fields.lease != 0 ? Version::kHasLeaseFlag : 0);
-  if (lease_bytes != 0) std::memcpy(version->tail(), &fields.lease, lease_bytes);
-  if (!fields.value.empty()) std::memcpy(version->tail() + lease_bytes, fields.value.data(), fields.value.size());
+  version->sub_revision_and_flags = fields.sub_revision | (fields.tombstone ? Version::kTombstoneFlag : 0) |
+                                    (fields.lease != 0 ? Version::kHasLeaseFlag : 0);
+  if (lease_bytes != 0) std::memcpy(version->trailing_bytes(), &fields.lease, lease_bytes);
+  if (!fields.value.empty())
+    std::memcpy(version->trailing_bytes() + lease_bytes, fields.value.data(), fields.value.size());
   return version;
 }
 
@@ -49,8 +50,8 @@ Key* Store::make_key(ByteView bytes) {
 }
 
 void Store::free_version(Version* version) {
-  history_bytes_ -= version->record_bytes();
-  pool_.free(version, version->record_bytes());
+  history_bytes_ -= version->allocated_bytes();
+  pool_.free(version, version->allocated_bytes());
 }
 
 uint32_t Store::next_sub_revision(int64_t revision) {
@@ -64,21 +65,21 @@ uint32_t Store::next_sub_revision(int64_t revision) {
   return sub_revision_++;
 }
 
-void Store::log_event(Version* version) {
+void Store::append_to_event_log(Version* version) {
   events_.push_back(version);
   event_digest_ = mix(event_digest_, hash_version(version));
 }
 
 Version* Store::put(ByteView key, ByteView value, int64_t lease, int64_t revision) {
-  tree_.find(key, path_);
-  return append(path_, key, value, lease, revision);
+  tree_.find(key, scratch_path_);
+  return append(scratch_path_, key, value, lease, revision);
 }
 
 Version* Store::put_keeping_value(ByteView key, int64_t lease, int64_t revision) {
-  tree_.find(key, path_);
-  Key* record = path_.key();
+  tree_.find(key, scratch_path_);
+  Key* record = scratch_path_.key();
   ByteView value = record != nullptr && !record->head->is_tombstone() ? record->head->value() : ByteView();
-  return append(path_, key, value, lease, revision);
+  return append(scratch_path_, key, value, lease, revision);
 }
 
 Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision) {
@@ -104,7 +105,7 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   }
   if (live_keys) {
     live_digest_ -= hash_version(before);
-    history_bytes_ += before->record_bytes();
+    history_bytes_ += before->allocated_bytes();
   }
   uint64_t hash = hash_version(version);
   live_digest_ += hash;
@@ -128,9 +129,9 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   version->previous = before;
   key->head = version;
   live_digest_ -= hash_version(before);
-  history_bytes_ += before->record_bytes() + version->record_bytes();
+  history_bytes_ += before->allocated_bytes() + version->allocated_bytes();
   tree_.set_create_revision(path, 0);
-  log_event(version);
+  append_to_event_log(version);
   return version;
 }
 
@@ -146,13 +147,13 @@ const Version* Store::live_version(ByteView key) const {
   return record != nullptr && !record->head->is_tombstone() ? record->head : nullptr;
 }
 
-const Version* Store::at_revision(const Key* key, int64_t revision) {
+const Version* Store::version_at_revision(const Key* key, int64_t revision) {
   const Version* version = key->head;
   while (version != nullptr && version->mod > revision) version = version->previous;
   return version != nullptr && !version->is_tombstone() ? version : nullptr;
 }
 
-uint64_t Store::first_event(int64_t revision) const {
+uint64_t Store::first_event_at_or_after(int64_t revision) const {
   // Most lookups are for recent revisions, so search backwards in doubling steps to avoid touching old history.
   size_t end = events_.size();
   size_t begin = end;
@@ -164,20 +165,20 @@ uint64_t Store::first_event(int64_t revision) const {
   const auto at =
       std::lower_bound(events_.begin() + static_cast<ptrdiff_t>(begin), events_.begin() + static_cast<ptrdiff_t>(end),
                        revision, [](const Version* event, int64_t wanted) { return event->mod < wanted; });
-  return events_base_ + static_cast<uint64_t>(at - events_.begin());
+  return first_event_ordinal_ + static_cast<uint64_t>(at - events_.begin());
 }
 
 const Version* Store::version_before(const Version* event) const {
   // The previous revision is compacted. The result must not depend on whether its versions have been freed yet.
-  if (event->mod <= compaction_floor_) return nullptr;
+  if (event->mod <= compaction_revision_) return nullptr;
   const Version* version = event->previous;
   while (version != nullptr && version->mod == event->mod) version = version->previous;
   return version != nullptr && !version->is_tombstone() ? version : nullptr;
 }
 
 int64_t Store::freeable_revision_limit() const {
-  if (pinned_revisions_.empty()) return compaction_floor_;
-  return std::min(compaction_floor_, pinned_revisions_.front().first);
+  if (pinned_revisions_.empty()) return compaction_revision_;
+  return std::min(compaction_revision_, pinned_revisions_.front().first);
 }
 
 bool Store::has_garbage() const {
@@ -190,7 +191,7 @@ bool Store::free_garbage_slice(uint32_t units) {
   while (units > 0 && !events_.empty() && events_.front()->mod < limit) {
     Version* event = events_.front();
     events_.pop_front();
-    ++events_base_;
+    ++first_event_ordinal_;
     free_event(event);
     --units;
     worked = true;
@@ -209,15 +210,15 @@ void Store::free_event(Version* event) {
   }
   if (!event->is_tombstone() || event->key->head != event) return;
   Key* key = event->key;
-  tree_.find(key->bytes(), path_);
-  ASSERT(path_.key() == key);
-  tree_.erase(path_);
+  tree_.find(key->bytes(), scratch_path_);
+  ASSERT(scratch_path_.key() == key);
+  tree_.erase(scratch_path_);
   free_version(event);
-  pool_.free(key, key->record_bytes());
+  pool_.free(key, key->allocated_bytes());
 }
 
-int64_t Store::middle_revision() const {
-  if (events_.empty()) return compaction_floor_;
+int64_t Store::median_event_revision() const {
+  if (events_.empty()) return compaction_revision_;
   return events_[events_.size() / 2]->mod;
 }
 
@@ -234,15 +235,16 @@ void Store::unpin(int64_t revision) {
 }
 
 Key* Store::load_key(ByteView bytes) {
-  if (bytes.empty() || (tree_.size() > 0 && bytes <= loaded_key_)) return nullptr;
-  loaded_key_.assign(bytes);
-  loaded_tail_ = nullptr;
+  if (bytes.empty() || (tree_.size() > 0 && bytes <= last_loaded_key_)) return nullptr;
+  last_loaded_key_.assign(bytes);
+  last_loaded_version_ = nullptr;
   return make_key(bytes);
 }
 
 bool Store::load_version(Key* key, const LoadedVersion& loaded) {
-  bool fits = loaded_tail_ == nullptr ||
-              std::pair(loaded.mod, loaded.sub_revision) < std::pair(loaded_tail_->mod, loaded_tail_->sub_revision());
+  bool fits =
+      last_loaded_version_ == nullptr || std::pair(loaded.mod, loaded.sub_revision) <
+                                             std::pair(last_loaded_version_->mod, last_loaded_version_->sub_revision());
   if (!fits || loaded.mod < 2 || loaded.sub_revision >= Version::kSubRevisionMax ||
       (loaded.tombstone ? loaded.create != 0 || loaded.version != 0 || loaded.lease != 0 || !loaded.value.empty()
                         : loaded.create < 2 || loaded.create > loaded.mod || loaded.version < 1)) {
@@ -255,21 +257,21 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
                                         .sub_revision = loaded.sub_revision,
                                         .tombstone = loaded.tombstone,
                                         .value = loaded.value});
-  if (loaded_tail_ == nullptr) {
+  if (last_loaded_version_ == nullptr) {
     key->head = version;
-    tree_.find(key->bytes(), path_);
-    tree_.insert(path_, key, loaded.create);
+    tree_.find(key->bytes(), scratch_path_);
+    tree_.insert(scratch_path_, key, loaded.create);
     if (!loaded.tombstone) live_digest_ += hash_version(version);
   } else {
-    loaded_tail_->previous = version;
+    last_loaded_version_->previous = version;
   }
-  if (loaded_tail_ != nullptr || loaded.tombstone) history_bytes_ += version->record_bytes();
-  loaded_tail_ = version;
+  if (last_loaded_version_ != nullptr || loaded.tombstone) history_bytes_ += version->allocated_bytes();
+  last_loaded_version_ = version;
   loaded_events_.push_back(version);
   return true;
 }
 
-bool Store::finish_load(int64_t visible, int64_t floor, uint64_t event_digest) {
+bool Store::finish_load(int64_t visible_revision, int64_t compaction_revision, uint64_t event_digest) {
   struct Ordered {
     int64_t mod;
     uint32_t sub_revision;
@@ -278,23 +280,23 @@ bool Store::finish_load(int64_t visible, int64_t floor, uint64_t event_digest) {
   std::vector<Ordered> ordered;
   for (Version* version : loaded_events_) {
     // Versions below the compaction revision are readable but no longer part of the event log.
-    if (version->mod >= floor) ordered.push_back({version->mod, version->sub_revision(), version});
+    if (version->mod >= compaction_revision) ordered.push_back({version->mod, version->sub_revision(), version});
   }
   std::sort(ordered.begin(), ordered.end(), [](const Ordered& a, const Ordered& b) {
     return a.mod != b.mod ? a.mod < b.mod : a.sub_revision < b.sub_revision;
   });
   for (size_t i = 0; i < ordered.size(); ++i) {
-    if (ordered[i].mod > visible) return false;
+    if (ordered[i].mod > visible_revision) return false;
     if (i > 0 && ordered[i].mod == ordered[i - 1].mod && ordered[i].sub_revision == ordered[i - 1].sub_revision)
       return false;
     events_.push_back(ordered[i].version);
   }
   loaded_events_ = {};
-  loaded_key_ = {};
-  loaded_tail_ = nullptr;
-  visible_revision_ = visible;
-  written_revision_ = visible;
-  compaction_floor_ = floor;
+  last_loaded_key_ = {};
+  last_loaded_version_ = nullptr;
+  visible_revision_ = visible_revision;
+  written_revision_ = visible_revision;
+  compaction_revision_ = compaction_revision;
   event_digest_ = event_digest;
   return true;
 }

@@ -26,18 +26,18 @@ class Store {
   Store& operator=(const Store&) = delete;
 
   // The newest published revision. An empty keyspace is at 1, so the first write is 2, as in etcd.
-  [[nodiscard]] int64_t visible() const { return visible_revision_; }
+  [[nodiscard]] int64_t visible_revision() const { return visible_revision_; }
   // The compaction revision, below which reads fail. It starts at -1, so that compacting at 0 succeeds once, as in
   // etcd.
-  [[nodiscard]] int64_t floor() const { return compaction_floor_; }
+  [[nodiscard]] int64_t compaction_revision() const { return compaction_revision_; }
   // Returns false while a command has unpublished writes, which readers must not see.
   [[nodiscard]] bool is_published() const { return written_revision_ == visible_revision_; }
 
   // The newest revision written, published or not.
-  [[nodiscard]] int64_t written() const { return written_revision_; }
+  [[nodiscard]] int64_t written_revision() const { return written_revision_; }
 
   // Writes a key and returns the new version, whose `previous` is null if the key is new. `revision` must be above
-  // visible() and at least written().
+  // visible_revision() and at least written_revision().
   Version* put(ByteView key, ByteView value, int64_t lease, int64_t revision);
   // Like put(), but keeps the key's current value (etcd's ignore_value).
   Version* put_keeping_value(ByteView key, int64_t lease, int64_t revision);
@@ -50,29 +50,29 @@ class Store {
   [[nodiscard]] const Version* live_version(ByteView key) const;
   // Returns the version of `key` at `revision`, or null if the key did not exist then. The cost is linear in the number
   // of newer versions.
-  [[nodiscard]] static const Version* at_revision(const Key* key, int64_t revision);
+  [[nodiscard]] static const Version* version_at_revision(const Key* key, int64_t revision);
   [[nodiscard]] const KeyTree& tree() const { return tree_; }
   [[nodiscard]] KeyTree& tree() { return tree_; }
 
   // Events are numbered consecutively, oldest first. The retained ones are [events_begin(), events_end()).
-  [[nodiscard]] uint64_t events_begin() const { return events_base_; }
-  [[nodiscard]] uint64_t events_end() const { return events_base_ + events_.size(); }
-  [[nodiscard]] const Version* event(uint64_t ordinal) const { return events_[ordinal - events_base_]; }
+  [[nodiscard]] uint64_t events_begin() const { return first_event_ordinal_; }
+  [[nodiscard]] uint64_t events_end() const { return first_event_ordinal_ + events_.size(); }
+  [[nodiscard]] const Version* event(uint64_t ordinal) const { return events_[ordinal - first_event_ordinal_]; }
   // The first event at or after `revision`; events_end() if none.
-  [[nodiscard]] uint64_t first_event(int64_t revision) const;
+  [[nodiscard]] uint64_t first_event_at_or_after(int64_t revision) const;
   // Returns the key's version before the revision of `event`, or null if the key did not exist or that revision is
   // compacted.
   [[nodiscard]] const Version* version_before(const Version* event) const;
 
   // Compacts at `revision`. The memory is released later by free_garbage_slice(), which respects pins.
-  void set_floor(int64_t revision) { compaction_floor_ = revision; }
+  void set_compaction_revision(int64_t revision) { compaction_revision_ = revision; }
   // Frees at most `units` events' worth. False if nothing was left to do.
   bool free_garbage_slice(uint32_t units);
   [[nodiscard]] bool has_garbage() const;
   // Returns the bytes used for history only: replaced versions, tombstones and the event log.
   [[nodiscard]] uint64_t history_bytes() const { return history_bytes_ + events_.size() * sizeof(Version*); }
   // Returns the revision at which a compaction would free about half of the retained events.
-  [[nodiscard]] int64_t middle_revision() const;
+  [[nodiscard]] int64_t median_event_revision() const;
   [[nodiscard]] size_t used_bytes() const { return pool_.used_bytes() + events_.size() * sizeof(Version*); }
 
   // Keeps all versions visible at `revision` or later in memory until unpin().
@@ -99,7 +99,7 @@ class Store {
   // Adds the next older version of `key`. Returns false if it is inconsistent with the versions loaded so far.
   [[nodiscard]] bool load_version(Key* key, const LoadedVersion& loaded);
   // Rebuilds the event log and live_digest(). Returns false if the loaded events have no consistent order.
-  [[nodiscard]] bool finish_load(int64_t visible, int64_t floor, uint64_t event_digest);
+  [[nodiscard]] bool finish_load(int64_t visible_revision, int64_t compaction_revision, uint64_t event_digest);
 
  private:
   struct NewVersion {
@@ -115,7 +115,7 @@ class Store {
   Key* make_key(ByteView bytes);
   void free_version(Version* version);
   Version* append(KeyTree::Path& path, ByteView key_bytes, ByteView value, int64_t lease, int64_t revision);
-  void log_event(Version* version);
+  void append_to_event_log(Version* version);
   void free_event(Version* event);
   [[nodiscard]] int64_t freeable_revision_limit() const;
   uint32_t next_sub_revision(int64_t revision);
@@ -123,10 +123,10 @@ class Store {
   Pool pool_;
   KeyTree tree_;
   std::deque<Version*> events_;
-  uint64_t events_base_ = 0;
+  uint64_t first_event_ordinal_ = 0;
   int64_t visible_revision_ = 1;
   int64_t written_revision_ = 1;
-  int64_t compaction_floor_ = -1;
+  int64_t compaction_revision_ = -1;
   uint32_t sub_revision_ = 0;
   uint64_t history_bytes_ = 0;
   uint64_t live_digest_ = 0;
@@ -135,9 +135,9 @@ class Store {
   std::vector<std::pair<int64_t, uint32_t>> pinned_revisions_;
   // Used only while loading a snapshot.
   std::vector<Version*> loaded_events_;
-  std::string loaded_key_;
-  Version* loaded_tail_ = nullptr;
-  KeyTree::Path path_;
+  std::string last_loaded_key_;
+  Version* last_loaded_version_ = nullptr;
+  KeyTree::Path scratch_path_;
 };
 
 // Appends an mvccpb.KeyValue as field `field`. For a tombstone, only the key and mod revision are written.

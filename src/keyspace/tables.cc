@@ -12,26 +12,26 @@ namespace {
 
 // Encodes big-endian so that byte order matches numeric order. Lease ids have their sign bit flipped for the same
 // reason.
-std::string ordered_key(uint64_t number) {
+std::string encode_sortable_key(uint64_t number) {
   std::string key(8, '\0');
   store_le(key.data(), __builtin_bswap64(number));
   return key;
 }
-uint64_t number_of(const std::string& key) {
+uint64_t decode_sortable_key(const std::string& key) {
   return __builtin_bswap64(load_le<uint64_t>(key.data()));
 }
 constexpr uint64_t kSignBit = uint64_t{1} << 63;
 std::string key_of(LeaseId id) {
-  return ordered_key(static_cast<uint64_t>(id.value()) ^ kSignBit);
+  return encode_sortable_key(static_cast<uint64_t>(id.value()) ^ kSignBit);
 }
 LeaseId lease_of(const std::string& key) {
-  return LeaseId(static_cast<int64_t>(number_of(key) ^ kSignBit));
+  return LeaseId(static_cast<int64_t>(decode_sortable_key(key) ^ kSignBit));
 }
 std::string key_of(SessionId id) {
-  return ordered_key(id.value());
+  return encode_sortable_key(id.value());
 }
 SessionId session_of(const std::string& key) {
-  return SessionId(number_of(key));
+  return SessionId(decode_sortable_key(key));
 }
 
 }  // namespace
@@ -42,7 +42,7 @@ void LeaseKeys::insert(Key* key) {
   } else if (single_key_ == nullptr) {
     single_key_ = key;
   } else if (single_key_ != key) {
-    key_set_ = std::make_unique<std::set<Key*, Order>>();
+    key_set_ = std::make_unique<std::set<Key*, ByKeyBytes>>();
     key_set_->insert(single_key_);
     key_set_->insert(key);
     single_key_ = nullptr;
@@ -68,25 +68,25 @@ bool LeaseKeys::drop_up_to(size_t count) {
 }
 
 bool Session::was_applied(uint64_t sequence) const {
-  if (sequence > highest) return false;
-  uint64_t age = highest - sequence;
+  if (sequence > highest_sequence) return false;
+  uint64_t age = highest_sequence - sequence;
   // A sequence number older than the window counts as applied: the client must have had its response before it sent the
   // newest one.
-  return age >= kSessionWindow || (window >> age & 1) != 0;
+  return age >= kSessionDedupWindow || (window >> age & 1) != 0;
 }
 
 void Session::mark_applied(uint64_t sequence) {
-  if (sequence > highest) {
-    uint64_t shift = sequence - highest;
-    window = shift >= kSessionWindow ? 0 : window << shift;
-    highest = sequence;
+  if (sequence > highest_sequence) {
+    uint64_t shift = sequence - highest_sequence;
+    window = shift >= kSessionDedupWindow ? 0 : window << shift;
+    highest_sequence = sequence;
   }
-  window |= uint64_t{1} << (highest - sequence);
+  window |= uint64_t{1} << (highest_sequence - sequence);
 }
 
 Lease* Tables::lease(LeaseId id) {
   auto at = leases_.find(id);
-  return at == leases_.end() || at->second.ending ? nullptr : &at->second;
+  return at == leases_.end() || at->second.is_being_revoked ? nullptr : &at->second;
 }
 
 Session* Tables::session(SessionId id) {
@@ -120,21 +120,21 @@ Lease& Tables::grant(LeaseId id, int64_t ttl_ms) {
   Lease& lease = at->second;
   lease.id = id;
   lease.ttl_ms = ttl_ms;
-  lease.starting = true;
+  lease.is_being_granted = true;
   after_change(TableKind::kLease, key);
   return lease;
 }
 
-void Tables::mark_started(LeaseId id) {
+void Tables::finish_grant(LeaseId id) {
   auto at = leases_.find(id);
-  if (at != leases_.end()) at->second.starting = false;
+  if (at != leases_.end()) at->second.is_being_granted = false;
 }
 
 bool Tables::remove_ended_lease(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes) {
   auto at = leases_.find(id);
   if (at == leases_.end()) return true;
   Lease& lease = at->second;
-  ASSERT(lease.ending);
+  ASSERT(lease.is_being_revoked);
   while (!lease.records.empty()) {
     if (units == 0) return false;
     --units;
@@ -189,8 +189,8 @@ void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex i
   }
   record.value.assign(value);
   record.lease = lease;
-  record.written_at = index;
-  if (key == kRulesRecord) rules_ = lease.is_set() ? 0 : decode_number_record(value);
+  record.last_write_index = index;
+  if (key == kAccessRulesVersionKey) access_rules_version_ = lease.is_set() ? 0 : decode_number_record(value);
   after_change(TableKind::kRecord, key);
 }
 
@@ -203,7 +203,7 @@ void Tables::erase_record(ByteView name) {
   if (lease != leases_.end()) lease->second.records.erase(key);
   record_bytes_ -= key.size() + at->second.value.size();
   records_.erase(at);
-  if (key == kRulesRecord) rules_ = 0;
+  if (key == kAccessRulesVersionKey) access_rules_version_ = 0;
   after_change(TableKind::kRecord, key);
 }
 
@@ -213,7 +213,7 @@ bool Tables::free_garbage_slice(uint32_t units) {
   return true;
 }
 
-bool Tables::encode_entry(const TablesSnapshot::Name& name, std::string& out) const {
+bool Tables::encode_entry(const TablesSnapshot::EntryKey& name, std::string& out) const {
   out.clear();
   ByteWriter writer(out);
   switch (static_cast<TableKind>(name.first)) {
@@ -234,7 +234,7 @@ bool Tables::encode_entry(const TablesSnapshot::Name& name, std::string& out) co
       writer.varint(static_cast<uint64_t>(session.lease.value()));
       writer.raw({session.secret_hash.data(), session.secret_hash.size()});
       writer.varint(session.incarnation);
-      writer.varint(session.highest);
+      writer.varint(session.highest_sequence);
       writer.fixed(session.window);
       writer.sized(session.description);
       return true;
@@ -245,7 +245,7 @@ bool Tables::encode_entry(const TablesSnapshot::Name& name, std::string& out) co
       writer.sized(at->first);
       writer.sized(at->second.value);
       writer.varint(static_cast<uint64_t>(at->second.lease.value()));
-      writer.varint(at->second.written_at.value());
+      writer.varint(at->second.last_write_index.value());
       return true;
     }
   }
@@ -253,23 +253,23 @@ bool Tables::encode_entry(const TablesSnapshot::Name& name, std::string& out) co
 }
 
 uint64_t Tables::entry_hash(TableKind kind, const std::string& key) {
-  TablesSnapshot::Name name{static_cast<uint8_t>(kind), key};
+  TablesSnapshot::EntryKey name{static_cast<uint8_t>(kind), key};
   return encode_entry(name, scratch_) ? hash_bytes(scratch_, static_cast<uint64_t>(kind)) : 0;
 }
 
 void Tables::before_change(TableKind kind, const std::string& key) {
   digest_ -= entry_hash(kind, key);
-  if (!open_snapshots_.empty()) copy_to_shadows(kind, key);
+  if (!open_snapshots_.empty()) preserve_for_open_snapshots(kind, key);
 }
 
 void Tables::after_change(TableKind kind, const std::string& key) {
   digest_ += entry_hash(kind, key);
 }
 
-void Tables::copy_to_shadows(TableKind kind, const std::string& key) {
-  TablesSnapshot::Name name{static_cast<uint8_t>(kind), key};
+void Tables::preserve_for_open_snapshots(TableKind kind, const std::string& key) {
+  TablesSnapshot::EntryKey name{static_cast<uint8_t>(kind), key};
   for (TablesSnapshot* tables_snapshot : open_snapshots_) {
-    if (tables_snapshot->finished_ || name <= tables_snapshot->last_read_ ||
+    if (tables_snapshot->finished_ || name <= tables_snapshot->last_read_entry_ ||
         tables_snapshot->original_entries_.contains(name))
       continue;
     REACHED(keyspace_shadow_preserved);
@@ -279,10 +279,10 @@ void Tables::copy_to_shadows(TableKind kind, const std::string& key) {
   }
 }
 
-std::optional<TablesSnapshot::Name> Tables::entry_after(const TablesSnapshot::Name& name) const {
+std::optional<TablesSnapshot::EntryKey> Tables::entry_after(const TablesSnapshot::EntryKey& name) const {
   auto kind = [&](TableKind wanted) { return name.first == static_cast<uint8_t>(wanted); };
   auto named = [](TableKind wanted, std::string key) {
-    return TablesSnapshot::Name{static_cast<uint8_t>(wanted), std::move(key)};
+    return TablesSnapshot::EntryKey{static_cast<uint8_t>(wanted), std::move(key)};
   };
   if (name.first <= static_cast<uint8_t>(TableKind::kLease)) {
     auto at = kind(TableKind::kLease) ? leases_.upper_bound(lease_of(name.second)) : leases_.begin();
@@ -299,7 +299,7 @@ std::optional<TablesSnapshot::Name> Tables::entry_after(const TablesSnapshot::Na
 
 bool Tables::next_entry(TablesSnapshot& tables_snapshot, TableKind& kind, std::string& encoded) {
   while (true) {
-    std::optional<TablesSnapshot::Name> live = entry_after(tables_snapshot.last_read_);
+    std::optional<TablesSnapshot::EntryKey> live = entry_after(tables_snapshot.last_read_entry_);
     auto saved = tables_snapshot.original_entries_.begin();
     bool from_saved = saved != tables_snapshot.original_entries_.end() && (!live || saved->first <= *live);
     if (!from_saved && !live) {
@@ -307,17 +307,17 @@ bool Tables::next_entry(TablesSnapshot& tables_snapshot, TableKind& kind, std::s
       return false;
     }
     if (from_saved) {
-      tables_snapshot.last_read_ = saved->first;
+      tables_snapshot.last_read_entry_ = saved->first;
       bool present = saved->second.has_value();
       if (present) encoded = std::move(*saved->second);
       tables_snapshot.original_entries_.erase(saved);
       if (!present) continue;  // the entry was created after the snapshot began
     } else {
-      tables_snapshot.last_read_ = *live;
+      tables_snapshot.last_read_entry_ = *live;
       bool present = encode_entry(*live, encoded);
       ASSERT(present);
     }
-    kind = static_cast<TableKind>(tables_snapshot.last_read_.first);
+    kind = static_cast<TableKind>(tables_snapshot.last_read_entry_.first);
     return true;
   }
 }
@@ -333,7 +333,7 @@ bool Tables::load_entry(TableKind kind, ByteView encoded) {
           remaining_ms != ttl_ms || leases_.contains(id)) {
         return false;
       }
-      grant(id, static_cast<int64_t>(ttl_ms)).starting = false;
+      grant(id, static_cast<int64_t>(ttl_ms)).is_being_granted = false;
       return true;
     }
     case TableKind::kSession: {
@@ -342,13 +342,13 @@ bool Tables::load_entry(TableKind kind, ByteView encoded) {
       session.lease = LeaseId(static_cast<int64_t>(reader.varint()));
       ByteView hash = reader.raw(kSecretHashBytes);
       session.incarnation = reader.varint();
-      session.highest = reader.varint();
+      session.highest_sequence = reader.varint();
       session.window = reader.fixed<uint64_t>();
       session.description = std::string(reader.sized());
       auto lease = leases_.find(session.lease);
       if (!reader.finished() || !session.id.is_set() || lease == leases_.end() || lease->second.session.is_set() ||
           sessions_.contains(session.id) || session.description.size() > kSessionDescriptionBytesMax ||
-          session.highest > kProtocolNumberMax || session.incarnation > kProtocolNumberMax) {
+          session.highest_sequence > kProtocolNumberMax || session.incarnation > kProtocolNumberMax) {
         return false;
       }
       std::copy(hash.begin(), hash.end(), session.secret_hash.begin());

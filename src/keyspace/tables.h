@@ -41,23 +41,23 @@ class LeaseKeys {
   bool drop_up_to(size_t count);
 
  private:
-  struct Order {
+  struct ByKeyBytes {
     using is_transparent = void;
     bool operator()(const Key* a, const Key* b) const { return a->bytes() < b->bytes(); }
     bool operator()(const Key* a, ByteView b) const { return a->bytes() < b; }
     bool operator()(ByteView a, const Key* b) const { return a < b->bytes(); }
   };
   Key* single_key_ = nullptr;
-  std::unique_ptr<std::set<Key*, Order>> key_set_;
+  std::unique_ptr<std::set<Key*, ByKeyBytes>> key_set_;
 };
 
 struct Lease {
   LeaseId id;
-  int64_t ttl_ms = 0;     // the granted TTL, not the remaining time
-  SessionId session;      // the session that ends with this lease, if any
-  bool starting = false;  // granted by the command being applied
-  bool ending = false;    // revoked by the command being applied
-  LeaseKeys keys;         // while a command is applied, may still include keys that it has detached
+  int64_t ttl_ms = 0;             // the granted TTL, not the remaining time
+  SessionId session;              // the session that ends with this lease, if any
+  bool is_being_granted = false;  // granted by the command being applied
+  bool is_being_revoked = false;  // revoked by the command being applied
+  LeaseKeys keys;                 // while a command is applied, may still include keys that it has detached
   std::set<std::string, std::less<>> records;
 };
 
@@ -66,8 +66,8 @@ struct Session {
   LeaseId lease;
   std::array<char, kSecretHashBytes> secret_hash{};
   uint64_t incarnation = 0;
-  uint64_t highest = 0;  // the highest sequence number applied
-  uint64_t window = 0;   // bit i is set if sequence number `highest - i` was applied
+  uint64_t highest_sequence = 0;  // the highest sequence number applied
+  uint64_t window = 0;            // bit i is set if `highest_sequence - i` was applied
   std::string description;
   [[nodiscard]] bool was_applied(uint64_t sequence) const;
   void mark_applied(uint64_t sequence);
@@ -75,8 +75,8 @@ struct Session {
 
 struct Record {
   std::string value;
-  LeaseId lease;        // if set, the record is deleted when this lease ends
-  LogIndex written_at;  // the log index of the last write, which serves as the record's version
+  LeaseId lease;              // if set, the record is deleted when this lease ends
+  LogIndex last_write_index;  // the log index of the last write, which serves as the record's version
 };
 
 // A write or deletion of one system record, reported to observers.
@@ -90,12 +90,12 @@ enum class TableKind : uint8_t { kLease = 1, kSession = 2, kRecord = 3 };
 // The read position of one snapshot, plus the original content of unread entries that have changed since it began.
 class TablesSnapshot {
  public:
-  using Name = std::pair<uint8_t, std::string>;  // table, and its key in an order-preserving form
+  using EntryKey = std::pair<uint8_t, std::string>;  // table, and its key in an order-preserving form
 
  private:
   friend class Tables;
-  std::map<Name, std::optional<std::string>> original_entries_;  // original content; nullopt if the entry is new
-  Name last_read_;                                               // the last entry that the snapshot has read
+  std::map<EntryKey, std::optional<std::string>> original_entries_;  // original content; nullopt if the entry is new
+  EntryKey last_read_entry_;                                         // the last entry that the snapshot has read
   bool finished_ = false;
 };
 
@@ -118,17 +118,19 @@ class Tables {
   [[nodiscard]] const std::map<std::string, Record, std::less<>>& records() const { return records_; }
   // Returns the total size of the keys and values of all records.
   [[nodiscard]] uint64_t record_bytes() const { return record_bytes_; }
-  // Returns the version of the access rules (kRulesRecord). It is cached because every command is checked against it.
-  [[nodiscard]] uint64_t rules() const { return rules_; }
-  [[nodiscard]] bool is_visible(const Lease& lease) const { return committed_ ? !lease.ending : !lease.starting; }
+  // Returns the version of the access rules (clearance.h). It is cached because every command is checked against it.
+  [[nodiscard]] uint64_t rules_version() const { return access_rules_version_; }
+  [[nodiscard]] bool is_visible(const Lease& lease) const {
+    return command_committed_ ? !lease.is_being_revoked : !lease.is_being_granted;
+  }
 
   // The following mutators are for the command being applied.
-  void begin_command() { committed_ = false; }
-  void commit() { committed_ = true; }
-  [[nodiscard]] bool is_committed() const { return committed_; }
+  void begin_command() { command_committed_ = false; }
+  void commit() { command_committed_ = true; }
+  [[nodiscard]] bool is_committed() const { return command_committed_; }
   Lease& grant(LeaseId id, int64_t ttl_ms);
-  void end(Lease& lease) { lease.ending = true; }
-  void mark_started(LeaseId id);
+  void end(Lease& lease) { lease.is_being_revoked = true; }
+  void finish_grant(LeaseId id);
   // Removes an ended lease with its records and its session. Returns false if `units` ran out first.
   bool remove_ended_lease(LeaseId id, uint32_t& units, std::vector<RecordChange>& changes);
   void open_session(Session session);
@@ -152,9 +154,9 @@ class Tables {
   [[nodiscard]] bool load_entry(TableKind kind, ByteView encoded);
 
  private:
-  [[nodiscard]] bool encode_entry(const TablesSnapshot::Name& name, std::string& out) const;
-  [[nodiscard]] std::optional<TablesSnapshot::Name> entry_after(const TablesSnapshot::Name& name) const;
-  void copy_to_shadows(TableKind kind, const std::string& key);
+  [[nodiscard]] bool encode_entry(const TablesSnapshot::EntryKey& name, std::string& out) const;
+  [[nodiscard]] std::optional<TablesSnapshot::EntryKey> entry_after(const TablesSnapshot::EntryKey& name) const;
+  void preserve_for_open_snapshots(TableKind kind, const std::string& key);
   // Call these two around every change to a persistent entry. They maintain the digest and the open snapshots.
   void before_change(TableKind kind, const std::string& key);
   void after_change(TableKind kind, const std::string& key);
@@ -164,8 +166,8 @@ class Tables {
   std::map<SessionId, Session> sessions_;
   std::map<std::string, Record, std::less<>> records_;
   uint64_t record_bytes_ = 0;
-  uint64_t rules_ = 0;
-  bool committed_ = true;
+  uint64_t access_rules_version_ = 0;
+  bool command_committed_ = true;
   uint64_t digest_ = 0;
   std::vector<TablesSnapshot*> open_snapshots_;
   std::vector<LeaseKeys> lease_keys_to_free_;

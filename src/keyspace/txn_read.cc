@@ -30,28 +30,30 @@ bool TxnRead::has_only_ranges(ByteView txn) {
   return any && reader.ok();
 }
 
-TxnRead::TxnRead(Store& store, const Program& program) : store_(store), program_(program), revision_(store.visible()) {
+TxnRead::TxnRead(Store& store, const ParsedTxn& program)
+    : store_(store), parsed_txn_(program), revision_(store.visible_revision()) {
   store_.pin(revision_);
-  for (const RangeRequest& request : program_.ranges) {
+  for (const RangeRequest& request : parsed_txn_.ranges) {
     Range& range = ranges_.emplace_back();
     range.error = range.read.begin(store_, request);
   }
 }
 
 bool TxnRead::step(uint32_t& units, std::string& out) {
-  const TxnNode& txn = program_.txns[0];
+  const TxnNode& txn = parsed_txn_.txns[0];
   if (!branch_chosen_) {
     if (!choose_branches(units)) return false;
     branch_chosen_ = true;
-    const Slice& chosen = succeeded_ ? txn.success : txn.failure;
+    const IndexRange& chosen = compares_succeeded_ ? txn.success : txn.failure;
     for (uint32_t i = chosen.begin; i < chosen.end; ++i) {
-      error_ = ranges_[program_.operations[i].at].error;
+      error_ = ranges_[parsed_txn_.operations[i].at].error;
       if (error_ != ErrorId::kNone) return true;
     }
-    append_bool_field(out, kSucceededField, succeeded_);
+    append_bool_field(out, kSucceededField, compares_succeeded_);
     operation_index_ = chosen.begin;
   }
-  for (const uint32_t end = (succeeded_ ? txn.success : txn.failure).end; operation_index_ < end; ++operation_index_) {
+  for (const uint32_t end = (compares_succeeded_ ? txn.success : txn.failure).end; operation_index_ < end;
+       ++operation_index_) {
     if (units == 0) return false;
     if (!operation_started_) {
       operation_started_ = true;
@@ -61,7 +63,7 @@ bool TxnRead::step(uint32_t& units, std::string& out) {
       append_int64_field(out, 3, revision_);
       close_message(out, header);
     }
-    if (!ranges_[program_.operations[operation_index_].at].read.step(units, out)) return false;
+    if (!ranges_[parsed_txn_.operations[operation_index_].at].read.step(units, out)) return false;
     close_message(out, range_offset_);
     close_message(out, response_offset_);
     operation_started_ = false;
@@ -70,9 +72,9 @@ bool TxnRead::step(uint32_t& units, std::string& out) {
 }
 
 bool TxnRead::choose_branches(uint32_t& units) {
-  const Slice& compares = program_.txns[0].compares;
-  for (; succeeded_ && compare_index_ < compares.size(); ++compare_index_) {
-    if (!compare(program_.compares[compares.begin + compare_index_], units)) return false;
+  const IndexRange& compares = parsed_txn_.txns[0].compares;
+  for (; compares_succeeded_ && compare_index_ < compares.size(); ++compare_index_) {
+    if (!compare(parsed_txn_.compares[compares.begin + compare_index_], units)) return false;
   }
   return true;
 }
@@ -81,7 +83,7 @@ bool TxnRead::choose_branches(uint32_t& units) {
 bool TxnRead::compare(const Compare& compare, uint32_t& units) {
   const KeyRange range = KeyRange::of(compare.key, compare.range_end);
   KeyTree::Position at = store_.tree().lower_bound(resume_key_.empty() ? range.begin : ByteView(resume_key_));
-  for (; succeeded_ && !at.is_end(); KeyTree::advance(at)) {
+  for (; compares_succeeded_ && !at.is_end(); KeyTree::advance(at)) {
     const Key* key = KeyTree::key_at(at);
     if (range.is_before(key->bytes())) break;
     if (units == 0) {
@@ -89,12 +91,12 @@ bool TxnRead::compare(const Compare& compare, uint32_t& units) {
       return false;
     }
     --units;
-    const Version* version = Store::at_revision(key, revision_);
+    const Version* version = Store::version_at_revision(key, revision_);
     if (version == nullptr) continue;
     compare_found_key_ = true;
-    succeeded_ = evaluate_compare(compare, version);
+    compares_succeeded_ = evaluate_compare(compare, version);
   }
-  if (!compare_found_key_) succeeded_ = evaluate_compare(compare, nullptr);
+  if (!compare_found_key_) compares_succeeded_ = evaluate_compare(compare, nullptr);
   compare_found_key_ = false;
   resume_key_.clear();
   return true;

@@ -21,7 +21,7 @@ class TxnRead {
   [[nodiscard]] static bool has_only_ranges(ByteView txn);
 
   // The transaction must satisfy has_only_ranges(). `program` and the bytes it points to must outlive the read.
-  TxnRead(Store& store, const Program& program);
+  TxnRead(Store& store, const ParsedTxn& program);
   TxnRead(const TxnRead&) = delete;
   TxnRead& operator=(const TxnRead&) = delete;
   ~TxnRead() { store_.unpin(revision_); }
@@ -42,7 +42,7 @@ class TxnRead {
   [[nodiscard]] bool compare(const Compare& compare, uint32_t& units);
 
   Store& store_;
-  const Program& program_;
+  const ParsedTxn& parsed_txn_;
   int64_t revision_;
   // The ranges of both branches. They are all started up front, which pins their revisions against compaction.
   std::deque<Range> ranges_;
@@ -52,7 +52,7 @@ class TxnRead {
   uint32_t compare_index_ = 0;
   bool compare_found_key_ = false;
   std::string resume_key_;
-  bool succeeded_ = true;
+  bool compares_succeeded_ = true;
 
   // Progress through the operations of the chosen branch.
   bool branch_chosen_ = false;

@@ -17,9 +17,9 @@ namespace {
 
 // Validates one transaction against the operation limit `budget`. Nested transactions get the budget minus the length
 // of its longest list.
-ErrorId check_node(const Program& program, uint32_t at, uint32_t budget);
+ErrorId check_txn_node(const ParsedTxn& program, uint32_t at, uint32_t budget);
 
-ErrorId check_operations(const Program& program, Slice slice, uint32_t budget) {
+ErrorId check_operations(const ParsedTxn& program, IndexRange slice, uint32_t budget) {
   for (uint32_t i = slice.begin; i < slice.end; ++i) {
     const Operation& operation = program.operations[i];
     ErrorId error = ErrorId::kNone;
@@ -36,7 +36,7 @@ ErrorId check_operations(const Program& program, Slice slice, uint32_t budget) {
         error = validate(program.deletes[operation.at]);
         break;
       case OperationKind::kTxn:
-        error = check_node(program, operation.at, budget);
+        error = check_txn_node(program, operation.at, budget);
         break;
     }
     if (error != ErrorId::kNone) return error;
@@ -44,7 +44,7 @@ ErrorId check_operations(const Program& program, Slice slice, uint32_t budget) {
   return ErrorId::kNone;
 }
 
-ErrorId check_node(const Program& program, uint32_t at, uint32_t budget) {
+ErrorId check_txn_node(const ParsedTxn& program, uint32_t at, uint32_t budget) {
   const TxnNode& node = program.txns[at];
   uint32_t largest = std::max({node.compares.size(), node.success.size(), node.failure.size()});
   if (largest > budget) return ErrorId::kTooManyOperations;
@@ -61,7 +61,7 @@ using Puts = std::set<ByteView>;
 // Collects the puts and deletes of one branch, and returns false on a conflict. The puts of a nested transaction are
 // checked against the deletes of this level and of earlier nested transactions. This level's puts are then checked
 // against everything. The two branches of one transaction are exclusive, so they may put the same key.
-bool collect_writes(const Program& program, Slice slice, Puts& puts, DeletedKeys& deleted) {
+bool collect_writes(const ParsedTxn& program, IndexRange slice, Puts& puts, DeletedKeys& deleted) {
   for (uint32_t i = slice.begin; i < slice.end; ++i) {
     const Operation& operation = program.operations[i];
     if (operation.kind != OperationKind::kDelete) continue;
@@ -97,7 +97,7 @@ bool collect_writes(const Program& program, Slice slice, Puts& puts, DeletedKeys
   return true;
 }
 
-bool is_free_of_conflicts(const Program& program, Slice slice) {
+bool is_free_of_conflicts(const ParsedTxn& program, IndexRange slice) {
   Puts puts;
   DeletedKeys deleted;
   return collect_writes(program, slice, puts, deleted);
@@ -149,8 +149,8 @@ ErrorId validate(const DeleteRangeRequest& request) {
   return request.key.empty() ? ErrorId::kEmptyKey : ErrorId::kNone;
 }
 
-ErrorId validate(const Program& program) {
-  ErrorId error = check_node(program, 0, kTxnOperationsMax);
+ErrorId validate(const ParsedTxn& program) {
+  ErrorId error = check_txn_node(program, 0, kTxnOperationsMax);
   if (error != ErrorId::kNone) return error;
   // Most transactions put one key and delete none: nothing can collide.
   if (program.puts.empty() || (program.puts.size() == 1 && program.deletes.empty())) return ErrorId::kNone;
@@ -176,7 +176,7 @@ ErrorId parse_and_validate(ByteView bytes, DeleteRangeRequest& out) {
   return error != ErrorId::kNone ? error : validate(out);
 }
 
-ErrorId parse_and_validate(ByteView bytes, Program& out) {
+ErrorId parse_and_validate(ByteView bytes, ParsedTxn& out) {
   ErrorId error = parse(bytes, out);
   return error != ErrorId::kNone ? error : validate(out);
 }
@@ -202,7 +202,7 @@ ErrorId normalise(CommandKind kind, ByteView bytes, std::string& storage, ByteVi
     case CommandKind::kDeleteRange:
       return normalise_as<etcdserverpb::DeleteRangeRequest, DeleteRangeRequest>(bytes, storage, canonical);
     case CommandKind::kTxn:
-      return normalise_as<etcdserverpb::TxnRequest, Program>(bytes, storage, canonical);
+      return normalise_as<etcdserverpb::TxnRequest, ParsedTxn>(bytes, storage, canonical);
     case CommandKind::kCompact:
       return normalise_as<etcdserverpb::CompactionRequest, CompactionRequest>(bytes, storage, canonical);
     case CommandKind::kLeaseGrant:

@@ -15,13 +15,13 @@ namespace conclave::keyspace {
 [[nodiscard]] ErrorId validate(const RangeRequest& request);
 [[nodiscard]] ErrorId validate(const PutRequest& request);
 [[nodiscard]] ErrorId validate(const DeleteRangeRequest& request);
-[[nodiscard]] ErrorId validate(const Program& program);
+[[nodiscard]] ErrorId validate(const ParsedTxn& program);
 
 // Parses strictly and validates. Returns the error for the client, or kNone.
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, RangeRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, PutRequest& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, DeleteRangeRequest& out);
-[[nodiscard]] ErrorId parse_and_validate(ByteView bytes, Program& out);
+[[nodiscard]] ErrorId parse_and_validate(ByteView bytes, ParsedTxn& out);
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, CompactionRequest& out);
 // Rejects a TTL that is too large. A TTL that is too small is accepted, and the proposer raises it.
 [[nodiscard]] ErrorId parse_and_validate(ByteView bytes, LeaseGrantRequest& out);

@@ -21,28 +21,30 @@ struct Version {
   Version* previous;
   Key* key;
   uint32_t value_size;
-  uint32_t sub_and_flags;  // the event's index within its revision, with two flags in the top bits
+  uint32_t sub_revision_and_flags;  // the event's index within its revision, with two flags in the top bits
   // The struct is followed by an 8-byte lease id if kHasLeaseFlag is set, and then by the value.
 
   static constexpr uint32_t kTombstoneFlag = uint32_t{1} << 31;
   static constexpr uint32_t kHasLeaseFlag = uint32_t{1} << 30;
   static constexpr uint32_t kSubRevisionMax = kHasLeaseFlag - 1;
 
-  [[nodiscard]] bool is_tombstone() const { return (sub_and_flags & kTombstoneFlag) != 0; }
-  [[nodiscard]] uint32_t sub_revision() const { return sub_and_flags & kSubRevisionMax; }
+  [[nodiscard]] bool is_tombstone() const { return (sub_revision_and_flags & kTombstoneFlag) != 0; }
+  [[nodiscard]] uint32_t sub_revision() const { return sub_revision_and_flags & kSubRevisionMax; }
   [[nodiscard]] int64_t lease() const {
-    if ((sub_and_flags & kHasLeaseFlag) == 0) return 0;
+    if ((sub_revision_and_flags & kHasLeaseFlag) == 0) return 0;
     int64_t lease;
-    std::memcpy(&lease, tail(), sizeof(lease));
+    std::memcpy(&lease, trailing_bytes(), sizeof(lease));
     return lease;
   }
-  [[nodiscard]] ByteView value() const { return {tail() + lease_bytes(), value_size}; }
-  [[nodiscard]] size_t record_bytes() const { return sizeof(Version) + lease_bytes() + value_size; }
-  [[nodiscard]] char* tail() { return reinterpret_cast<char*>(this + 1); }
-  [[nodiscard]] const char* tail() const { return reinterpret_cast<const char*>(this + 1); }
+  [[nodiscard]] ByteView value() const { return {trailing_bytes() + lease_bytes(), value_size}; }
+  [[nodiscard]] size_t allocated_bytes() const { return sizeof(Version) + lease_bytes() + value_size; }
+  [[nodiscard]] char* trailing_bytes() { return reinterpret_cast<char*>(this + 1); }
+  [[nodiscard]] const char* trailing_bytes() const { return reinterpret_cast<const char*>(this + 1); }
 
  private:
-  [[nodiscard]] size_t lease_bytes() const { return (sub_and_flags & kHasLeaseFlag) != 0 ? sizeof(int64_t) : 0; }
+  [[nodiscard]] size_t lease_bytes() const {
+    return (sub_revision_and_flags & kHasLeaseFlag) != 0 ? sizeof(int64_t) : 0;
+  }
 };
 static_assert(sizeof(Version) == 48, "the documented memory use per key depends on this size");
 
@@ -53,7 +55,7 @@ struct Key {
   // `size` bytes follow.
 
   [[nodiscard]] ByteView bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }
-  [[nodiscard]] size_t record_bytes() const { return sizeof(Key) + size; }
+  [[nodiscard]] size_t allocated_bytes() const { return sizeof(Key) + size; }
 };
 static_assert(sizeof(Key) == 16, "the documented memory use per key depends on this size");
 

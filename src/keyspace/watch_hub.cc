@@ -25,17 +25,17 @@ bool WatchHub::is_large_revision(uint64_t first_ordinal, int64_t revision) const
 }
 
 void WatchHub::begin_revision(int64_t revision, uint64_t first_ordinal) {
-  ASSERT_CMP(revision, >, dispatched_through_);
+  ASSERT_CMP(revision, >, last_dispatched_revision_);
   dispatching_revision_ = revision;
   dispatching_large_revision_ = is_large_revision(first_ordinal, revision);
 }
 
 void WatchHub::dispatch(const Version* event, uint32_t& units) {
-  if (!synced_.empty()) deliver(event, synced_, dispatching_large_revision_, units);
+  if (!synced_watchers_.empty()) deliver(event, synced_watchers_, dispatching_large_revision_, units);
 }
 
 void WatchHub::end_revision() {
-  dispatched_through_ = dispatching_revision_;
+  last_dispatched_revision_ = dispatching_revision_;
   dispatching_revision_ = 0;
   wake_awaiting_streams();
 }
@@ -51,7 +51,7 @@ void WatchHub::await_complete_revision(WatchStream* stream) {
 void WatchHub::wake_awaiting_streams() {
   for (WatchStream* stream : awaiting_revision_) {
     stream->awaiting_revision_ = false;
-    set_ready(stream);
+    mark_stream_ready(stream);
   }
   awaiting_revision_.clear();
 }
@@ -79,7 +79,7 @@ void WatchHub::deliver(const Version* event, WatchRegistry& registry, bool large
 }
 
 void WatchHub::enqueue(Watcher* watcher, const Version* event, EventEncodings& encoded) {
-  if (watcher->queued() >= kWatcherQueueEventsMax || watcher->queued_bytes >= kWatcherQueueBytesMax) {
+  if (watcher->queued_event_count() >= kWatcherQueueEventsMax || watcher->queued_bytes >= kWatcherQueueBytesMax) {
     handle_overflow(watcher, event->mod);
     return;
   }
@@ -91,13 +91,13 @@ void WatchHub::enqueue(Watcher* watcher, const Version* event, EventEncodings& e
   }
   watcher->queued_bytes += bytes.size();
   watcher->queue.push_back({bytes, event->mod});
-  watcher->had_recent_events = true;
+  watcher->had_events_since_tick = true;
   watcher->stream->add_pending(watcher);
   await_complete_revision(watcher->stream);
 }
 
 void WatchHub::unqueue_revision(Watcher* watcher, int64_t revision) {
-  while (watcher->queued() > 0 && watcher->queue.back().revision == revision) {
+  while (watcher->queued_event_count() > 0 && watcher->queue.back().revision == revision) {
     watcher->queued_bytes -= watcher->queue.back().event.size();
     watcher->queue.pop_back();
   }
@@ -110,42 +110,42 @@ void WatchHub::handle_overflow(Watcher* watcher, int64_t revision) {
   remove(watcher);
   watcher->next_revision = revision;
   ++watcher->stream->unsynced_count_;
-  if (watcher->queued() > 0) {
+  if (watcher->queued_event_count() > 0) {
     REACHED(keyspace_watch_blocked);
     watcher->state = Watcher::State::kBlocked;
     return;
   }
   REACHED(keyspace_watch_streams_revision);
   watcher->state = Watcher::State::kStreaming;
-  watcher->streaming_ordinal = store_.first_event(revision);
+  watcher->next_streamed_event_ordinal = store_.first_event_at_or_after(revision);
   store_.pin(revision);
   ++watcher->stream->streaming_count_;
-  watcher->had_recent_events = true;
+  watcher->had_events_since_tick = true;
   watcher->stream->add_pending(watcher);
-  set_ready(watcher->stream);
+  mark_stream_ready(watcher->stream);
 }
 
 void WatchHub::unblock(Watcher* watcher) {
   int64_t next_revision = watcher->next_revision;
   remove(watcher);
-  wait(watcher, next_revision);
+  wait_for_catch_up(watcher, next_revision);
 }
 
 void WatchHub::add(Watcher* watcher) {
   ASSERT(watcher->state == Watcher::State::kIdle);
-  if (watcher->next_revision > store_.visible()) {
-    synced_.add(watcher, watcher->range());
+  if (watcher->next_revision > store_.visible_revision()) {
+    synced_watchers_.add(watcher, watcher->range());
     watcher->state = Watcher::State::kSynced;
   } else {
-    wait(watcher, watcher->next_revision);
+    wait_for_catch_up(watcher, watcher->next_revision);
   }
 }
 
-void WatchHub::wait(Watcher* watcher, int64_t next_revision) {
+void WatchHub::wait_for_catch_up(Watcher* watcher, int64_t next_revision) {
   ASSERT(watcher->state == Watcher::State::kIdle);
   watcher->next_revision = next_revision;
   watcher->state = Watcher::State::kWaiting;
-  waiting_.emplace(std::pair(next_revision, watcher->serial), watcher);
+  waiting_watchers_.emplace(std::pair(next_revision, watcher->serial), watcher);
   ++watcher->stream->unsynced_count_;
 }
 
@@ -154,14 +154,14 @@ void WatchHub::remove(Watcher* watcher) {
     case Watcher::State::kIdle:
       break;
     case Watcher::State::kSynced:
-      synced_.remove(watcher, watcher->range());
+      synced_watchers_.remove(watcher, watcher->range());
       break;
     case Watcher::State::kWaiting:
-      waiting_.erase({watcher->next_revision, watcher->serial});
+      waiting_watchers_.erase({watcher->next_revision, watcher->serial});
       --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kCatchingUp:
-      catching_up_.remove(watcher, watcher->range());
+      catching_up_watchers_.remove(watcher, watcher->range());
       --watcher->stream->unsynced_count_;
       break;
     case Watcher::State::kBlocked:
@@ -176,37 +176,37 @@ void WatchHub::remove(Watcher* watcher) {
   watcher->state = Watcher::State::kIdle;
 }
 
-// Lets waiting watchers join the catch-up scan if their next revision is in (caught_up_through_, revision], since they
-// have missed nothing. The others keep waiting.
+// Lets waiting watchers join the catch-up scan if their next revision is in (last_caught_up_revision_, revision], since
+// they have missed nothing. The others keep waiting.
 void WatchHub::join_catch_up(int64_t revision) {
-  auto at = waiting_.lower_bound({caught_up_through_ + 1, 0});
-  while (at != waiting_.end() && at->first.first <= revision) {
+  auto at = waiting_watchers_.lower_bound({last_caught_up_revision_ + 1, 0});
+  while (at != waiting_watchers_.end() && at->first.first <= revision) {
     Watcher* watcher = at->second;
-    at = waiting_.erase(at);
+    at = waiting_watchers_.erase(at);
     watcher->state = Watcher::State::kCatchingUp;
-    catching_up_.add(watcher, watcher->range());
+    catching_up_watchers_.add(watcher, watcher->range());
   }
 }
 
 // Marks the lagging watchers as synced once the catch-up scan has read all history. Returns false if `units` ran out.
 bool WatchHub::end_catch_up(uint32_t& units) {
-  while (WatchListNode* links = catching_up_.any()) {
+  while (WatchListNode* links = catching_up_watchers_.any_watcher()) {
     if (units == 0) return false;
     --units;
     Watcher* watcher = static_cast<Watcher*>(links);
     remove(watcher);
-    watcher->next_revision = std::max(watcher->next_revision, caught_up_through_ + 1);
-    synced_.add(watcher, watcher->range());
+    watcher->next_revision = std::max(watcher->next_revision, last_caught_up_revision_ + 1);
+    synced_watchers_.add(watcher, watcher->range());
     watcher->state = Watcher::State::kSynced;
-    set_ready(watcher->stream);  // a progress request may wait for this
+    mark_stream_ready(watcher->stream);  // a progress request may wait for this
   }
   catch_up_active_ = false;
   return true;
 }
 
 bool WatchHub::catch_up_watchers(uint32_t units) {
-  if (dispatching_revision_ != 0 || dispatched_through_ != store_.visible()) return false;
-  if (waiting_.empty() && catching_up_.empty()) {
+  if (dispatching_revision_ != 0 || last_dispatched_revision_ != store_.visible_revision()) return false;
+  if (waiting_watchers_.empty() && catching_up_watchers_.empty()) {
     catch_up_active_ = false;
     catch_up_revision_ = 0;
     wake_awaiting_streams();
@@ -215,55 +215,56 @@ bool WatchHub::catch_up_watchers(uint32_t units) {
   while (units > 0) {
     if (!catch_up_active_) {
       // Watchers whose next revision is compacted are canceled, after their queued events have been sent.
-      while (!waiting_.empty() && waiting_.begin()->first.first < store_.floor()) {
+      while (!waiting_watchers_.empty() && waiting_watchers_.begin()->first.first < store_.compaction_revision()) {
         if (units == 0) return true;
         --units;
-        Watcher* watcher = waiting_.begin()->second;
+        Watcher* watcher = waiting_watchers_.begin()->second;
         remove(watcher);
         watcher->compacted = true;
         watcher->stream->add_pending(watcher);
-        set_ready(watcher->stream);
+        mark_stream_ready(watcher->stream);
       }
-      if (waiting_.empty()) return true;
-      caught_up_through_ = waiting_.begin()->first.first - 1;
-      catch_up_ordinal_ = store_.first_event(caught_up_through_ + 1);
+      if (waiting_watchers_.empty()) return true;
+      last_caught_up_revision_ = waiting_watchers_.begin()->first.first - 1;
+      catch_up_event_ordinal_ = store_.first_event_at_or_after(last_caught_up_revision_ + 1);
       catch_up_active_ = true;
     }
-    if (caught_up_through_ + 1 < store_.floor() && catch_up_revision_ < store_.floor()) {
+    if (last_caught_up_revision_ + 1 < store_.compaction_revision() &&
+        catch_up_revision_ < store_.compaction_revision()) {
       // Compaction overtook the catch-up scan. Its watchers go back to waiting, where they are checked for compaction.
       REACHED(keyspace_sweep_overtaken);
-      while (WatchListNode* links = catching_up_.any()) {
+      while (WatchListNode* links = catching_up_watchers_.any_watcher()) {
         if (units == 0) return true;
         --units;
         Watcher* watcher = static_cast<Watcher*>(links);
         unqueue_revision(watcher, catch_up_revision_);
         remove(watcher);
-        wait(watcher, caught_up_through_ + 1);
+        wait_for_catch_up(watcher, last_caught_up_revision_ + 1);
       }
       catch_up_active_ = false;
       catch_up_revision_ = 0;
       wake_awaiting_streams();
       continue;
     }
-    if (catch_up_ordinal_ == store_.events_end()) {
-      int64_t visible = store_.visible();
-      join_catch_up(visible);
-      caught_up_through_ = visible;
+    if (catch_up_event_ordinal_ == store_.events_end()) {
+      int64_t visible_revision = store_.visible_revision();
+      join_catch_up(visible_revision);
+      last_caught_up_revision_ = visible_revision;
       if (!end_catch_up(units)) return true;
-      if (waiting_.empty()) return true;
+      if (waiting_watchers_.empty()) return true;
       continue;
     }
-    const Version* event = store_.event(catch_up_ordinal_);
+    const Version* event = store_.event(catch_up_event_ordinal_);
     if (catch_up_revision_ == 0) {
       join_catch_up(event->mod);
       catch_up_revision_ = event->mod;
-      catch_up_revision_is_large_ = is_large_revision(catch_up_ordinal_, event->mod);
+      catch_up_revision_is_large_ = is_large_revision(catch_up_event_ordinal_, event->mod);
     }
     --units;
-    if (!catching_up_.empty()) deliver(event, catching_up_, catch_up_revision_is_large_, units);
-    ++catch_up_ordinal_;
-    if (catch_up_ordinal_ == store_.events_end() || store_.event(catch_up_ordinal_)->mod != event->mod) {
-      caught_up_through_ = catch_up_revision_;
+    if (!catching_up_watchers_.empty()) deliver(event, catching_up_watchers_, catch_up_revision_is_large_, units);
+    ++catch_up_event_ordinal_;
+    if (catch_up_event_ordinal_ == store_.events_end() || store_.event(catch_up_event_ordinal_)->mod != event->mod) {
+      last_caught_up_revision_ = catch_up_revision_;
       catch_up_revision_ = 0;
       wake_awaiting_streams();
     }
@@ -271,18 +272,18 @@ bool WatchHub::catch_up_watchers(uint32_t units) {
   return true;
 }
 
-void WatchHub::set_ready(WatchStream* stream) {
+void WatchHub::mark_stream_ready(WatchStream* stream) {
   if (stream->ready_) return;
   stream->ready_ = true;
   ready_.push_back(stream);
 }
 
-std::vector<WatchStream*> WatchHub::take_ready() {
+std::vector<WatchStream*> WatchHub::take_ready_streams() {
   for (WatchStream* stream : ready_) stream->ready_ = false;
   return std::exchange(ready_, {});
 }
 
-void WatchHub::forget(WatchStream* stream) {
+void WatchHub::forget_stream(WatchStream* stream) {
   if (stream->ready_) std::erase(ready_, stream);
   if (stream->awaiting_revision_) std::erase(awaiting_revision_, stream);
 }

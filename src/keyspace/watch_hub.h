@@ -43,26 +43,26 @@ struct Watcher : WatchListNode {
   bool prev_kv = false;
   bool fragment = false;
   bool progress_notify = false;
-  bool had_recent_events = false;    // whether events were sent since the last progress tick
-  bool is_in_pending_queue = false;  // whether the watcher is in its stream's pending queue
-  bool compacted = false;            // the next revision is compacted, so cancel the watcher once its queue is empty
-  int64_t start_revision = 0;        // as requested; 0 means new events only
+  bool had_events_since_tick = false;  // whether events were sent since the last progress tick
+  bool is_in_pending_queue = false;    // whether the watcher is in its stream's pending queue
+  bool compacted = false;              // the next revision is compacted, so cancel the watcher once its queue is empty
+  int64_t start_revision = 0;          // as requested; 0 means new events only
   // All matching events below this revision have been queued. The value may lag while the watcher is catching up or
   // synced.
   int64_t next_revision = 0;
-  uint64_t streaming_ordinal = 0;  // ordinal of the next event to look at, while streaming
+  uint64_t next_streamed_event_ordinal = 0;  // ordinal of the next event to look at, while streaming
   std::vector<QueuedEvent> queue;
   size_t queue_begin = 0;
   size_t queued_bytes = 0;
 
   [[nodiscard]] KeyRange range() const { return {begin, end, kind}; }
   [[nodiscard]] bool wants(const Version* event) const { return event->is_tombstone() ? !no_delete : !no_put; }
-  [[nodiscard]] size_t queued() const { return queue.size() - queue_begin; }
+  [[nodiscard]] size_t queued_event_count() const { return queue.size() - queue_begin; }
 };
 
 class WatchHub {
  public:
-  explicit WatchHub(Store& store) : store_(store), dispatched_through_(store.visible()) {}
+  explicit WatchHub(Store& store) : store_(store), last_dispatched_revision_(store.visible_revision()) {}
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;
 
@@ -72,25 +72,25 @@ class WatchHub {
   void end_revision();
   [[nodiscard]] bool is_dispatching() const { return dispatching_revision_ != 0; }
   // Treats all visible revisions as dispatched. Call this after loading a snapshot.
-  void restart() { dispatched_through_ = store_.visible(); }
+  void mark_all_dispatched() { last_dispatched_revision_ = store_.visible_revision(); }
 
   // Lets lagging watchers catch up from history. Returns false if there are none. Call it only between commands.
   bool catch_up_watchers(uint32_t units);
 
   // Returns and clears the list of streams that have responses to send.
-  [[nodiscard]] std::vector<WatchStream*> take_ready();
-  [[nodiscard]] bool has_ready() const { return !ready_.empty(); }
+  [[nodiscard]] std::vector<WatchStream*> take_ready_streams();
+  [[nodiscard]] bool has_ready_streams() const { return !ready_.empty(); }
 
-  [[nodiscard]] size_t synced() const { return synced_.size(); }
-  [[nodiscard]] size_t behind() const { return waiting_.size() + catching_up_.size(); }
+  [[nodiscard]] size_t synced_watchers() const { return synced_watchers_.size(); }
+  [[nodiscard]] size_t lagging_watchers() const { return waiting_watchers_.size() + catching_up_watchers_.size(); }
 
   // The remaining functions are called by WatchStream.
   void add(Watcher* watcher);  // as synced or waiting, depending on its next_revision
   void remove(Watcher* watcher);
-  void wait(Watcher* watcher, int64_t next_revision);
+  void wait_for_catch_up(Watcher* watcher, int64_t next_revision);
   void unblock(Watcher* watcher);  // call when a blocked watcher's queue has drained
-  void set_ready(WatchStream* stream);
-  void forget(WatchStream* stream);
+  void mark_stream_ready(WatchStream* stream);
+  void forget_stream(WatchStream* stream);
   // Returns whether all events of `revision` have been queued for the watcher. None may be sent before that. A revision
   // that a catch-up scan has only partly read is still complete for synced watchers.
   [[nodiscard]] bool is_revision_complete(const Watcher* watcher, int64_t revision) const {
@@ -100,10 +100,10 @@ class WatchHub {
   void await_complete_revision(WatchStream* stream);
   // Returns whether every visible event has been dispatched to the synced watchers.
   [[nodiscard]] bool is_fully_dispatched() const {
-    return dispatching_revision_ == 0 && dispatched_through_ == store_.visible();
+    return dispatching_revision_ == 0 && last_dispatched_revision_ == store_.visible_revision();
   }
   [[nodiscard]] Store& store() { return store_; }
-  [[nodiscard]] uint64_t next_serial() { return ++serial_; }
+  [[nodiscard]] uint64_t next_serial() { return ++last_serial_; }
 
  private:
   // The encodings of the current event, built on first use.
@@ -121,21 +121,21 @@ class WatchHub {
   void wake_awaiting_streams();
 
   Store& store_;
-  WatchRegistry synced_;
-  WatchRegistry catching_up_;
-  std::map<std::pair<int64_t, uint64_t>, Watcher*> waiting_;  // by (next revision, serial)
-  int64_t dispatched_through_;
+  WatchRegistry synced_watchers_;
+  WatchRegistry catching_up_watchers_;
+  std::map<std::pair<int64_t, uint64_t>, Watcher*> waiting_watchers_;  // by (next revision, serial)
+  int64_t last_dispatched_revision_;
   int64_t dispatching_revision_ = 0;  // the revision being dispatched, 0 if none
   bool dispatching_large_revision_ = false;
   bool catch_up_active_ = false;
-  uint64_t catch_up_ordinal_ = 0;  // ordinal of the next event to read
-  int64_t caught_up_through_ = 0;  // all events up to here were read
-  int64_t catch_up_revision_ = 0;  // the revision that the catch-up scan has partly read, or 0
+  uint64_t catch_up_event_ordinal_ = 0;  // ordinal of the next event to read
+  int64_t last_caught_up_revision_ = 0;  // all events up to here were read
+  int64_t catch_up_revision_ = 0;        // the revision that the catch-up scan has partly read, or 0
   bool catch_up_revision_is_large_ = false;
   std::vector<WatchGroup*> matching_groups_;
   std::vector<WatchStream*> ready_;
   std::vector<WatchStream*> awaiting_revision_;  // streams to mark ready when the current revision is complete
-  uint64_t serial_ = 0;
+  uint64_t last_serial_ = 0;
   std::string scratch_;
 };
 

@@ -5,12 +5,12 @@
 namespace conclave::keyspace {
 namespace {
 
-KeyRange random_range(const RangeGroup& group) {
+KeyRange key_range_of(const RangeGroup& group) {
   return {group.begin, group.end, group.kind};
 }
 
 // Whether the range of `a` reaches at least as far as that of `b`.
-bool reaches(const RangeGroup* a, const RangeGroup* b) {
+bool ends_no_earlier_than(const RangeGroup* a, const RangeGroup* b) {
   if (a->kind == KeyRange::Kind::kFrom) return true;
   return b->kind != KeyRange::Kind::kFrom && a->end >= b->end;
 }
@@ -28,7 +28,7 @@ void WatchRegistry::free_tree(RangeGroup* root) {
   delete root;
 }
 
-int WatchRegistry::order(const RangeGroup& group, const KeyRange& range) {
+int WatchRegistry::compare_to_range(const RangeGroup& group, const KeyRange& range) {
   int begins = ByteView(group.begin).compare(range.begin);
   if (begins != 0) return begins;
   if (group.kind != range.kind) return group.kind < range.kind ? -1 : 1;
@@ -45,7 +45,7 @@ void WatchRegistry::add(WatchListNode* watcher, const KeyRange& range) {
   } else {
     RangeGroup* node = root_;
     while (node != nullptr) {
-      int side = order(*node, range);
+      int side = compare_to_range(*node, range);
       if (side == 0) break;
       node = side > 0 ? node->left : node->right;
     }
@@ -54,7 +54,7 @@ void WatchRegistry::add(WatchListNode* watcher, const KeyRange& range) {
       node->begin = std::string(range.begin);
       node->end = std::string(range.end);
       node->kind = range.kind;
-      node->priority = mix(++groups_made_, 0x7761746368ULL);
+      node->priority = mix(++groups_created_count_, 0x7761746368ULL);
       root_ = insert(root_, node);
     }
     group = node;
@@ -88,11 +88,11 @@ void WatchRegistry::remove(WatchListNode* watcher, const KeyRange& range) {
   }
 }
 
-void WatchRegistry::update(RangeGroup* group) {
+void WatchRegistry::update_max_end(RangeGroup* group) {
   group->max_end_group = group;
-  if (group->left != nullptr && reaches(group->left->max_end_group, group->max_end_group))
+  if (group->left != nullptr && ends_no_earlier_than(group->left->max_end_group, group->max_end_group))
     group->max_end_group = group->left->max_end_group;
-  if (group->right != nullptr && reaches(group->right->max_end_group, group->max_end_group)) {
+  if (group->right != nullptr && ends_no_earlier_than(group->right->max_end_group, group->max_end_group)) {
     group->max_end_group = group->right->max_end_group;
   }
 }
@@ -101,8 +101,8 @@ RangeGroup* WatchRegistry::rotate_left(RangeGroup* group) {
   RangeGroup* up = group->right;
   group->right = up->left;
   up->left = group;
-  update(group);
-  update(up);
+  update_max_end(group);
+  update_max_end(up);
   return up;
 }
 
@@ -110,30 +110,30 @@ RangeGroup* WatchRegistry::rotate_right(RangeGroup* group) {
   RangeGroup* up = group->left;
   group->left = up->right;
   up->right = group;
-  update(group);
-  update(up);
+  update_max_end(group);
+  update_max_end(up);
   return up;
 }
 
 RangeGroup* WatchRegistry::insert(RangeGroup* root, RangeGroup* group) {
   if (root == nullptr) {
-    update(group);
+    update_max_end(group);
     return group;
   }
-  if (order(*root, random_range(*group)) > 0) {
+  if (compare_to_range(*root, key_range_of(*group)) > 0) {
     root->left = insert(root->left, group);
     if (root->left->priority > root->priority) return rotate_right(root);
   } else {
     root->right = insert(root->right, group);
     if (root->right->priority > root->priority) return rotate_left(root);
   }
-  update(root);
+  update_max_end(root);
   return root;
 }
 
 RangeGroup* WatchRegistry::erase(RangeGroup* root, RangeGroup* group) {
   ASSERT(root != nullptr);
-  int side = order(*root, random_range(*group));
+  int side = compare_to_range(*root, key_range_of(*group));
   if (side > 0) {
     root->left = erase(root->left, group);
   } else if (side < 0) {
@@ -149,15 +149,15 @@ RangeGroup* WatchRegistry::erase(RangeGroup* root, RangeGroup* group) {
     root = rotate_left(root);
     root->left = erase(root->left, group);
   }
-  update(root);
+  update_max_end(root);
   return root;
 }
 
-void WatchRegistry::find_in(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out) {
+void WatchRegistry::find_in_subtree(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out) {
   while (root != nullptr) {
     // Every range in this subtree ends before the key.
     if (root->max_end_group->kind != KeyRange::Kind::kFrom && key >= root->max_end_group->end) return;
-    find_in(root->left, key, out);
+    find_in_subtree(root->left, key, out);
     if (key < root->begin) return;
     if (root->kind == KeyRange::Kind::kFrom || key < root->end) out.push_back(root);
     root = root->right;
@@ -169,10 +169,10 @@ void WatchRegistry::find(ByteView key, std::vector<WatchGroup*>& out) const {
     auto at = single_key_groups_.find(key);
     if (at != single_key_groups_.end()) out.push_back(const_cast<WatchGroup*>(&at->second));
   }
-  find_in(root_, key, out);
+  find_in_subtree(root_, key, out);
 }
 
-WatchListNode* WatchRegistry::any() const {
+WatchListNode* WatchRegistry::any_watcher() const {
   if (root_ != nullptr) return root_->first;
   return single_key_groups_.empty() ? nullptr : single_key_groups_.begin()->second.first;
 }

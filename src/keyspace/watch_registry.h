@@ -55,26 +55,26 @@ class WatchRegistry {
   // Appends the groups whose range holds `key`. They stay valid while they have watchers.
   void find(ByteView key, std::vector<WatchGroup*>& out) const;
   // Returns an arbitrary watcher, or null if there is none.
-  [[nodiscard]] WatchListNode* any() const;
+  [[nodiscard]] WatchListNode* any_watcher() const;
 
  private:
   struct Hash {
     using is_transparent = void;
     size_t operator()(ByteView key) const { return static_cast<size_t>(hash_bytes(key, 0)); }
   };
-  [[nodiscard]] static int order(const RangeGroup& group, const KeyRange& range);
+  [[nodiscard]] static int compare_to_range(const RangeGroup& group, const KeyRange& range);
   RangeGroup* insert(RangeGroup* root, RangeGroup* group);
   RangeGroup* erase(RangeGroup* root, RangeGroup* group);
-  static void update(RangeGroup* group);
+  static void update_max_end(RangeGroup* group);
   static RangeGroup* rotate_left(RangeGroup* group);
   static RangeGroup* rotate_right(RangeGroup* group);
-  static void find_in(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out);
+  static void find_in_subtree(RangeGroup* root, ByteView key, std::vector<WatchGroup*>& out);
   static void free_tree(RangeGroup* root);
 
-  // Only any() iterates over this map, so its order never affects the output.
+  // Only any_watcher() iterates over this map, so its order never affects the output.
   std::unordered_map<std::string, WatchGroup, Hash, std::equal_to<>> single_key_groups_;
   RangeGroup* root_ = nullptr;
-  uint64_t groups_made_ = 0;
+  uint64_t groups_created_count_ = 0;
   size_t size_ = 0;
 };
 

@@ -11,40 +11,40 @@ namespace conclave::keyspace {
 
 WatchStream::~WatchStream() {
   for (auto& [id, watcher] : watchers_) hub_.remove(watcher.get());
-  hub_.forget(this);
+  hub_.forget_stream(this);
 }
 
 bool WatchStream::accepts_requests() const {
   return control_responses_.size() < kControlResponsesMax;
 }
 
-void WatchStream::push(ControlResponse control) {
+void WatchStream::queue_control_response(ControlResponse control) {
   control_responses_.push_back(std::move(control));
-  hub_.set_ready(this);
+  hub_.mark_stream_ready(this);
 }
 
 void WatchStream::add_pending(Watcher* watcher) {
   if (watcher->is_in_pending_queue) return;
   watcher->is_in_pending_queue = true;
-  pending_.push_back(watcher);
+  pending_watchers_.push_back(watcher);
 }
 
 // Requeues a watcher that has more to send: at the front if its response is partly sent, otherwise at the back.
 void WatchStream::requeue(Watcher* watcher) {
   if (fragmenting_watcher_ != watcher) return add_pending(watcher);
   watcher->is_in_pending_queue = true;
-  pending_.push_front(watcher);
+  pending_watchers_.push_front(watcher);
 }
 
 void WatchStream::refuse(ByteView cancel_reason) {
-  push({.revision = hub_.store().visible(),
-        .watch_id = -1,
-        .created = true,
-        .canceled = true,
-        .reason = std::string(cancel_reason)});
+  queue_control_response({.revision = hub_.store().visible_revision(),
+                          .watch_id = -1,
+                          .created = true,
+                          .canceled = true,
+                          .reason = std::string(cancel_reason)});
 }
 
-void WatchStream::create(const WatchCreate& request) {
+void WatchStream::create(const WatchCreateParams& request) {
   if (request.start_revision < 0) {
     refuse(error_text(ErrorId::kCompacted));
     return;
@@ -61,13 +61,13 @@ void WatchStream::create(const WatchCreate& request) {
     return;
   }
   if (watchers_.size() >= kStreamWatchersMax) {
-    refuse(error_text(ErrorId::kWatchTooMany));
+    refuse(error_text(ErrorId::kTooManyWatchers));
     return;
   }
   int64_t id = request.watch_id;
   if (id == 0) {
-    while (watchers_.contains(next_id_)) ++next_id_;
-    id = next_id_++;
+    while (watchers_.contains(next_watch_id_)) ++next_watch_id_;
+    id = next_watch_id_++;
   }
   auto owned = std::make_unique<Watcher>();
   Watcher* watcher = owned.get();
@@ -83,18 +83,18 @@ void WatchStream::create(const WatchCreate& request) {
   watcher->fragment = request.fragment;
   watcher->progress_notify = request.progress_notify;
   // Without a start revision, the watch begins right after the revision in the header of the create response.
-  int64_t visible = hub_.store().visible();
-  watcher->next_revision = request.start_revision == 0 ? visible + 1 : request.start_revision;
+  int64_t visible_revision = hub_.store().visible_revision();
+  watcher->next_revision = request.start_revision == 0 ? visible_revision + 1 : request.start_revision;
   watcher->start_revision = request.start_revision;
-  if (request.start_revision > visible) future_start_revisions_.insert(request.start_revision);
+  if (request.start_revision > visible_revision) future_start_revisions_.insert(request.start_revision);
   watchers_.emplace(id, std::move(owned));
-  push({.revision = visible, .watch_id = id, .created = true});
+  queue_control_response({.revision = visible_revision, .watch_id = id, .created = true});
   hub_.add(watcher);
 }
 
-void WatchStream::drop(Watcher* watcher) {
+void WatchStream::remove_watcher(Watcher* watcher) {
   hub_.remove(watcher);
-  if (watcher->is_in_pending_queue) std::erase(pending_, watcher);
+  if (watcher->is_in_pending_queue) std::erase(pending_watchers_, watcher);
   if (building_watcher_ == watcher) {
     building_watcher_ = nullptr;
     partial_response_ = {};
@@ -105,44 +105,44 @@ void WatchStream::drop(Watcher* watcher) {
     future_start_revisions_.erase(start);
   }
   watchers_.erase(watcher->id);
-  hub_.set_ready(this);  // a progress request may have been waiting for this watcher
+  hub_.mark_stream_ready(this);  // a progress request may have been waiting for this watcher
 }
 
 void WatchStream::cancel(int64_t watch_id) {
   auto at = watchers_.find(watch_id);
   if (at == watchers_.end()) return;
   const bool in_parts = fragmenting_watcher_ == at->second.get();
-  drop(at->second.get());
-  ControlResponse control{.revision = hub_.store().visible(), .watch_id = watch_id, .canceled = true};
-  if (!in_parts) return push(std::move(control));
+  remove_watcher(at->second.get());
+  ControlResponse control{.revision = hub_.store().visible_revision(), .watch_id = watch_id, .canceled = true};
+  if (!in_parts) return queue_control_response(std::move(control));
   // The cancellation terminates an unfinished fragmented response, so it must be sent before anything else.
   REACHED(keyspace_watch_canceled_in_parts);
   control_responses_.push_front(std::move(control));
-  hub_.set_ready(this);
+  hub_.mark_stream_ready(this);
 }
 
-bool WatchStream::has_future_start() {
-  while (!future_start_revisions_.empty() && *future_start_revisions_.begin() <= hub_.store().visible()) {
+bool WatchStream::has_future_start_revision() {
+  while (!future_start_revisions_.empty() && *future_start_revisions_.begin() <= hub_.store().visible_revision()) {
     future_start_revisions_.erase(future_start_revisions_.begin());
   }
   return !future_start_revisions_.empty();
 }
 
 void WatchStream::request_progress() {
-  ++progress_requests_;
-  hub_.set_ready(this);
+  ++pending_progress_requests_;
+  hub_.mark_stream_ready(this);
 }
 
 void WatchStream::progress_tick() {
   if (!hub_.is_fully_dispatched()) return;
   for (auto& [id, watcher] : watchers_) {
     if (!watcher->progress_notify) continue;
-    if (std::exchange(watcher->had_recent_events, false)) continue;
+    if (std::exchange(watcher->had_events_since_tick, false)) continue;
     // If the watcher lags or has queued events, a progress notification would overtake them.
-    if (watcher->state != Watcher::State::kSynced || watcher->queued() > 0 || !accepts_requests()) continue;
+    if (watcher->state != Watcher::State::kSynced || watcher->queued_event_count() > 0 || !accepts_requests()) continue;
     // A client resumes after the notified revision, so do not notify below the start revision that it requested.
-    if (watcher->start_revision > hub_.store().visible()) continue;
-    push({.revision = hub_.store().visible(), .watch_id = id});
+    if (watcher->start_revision > hub_.store().visible_revision()) continue;
+    queue_control_response({.revision = hub_.store().visible_revision(), .watch_id = id});
   }
 }
 
@@ -162,26 +162,27 @@ bool WatchStream::next(uint32_t& units, WatchResponse& out) {
     return true;
   }
   // Serve the pending watchers round-robin, except that a fragmented response is finished first.
-  for (size_t turns = pending_.size(); turns > 0; --turns) {
+  for (size_t turns = pending_watchers_.size(); turns > 0; --turns) {
     if (units == 0) return false;
-    Watcher* watcher = pending_.front();
-    pending_.pop_front();
+    Watcher* watcher = pending_watchers_.front();
+    pending_watchers_.pop_front();
     watcher->is_in_pending_queue = false;
     bool produced = next_response_for(watcher, units, out, more);
     if (produced || building_watcher_ != nullptr) return produced;
   }
   // As in etcd, progress requests are dropped while a watcher of the stream starts at a future revision.
-  if (progress_requests_ > 0 && has_future_start()) progress_requests_ = 0;
-  if (progress_requests_ > 0 && unsynced_count_ == 0 && pending_.empty() && hub_.is_fully_dispatched()) {
-    --progress_requests_;
-    out.revision = Revision(hub_.store().visible());
+  if (pending_progress_requests_ > 0 && has_future_start_revision()) pending_progress_requests_ = 0;
+  if (pending_progress_requests_ > 0 && unsynced_count_ == 0 && pending_watchers_.empty() &&
+      hub_.is_fully_dispatched()) {
+    --pending_progress_requests_;
+    out.revision = Revision(hub_.store().visible_revision());
     out.body.clear();
     append_int64_field(out.body, 2, -1);
     return true;
   }
   // A progress request made during a dispatch is answered after it. The other causes of delay wake the stream
   // themselves.
-  if (progress_requests_ > 0 && !hub_.is_fully_dispatched()) hub_.await_complete_revision(this);
+  if (pending_progress_requests_ > 0 && !hub_.is_fully_dispatched()) hub_.await_complete_revision(this);
   return false;
 }
 
@@ -193,9 +194,9 @@ void WatchStream::begin_response(const Watcher* watcher, WatchResponse& out) {
 // Produces one watcher's next response. If building_watcher_ is set afterwards, the response is only partly built.
 bool WatchStream::next_response_for(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more) {
   more = false;
-  if (watcher->queued() > 0) {
-    bool produced = take_queued(watcher, out);
-    if (watcher->queued() > 0) {
+  if (watcher->queued_event_count() > 0) {
+    bool produced = take_queued_events(watcher, out);
+    if (watcher->queued_event_count() > 0) {
       // The queue still holds the rest of a split response, or an incomplete revision.
       requeue(watcher);
       if (!is_front_revision_complete(watcher)) hub_.await_complete_revision(this);
@@ -208,12 +209,12 @@ bool WatchStream::next_response_for(Watcher* watcher, uint32_t& units, WatchResp
     return produced;
   }
   if (watcher->compacted) {
-    ControlResponse control{.revision = hub_.store().visible(),
+    ControlResponse control{.revision = hub_.store().visible_revision(),
                             .watch_id = watcher->id,
                             .canceled = true,
-                            .compact_revision = hub_.store().floor()};
-    drop(watcher);
-    push(std::move(control));
+                            .compact_revision = hub_.store().compaction_revision()};
+    remove_watcher(watcher);
+    queue_control_response(std::move(control));
     return next(units, out);
   }
   if (watcher->state != Watcher::State::kStreaming) return false;
@@ -229,7 +230,7 @@ bool WatchStream::next_response_for(Watcher* watcher, uint32_t& units, WatchResp
     hub_.remove(watcher);
     watcher->next_revision = revision + 1;
     hub_.add(watcher);
-    hub_.set_ready(this);
+    hub_.mark_stream_ready(this);
   } else if (produced) {
     requeue(watcher);
   }
@@ -242,7 +243,7 @@ bool WatchStream::is_front_revision_complete(const Watcher* watcher) const {
 
 // Builds a response from the complete revisions in the queue. If the watcher allows fragments, the response ends after
 // the last revision that fits, or inside a revision that is too large by itself.
-bool WatchStream::take_queued(Watcher* watcher, WatchResponse& out) {
+bool WatchStream::take_queued_events(Watcher* watcher, WatchResponse& out) {
   if (!is_front_revision_complete(watcher)) return false;
   begin_response(watcher, out);
   size_t at = watcher->queue_begin;
@@ -293,12 +294,12 @@ bool WatchStream::stream_revision(Watcher* watcher, uint32_t& units, WatchRespon
   std::string raw;
   bool any = false;
   while (true) {
-    finished = watcher->streaming_ordinal == store.events_end() ||
-               store.event(watcher->streaming_ordinal)->mod != watcher->next_revision;
+    finished = watcher->next_streamed_event_ordinal == store.events_end() ||
+               store.event(watcher->next_streamed_event_ordinal)->mod != watcher->next_revision;
     if (finished) break;
     if (units == 0) return false;
     --units;
-    const Version* event = store.event(watcher->streaming_ordinal);
+    const Version* event = store.event(watcher->next_streamed_event_ordinal);
     if (range.contains(event->key->bytes()) && watcher->wants(event)) {
       raw.clear();
       append_event(raw, store, event, watcher->prev_kv);
@@ -311,7 +312,7 @@ bool WatchStream::stream_revision(Watcher* watcher, uint32_t& units, WatchRespon
       append_message_field(partial_response_.body, 11, raw);
       units -= std::min<uint32_t>(units, event->value_size / 1024);
     }
-    ++watcher->streaming_ordinal;
+    ++watcher->next_streamed_event_ordinal;
   }
   fragmenting_watcher_ = finished ? nullptr : watcher;
   out = std::move(partial_response_);

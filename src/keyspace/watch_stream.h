@@ -16,7 +16,7 @@
 
 namespace conclave::keyspace {
 
-struct WatchCreate {
+struct WatchCreateParams {
   ByteView key;
   ByteView range_end;
   int64_t start_revision = 0;
@@ -49,7 +49,7 @@ class WatchStream {
 
   // Returns false while too many responses are unsent. The owner must then stop reading requests.
   [[nodiscard]] bool accepts_requests() const;
-  void create(const WatchCreate& request);
+  void create(const WatchCreateParams& request);
   // Rejects a create request as etcd does, for example when the client may not read the range.
   void refuse(ByteView cancel_reason);
   void cancel(int64_t watch_id);
@@ -60,13 +60,13 @@ class WatchStream {
   // Produces the next response. Returns false if there is none, or if `units` ran out; has_more() is true in that case.
   [[nodiscard]] bool next(uint32_t& units, WatchResponse& out);
   [[nodiscard]] bool has_more() const {
-    return building_watcher_ != nullptr || !control_responses_.empty() || !pending_.empty();
+    return building_watcher_ != nullptr || !control_responses_.empty() || !pending_watchers_.empty();
   }
   // Returns whether the stream pins history because it is partway through a large revision.
-  [[nodiscard]] bool holds_history() const { return streaming_count_ > 0; }
+  [[nodiscard]] bool pins_history() const { return streaming_count_ > 0; }
   [[nodiscard]] size_t watchers() const { return watchers_.size(); }
   template <class Visit>
-  void each_range(Visit visit) const {
+  void for_each_watched_range(Visit visit) const {
     for (const auto& [id, watcher] : watchers_) visit(watcher->range());
   }
 
@@ -82,29 +82,29 @@ class WatchStream {
   };
   void add_pending(Watcher* watcher);
   void requeue(Watcher* watcher);
-  void push(ControlResponse control);
-  void drop(Watcher* watcher);
+  void queue_control_response(ControlResponse control);
+  void remove_watcher(Watcher* watcher);
   bool next_response_for(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& more);
   [[nodiscard]] bool is_front_revision_complete(const Watcher* watcher) const;
-  bool take_queued(Watcher* watcher, WatchResponse& out);
+  bool take_queued_events(Watcher* watcher, WatchResponse& out);
   bool stream_revision(Watcher* watcher, uint32_t& units, WatchResponse& out, bool& finished);
   static void begin_response(const Watcher* watcher, WatchResponse& out);
   // Returns whether a watcher starts at a future revision. Progress must not be reported below that revision.
-  [[nodiscard]] bool has_future_start();
+  [[nodiscard]] bool has_future_start_revision();
 
   WatchHub& hub_;
   Options options_;
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
-  int64_t next_id_ = 0;
+  int64_t next_watch_id_ = 0;
   std::deque<ControlResponse> control_responses_;
-  std::deque<Watcher*> pending_;
+  std::deque<Watcher*> pending_watchers_;
   // The watcher whose fragmented response is partly sent, if any. Clients reassemble fragments by order alone, so
-  // nothing else may be sent in between. It is either the front of pending_ or building_watcher_.
+  // nothing else may be sent in between. It is either the front of pending_watchers_ or building_watcher_.
   const Watcher* fragmenting_watcher_ = nullptr;
   // The watcher for which a response to a large revision is partly built, and that response.
   Watcher* building_watcher_ = nullptr;
   WatchResponse partial_response_;
-  uint64_t progress_requests_ = 0;
+  uint64_t pending_progress_requests_ = 0;
   std::multiset<int64_t> future_start_revisions_;  // start revisions that were in the future when last checked
   // The remaining fields are maintained by WatchHub.
   size_t unsynced_count_ = 0;

@@ -27,7 +27,7 @@ class WatchTest : public testing::Test {
     std::vector<etcdserverpb::WatchResponse> out;
     WatchResponse response;
     while (true) {
-      bool worked = driver_.keyspace.watches().catch_up_watchers(kSliceUnits);
+      bool worked = driver_.keyspace.watch_hub().catch_up_watchers(kWorkUnitsPerSlice);
       uint32_t left = units;
       while (stream.next(left, response)) {
         worked = true;
@@ -48,7 +48,7 @@ class WatchTest : public testing::Test {
 
 TEST_F(WatchTest, NextEventIsAfterTheRevisionOfCreated) {
   driver_.put("a", "1");
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a"});
   driver_.put("a", "2");
   auto responses = drain(stream);
@@ -62,7 +62,7 @@ TEST_F(WatchTest, NextEventIsAfterTheRevisionOfCreated) {
 }
 
 TEST_F(WatchTest, IdsAreGivenAndKept) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a"});
   stream.create({.key = "a", .watch_id = 1});
   stream.create({.key = "a"});
@@ -84,7 +84,7 @@ TEST_F(WatchTest, IdsAreGivenAndKept) {
 }
 
 TEST_F(WatchTest, RefusalsHaveTheirTexts) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "b", .range_end = "a"});
   stream.create({.key = "b", .range_end = "b"});
   stream.create({.key = "b", .start_revision = -1});
@@ -105,7 +105,7 @@ TEST_F(WatchTest, RefusalsHaveTheirTexts) {
 TEST_F(WatchTest, CompactedStartIsCreatedThenCanceled) {
   for (int i = 0; i < 5; ++i) driver_.put("a", "x");
   driver_.compact(4);
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .start_revision = 3});
   stream.create({.key = "a", .start_revision = 4, .prev_kv = true});
   auto responses = drain(stream);
@@ -126,9 +126,9 @@ TEST_F(WatchTest, DeleteAtTheCompactedRevisionIsStillSeen) {
   driver_.put("a", "x");
   driver_.remove("a");
   driver_.compact(3);
-  while (driver_.keyspace.run_background()) {
+  while (driver_.keyspace.run_background_slice()) {
   }
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .start_revision = 3});
   auto responses = drain(stream);
   ASSERT_EQ(responses.size(), 2u);
@@ -137,7 +137,7 @@ TEST_F(WatchTest, DeleteAtTheCompactedRevisionIsStillSeen) {
 }
 
 TEST_F(WatchTest, FutureStartDeliversNothingEarly) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .start_revision = 4});
   for (int i = 2; i <= 5; ++i) driver_.put("a", fmt::format("{}", i));
   auto responses = drain(stream);
@@ -147,7 +147,7 @@ TEST_F(WatchTest, FutureStartDeliversNothingEarly) {
 }
 
 TEST_F(WatchTest, NoProgressIsToldBelowTheStartThatWasAskedFor) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .start_revision = 4, .progress_notify = true});
   stream.create({.key = "b", .start_revision = 4});
   stream.request_progress();
@@ -169,7 +169,7 @@ TEST_F(WatchTest, NoProgressIsToldBelowTheStartThatWasAskedFor) {
 
 TEST_F(WatchTest, ProgressWaitsForUndeliveredEvents) {
   driver_.put("a", "1");
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .start_revision = 1});
   stream.request_progress();
   uint32_t units = 1000;
@@ -201,7 +201,7 @@ TEST_F(WatchTest, ProgressWaitsForUndeliveredEvents) {
 }
 
 TEST_F(WatchTest, ProgressTickIsElidedWhenEventsFlowed) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .progress_notify = true});
   stream.create({.key = "b"});
   driver_.put("a", "1");
@@ -218,7 +218,7 @@ TEST_F(WatchTest, ProgressTickIsElidedWhenEventsFlowed) {
 }
 
 TEST_F(WatchTest, FiltersLeaveNothing) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .no_put = true});
   stream.create({.key = "a", .no_delete = true});
   (void)drain(stream);
@@ -235,7 +235,7 @@ TEST_F(WatchTest, FiltersLeaveNothing) {
 TEST_F(WatchTest, AnEventInTheMiddleOfALargeRevisionComesWhole) {
   for (int i = 0; i < 3000; ++i) driver_.put(fmt::format("k/{:04}", i), "value");
   for (bool fragment : {false, true}) {
-    WatchStream stream(driver_.keyspace.watches(), {.fragment_bytes_max = 10'000});
+    WatchStream stream(driver_.keyspace.watch_hub(), {.fragment_bytes_max = 10'000});
     stream.create({.key = "k/", .range_end = "k0", .fragment = fragment});
     (void)drain(stream);
     driver_.remove("k/", "k0");
@@ -260,7 +260,7 @@ TEST_F(WatchTest, AnEventInTheMiddleOfALargeRevisionComesWhole) {
 // etcd's Go client reassembles fragments by their order and drops anything between them.
 TEST_F(WatchTest, NothingComesBetweenThePartsOfAResponse) {
   for (const int keys : {6, 3000}) {  // 6 events are queued; 3000 are streamed from history
-    WatchStream stream(driver_.keyspace.watches(), {.fragment_bytes_max = 1'000});
+    WatchStream stream(driver_.keyspace.watch_hub(), {.fragment_bytes_max = 1'000});
     stream.create({.key = "k/", .range_end = "k0", .prev_kv = true, .fragment = true});
     stream.create({.key = "other"});
     for (int i = 0; i < keys; ++i) driver_.put(fmt::format("k/{:04}", i), std::string(400, 'v'));
@@ -302,7 +302,7 @@ TEST_F(WatchTest, NothingComesBetweenThePartsOfAResponse) {
 
 TEST_F(WatchTest, AWatchThatIsCanceledInTheMiddleOfAResponseEndsItFirst) {
   for (int i = 0; i < 10; ++i) driver_.put(fmt::format("k/{}", i), std::string(400, 'v'));
-  WatchStream stream(driver_.keyspace.watches(), {.fragment_bytes_max = 1'000});
+  WatchStream stream(driver_.keyspace.watch_hub(), {.fragment_bytes_max = 1'000});
   stream.create({.key = "k/", .range_end = "k0", .prev_kv = true, .fragment = true});
   (void)drain(stream);
   driver_.remove("k/", "k0");
@@ -319,11 +319,11 @@ TEST_F(WatchTest, AWatchThatIsCanceledInTheMiddleOfAResponseEndsItFirst) {
 }
 
 TEST_F(WatchTest, ASlowWatcherIsBoundedAndLosesNothing) {
-  WatchStream slow(driver_.keyspace.watches());
+  WatchStream slow(driver_.keyspace.watch_hub());
   slow.create({.key = "a"});
   for (int i = 0; i < 2000; ++i) driver_.put("a", fmt::format("{}", i));
   // The stream was never read, so its watcher is blocked and the catch-up scan must have nothing to do.
-  EXPECT_FALSE(driver_.keyspace.watches().catch_up_watchers(kSliceUnits));
+  EXPECT_FALSE(driver_.keyspace.watch_hub().catch_up_watchers(kWorkUnitsPerSlice));
   auto responses = drain(slow);
   int next = 0;
   for (const auto& response : responses) {
@@ -334,11 +334,11 @@ TEST_F(WatchTest, ASlowWatcherIsBoundedAndLosesNothing) {
 }
 
 TEST_F(WatchTest, ABlockedWatcherLearnsOfCompactionAfterItsQueue) {
-  WatchStream slow(driver_.keyspace.watches());
+  WatchStream slow(driver_.keyspace.watch_hub());
   slow.create({.key = "a"});
   for (int i = 0; i < 2000; ++i) driver_.put("a", "x");
   driver_.compact(1900);
-  while (driver_.keyspace.run_background()) {
+  while (driver_.keyspace.run_background_slice()) {
   }
   auto responses = drain(slow);
   ASSERT_FALSE(responses.empty());
@@ -353,7 +353,7 @@ TEST_F(WatchTest, ABlockedWatcherLearnsOfCompactionAfterItsQueue) {
 }
 
 TEST_F(WatchTest, ARevisionTooBigForAQueueIsStreamed) {
-  WatchStream stream(driver_.keyspace.watches());
+  WatchStream stream(driver_.keyspace.watch_hub());
   stream.create({.key = "a", .range_end = "z"});
   (void)drain(stream);
   // Five puts of 200 KiB in one revision exceed a queue's byte limit but not its event limit.
@@ -373,7 +373,7 @@ TEST_F(WatchTest, ARevisionTooBigForAQueueIsStreamed) {
 
 // A catch-up scan that pauses inside a revision must not delay synced watchers, which already have the whole revision.
 TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
-  WatchHub& hub = driver_.keyspace.watches();
+  WatchHub& hub = driver_.keyspace.watch_hub();
   WatchStream synced(hub);
   synced.create({.key = "k", .range_end = "l"});
   (void)drain(synced);
@@ -383,35 +383,35 @@ TEST_F(WatchTest, ASweepInTheMiddleOfARevisionHoldsUpNobodyElse) {
     put->set_key(fmt::format("k{}", i));
   }
   driver_.apply(CommandKind::kTxn, txn);
-  WatchStream behind(hub);
-  behind.create({.key = "k0", .start_revision = 2});
+  WatchStream lagging_watchers(hub);
+  lagging_watchers.create({.key = "k0", .start_revision = 2});
   ASSERT_TRUE(hub.catch_up_watchers(2));
-  EXPECT_EQ(hub.take_ready(), (std::vector<WatchStream*>{&synced, &behind}));
+  EXPECT_EQ(hub.take_ready_streams(), (std::vector<WatchStream*>{&synced, &lagging_watchers}));
   uint32_t units = 1000;
   WatchResponse response;
   ASSERT_TRUE(synced.next(units, response));
   etcdserverpb::WatchResponse message;
   ASSERT_TRUE(message.ParseFromString(response.body));
   EXPECT_EQ(message.events_size(), 5);
-  ASSERT_TRUE(behind.next(units, response));  // the create response
-  EXPECT_FALSE(behind.next(units, response)) << "its revision is not whole";
+  ASSERT_TRUE(lagging_watchers.next(units, response));  // the create response
+  EXPECT_FALSE(lagging_watchers.next(units, response)) << "its revision is not whole";
   // Another command wakes the stream before its revision is complete, so the stream must be woken again later.
   driver_.put("elsewhere", "1");
-  for (const WatchStream* named : hub.take_ready()) {
-    EXPECT_EQ(named, &behind);
-    EXPECT_FALSE(behind.next(units, response));
+  for (const WatchStream* named : hub.take_ready_streams()) {
+    EXPECT_EQ(named, &lagging_watchers);
+    EXPECT_FALSE(lagging_watchers.next(units, response));
   }
   while (hub.catch_up_watchers(1)) {
   }
-  EXPECT_EQ(hub.take_ready(), std::vector<WatchStream*>{&behind});
-  ASSERT_TRUE(behind.next(units, response));
+  EXPECT_EQ(hub.take_ready_streams(), std::vector<WatchStream*>{&lagging_watchers});
+  ASSERT_TRUE(lagging_watchers.next(units, response));
   ASSERT_TRUE(message.ParseFromString(response.body));
   EXPECT_EQ(message.events_size(), 1);
 }
 
 TEST_F(WatchTest, ProgressAskedForDuringADispatchIsAnsweredAfterIt) {
   for (int i = 0; i < 300; ++i) driver_.put(fmt::format("k{:03}", i), "");
-  WatchHub& hub = driver_.keyspace.watches();
+  WatchHub& hub = driver_.keyspace.watch_hub();
   WatchStream stream(hub);
   stream.create({.key = "a"});
   (void)drain(stream);
@@ -427,12 +427,12 @@ TEST_F(WatchTest, ProgressAskedForDuringADispatchIsAnsweredAfterIt) {
   }
   ASSERT_FALSE(done);
   stream.request_progress();
-  EXPECT_EQ(hub.take_ready(), std::vector<WatchStream*>{&stream});
+  EXPECT_EQ(hub.take_ready_streams(), std::vector<WatchStream*>{&stream});
   uint32_t units = 1000;
   WatchResponse response;
   EXPECT_FALSE(stream.next(units, response));
   while (!done) done = driver_.keyspace.run_slice(10);
-  EXPECT_EQ(hub.take_ready(), std::vector<WatchStream*>{&stream});
+  EXPECT_EQ(hub.take_ready_streams(), std::vector<WatchStream*>{&stream});
   ASSERT_TRUE(stream.next(units, response));
   etcdserverpb::WatchResponse message;
   ASSERT_TRUE(message.ParseFromString(response.body));
@@ -443,7 +443,7 @@ TEST_F(WatchTest, ProgressAskedForDuringADispatchIsAnsweredAfterIt) {
 // Runs many streams with random watchers, speeds and start revisions. Every watcher must receive exactly the events of
 // its range, in order and in whole revisions. A stream is polled only after a request or when the hub reports it ready.
 TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
-  struct Expected {
+  struct WatcherState {
     std::string key;
     std::string range_end;
     int64_t start = 0;  // the requested start revision
@@ -451,10 +451,10 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
     bool prev_kv = false;
     bool no_put = false;
     bool no_delete = false;
-    bool partial = false;   // in the middle of a split response
-    int64_t delivered = 0;  // the number of events received
-    int64_t given = 0;      // the revision of the last event received
-    int64_t last = 0;       // no further event may have this revision or a lower one
+    bool partial = false;             // in the middle of a split response
+    int64_t delivered = 0;            // the number of events received
+    int64_t last_event_revision = 0;  // the revision of the last event received
+    int64_t last = 0;                 // no further event may have this revision or a lower one
     bool canceled = false;
   };
   uint64_t total = 0;
@@ -465,19 +465,19 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
     Driver driver;
     struct Client {
       std::unique_ptr<WatchStream> stream;
-      std::map<int64_t, Expected> watchers;
-      int64_t in_parts = -1;  // the watcher whose fragmented response is unfinished
-      bool asked = false;     // whether the stream should be polled
+      std::map<int64_t, WatcherState> watchers;
+      int64_t fragmented_watch_id = -1;  // the watcher whose fragmented response is unfinished
+      bool asked = false;                // whether the stream should be polled
     };
     std::vector<Client> clients(4);
     for (Client& client : clients) {
       client.stream =
-          std::make_unique<WatchStream>(driver.keyspace.watches(), WatchStream::Options{.fragment_bytes_max = 600});
+          std::make_unique<WatchStream>(driver.keyspace.watch_hub(), WatchStream::Options{.fragment_bytes_max = 600});
     }
     std::vector<model::Event> events;
     model::Model& model = driver.model;
     auto take = [&](Client& client, int responses) {
-      for (const WatchStream* named : driver.keyspace.watches().take_ready()) {
+      for (const WatchStream* named : driver.keyspace.watch_hub().take_ready_streams()) {
         for (Client& other : clients) {
           if (other.stream.get() == named) other.asked = true;
         }
@@ -492,10 +492,10 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         }
         etcdserverpb::WatchResponse response;
         ASSERT_TRUE_OR_RETURN(response.ParseFromString(raw.body));
-        if (client.in_parts != -1) {
-          EXPECT_EQ(response.watch_id(), client.in_parts);
+        if (client.fragmented_watch_id != -1) {
+          EXPECT_EQ(response.watch_id(), client.fragmented_watch_id);
         }
-        client.in_parts = response.fragment() ? response.watch_id() : -1;
+        client.fragmented_watch_id = response.fragment() ? response.watch_id() : -1;
         if (response.events_size() > 0) {
           EXPECT_EQ(raw.revision.value(), response.events().rbegin()->kv().mod_revision());
         }
@@ -511,7 +511,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         }
         auto found = client.watchers.find(response.watch_id());
         ASSERT_TRUE_OR_RETURN(found != client.watchers.end());
-        Expected& watcher = found->second;
+        WatcherState& watcher = found->second;
         if (response.canceled()) {
           EXPECT_GT(response.compact_revision(), 0);
           // The watcher's remaining events were compacted.
@@ -522,10 +522,10 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
           int64_t revision = response.events(at).kv().mod_revision();
           // Revisions must increase. A revision may span responses only if they are marked as fragments.
           bool goes_on = at > 0 || watcher.partial;
-          EXPECT_TRUE(revision > watcher.last || (goes_on && revision == watcher.given)) << revision;
+          EXPECT_TRUE(revision > watcher.last || (goes_on && revision == watcher.last_event_revision)) << revision;
           ++watcher.delivered;
           ++total;
-          watcher.given = revision;
+          watcher.last_event_revision = revision;
           watcher.last = std::max(watcher.last, revision);
         }
         watcher.partial = response.fragment();
@@ -560,7 +560,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         case 6: {
           Client& client = clients[random.below(clients.size())];
           if (client.watchers.size() >= 12) break;
-          Expected watcher;
+          WatcherState watcher;
           watcher.key = fmt::format("k{}", random.below(20));
           uint64_t shape = random.below(3);
           if (shape == 1) watcher.range_end = std::string(1, '\0');
@@ -594,10 +594,10 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
           break;
         }
         case 7:
-          (void)driver.keyspace.watches().catch_up_watchers(static_cast<uint32_t>(1 + random.below(40)));
+          (void)driver.keyspace.watch_hub().catch_up_watchers(static_cast<uint32_t>(1 + random.below(40)));
           break;
         case 8:
-          (void)driver.keyspace.run_background(static_cast<uint32_t>(1 + random.below(40)));
+          (void)driver.keyspace.run_background_slice(static_cast<uint32_t>(1 + random.below(40)));
           break;
         case 9:
           if (random.chance(1, 20) && model.revision > model.compacted + 50) driver.compact(model.revision - 40);
@@ -617,7 +617,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
     }
     bool worked = true;
     while (worked) {
-      worked = driver.keyspace.watches().catch_up_watchers(100);
+      worked = driver.keyspace.watch_hub().catch_up_watchers(100);
       for (Client& client : clients) {
         while (take(client, 10)) worked = true;
       }
@@ -629,8 +629,9 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
                                   watcher.no_delete);
         if (watcher.canceled) {
           // A canceled watcher must have received every event up to its last revision.
-          auto end = std::count_if(wanted.begin(), wanted.end(),
-                                   [&](const auto& event) { return event.kv().mod_revision() <= watcher.given; });
+          auto end = std::count_if(wanted.begin(), wanted.end(), [&](const auto& event) {
+            return event.kv().mod_revision() <= watcher.last_event_revision;
+          });
           EXPECT_EQ(watcher.delivered, end) << "seed " << seed << " client " << i << " watcher " << id;
         } else {
           EXPECT_EQ(watcher.delivered, static_cast<int64_t>(wanted.size()))
@@ -638,7 +639,7 @@ TEST(WatchModel, EveryWatcherGetsExactlyItsEvents) {
         }
       }
     }
-    EXPECT_EQ(driver.keyspace.watches().behind(), 0u);
+    EXPECT_EQ(driver.keyspace.watch_hub().lagging_watchers(), 0u);
   }
   EXPECT_GT(total, 10'000u);
   EXPECT_GT(canceled_by_compaction, 0u);

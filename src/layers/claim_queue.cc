@@ -16,7 +16,7 @@ ClaimQueue::Outcome ClaimQueue::evaluate_claim(const keyspace::View& view, const
   if (!own || own->create != create) return Outcome::kLost;
   const std::optional<keyspace::KeyValue> oldest =
       scope_ == Scope::kWholePrefix ? view.oldest(keyspace::KeyRange::of(lock.prefix, lock.prefix_end))
-                                    : oldest_child(view, lock.prefix, lock.prefix_end);
+                                    : oldest_direct_claim(view, lock.prefix, lock.prefix_end);
   ASSERT(oldest);  // at least the waiter's own claim exists
   owner = std::string(oldest->key);
   if (oldest->key == key) return Outcome::kGranted;
@@ -47,7 +47,7 @@ ClaimQueue::Outcome ClaimQueue::wait(const keyspace::View& view, WaiterId waiter
     waiters_.emplace(
         waiter,
         Waiter{.lock = waits ? lock.get() : nullptr, .key = key, .create = create, .notify_until = notify_until});
-    dependents_[key].claimants.push_back(waiter);
+    dependents_by_key_[key].claimants.push_back(waiter);
   }
   if (lock->waiters.empty()) locks_.erase(prefix);
   return outcome;
@@ -60,19 +60,19 @@ void ClaimQueue::forget(WaiterId waiter) {
 void ClaimQueue::set_owner(LockState& lock, std::string owner) {
   if (lock.owner == owner) return;
   if (!lock.owner.empty()) {
-    const auto before = dependents_.find(lock.owner);
-    std::erase(before->second.owned, &lock);
-    if (before->second.owned.empty() && before->second.claimants.empty()) dependents_.erase(before);
+    const auto before = dependents_by_key_.find(lock.owner);
+    std::erase(before->second.owned_locks, &lock);
+    if (before->second.owned_locks.empty() && before->second.claimants.empty()) dependents_by_key_.erase(before);
   }
   lock.owner = std::move(owner);
-  if (!lock.owner.empty()) dependents_[lock.owner].owned.push_back(&lock);
+  if (!lock.owner.empty()) dependents_by_key_[lock.owner].owned_locks.push_back(&lock);
 }
 
 void ClaimQueue::remove(WaiterId waiter) {
   const auto found = waiters_.find(waiter);
-  const auto interest = dependents_.find(found->second.key);
+  const auto interest = dependents_by_key_.find(found->second.key);
   std::erase(interest->second.claimants, waiter);
-  if (interest->second.owned.empty() && interest->second.claimants.empty()) dependents_.erase(interest);
+  if (interest->second.owned_locks.empty() && interest->second.claimants.empty()) dependents_by_key_.erase(interest);
   remove_from_queue(waiter, found->second);
   waiters_.erase(found);
 }
@@ -105,11 +105,11 @@ void ClaimQueue::on_applied(const keyspace::View& view, const keyspace::Applied&
 
 void ClaimQueue::on_event(const keyspace::Version& event) {
   if (!event.is_tombstone()) return;
-  const auto interest = dependents_.find(event.key->bytes());
-  if (interest == dependents_.end()) return;
+  const auto interest = dependents_by_key_.find(event.key->bytes());
+  if (interest == dependents_by_key_.end()) return;
   const std::vector<WaiterId>& claimants = interest->second.claimants;
   deleted_waiters_.insert(deleted_waiters_.end(), claimants.begin(), claimants.end());
-  for (const LockState* lock : interest->second.owned) released_locks_.push_back(lock->prefix);
+  for (const LockState* lock : interest->second.owned_locks) released_locks_.push_back(lock->prefix);
 }
 
 void ClaimQueue::finish_entry(const keyspace::View& view) {
@@ -121,8 +121,8 @@ void ClaimQueue::finish_entry(const keyspace::View& view) {
 void ClaimQueue::grant_shared_claims(const keyspace::View& view) {
   if (shared_queues_ == nullptr || !shared_queues_->has_work()) return;
   for (const std::string& key : shared_queues_->take_new_holders(view)) {
-    const auto interest = dependents_.find(key);
-    if (interest == dependents_.end()) continue;
+    const auto interest = dependents_by_key_.find(key);
+    if (interest == dependents_by_key_.end()) continue;
     const std::vector<WaiterId> claimants = interest->second.claimants;
     for (const WaiterId waiter : claimants) check_waiter(view, waiter);
   }
@@ -167,17 +167,17 @@ void ClaimQueue::check_lock(const keyspace::View& view, const std::string& prefi
 
 // Waiters that are added later need no recheck, because wait() checks them.
 void ClaimQueue::begin_recheck() {
-  to_recheck_.clear();
-  to_recheck_.reserve(waiters_.size());
-  for (const auto& [waiter, state] : waiters_) to_recheck_.push_back(waiter);
-  std::sort(to_recheck_.begin(), to_recheck_.end(), std::greater<>());
+  waiters_to_recheck_.clear();
+  waiters_to_recheck_.reserve(waiters_.size());
+  for (const auto& [waiter, state] : waiters_) waiters_to_recheck_.push_back(waiter);
+  std::sort(waiters_to_recheck_.begin(), waiters_to_recheck_.end(), std::greater<>());
 }
 
 bool ClaimQueue::recheck(const keyspace::View& view, size_t waiters_max) {
-  while (!to_recheck_.empty()) {
+  while (!waiters_to_recheck_.empty()) {
     if (waiters_max-- == 0) return false;
-    const WaiterId waiter = to_recheck_.back();
-    to_recheck_.pop_back();
+    const WaiterId waiter = waiters_to_recheck_.back();
+    waiters_to_recheck_.pop_back();
     check_waiter(view, waiter);
   }
   return true;

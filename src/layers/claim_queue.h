@@ -69,7 +69,7 @@ class ClaimQueue final : public keyspace::Observer {
   // batches. Entries may be applied between batches. recheck() returns true when it has finished.
   void begin_recheck();
   [[nodiscard]] bool recheck(const keyspace::View& view, size_t waiters_max);
-  [[nodiscard]] bool is_rechecking() const { return !to_recheck_.empty(); }
+  [[nodiscard]] bool is_rechecking() const { return !waiters_to_recheck_.empty(); }
 
   // Returns the grants and losses since the last call, in order.
   [[nodiscard]] std::vector<Decision> take_decisions() { return std::exchange(decisions_, {}); }
@@ -92,8 +92,8 @@ class ClaimQueue final : public keyspace::Observer {
   };
   // Lists the waiters and locks that are affected when a key is deleted.
   struct KeyDependents {
-    std::vector<WaiterId> claimants;  // the waiters whose own claim is this key
-    std::vector<LockState*> owned;    // the locks whose current owner is this key
+    std::vector<WaiterId> claimants;      // the waiters whose own claim is this key
+    std::vector<LockState*> owned_locks;  // the locks whose current owner is this key
   };
   struct Hash {
     using is_transparent = void;
@@ -114,12 +114,12 @@ class ClaimQueue final : public keyspace::Observer {
   size_t waiting_count_ = 0;
   std::map<std::string, std::unique_ptr<LockState>> locks_;  // the locks that have waiters, by key prefix
   std::unordered_map<WaiterId, Waiter> waiters_;             // sort before iterating, to stay deterministic
-  std::unordered_map<std::string, KeyDependents, Hash, std::equal_to<>> dependents_;
+  std::unordered_map<std::string, KeyDependents, Hash, std::equal_to<>> dependents_by_key_;
   std::vector<Decision> decisions_;
   // The current entry deleted the claims of these waiters and the owners of these locks.
   std::vector<WaiterId> deleted_waiters_;
   std::vector<std::string> released_locks_;
-  std::vector<WaiterId> to_recheck_;  // processed from the back
+  std::vector<WaiterId> waiters_to_recheck_;  // processed from the back
 };
 
 }  // namespace conclave::layers

@@ -34,7 +34,7 @@ class CountingView final : public keyspace::View {
     ADD_FAILURE() << "no scans";
     return std::nullopt;
   }
-  const keyspace::Record* record(ByteView key) const override { return view_.record(key); }
+  const keyspace::Record* system_record(ByteView key) const override { return view_.system_record(key); }
   void scan_records(ByteView, ByteView, size_t,
                     const std::function<bool(ByteView, const keyspace::Record&)>&) const override {}
   std::optional<keyspace::LeaseInfo> lease(LeaseId id) const override { return view_.lease(id); }

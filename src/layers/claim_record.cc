@@ -5,16 +5,16 @@
 namespace conclave::layers {
 namespace {
 
-constexpr uint8_t kVersion = 1;
+constexpr uint8_t kFormatVersion = 1;
 
 // Every record starts with a version byte. Decoders reject versions that they do not know.
 std::string begin_record() {
   std::string out;
-  ByteWriter(out).fixed(kVersion);
+  ByteWriter(out).fixed(kFormatVersion);
   return out;
 }
 bool read_version(ByteReader& reader) {
-  return reader.fixed<uint8_t>() == kVersion && reader.ok();
+  return reader.fixed<uint8_t>() == kFormatVersion && reader.ok();
 }
 
 uint64_t zigzag(int32_t value) {
@@ -98,11 +98,11 @@ bool decode(ByteView bytes, CandidateRecord& out) {
   return true;
 }
 
-std::string request_record_key(ByteView claim) {
-  return fmt::format("{}{}", kRequestRecordPrefix, claim);
+std::string release_request_record_key(ByteView claim) {
+  return fmt::format("{}{}", kReleaseRequestRecordPrefix, claim);
 }
 
-std::string encode(const RequestRecord& record) {
+std::string encode(const ReleaseRequestRecord& record) {
   std::string out = begin_record();
   ByteWriter writer(out);
   writer.varint(static_cast<uint64_t>(record.token));
@@ -111,7 +111,7 @@ std::string encode(const RequestRecord& record) {
   return out;
 }
 
-bool decode(ByteView bytes, RequestRecord& out) {
+bool decode(ByteView bytes, ReleaseRequestRecord& out) {
   ByteReader reader(bytes);
   if (!read_version(reader)) return false;
   const uint64_t token = reader.varint();
@@ -127,7 +127,7 @@ std::optional<std::string_view> validate_name(ByteView name) {
   if (name.empty()) return "a name must not be empty";
   if (name.size() > kNameBytesMax) return "a name has at most 512 bytes";
   if (name.find('\0') != ByteView::npos || !is_utf8(name)) return "a name is UTF-8 without zeros";
-  if (name.starts_with(kReservedKeys) || name == kReservedKeys.substr(0, kReservedKeys.size() - 1))
+  if (name.starts_with(kReservedKeyPrefix) || name == kReservedKeyPrefix.substr(0, kReservedKeyPrefix.size() - 1))
     return "names below /.conclave/ are reserved";
   return std::nullopt;
 }

@@ -49,21 +49,21 @@ inline constexpr std::string_view kCandidateRecordPrefix = "candidate/";
 [[nodiscard]] std::string encode(const CandidateRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, CandidateRecord& out);
 
-struct RequestRecord {
+struct ReleaseRequestRecord {
   int64_t token = 0;  // the request applies only to the claim with this fencing token
   bool forced = false;
   std::string note;
-  friend bool operator==(const RequestRecord&, const RequestRecord&) = default;
+  friend bool operator==(const ReleaseRequestRecord&, const ReleaseRequestRecord&) = default;
 };
-inline constexpr std::string_view kRequestRecordPrefix = "request/";
-[[nodiscard]] std::string request_record_key(ByteView claim);
-[[nodiscard]] std::string encode(const RequestRecord& record);
-[[nodiscard]] bool decode(ByteView bytes, RequestRecord& out);
+inline constexpr std::string_view kReleaseRequestRecordPrefix = "request/";
+[[nodiscard]] std::string release_request_record_key(ByteView claim);
+[[nodiscard]] std::string encode(const ReleaseRequestRecord& record);
+[[nodiscard]] bool decode(ByteView bytes, ReleaseRequestRecord& out);
 
 // Only servers may write keys with this prefix.
-inline constexpr std::string_view kReservedKeys = "/.conclave/";
+inline constexpr std::string_view kReservedKeyPrefix = "/.conclave/";
 // Returns an error message if `name` is not a valid name for a lock or election. A valid name has 1 to kNameBytesMax
-// bytes of UTF-8, contains no zero byte and does not start with kReservedKeys.
+// bytes of UTF-8, contains no zero byte and does not start with kReservedKeyPrefix.
 [[nodiscard]] std::optional<std::string_view> validate_name(ByteView name);
 
 }  // namespace conclave::layers

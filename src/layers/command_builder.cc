@@ -46,7 +46,7 @@ CommandBuilder& CommandBuilder::if_create_revision(ByteView key, Revision create
                compare_create(key, keyspace::CompareResult::kEqual, create), 0);
   return *this;
 }
-CommandBuilder& CommandBuilder::if_on_lease(ByteView key, LeaseId lease) {
+CommandBuilder& CommandBuilder::if_attached_to_lease(ByteView key, LeaseId lease) {
   std::string compare;
   append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kLease));
   append_bytes_field(compare, kKey, key);
@@ -54,7 +54,7 @@ CommandBuilder& CommandBuilder::if_on_lease(ByteView key, LeaseId lease) {
   append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
   return *this;
 }
-CommandBuilder& CommandBuilder::if_written_at(ByteView key, Revision mod) {
+CommandBuilder& CommandBuilder::if_mod_revision(ByteView key, Revision mod) {
   std::string compare;
   append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kMod));
   append_bytes_field(compare, kKey, key);
@@ -67,16 +67,16 @@ CommandBuilder& CommandBuilder::if_none_created_after(ByteView prefix, ByteView 
                compare_create(prefix, keyspace::CompareResult::kLess, revision.next(), prefix_end), 0);
   return *this;
 }
-CommandBuilder& CommandBuilder::if_record_at(ByteView key, LogIndex index) {
-  append_guard(static_cast<uint8_t>(Guard::Kind::kRecordAt), key, index.value());
+CommandBuilder& CommandBuilder::if_record_written_at(ByteView key, LogIndex index) {
+  append_guard(static_cast<uint8_t>(Guard::Kind::kRecordVersion), key, index.value());
   return *this;
 }
-CommandBuilder& CommandBuilder::if_lease(LeaseId lease) {
+CommandBuilder& CommandBuilder::if_lease_exists(LeaseId lease) {
   append_guard(static_cast<uint8_t>(Guard::Kind::kLease), {}, static_cast<uint64_t>(lease.value()));
   return *this;
 }
 CommandBuilder& CommandBuilder::if_no_lease(LeaseId lease) {
-  append_guard(static_cast<uint8_t>(Guard::Kind::kNoLease), {}, static_cast<uint64_t>(lease.value()));
+  append_guard(static_cast<uint8_t>(Guard::Kind::kLeaseAbsent), {}, static_cast<uint64_t>(lease.value()));
   return *this;
 }
 

@@ -14,14 +14,14 @@ class CommandBuilder {
   // Requires that the key has this create revision. Revision zero requires that the key does not exist.
   CommandBuilder& if_create_revision(ByteView key, Revision create);
   // Requires that the key exists and is attached to this lease.
-  CommandBuilder& if_on_lease(ByteView key, LeaseId lease);
+  CommandBuilder& if_attached_to_lease(ByteView key, LeaseId lease);
   // Requires that the key has this mod revision. Revision zero requires that the key does not exist.
-  CommandBuilder& if_written_at(ByteView key, Revision mod);
+  CommandBuilder& if_mod_revision(ByteView key, Revision mod);
   // Requires that no key in [prefix, prefix_end) was created after this revision.
   CommandBuilder& if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision);
   // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
-  CommandBuilder& if_record_at(ByteView key, LogIndex index);
-  CommandBuilder& if_lease(LeaseId lease);
+  CommandBuilder& if_record_written_at(ByteView key, LogIndex index);
+  CommandBuilder& if_lease_exists(LeaseId lease);
   CommandBuilder& if_no_lease(LeaseId lease);
 
   // ---- Operations ----

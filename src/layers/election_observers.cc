@@ -49,7 +49,7 @@ void ElectionObservers::start_read_round(Request request) {
         } else if (backend_.is_readable()) {
           start_observing(request);
         } else {
-          deferred_.push_back(std::move(request));
+          deferred_requests_.push_back(std::move(request));
         }
       }));
 }
@@ -67,7 +67,7 @@ void ElectionObservers::start_observing(const Request& request) {
     registry_.send(request.stream, std::move(refused));
     return;
   }
-  const auto [observed, is_new] = observed_.try_emplace(request.name);
+  const auto [observed, is_new] = observed_elections_.try_emplace(request.name);
   if (is_new) watch_.watch(request.name);
   observations_by_stream_[request.stream].insert({request.session, request.name});
   observed->second.last = leadership_of(backend_.view(), request.name);
@@ -79,7 +79,7 @@ void ElectionObservers::start_observing(const Request& request) {
   leadership_message.set_first(true);
   // During an index rebuild, the candidates are sent later in a separate message.
   if (request.wants_candidates && elections_.is_rebuilding()) {
-    candidates_changed_.insert(request.name);
+    elections_with_changed_candidates_.insert(request.name);
   } else if (request.wants_candidates) {
     *leadership_message.mutable_candidates() = candidates_of(backend_.view(), elections_, request.name);
   }
@@ -94,11 +94,11 @@ void ElectionObservers::stop(StreamId stream, SessionId session, const std::stri
   const auto of_stream = observations_by_stream_.find(stream);
   if (of_stream == observations_by_stream_.end() || of_stream->second.erase({session, name}) == 0) return;
   if (of_stream->second.empty()) observations_by_stream_.erase(of_stream);
-  const auto observed = observed_.find(name);
+  const auto observed = observed_elections_.find(name);
   observed->second.observers.erase({stream, session});
   if (!observed->second.observers.empty()) return;
   watch_.unwatch(name);
-  observed_.erase(observed);
+  observed_elections_.erase(observed);
 }
 
 void ElectionObservers::stop(StreamId stream, SessionId session) {
@@ -121,17 +121,17 @@ void ElectionObservers::stop(StreamId stream) {
 
 void ElectionObservers::on_changes(const std::vector<NameWatch::Change>& changes) {
   for (const auto& [name, changed_repeatedly] : changes) {
-    const auto found = observed_.find(name);
-    if (found != observed_.end()) notify_if_changed(name, found->second, changed_repeatedly);
+    const auto found = observed_elections_.find(name);
+    if (found != observed_elections_.end()) notify_if_changed(name, found->second, changed_repeatedly);
   }
 }
 
 void ElectionObservers::on_all_changed() {
-  for (auto& [name, observed] : observed_) notify_if_changed(name, observed, true);
+  for (auto& [name, observed] : observed_elections_) notify_if_changed(name, observed, true);
 }
 
 // Notifies the observers if the leader changed. Set `skipped` if intermediate leaders may have been missed.
-void ElectionObservers::notify_if_changed(const std::string& name, Observed& observed, bool skipped) {
+void ElectionObservers::notify_if_changed(const std::string& name, ObservedElection& observed, bool skipped) {
   v1::Leadership now = leadership_of(backend_.view(), name);
   const bool same =
       now.token() == observed.last.token() && (now.token() == 0 || now.mod_revision() == observed.last.mod_revision());
@@ -145,24 +145,24 @@ void ElectionObservers::notify_if_changed(const std::string& name, Observed& obs
   }
 }
 
-void ElectionObservers::on_state_replaced() {
+void ElectionObservers::before_state_replaced() {
   on_all_changed();
-  for (const auto& [name, observed] : observed_) candidates_changed_.insert(name);
+  for (const auto& [name, observed] : observed_elections_) elections_with_changed_candidates_.insert(name);
 }
 
 void ElectionObservers::on_candidates_changed(const std::string& name) {
-  if (observed_.contains(name)) candidates_changed_.insert(name);
+  if (observed_elections_.contains(name)) elections_with_changed_candidates_.insert(name);
 }
 
 // Updates are rate-limited. Otherwise a burst of campaigns would send one message per campaign to every observer.
 void ElectionObservers::send_candidates(Instant now) {
-  if (candidates_changed_.empty() || now < next_candidates_update_) return;
+  if (elections_with_changed_candidates_.empty() || now < next_candidates_update_at_) return;
   const bool may_look = backend_.is_readable() && !elections_.is_rebuilding();
-  next_candidates_update_ = now + (may_look ? kCandidatesUpdateInterval : kCandidatesRetryDelay);
+  next_candidates_update_at_ = now + (may_look ? kCandidatesUpdateInterval : kCandidatesRetryDelay);
   if (!may_look) return;
-  for (const std::string& name : std::exchange(candidates_changed_, {})) {
-    const auto found = observed_.find(name);
-    if (found == observed_.end()) continue;
+  for (const std::string& name : std::exchange(elections_with_changed_candidates_, {})) {
+    const auto found = observed_elections_.find(name);
+    if (found == observed_elections_.end()) continue;
     v1::Leadership leadership_message = found->second.last;
     *leadership_message.mutable_candidates() = candidates_of(backend_.view(), elections_, name);
     for (const auto& [observer, wants_candidates] : found->second.observers) {
@@ -185,13 +185,13 @@ void ElectionObservers::tick(Instant now) {
 
 Instant ElectionObservers::next_deadline() const {
   const Instant again = retries_.empty() ? kNever : retries_.front().first;
-  return candidates_changed_.empty() ? again : std::min(again, next_candidates_update_);
+  return elections_with_changed_candidates_.empty() ? again : std::min(again, next_candidates_update_at_);
 }
 
 void ElectionObservers::run_deferred() {
-  for (size_t count = deferred_.size(); count > 0; --count) {
-    const Request request = std::move(deferred_.front());
-    deferred_.pop_front();
+  for (size_t count = deferred_requests_.size(); count > 0; --count) {
+    const Request request = std::move(deferred_requests_.front());
+    deferred_requests_.pop_front();
     start_observing(request);
   }
 }

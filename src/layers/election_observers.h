@@ -39,12 +39,12 @@ class ElectionObservers {
   // Rechecks every observed election after an entry that had too many events to process one by one.
   void on_all_changed();
   void on_candidates_changed(const std::string& name);
-  void on_state_replaced();
+  void before_state_replaced();
 
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
   // Requests are deferred while a large entry is being applied.
-  [[nodiscard]] bool has_deferred() const { return !deferred_.empty(); }
+  [[nodiscard]] bool has_deferred() const { return !deferred_requests_.empty(); }
   void run_deferred();
 
  private:
@@ -56,14 +56,14 @@ class ElectionObservers {
     std::pair<int64_t, int64_t> last_seen_leader;  // the token and mod revision of the last leader that the client saw
     bool wants_candidates = false;
   };
-  struct Observed {
+  struct ObservedElection {
     std::map<Observer, bool> observers;  // true if the observer also wants the candidates
     v1::Leadership last;
   };
 
   void start_read_round(Request request);
   void start_observing(const Request& request);
-  void notify_if_changed(const std::string& name, Observed& observed, bool skipped);
+  void notify_if_changed(const std::string& name, ObservedElection& observed, bool skipped);
   void send_candidates(Instant now);
 
   const size_t per_stream_max_;
@@ -72,12 +72,12 @@ class ElectionObservers {
   StreamRegistry& registry_;
   const Elections& elections_;
   NameWatch& watch_;
-  std::map<std::string, Observed> observed_;
+  std::map<std::string, ObservedElection> observed_elections_;
   std::map<StreamId, std::set<std::pair<SessionId, std::string>>> observations_by_stream_;
-  std::deque<Request> deferred_;
+  std::deque<Request> deferred_requests_;
   std::deque<std::pair<Instant, Request>> retries_;
-  std::set<std::string> candidates_changed_;         // the observed elections whose candidates changed
-  Instant next_candidates_update_ = Instant::min();  // the earliest time for the next update about candidates
+  std::set<std::string> elections_with_changed_candidates_;  // the observed elections whose candidates changed
+  Instant next_candidates_update_at_ = Instant::min();       // the earliest time for the next update about candidates
 };
 
 }  // namespace conclave::layers

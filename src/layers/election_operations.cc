@@ -36,7 +36,7 @@ Plan CampaignOperation::plan(const OperationContext& context) {
   const v1::Campaign& campaign = context.request.campaign();
   CommandBuilder command;
   command.if_create_revision(claim_key(name, lease), Revision())
-      .if_record_at(record, LogIndex())
+      .if_record_written_at(record, LogIndex())
       .put_record(record, encode(CandidateRecord{.priority = campaign.priority(), .value = campaign.value()}), lease);
   return command;
 }
@@ -78,14 +78,14 @@ Outcome ProclaimOperation::on_guard_failed(const OperationContext&, uint64_t) {
 
 // ---- Resign and Transfer ----
 
-std::string_view EndTermOperation::validate(const v1::SessionRequest& request) const {
+std::string_view ResignOrTransferOperation::validate(const v1::SessionRequest& request) const {
   if (!request.has_transfer()) return {};
   const int64_t to = request.transfer().to();
   return to > 0 && to != request.session() ? std::string_view()
                                            : "leadership can only be transferred to another session";
 }
 
-Plan EndTermOperation::plan(const OperationContext& context) {
+Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   const keyspace::View& view = backend_.view();
   const std::string& name = context.names.front();
   const std::string key = claim_key(name, lease_of(context.session));
@@ -108,7 +108,7 @@ Plan EndTermOperation::plan(const OperationContext& context) {
   if (leads && line.claims == 1) {
     std::optional<Candidate> next;
     if (transfers) {
-      const keyspace::Record* candidate = view.record(candidate_record_key(name, to));
+      const keyspace::Record* candidate = view.system_record(candidate_record_key(name, to));
       if (candidate != nullptr) next = candidate_of(to, *candidate);
     } else if (context.conflicts < kConflictRetriesMax && !elections_.is_rebuilding()) {
       next = elections_.best_candidate(view, name, context.session);
@@ -116,12 +116,12 @@ Plan EndTermOperation::plan(const OperationContext& context) {
     if (next) {
       const std::string prefix = claim_prefix(name);
       command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
-      add_election(command, view, name, *next);
+      add_elect_candidate(command, view, name, *next);
       return command;
     }
   }
   if (!transfers) return command;
-  if (!context.is_fresh) return NeedsReadRound{};
+  if (!context.is_state_current) return NeedsReadRound{};
   if (!leads) return kNotOwner;
   if (line.claims > 1) {
     return Refusal{kFailedPrecondition, "FOREIGN_WAITERS",
@@ -130,16 +130,16 @@ Plan EndTermOperation::plan(const OperationContext& context) {
   return Refusal{kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election"};
 }
 
-Outcome EndTermOperation::on_applied(const OperationContext& context, bool repeated) {
+Outcome ResignOrTransferOperation::on_applied(const OperationContext& context, bool repeated) {
   if (repeated && context.request.has_transfer()) {
-    if (const std::optional<Refusal> refusal = refusal_of_repeated(context)) return *refusal;
+    if (const std::optional<Refusal> refusal = refusal_of_repeated_attempt(context)) return *refusal;
   }
   return finish_release(claims_, context, token_of(context.request));
 }
 
 // A repeated Transfer's sequence number was used either by the transfer itself or by the empty command that preceded
 // its refusal. Returns nullopt in the first case and the refusal in the second.
-std::optional<Refusal> EndTermOperation::refusal_of_repeated(const OperationContext& context) const {
+std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(const OperationContext& context) const {
   const v1::Transfer& transfer = context.request.transfer();
   const std::string prefix = claim_prefix(transfer.name());
   const auto own = backend_.view().get(claim_key(transfer.name(), lease_of(context.session)));
@@ -147,12 +147,12 @@ std::optional<Refusal> EndTermOperation::refusal_of_repeated(const OperationCont
     REACHED(session_refused_before);
     return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was not a candidate"};
   }
-  const auto owner = oldest_child(backend_.view(), prefix, claim_prefix_end(prefix));
+  const auto owner = oldest_direct_claim(backend_.view(), prefix, claim_prefix_end(prefix));
   if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
   return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and the session is no longer the leader"};
 }
 
-Outcome EndTermOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
+Outcome ResignOrTransferOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
   // A new claim appeared or the candidate left after the command was planned.
   if (guard > 0) return Replan{};
   if (context.request.has_transfer()) return kNotOwner;

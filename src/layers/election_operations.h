@@ -45,9 +45,9 @@ class ProclaimOperation final : public Operation {
 // Implements Resign and Transfer. If no other claim is queued, the same log entry elects the best candidate or the
 // named successor. A successor whose claim is next in the queue takes over simply because the leader's claim is
 // deleted.
-class EndTermOperation final : public Operation {
+class ResignOrTransferOperation final : public Operation {
  public:
-  EndTermOperation(SessionsBackend& backend, SessionClaims& claims, const Elections& elections)
+  ResignOrTransferOperation(SessionsBackend& backend, SessionClaims& claims, const Elections& elections)
       : backend_(backend), claims_(claims), elections_(elections) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
@@ -59,7 +59,7 @@ class EndTermOperation final : public Operation {
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
-  [[nodiscard]] std::optional<Refusal> refusal_of_repeated(const OperationContext& context) const;
+  [[nodiscard]] std::optional<Refusal> refusal_of_repeated_attempt(const OperationContext& context) const;
 
   SessionsBackend& backend_;
   SessionClaims& claims_;

@@ -26,7 +26,7 @@ bool add_revert_to_candidate(CommandBuilder& command, const keyspace::View& view
   const LeaseId lease = line.queued_native_claim->lease;
   const std::string record_key = claim_record_key(key);
   ClaimRecord was;
-  const keyspace::Record* record = view.record(record_key);
+  const keyspace::Record* record = view.system_record(record_key);
   if (record == nullptr || !decode(record->value, was) || was.campaign_index == LogIndex()) return false;
   command.if_create_revision(line.owner->key, line.owner->create)
       .if_create_revision(key, line.queued_native_claim->create)
@@ -47,7 +47,7 @@ ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
   ElectionClaims line;
   const std::string prefix = claim_prefix(name);
   const std::string prefix_end = claim_prefix_end(prefix);
-  line.owner = oldest_child(view, prefix, prefix_end);
+  line.owner = oldest_direct_claim(view, prefix, prefix_end);
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
   line.claims = view.count(range);
   // Keys of nested names belong to other elections. If there are too many to filter out, they count as foreign claims,
@@ -65,9 +65,9 @@ ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
     ClaimRecord claim;
     if (!decode(record.value, claim) || claim.kind != ClaimKind::kElection) return true;
     const ByteView claim_key = key.substr(kClaimRecordPrefix.size());
-    if (!is_child(prefix, claim_key)) return true;
+    if (!is_direct_child(prefix, claim_key)) return true;
     const std::optional<keyspace::KeyValue> value = view.get(claim_key);
-    if (!value || !is_on_its_lease(*value)) return true;
+    if (!value || !is_on_original_lease(*value)) return true;
     ++of_sessions;
     if (line.owner && line.owner->key != claim_key) line.queued_native_claim = value;
     return true;
@@ -79,22 +79,23 @@ ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
 std::optional<Candidate> candidate_of(SessionId session, const keyspace::Record& record) {
   CandidateRecord decoded;
   if (!decode(record.value, decoded)) return std::nullopt;
-  return Candidate{.priority = decoded.priority,
-                   .campaign_index = decoded.campaign_index == LogIndex() ? record.written_at : decoded.campaign_index,
-                   .session = session,
-                   .record_index = record.written_at};
+  return Candidate{
+      .priority = decoded.priority,
+      .campaign_index = decoded.campaign_index == LogIndex() ? record.last_write_index : decoded.campaign_index,
+      .session = session,
+      .record_index = record.last_write_index};
 }
 
-void add_election(CommandBuilder& command, const keyspace::View& view, const std::string& name,
-                  const Candidate& candidate) {
+void add_elect_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
+                         const Candidate& candidate) {
   const std::string record_key = candidate_record_key(name, candidate.session);
   const LeaseId lease = lease_of(candidate.session);
   const std::string key = claim_key(name, lease);
   CandidateRecord record;
-  const keyspace::Record* found = view.record(record_key);
+  const keyspace::Record* found = view.system_record(record_key);
   // If the record cannot be decoded, the candidate is elected with an empty value.
   if (found == nullptr || !decode(found->value, record)) record = {};
-  command.if_record_at(record_key, candidate.record_index)
+  command.if_record_written_at(record_key, candidate.record_index)
       .if_create_revision(key, Revision())
       .put(key, record.value, lease)
       .put_record(claim_record_key(key),
@@ -108,33 +109,34 @@ void add_election(CommandBuilder& command, const keyspace::View& view, const std
 void Elections::begin_rebuild() {
   for (auto at = elections_by_name_.begin(); at != elections_by_name_.end();) {
     at->second.candidates.clear();
-    at = at->second.in_flight ? std::next(at) : forget(at);
+    at = at->second.has_command_in_flight ? std::next(at) : forget(at);
   }
   candidates_by_session_.clear();
-  changed_.clear();
-  rebuilding_ = true;
-  rebuild_from_.clear();
+  changed_elections_.clear();
+  is_rebuilding_ = true;
+  next_key_to_rebuild_.clear();
 }
 
 Elections::ElectionsByName::iterator Elections::forget(ElectionsByName::iterator name) {
   watch_.unwatch(name->first);
-  changed_.erase(name->first);
+  changed_elections_.erase(name->first);
   return elections_by_name_.erase(name);
 }
 
 bool Elections::rebuild(const keyspace::View& view, size_t records_max) {
-  if (!rebuilding_) return true;
+  if (!is_rebuilding_) return true;
   std::vector<std::string> keys;
-  view.scan_records(kCandidateRecordPrefix, rebuild_from_, records_max, [&](ByteView key, const keyspace::Record&) {
-    keys.emplace_back(key);
-    return true;
-  });
+  view.scan_records(kCandidateRecordPrefix, next_key_to_rebuild_, records_max,
+                    [&](ByteView key, const keyspace::Record&) {
+                      keys.emplace_back(key);
+                      return true;
+                    });
   for (const std::string& key : keys) on_record(view, key);
   if (keys.size() < records_max) {
-    rebuilding_ = false;
+    is_rebuilding_ = false;
     return true;
   }
-  rebuild_from_ = keys.back() + '\0';
+  next_key_to_rebuild_ = keys.back() + '\0';
   return false;
 }
 
@@ -143,7 +145,7 @@ void Elections::on_record(const keyspace::View& view, ByteView key) {
   SessionId session;
   if (!decode_candidate_key(key, name, session)) return;
   remove(name, session);
-  const keyspace::Record* found = view.record(key);
+  const keyspace::Record* found = view.system_record(key);
   if (const auto candidate = found == nullptr ? std::nullopt : candidate_of(session, *found)) {
     const auto [at, is_new] = elections_by_name_.try_emplace(name);
     if (is_new) watch_.watch(name);
@@ -159,7 +161,7 @@ void Elections::remove(const std::string& name, SessionId session) {
   const auto at = elections_by_name_.find(name);
   at->second.candidates.erase(known->second);
   candidates_by_session_.erase(known);
-  if (at->second.candidates.empty() && !at->second.in_flight) forget(at);
+  if (at->second.candidates.empty() && !at->second.has_command_in_flight) forget(at);
 }
 
 std::vector<Candidate> Elections::candidates(const std::string& name, size_t count) const {
@@ -194,30 +196,30 @@ std::optional<Candidate> Elections::best_candidate(const keyspace::View& view, c
 }
 
 void Elections::set_leader_term(Term term) {
-  if (term_ == term) return;
-  term_ = term;
+  if (leader_term_ == term) return;
+  leader_term_ = term;
   on_all_changed();
 }
 
 void Elections::on_claims_changed(const std::string& name) {
-  if (elections_by_name_.contains(name)) changed_.insert(name);
+  if (elections_by_name_.contains(name)) changed_elections_.insert(name);
 }
 
 void Elections::on_all_changed() {
-  for (const auto& [name, state] : elections_by_name_) changed_.insert(name);
+  for (const auto& [name, state] : elections_by_name_) changed_elections_.insert(name);
 }
 
 std::optional<Elections::Decision> Elections::next_proposal(const keyspace::View& view) {
   while (has_decisions()) {
-    const std::string name = *changed_.begin();
-    changed_.erase(changed_.begin());
+    const std::string name = *changed_elections_.begin();
+    changed_elections_.erase(changed_elections_.begin());
     const auto at = elections_by_name_.find(name);
     if (at == elections_by_name_.end()) continue;
     // on_proposal_finished() will queue this election again when the command in flight completes.
-    if (at->second.in_flight) continue;
+    if (at->second.has_command_in_flight) continue;
     std::optional<std::string> command = build_next_command(view, name);
     if (!command) continue;
-    at->second.in_flight = true;
+    at->second.has_command_in_flight = true;
     return Decision{.name = name, .command = std::move(*command)};
   }
   return std::nullopt;
@@ -231,10 +233,10 @@ std::optional<std::string> Elections::build_next_command(const keyspace::View& v
   if (!line.owner) {
     const std::string prefix = claim_prefix(name);
     command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
-    add_election(command, view, name, *candidate);
+    add_elect_candidate(command, view, name, *candidate);
   } else if (line.has_etcd_claim && !line.queued_native_claim) {
     REACHED(candidate_bound_behind_others);
-    add_election(command, view, name, *candidate);
+    add_elect_candidate(command, view, name, *candidate);
   } else if (!line.has_etcd_claim && line.queued_native_claim) {
     if (!add_revert_to_candidate(command, view, name, line)) return std::nullopt;
     REACHED(candidate_is_bound_no_more);
@@ -247,13 +249,13 @@ std::optional<std::string> Elections::build_next_command(const keyspace::View& v
 void Elections::on_proposal_finished(const std::string& name) {
   const auto at = elections_by_name_.find(name);
   if (at == elections_by_name_.end()) return;
-  at->second.in_flight = false;
+  at->second.has_command_in_flight = false;
   if (at->second.candidates.empty()) {
     forget(at);
     return;
   }
   // Changes were skipped while the command was in flight, so check the election again.
-  changed_.insert(name);
+  changed_elections_.insert(name);
 }
 
 }  // namespace conclave::layers

@@ -58,7 +58,7 @@ class Elections {
   // Rebuilds the index in batches. Entries may be applied between batches. rebuild() returns true when it has finished.
   void begin_rebuild();
   [[nodiscard]] bool rebuild(const keyspace::View& view, size_t records_max);
-  [[nodiscard]] bool is_rebuilding() const { return rebuilding_; }
+  [[nodiscard]] bool is_rebuilding() const { return is_rebuilding_; }
   // Call this when an entry has changed the candidate record `key`.
   void on_record(const keyspace::View& view, ByteView key);
   [[nodiscard]] bool empty() const { return elections_by_name_.empty(); }
@@ -71,8 +71,8 @@ class Elections {
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
-  void step_down() { term_ = Term(); }
-  [[nodiscard]] Term term() const { return term_; }
+  void step_down() { leader_term_ = Term(); }
+  [[nodiscard]] Term term() const { return leader_term_; }
   // Call this when an entry has changed a key directly below the election's name.
   void on_claims_changed(const std::string& name);
   void on_all_changed();
@@ -84,12 +84,14 @@ class Elections {
   // on_proposal_finished().
   [[nodiscard]] std::optional<Decision> next_proposal(const keyspace::View& view);
   void on_proposal_finished(const std::string& name);
-  [[nodiscard]] bool has_decisions() const { return term_ != Term() && !rebuilding_ && !changed_.empty(); }
+  [[nodiscard]] bool has_decisions() const {
+    return leader_term_ != Term() && !is_rebuilding_ && !changed_elections_.empty();
+  }
 
  private:
   struct Election {
     std::set<Candidate> candidates;
-    bool in_flight = false;  // a command for this election has been proposed and has not completed
+    bool has_command_in_flight = false;  // a command for this election has been proposed and has not completed
   };
   using ElectionsByName = std::map<std::string, Election>;
   void remove(const std::string& name, SessionId session);
@@ -100,14 +102,14 @@ class Elections {
   NameWatch& watch_;
   ElectionsByName elections_by_name_;  // the elections that have candidates or a command in flight
   std::map<std::pair<std::string, SessionId>, Candidate> candidates_by_session_;
-  std::set<std::string> changed_;
-  Term term_;
-  bool rebuilding_ = false;
-  std::string rebuild_from_;
+  std::set<std::string> changed_elections_;
+  Term leader_term_;
+  bool is_rebuilding_ = false;
+  std::string next_key_to_rebuild_;
 };
 
 // Appends the operations that replace a candidate's record with a claim, guarded by the record being unchanged.
-void add_election(CommandBuilder& command, const keyspace::View& view, const std::string& name,
-                  const Candidate& candidate);
+void add_elect_candidate(CommandBuilder& command, const keyspace::View& view, const std::string& name,
+                         const Candidate& candidate);
 
 }  // namespace conclave::layers

@@ -160,7 +160,8 @@ TEST_F(SessionElectionsTest, WhoIsBoundIsCancelledInEitherState) {
     ASSERT_EQ(backend_.writes_waiting(), 2U);
     EXPECT_EQ(run_until_idle(), fmt::format("{0}#1 error CANCELLED; {0}#2 cancelled", first + 1));
     EXPECT_EQ(create_revision_of(name + "/" + std::to_string(first + 1)), 0);
-    EXPECT_EQ(backend_.view().record(candidate_record_key(name, SessionId(static_cast<uint64_t>(first + 1)))), nullptr);
+    EXPECT_EQ(backend_.view().system_record(candidate_record_key(name, SessionId(static_cast<uint64_t>(first + 1)))),
+              nullptr);
   }
 }
 
@@ -171,7 +172,7 @@ TEST_F(SessionElectionsTest, ACancelOfWhatLooksAgainIsAnswered) {
   (void)run_until_idle();
   send_request(campaign_of(2, 1, "boss", 0));
   (void)run_until_idle();
-  const StreamId call = call_of(1);
+  const StreamId call = open_unary_stream(1);
   send_on(call, transfer_of(1, 2, "boss", create_revision_of("boss/1"), 2));
   send_request(cancel_of(1, 3, 2, "boss"));
   ASSERT_EQ(backend_.writes_waiting(), 1U);
@@ -317,7 +318,7 @@ TEST_F(SessionElectionsTest, ObserversSeeCandidatesOnRequest) {
             "0 leads boss@2 v1, 1 wait: 3(7)");
   EXPECT_EQ(responses_of(without), "");
   // After a snapshot, observers receive the candidates once the index is rebuilt.
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   send_on(watcher, observe);
   backend_.settle();
   pass();
@@ -366,7 +367,7 @@ TEST_F(SessionElectionsTest, AReplacedStateBeginsAnew) {
   open(1);
   send_request(campaign_of(1, 1, "boss", 0));
   (void)run_until_idle();
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   EXPECT_EQ(run_until_idle(), "1 ended MOVED");
   send_request(attach_of(1, 2));
   EXPECT_EQ(run_until_idle(), "1 attached boss@2+");

@@ -29,7 +29,7 @@ GroupAndMember group_and_member_of(const v1::SessionRequest& request) {
 // A lock's name cannot be used for a group, because waiters would mistake the members for holders.
 bool is_claimed(const keyspace::View& view, ByteView name) {
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
-  return oldest && (is_on_its_lease(*oldest) || view.record(claim_record_key(oldest->key)) != nullptr);
+  return oldest && (is_on_original_lease(*oldest) || view.system_record(claim_record_key(oldest->key)) != nullptr);
 }
 
 }  // namespace
@@ -37,7 +37,7 @@ bool is_claimed(const keyspace::View& view, ByteView name) {
 std::string_view MemberOperation::validate(const v1::SessionRequest& request) const {
   const auto [group, member, value] = group_and_member_of(request);
   if (group.ends_with('/')) return "a group's name must not end with a slash";
-  if (member.empty() || member.size() > kMemberBytesMax) return "a member's name has 1 to 128 bytes";
+  if (member.empty() || member.size() > kMemberNameBytesMax) return "a member's name has 1 to 128 bytes";
   if (member.find_first_of(std::string_view("/\0", 2)) != std::string::npos || !is_utf8(member)) {
     return "a member's name is UTF-8 without slashes and zeros";
   }
@@ -70,12 +70,12 @@ Plan JoinOperation::plan(const OperationContext& context) {
   const std::string key = key_of(context.request);
   const std::optional<keyspace::KeyValue> own = view.get(key);
   const bool is_member = own && own->lease == lease;
-  if (!is_member && members().count_of(context.session) >= kMembershipsMax) {
+  if (!is_member && members().count_of(context.session) >= kMembershipsPerSessionMax) {
     return Refusal{kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
   }
   const bool is_kept = own && !own->lease.is_set();
   if (is_kept || (!is_member && is_claimed(view, join.group()))) {
-    if (!context.is_fresh) return NeedsReadRound{};
+    if (!context.is_state_current) return NeedsReadRound{};
     return Refusal{kFailedPrecondition, "NAME_TAKEN",
                    is_kept ? "a key of that name exists without a lease, so it is not a member"
                            : "the group's name is in use as a lock's or an election's"};
@@ -87,7 +87,7 @@ Plan JoinOperation::plan(const OperationContext& context) {
   }
   CommandBuilder command;
   if (own) {
-    command.if_on_lease(key, own->lease);
+    command.if_attached_to_lease(key, own->lease);
   } else {
     command.if_create_revision(key, Revision());
   }
@@ -117,7 +117,7 @@ Outcome JoinOperation::on_guard_failed(const OperationContext&, uint64_t) {
 Plan UpdateMemberOperation::plan(const OperationContext& context) {
   const std::string key = key_of(context.request);
   const LeaseId lease = lease_of(context.session);
-  return CommandBuilder().if_on_lease(key, lease).put(key, context.request.update().value(), lease);
+  return CommandBuilder().if_attached_to_lease(key, lease).put(key, context.request.update().value(), lease);
 }
 
 Outcome UpdateMemberOperation::on_applied(const OperationContext&, bool) {
@@ -128,7 +128,7 @@ Outcome UpdateMemberOperation::on_applied(const OperationContext&, bool) {
 
 Plan LeaveOperation::plan(const OperationContext& context) {
   const std::string key = key_of(context.request);
-  return CommandBuilder().if_on_lease(key, lease_of(context.session)).erase(key);
+  return CommandBuilder().if_attached_to_lease(key, lease_of(context.session)).erase(key);
 }
 
 Outcome LeaveOperation::on_applied(const OperationContext& context, bool) {

@@ -6,7 +6,7 @@
 
 namespace conclave::layers {
 
-inline constexpr size_t kMemberBytesMax = 128;
+inline constexpr size_t kMemberNameBytesMax = 128;
 inline constexpr size_t kMemberValueBytesMax = size_t{4} << 10;
 
 // The base of the operations that name a group and one of its members.

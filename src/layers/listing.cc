@@ -34,14 +34,14 @@ void insert_bounded(Ordered& all, size_t count) {
 
 ClaimRecord claim_record_of(const View& view, ByteView key) {
   ClaimRecord record;
-  const Record* found = view.record(claim_record_key(key));
+  const Record* found = view.system_record(claim_record_key(key));
   if (found == nullptr || !decode(found->value, record)) return {};
   return record;
 }
 
 std::optional<KeyValue> owner_of(const View& view, ByteView name) {
   const std::string prefix = claim_prefix(name);
-  return oldest_child(view, prefix, claim_prefix_end(prefix));
+  return oldest_direct_claim(view, prefix, claim_prefix_end(prefix));
 }
 
 std::optional<KeyValue> holder_of(const View& view, ByteView name, int64_t token) {
@@ -50,7 +50,7 @@ std::optional<KeyValue> holder_of(const View& view, ByteView name, int64_t token
   return holders.back();
 }
 
-bool is_on_its_lease(const KeyValue& claim) {
+bool is_on_original_lease(const KeyValue& claim) {
   return claim.lease.is_set() && claim.key == claim_key(name_of(claim.key), claim.lease);
 }
 
@@ -58,7 +58,7 @@ v1::LockValidity validity_of(const View& view, ByteView name, int64_t token) {
   v1::LockValidity validity;
   validity.set_revision(view.revision().value());
   const std::optional<KeyValue> holder = holder_of(view, name, token);
-  validity.set_valid(holder && is_on_its_lease(*holder));
+  validity.set_valid(holder && is_on_original_lease(*holder));
   return validity;
 }
 
@@ -112,15 +112,15 @@ ClaimScan::ClaimScan(ByteView name)
 
 bool ClaimScan::step(const View& view, size_t keys_max) {
   if (scan_from_ == prefix_) {
-    const std::optional<KeyValue> owner = oldest_child(view, prefix_, prefix_end_);
-    if (owner && holder_limit_of(view, *owner) > 1) shared_ = std::make_unique<SharedLockQueue>();
+    const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_, prefix_end_);
+    if (owner && holder_limit_of(view, *owner) > 1) shared_queue_ = std::make_unique<SharedLockQueue>();
   }
   const std::optional<std::string> next =
       view.scan(KeyRange::of(scan_from_, prefix_end_), keys_max, [this, &view](const KeyValue& key) {
         if (!is_claim(prefix_, key)) return true;
         ++count_;
-        if (shared_ != nullptr) {
-          shared_->put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
+        if (shared_queue_ != nullptr) {
+          shared_queue_->put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
           return true;
         }
         oldest_claims_.emplace(key.create, std::string(key.key));
@@ -139,9 +139,9 @@ v1::LockDescription ClaimScan::lock(const View& view) const {
   v1::LockDescription out;
   out.set_name(name_);
   out.set_revision(view.revision().value());
-  const std::optional<KeyValue> owner = oldest_child(view, prefix_, prefix_end_);
+  const std::optional<KeyValue> owner = oldest_direct_claim(view, prefix_, prefix_end_);
   if (owner) *out.mutable_owner() = lock_claim_of(view, *owner);
-  if (shared_ != nullptr) {
+  if (shared_queue_ != nullptr) {
     describe_shared(view, out);
     return out;
   }
@@ -158,8 +158,8 @@ v1::LockDescription ClaimScan::lock(const View& view) const {
 }
 
 void ClaimScan::describe_shared(const View& view, v1::LockDescription& out) const {
-  (void)shared_->compute_holders(SIZE_MAX);
-  shared_->visit([&](const SharedLockQueue::Claim& one, bool holds) {
+  (void)shared_queue_->compute_holders(SIZE_MAX);
+  shared_queue_->visit([&](const SharedLockQueue::Claim& one, bool holds) {
     const auto listed_count = static_cast<size_t>(holds ? out.holders_size() : out.waiters_size());
     if (!holds && listed_count == kListedWaitersMax) return false;
     const std::optional<KeyValue> claim = listed_count == kListedWaitersMax ? std::nullopt : view.get(one.key);
@@ -167,7 +167,7 @@ void ClaimScan::describe_shared(const View& view, v1::LockDescription& out) cons
       *(holds ? out.add_holders() : out.add_waiters()) = lock_claim_of(view, *claim);
     return true;
   });
-  out.set_holding(static_cast<int64_t>(shared_->holders()));
+  out.set_holding(static_cast<int64_t>(shared_queue_->holders()));
   out.set_waiting(count_ - out.holding());
 }
 
@@ -175,7 +175,7 @@ v1::ElectionDescription ClaimScan::election(const View& view) const {
   v1::ElectionDescription out;
   out.set_name(name_);
   *out.mutable_leader() = leadership_of(view, name_);
-  out.set_claims_waiting(waiter_count(oldest_child(view, prefix_, prefix_end_)));
+  out.set_claims_waiting(waiter_count(oldest_direct_claim(view, prefix_, prefix_end_)));
   return out;
 }
 
@@ -205,7 +205,7 @@ bool CandidateScan::step(const View& view, size_t records_max) {
 void CandidateScan::describe(const View& view, v1::ElectionDescription& out) const {
   out.set_waiting(count_);
   for (const Candidate& known : best_candidates_) {
-    const Record* found = view.record(candidate_record_key(name_, known.session));
+    const Record* found = view.system_record(candidate_record_key(name_, known.session));
     CandidateRecord record;
     if (found == nullptr || !decode(found->value, record)) continue;
     v1::Candidate& candidate = *out.add_candidates();
@@ -222,12 +222,12 @@ void CandidateScan::describe(const View& view, v1::ElectionDescription& out) con
 
 NameScan::NameScan(Options options)
     : options_(std::move(options)), scan_from_(std::max(options_.prefix, options_.after)) {
-  candidates_done_ = options_.name_kind == NameKind::kLocks;
+  has_scanned_candidates_ = options_.name_kind == NameKind::kLocks;
 }
 
 bool NameScan::step(const View& view, size_t keys_max) {
-  if (!candidates_done_) {
-    step_candidates(view, keys_max / 8 + 1);
+  if (!has_scanned_candidates_) {
+    scan_candidates(view, keys_max / 8 + 1);
     return false;
   }
   bool stopped = false;
@@ -239,8 +239,8 @@ bool NameScan::step(const View& view, size_t keys_max) {
     }
     const ByteView name = name_of(key.key);
     if (name <= options_.after || !name.starts_with(options_.prefix) || lease_id_in_key(key.key) == 0) return true;
-    const Record* found = view.record(claim_record_key(key.key));
-    if (found == nullptr && !is_on_its_lease(key)) return true;
+    const Record* found = view.system_record(claim_record_key(key.key));
+    if (found == nullptr && !is_on_original_lease(key)) return true;
     ClaimRecord record;
     const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
     if (elects != (options_.name_kind == NameKind::kElections) || validate_name(name)) return true;
@@ -252,7 +252,7 @@ bool NameScan::step(const View& view, size_t keys_max) {
 }
 
 // An election can have many candidates, so the scan skips to the next name after finding one.
-void NameScan::step_candidates(const View& view, size_t names_max) {
+void NameScan::scan_candidates(const View& view, size_t names_max) {
   const std::string prefix = std::string(kCandidateRecordPrefix) + options_.prefix;
   std::string from = std::string(kCandidateRecordPrefix) + scan_from_;
   if (scan_from_ == options_.after && !scan_from_.empty()) from.push_back('\1');
@@ -272,21 +272,22 @@ void NameScan::step_candidates(const View& view, size_t names_max) {
     add(std::move(name), 0);
     if (i + 1 == names_max) return;
   }
-  candidates_done_ = true;
+  has_scanned_candidates_ = true;
   scan_from_ = std::max(options_.prefix, options_.after);
 }
 
 void NameScan::add(std::string name, int64_t claims) {
-  const auto [at, is_new] = names_.try_emplace(std::move(name), 0);
+  const auto [at, is_new] = claim_counts_by_name_.try_emplace(std::move(name), 0);
   at->second += claims;
-  if (!is_new || names_.size() <= options_.count) return;
-  if (names_.size() > options_.count + 1) names_.erase(std::prev(names_.end()));
-  scan_end_key_ = end_of(names_.rbegin()->first);
+  if (!is_new || claim_counts_by_name_.size() <= options_.count) return;
+  if (claim_counts_by_name_.size() > options_.count + 1)
+    claim_counts_by_name_.erase(std::prev(claim_counts_by_name_.end()));
+  scan_end_key_ = scan_end_key_for(claim_counts_by_name_.rbegin()->first);
 }
 
 // Key order differs from name order when one name is a prefix of another: "a/1" sorts after "a-b/1". The scan must
 // therefore continue past the claims of all such prefixes.
-std::string NameScan::end_of(ByteView name) const {
+std::string NameScan::scan_end_key_for(ByteView name) const {
   size_t length = name.size();
   for (size_t i = std::max<size_t>(options_.prefix.size(), 1); i < name.size(); ++i) {
     if (static_cast<unsigned char>(name[i]) > '/' || name.substr(0, i) <= options_.after) continue;
@@ -300,7 +301,7 @@ std::string NameScan::end_of(ByteView name) const {
 
 std::vector<NameScan::FoundName> NameScan::found() const {
   std::vector<FoundName> out;
-  for (const auto& [name, claims] : names_) {
+  for (const auto& [name, claims] : claim_counts_by_name_) {
     if (out.size() == options_.count) break;
     out.push_back({.name = name, .claims = claims});
   }
@@ -342,13 +343,13 @@ std::optional<v1::SessionDescription> describe_session(const View& view, Session
 SessionScan::SessionScan(SessionId session) : session_(session), lease_(lease_of(session)) {}
 
 bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescription& out) {
-  if (!claims_done_) {
+  if (!has_scanned_claims_) {
     const std::vector<std::string> keys = view.lease_keys(lease_, scan_from_, claims_max);
     for (const std::string& key : keys) {
       if (!add_claim(view, key, out)) return true;
     }
-    claims_done_ = keys.size() < claims_max;
-    scan_from_ = claims_done_ ? std::string(kCandidateRecordPrefix) : keys.back() + '\0';
+    has_scanned_claims_ = keys.size() < claims_max;
+    scan_from_ = has_scanned_claims_ ? std::string(kCandidateRecordPrefix) : keys.back() + '\0';
     return false;
   }
   size_t looked_at = 0;
@@ -372,7 +373,7 @@ bool SessionScan::step(const View& view, size_t claims_max, v1::SessionDescripti
 bool SessionScan::add_claim(const View& view, const std::string& key, v1::SessionDescription& out) const {
   if (static_cast<size_t>(out.claims_size()) == kListedClaimsMax) return false;
   const std::optional<KeyValue> value = view.get(key);
-  if (!value || !is_on_its_lease(*value)) return true;
+  if (!value || !is_on_original_lease(*value)) return true;
   const ByteView name = name_of(value->key);
   const std::optional<KeyValue> holder = holder_of(view, name, value->create.value());
   v1::Claim& claim = *out.add_claims();

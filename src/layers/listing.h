@@ -44,7 +44,7 @@ inline constexpr size_t kListedClaimsMax = 1000;
 [[nodiscard]] std::optional<keyspace::KeyValue> holder_of(const keyspace::View& view, ByteView name, int64_t token);
 // Returns whether the claim is attached to the lease that its key names. That is false during a lock delay, when an
 // expired session's claim has been moved to another lease.
-[[nodiscard]] bool is_on_its_lease(const keyspace::KeyValue& claim);
+[[nodiscard]] bool is_on_original_lease(const keyspace::KeyValue& claim);
 [[nodiscard]] v1::LockValidity validity_of(const keyspace::View& view, ByteView name, int64_t token);
 [[nodiscard]] v1::Leadership leadership_of(const keyspace::View& view, ByteView name);
 // Lists the election's candidates without their values.
@@ -74,7 +74,7 @@ class ClaimScan {
   std::set<std::pair<Revision, std::string>> oldest_claims_;
   int64_t count_ = 0;
   // A shared lock needs all of its claims to determine the holders. Null for an exclusive lock.
-  std::unique_ptr<SharedLockQueue> shared_;
+  std::unique_ptr<SharedLockQueue> shared_queue_;
 };
 
 // Scans the candidates of one election.
@@ -112,19 +112,19 @@ class NameScan {
     int64_t claims = 0;
   };
   [[nodiscard]] std::vector<FoundName> found() const;
-  [[nodiscard]] bool has_more() const { return names_.size() > options_.count; }
+  [[nodiscard]] bool has_more() const { return claim_counts_by_name_.size() > options_.count; }
 
  private:
   void add(std::string name, int64_t claims);
-  void step_candidates(const keyspace::View& view, size_t names_max);
+  void scan_candidates(const keyspace::View& view, size_t names_max);
   // Returns a key beyond which all claims belong to names that sort after `name`.
-  [[nodiscard]] std::string end_of(ByteView name) const;
+  [[nodiscard]] std::string scan_end_key_for(ByteView name) const;
 
   const Options options_;
   // the claim count of each name; one extra name shows that another page follows
-  std::map<std::string, int64_t> names_;
+  std::map<std::string, int64_t> claim_counts_by_name_;
   std::string scan_end_key_;  // the key at which the scan can stop once the page is full
-  bool candidates_done_ = false;
+  bool has_scanned_candidates_ = false;
   std::string scan_from_;
 };
 
@@ -147,7 +147,7 @@ class SessionScan {
   SessionId session_;
   LeaseId lease_;
   std::string scan_from_;
-  bool claims_done_ = false;
+  bool has_scanned_claims_ = false;
 };
 
 }  // namespace conclave::layers

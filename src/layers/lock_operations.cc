@@ -16,7 +16,7 @@ using enum keyspace::GrpcCode;
 constexpr uint32_t kConflictRetriesMax = 8;
 constexpr uint64_t kWaitMsMax = uint64_t{365} * 24 * 3600 * 1000;
 // Servers below this feature level would treat a shared claim as exclusive.
-constexpr uint64_t kSharedLocksLevel = 2;
+constexpr uint64_t kSharedLocksFeatureLevel = 2;
 
 }  // namespace
 
@@ -32,7 +32,7 @@ Outcome track_claims(SessionsBackend& backend, SessionClaims& claims, const Oper
     const std::optional<keyspace::KeyValue> own = view.get(claim_key(name, lease));
     const bool has_claim = own && own->lease == lease;
     const bool is_candidate =
-        kind == ClaimKind::kElection && view.record(candidate_record_key(name, context.session)) != nullptr;
+        kind == ClaimKind::kElection && view.system_record(candidate_record_key(name, context.session)) != nullptr;
     if (!has_claim && !is_candidate) continue;  // the claim has been deleted in the meantime
     exists = true;
     const SessionClaims::Claim& claim =
@@ -98,12 +98,12 @@ Plan AcquireOperation::plan(const OperationContext& context) {
   const v1::Acquire& acquire = context.request.acquire();
   const keyspace::View& view = backend_.view();
   const LeaseId lease = lease_of(context.session);
-  if (acquire.at_once() > 1 && backend_.feature_level() < kSharedLocksLevel) {
+  if (acquire.at_once() > 1 && backend_.feature_level() < kSharedLocksFeatureLevel) {
     return Refusal{kFailedPrecondition, "NOT_YET",
                    "the cluster is being upgraded: locks that several may hold work once all its servers know them"};
   }
   if (context.names.size() > 1 && !acquire.while_holding()) {
-    const bool holds_others = context.others_in_flight || claims_.count_of(context.session) > 0;
+    const bool holds_others = context.has_other_claims_in_flight || claims_.count_of(context.session) > 0;
     if (holds_others) {
       return Refusal{kFailedPrecondition, "HOLDS_OTHERS",
                      "the session has claims, and could deadlock with another: release them or say while_holding"};
@@ -115,7 +115,7 @@ Plan AcquireOperation::plan(const OperationContext& context) {
       const std::optional<bool> free = is_free(name, acquire.at_once());
       if (!free) return RetryNextTurn{};
       if (*free) continue;
-      if (!context.is_fresh) return NeedsReadRound{};
+      if (!context.is_state_current) return NeedsReadRound{};
       if (claims_.find(context.session, name) != nullptr) {
         return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
       }
@@ -138,7 +138,7 @@ Plan AcquireOperation::plan(const OperationContext& context) {
     if (remembers) {
       command.put_record(record, encode(ClaimRecord{.lock_delay_ms = acquire.lock_delay_ms(), .note = acquire.note()}),
                          lease);
-    } else if (view.record(record) != nullptr) {
+    } else if (view.system_record(record) != nullptr) {
       command.erase_record(record);
     }
   }

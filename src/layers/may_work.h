@@ -10,9 +10,9 @@ namespace conclave::layers {
 
 // Whether the session of this lease may be given items of the pool, or tasks of the queue, called `name`. It is asked
 // whenever the worker's record is read.
-using MayWork = std::function<bool(LeaseId lease, ByteView name)>;
+using WorkerPermissionCheck = std::function<bool(LeaseId lease, ByteView name)>;
 
-inline bool anybody_may_work(LeaseId, ByteView) {
+inline bool allow_all_workers(LeaseId, ByteView) {
   return true;
 }
 

@@ -25,11 +25,11 @@ struct OperationContext {
   uint64_t sequence = 0;
   const v1::SessionRequest& request;
   const std::vector<std::string>& names;
-  bool is_fresh = false;           // a read round has confirmed that the state is no older than the request
+  bool is_state_current = false;   // a read round has confirmed that the state is no older than the request
   uint32_t conflicts = 0;          // counts the guards that failed because of concurrent changes
   bool are_claims_loaded = false;  // the session's claims have just been loaded
   // True if another Acquire or Campaign of the session is in flight or is being withdrawn on this server.
-  bool others_in_flight = false;
+  bool has_other_claims_in_flight = false;
 };
 
 // The local state would lead to a refusal but may be stale. Plan again after a linearizable read round.

@@ -14,7 +14,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
-constexpr size_t kNamesMax = 128;
+constexpr size_t kNamesPerOperationMax = 128;
 // No key has this create revision.
 constexpr Revision kRevisionOfEmptyKeyspace(1);
 
@@ -37,7 +37,8 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   } else {
     names = kind->names_of(request);
   }
-  if (names.empty() || names.size() > kNamesMax) return invalid_request("an operation needs 1 to 128 names");
+  if (names.empty() || names.size() > kNamesPerOperationMax)
+    return invalid_request("an operation needs 1 to 128 names");
   for (const std::string& name : names) {
     if (const auto why = validate_name(name)) return Refusal{kInvalidArgument, "INVALID_NAME", *why};
   }
@@ -118,7 +119,7 @@ void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& 
 
 // Returns whether another operation of the session might create a claim that is not tracked yet. Operations that an
 // earlier incarnation sent to other servers do not matter, because the client resends or cancels them.
-bool Operations::others_in_flight(SessionId session, uint64_t sequence) const {
+bool Operations::has_other_claims_in_flight(SessionId session, uint64_t sequence) const {
   for (const auto& [number, other] : entries_.at(session)) {
     if (number == sequence || other.stage == Stage::kQueued) continue;
     if (other.kind != nullptr && other.kind->queues_claim()) {
@@ -134,10 +135,10 @@ OperationContext Operations::context_of(SessionId session, uint64_t sequence, co
           .sequence = sequence,
           .request = *entry.request,
           .names = entry.names,
-          .is_fresh = entry.is_fresh,
+          .is_state_current = entry.is_state_current,
           .conflicts = entry.conflicts,
           .are_claims_loaded = entry.are_claims_loaded,
-          .others_in_flight = entry.names.size() > 1 && others_in_flight(session, sequence)};
+          .has_other_claims_in_flight = entry.names.size() > 1 && has_other_claims_in_flight(session, sequence)};
 }
 
 // Plans the operation and starts its next stage.
@@ -150,11 +151,12 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
   }
   if (entry->kind->reads_keys(*entry->request) && !backend_.is_readable()) {
     entry->stage = Stage::kDeferred;
-    deferred_.emplace_back(session, sequence);
+    deferred_operations_.emplace_back(session, sequence);
     return;
   }
-  if (const std::optional<Refusal> denial = backend_.check_access(entry->stream, *entry->request, entry->is_fresh)) {
-    if (entry->is_fresh) {
+  if (const std::optional<Refusal> denial =
+          backend_.check_access(entry->stream, *entry->request, entry->is_state_current)) {
+    if (entry->is_state_current) {
       refuse_without_proposing(now, session, sequence, *entry, *denial);
     } else {
       start_read_round(session, sequence, *entry);
@@ -170,7 +172,7 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     start_read_round(session, sequence, *entry);
   } else if (std::holds_alternative<RetryNextTurn>(plan)) {
     entry->stage = Stage::kDeferred;
-    deferred_.emplace_back(session, sequence);
+    deferred_operations_.emplace_back(session, sequence);
   } else if (const auto* parked = std::get_if<Parked>(&plan)) {
     park(now, session, sequence, *entry, *parked);
   } else {
@@ -216,9 +218,9 @@ void Operations::wake(Instant now, const std::vector<std::string>& keys) {
 }
 
 void Operations::run_deferred(Instant now) {
-  for (size_t count = deferred_.size(); count > 0; --count) {
-    const auto [session, sequence] = deferred_.front();
-    deferred_.pop_front();
+  for (size_t count = deferred_operations_.size(); count > 0; --count) {
+    const auto [session, sequence] = deferred_operations_.front();
+    deferred_operations_.pop_front();
     const Entry* const entry = find(session, sequence);
     if (entry != nullptr && entry->stage == Stage::kDeferred) run(now, session, sequence);
   }
@@ -269,7 +271,7 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
       case Stage::kWrite:
       case Stage::kFencingBeforeRefusal:
         cancelled->is_cancelled = true;
-        entry.stage = Stage::kAwaitingTarget;
+        entry.stage = Stage::kAwaitingCancelledOperation;
         return;
       case Stage::kQueued:
         fail_cancelled(now, session, target);
@@ -286,7 +288,7 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
   // We do not know whether the target was applied. Using up its sequence number reveals that, and prevents it from
   // being applied later.
   REACHED(session_cancel_marks);
-  propose_command(session, sequence, entry, Stage::kFencingTarget, CommandBuilder(), target);
+  propose_command(session, sequence, entry, Stage::kFencingCancelledOperation, CommandBuilder(), target);
 }
 
 void Operations::propose_claim_deletion(SessionId session, uint64_t sequence, Entry& entry) {
@@ -301,7 +303,7 @@ void Operations::run_cancels_of(Instant now, SessionId session, uint64_t target)
   if (found == entries_.end()) return;
   std::vector<uint64_t> cancels;
   for (const auto& [sequence, entry] : found->second) {
-    if (entry.stage == Stage::kAwaitingTarget && entry.request->cancel().operation() == target)
+    if (entry.stage == Stage::kAwaitingCancelledOperation && entry.request->cancel().operation() == target)
       cancels.push_back(sequence);
   }
   for (const uint64_t cancel : cancels) run(now, session, cancel);
@@ -319,23 +321,23 @@ void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ba
       on_written(now, session, sequence, *entry, *answer.reply);
       return;
     case RequestResult::Kind::kReady:
-      entry->is_fresh = true;
+      entry->is_state_current = true;
       run(now, session, sequence);
       return;
     case RequestResult::Kind::kRefused:
-      on_not_written(now, session, sequence, *entry, answer.reason);
+      on_write_failed(now, session, sequence, *entry, answer.reason);
       return;
     case RequestResult::Kind::kUnknown:
-      on_not_written(now, session, sequence, *entry, std::nullopt);
+      on_write_failed(now, session, sequence, *entry, std::nullopt);
       return;
   }
 }
 
 void Operations::on_written(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                             const keyspace::Reply& reply) {
-  const bool repeated = reply.error == ErrorId::kRepeated;
+  const bool repeated = reply.error == ErrorId::kAlreadyApplied;
   if (reply.error != ErrorId::kNone && !repeated && reply.error != ErrorId::kGuardFailed) {
-    on_refused_entry(now, session, sequence, entry, reply.error);
+    on_entry_rejected(now, session, sequence, entry, reply.error);
     return;
   }
   switch (entry.stage) {
@@ -350,14 +352,14 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
         fail(now, session, sequence, entry.refusal);
       }
       return;
-    case Stage::kFencingTarget:
+    case Stage::kFencingCancelledOperation:
       if (repeated) {
         propose_claim_deletion(session, sequence, entry);
         return;
       }
       [[fallthrough]];
     case Stage::kDeletingClaims: {
-      claims_.forget_ended(session, entry.names);
+      claims_.forget_deleted_claims(session, entry.names);
       v1::SessionResponse out;
       out.mutable_cancelled();
       finish(now, session, sequence, std::move(out));
@@ -374,13 +376,13 @@ void Operations::on_written(Instant now, SessionId session, uint64_t sequence, E
 }
 
 // The state machine rejected this attempt. An earlier attempt may still have been applied.
-void Operations::on_refused_entry(Instant now, SessionId session, uint64_t sequence, Entry& entry, ErrorId error) {
+void Operations::on_entry_rejected(Instant now, SessionId session, uint64_t sequence, Entry& entry, ErrorId error) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->queues_claim()) {
     start_withdrawal(now, session, sequence, true);
   } else if (error == ErrorId::kAuthOldRevision) {
-    entry.is_fresh = true;  // the state includes an entry that was proposed after the request arrived
+    entry.is_state_current = true;  // the state includes an entry that was proposed after the request arrived
     run(now, session, sequence);
   } else if (error == ErrorId::kStaleIncarnation && registry_.incarnation_of(session) > entry.incarnation) {
     // The client reattached with a new incarnation and resent the operation while the command was in flight.
@@ -391,8 +393,8 @@ void Operations::on_refused_entry(Instant now, SessionId session, uint64_t seque
   }
 }
 
-void Operations::on_not_written(Instant now, SessionId session, uint64_t sequence, Entry& entry,
-                                std::optional<keyspace::ErrorId> reason) {
+void Operations::on_write_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                                 std::optional<keyspace::ErrorId> reason) {
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->queues_claim()) {

@@ -38,7 +38,7 @@ class ClaimTracker {
   // Appends deletions for everything that the cancelled operation may have created.
   virtual void erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const = 0;
   // Stops tracking those of the named claims that no longer exist.
-  virtual void forget_ended(SessionId session, const std::vector<std::string>& names) = 0;
+  virtual void forget_deleted_claims(SessionId session, const std::vector<std::string>& names) = 0;
   // Called when the session is no longer attached to this server.
   virtual void forget(SessionId session) = 0;
   // Stops tracking the operation's claims and returns an object that deletes them. Set `may_be_in_flight` if the
@@ -53,7 +53,7 @@ class ClaimTracker {
 class Operations {
  public:
   struct Options {
-    // Limits a session's operations in flight. A correct client never exceeds kSessionWindow.
+    // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
     size_t per_session_max = 64;
     size_t claims_per_session_max = 1024;
   };
@@ -83,7 +83,7 @@ class Operations {
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
   // Operations that read keys are deferred while a large entry is being applied.
-  [[nodiscard]] bool has_deferred() const { return !deferred_.empty(); }
+  [[nodiscard]] bool has_deferred() const { return !deferred_operations_.empty(); }
   void run_deferred(Instant now);
 
   [[nodiscard]] ParkedOperations& parked() { return parked_; }
@@ -100,9 +100,9 @@ class Operations {
     kParked,                // waits for a key to be deleted
     kQueued,                // waits for its claims to be granted
     // Only a Cancel goes through the remaining stages.
-    kAwaitingTarget,  // waits for the result of the cancelled operation's command
-    kFencingTarget,   // waits for an empty command to use up the cancelled operation's sequence number
-    kDeletingClaims   // waits for the cancelled operation's claims to be deleted
+    kAwaitingCancelledOperation,  // waits for the result of the cancelled operation's command
+    kFencingCancelledOperation,   // waits for an empty command to use up the cancelled operation's sequence number
+    kDeletingClaims               // waits for the cancelled operation's claims to be deleted
   };
   struct Entry {
     Operation* kind = nullptr;                    // null for a Cancel
@@ -111,7 +111,7 @@ class Operations {
     Stage stage = Stage::kDeferred;
     std::vector<std::string> names;
     BackendRequestId request_id = 0;  // the pending request to the replica; results of earlier requests are ignored
-    bool is_fresh = false;
+    bool is_state_current = false;
     bool are_claims_loaded = false;
     uint32_t conflicts = 0;
     Instant deadline = kNever;
@@ -124,7 +124,7 @@ class Operations {
 
   [[nodiscard]] Entry* find(SessionId session, uint64_t sequence);
   [[nodiscard]] OperationContext context_of(SessionId session, uint64_t sequence, const Entry& entry) const;
-  [[nodiscard]] bool others_in_flight(SessionId session, uint64_t sequence) const;
+  [[nodiscard]] bool has_other_claims_in_flight(SessionId session, uint64_t sequence) const;
   void run(Instant now, SessionId session, uint64_t sequence);
   void start_read_round(SessionId session, uint64_t sequence, Entry& entry);
   void run_cancel(Instant now, SessionId session, uint64_t sequence, Entry& entry);
@@ -141,9 +141,9 @@ class Operations {
   void on_answer(Instant now, SessionId session, uint64_t sequence, BackendRequestId request_id,
                  const RequestResult& answer);
   void on_written(Instant now, SessionId session, uint64_t sequence, Entry& entry, const keyspace::Reply& reply);
-  void on_not_written(Instant now, SessionId session, uint64_t sequence, Entry& entry,
-                      std::optional<keyspace::ErrorId> reason);
-  void on_refused_entry(Instant now, SessionId session, uint64_t sequence, Entry& entry, keyspace::ErrorId error);
+  void on_write_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                       std::optional<keyspace::ErrorId> reason);
+  void on_entry_rejected(Instant now, SessionId session, uint64_t sequence, Entry& entry, keyspace::ErrorId error);
   void on_applied(Instant now, SessionId session, uint64_t sequence, Entry& entry, bool repeated);
   void on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard);
 
@@ -165,7 +165,7 @@ class Operations {
   ClaimTracker& claims_;
   std::map<RequestKind, std::unique_ptr<Operation>> handlers_;
   std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by session and sequence number
-  std::deque<std::pair<SessionId, uint64_t>> deferred_;
+  std::deque<std::pair<SessionId, uint64_t>> deferred_operations_;
   std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> wait_deadlines_;  // the deadlines of queued operations
   ParkedOperations parked_;
   Withdrawals withdrawals_{backend_, pending_, registry_};

@@ -8,8 +8,8 @@ namespace conclave::layers {
 namespace {
 
 void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool forced, const std::string& note) {
-  const RequestRecord record{.token = claim.create.value(), .forced = forced, .note = note};
-  command.put_record(request_record_key(claim.key), encode(record), claim.lease);
+  const ReleaseRequestRecord record{.token = claim.create.value(), .forced = forced, .note = note};
+  command.put_record(release_request_record_key(claim.key), encode(record), claim.lease);
 }
 
 }  // namespace

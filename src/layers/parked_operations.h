@@ -17,8 +17,8 @@ class ParkedOperations {
  public:
   using SessionAndSequence = std::pair<SessionId, uint64_t>;
 
-  [[nodiscard]] bool empty() const { return by_key_.empty(); }
-  void add(const std::string& key, SessionAndSequence operation) { by_key_[key].insert(operation); }
+  [[nodiscard]] bool empty() const { return operations_by_key_.empty(); }
+  void add(const std::string& key, SessionAndSequence operation) { operations_by_key_[key].insert(operation); }
   void remove(const std::string& key, SessionAndSequence operation);
   // Removes and returns the operations that wait for `key`.
   [[nodiscard]] std::set<SessionAndSequence> take_waiting_for(const std::string& key);
@@ -29,7 +29,7 @@ class ParkedOperations {
   [[nodiscard]] std::vector<std::string> all_keys() const;
 
  private:
-  std::map<std::string, std::set<SessionAndSequence>, std::less<>> by_key_;
+  std::map<std::string, std::set<SessionAndSequence>, std::less<>> operations_by_key_;
   std::vector<std::string> deleted_keys_;
 };
 

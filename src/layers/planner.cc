@@ -17,8 +17,8 @@ constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
 // An item that repeatedly loses its owner soon after the grant may be crashing workers, so it is withheld for a while.
 constexpr uint32_t kEarlyLossSeconds = 60;
 constexpr uint32_t kEarlyOwnerLossesMax = 3;
-constexpr Duration kPoisonBackoffInitial = seconds(10);
-constexpr Duration kPoisonBackoffMax = std::chrono::minutes(10);
+constexpr Duration kCrashLoopBackoffInitial = seconds(10);
+constexpr Duration kCrashLoopBackoffMax = std::chrono::minutes(10);
 // At most a tenth of the items are recalled at a time, but this many are always allowed.
 constexpr size_t kConcurrentMovesMin = 16;
 // The planner samples this many of a worker's items to find one that the worker has owned for long.
@@ -79,20 +79,20 @@ void Planner::reindex_worker(WorkerState* member) {
   const LoadRank rank{.items = member->load(), .weight = member->weight, .lease = member->lease};
   const bool has_spare_capacity = has_room(*member);
   const bool has_movable_items = !member->movable_items.empty();
-  const bool is_over_capacity =
-      member->held - member->leaving > capacity_of(*member) && (has_movable_items || member->in_backoff > 0);
+  const bool is_over_capacity = member->owned_items - member->outgoing_items > capacity_of(*member) &&
+                                (has_movable_items || member->items_in_backoff > 0);
   const bool moved = rank != member->rank;
   if (member->has_spare_capacity && (!has_spare_capacity || moved)) available_workers_.erase(member->rank);
   if (member->has_movable_items && (!has_movable_items || moved)) donor_workers_.erase(member->rank);
   if (has_spare_capacity && (!member->has_spare_capacity || moved)) available_workers_.insert(rank);
   if (has_movable_items && (!member->has_movable_items || moved)) donor_workers_.insert(rank);
-  if (is_over_capacity && !member->is_over_capacity) over_capacity_.insert(member->lease);
-  if (!is_over_capacity && member->is_over_capacity) over_capacity_.erase(member->lease);
+  if (is_over_capacity && !member->is_over_capacity) over_capacity_workers_.insert(member->lease);
+  if (!is_over_capacity && member->is_over_capacity) over_capacity_workers_.erase(member->lease);
   member->rank = rank;
   member->has_spare_capacity = has_spare_capacity;
   member->has_movable_items = has_movable_items;
   member->is_over_capacity = is_over_capacity;
-  if (!member->is_registered && member->held == 0 && member->incoming_items == 0) workers_.erase(member->lease);
+  if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
 void Planner::set_settings(const Settings& settings) {
@@ -122,7 +122,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   }
   // Items that were reserved for a worker of this name can now be granted.
   std::vector<Entry*> kept;
-  for (const auto& [due, item] : item_deadlines_) {
+  for (const auto& [deadline, item] : item_deadlines_) {
     Entry& entry = *items_.find(item);
     if (entry.second.state != ItemState::kWithheld) continue;
     const ItemHistory& history = histories_.at(&entry);
@@ -130,7 +130,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   }
   for (Entry* const entry : kept) {
     leave_state(*entry);
-    set_free(now, *entry);
+    mark_item_free(now, *entry);
   }
   reindex_worker(&member);
 }
@@ -148,19 +148,19 @@ void Planner::remove_worker(const std::string& name) {
 
 Planner::ItemList& Planner::list_of(Item& item) {
   if (item.state == ItemState::kOwned) return item.owner->movable_items;
-  if (item.state == ItemState::kStale) return stale_;
-  return item.next == nullptr ? free_ : reserved_;
+  if (item.state == ItemState::kStale) return stale_items_;
+  return item.next == nullptr ? free_items_ : reserved_items_;
 }
 
-void Planner::set_deadline(Entry& entry, Instant due) {
+void Planner::set_deadline(Entry& entry, Instant deadline) {
   ItemHistory& history = histories_[&entry];
-  item_deadlines_.erase({history.due, entry.first});
-  history.due = due;
-  item_deadlines_.emplace(due, entry.first);
+  item_deadlines_.erase({history.deadline, entry.first});
+  history.deadline = deadline;
+  item_deadlines_.emplace(deadline, entry.first);
 }
 
 // Sets the item's state and updates all counters. The caller must then reindex the affected workers.
-void Planner::enter_state(Entry& entry, ItemState state, Instant due) {
+void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
   Item& item = entry.second;
   item.state = state;
   item.is_unconfirmed = false;
@@ -174,27 +174,27 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant due) {
       break;
     }
     case ItemState::kWithheld:
-      set_deadline(entry, due);
+      set_deadline(entry, deadline);
       ++withheld_counts_[histories_.at(&entry).why];
       break;
     case ItemState::kGranting:
       ++grants_in_flight_;
       break;
     case ItemState::kRecalling:
-      set_deadline(entry, due);
-      ++moving_count_;
-      ++item.owner->leaving;
+      set_deadline(entry, deadline);
+      ++recalled_count_;
+      ++item.owner->outgoing_items;
       break;
     case ItemState::kRecallBackoff:
-      set_deadline(entry, due);
-      ++item.owner->in_backoff;
+      set_deadline(entry, deadline);
+      ++item.owner->items_in_backoff;
       break;
     case ItemState::kUntracked:
       return;
   }
   if (item.next != nullptr) ++item.next->incoming_items;
   if (item.owner != nullptr) {
-    ++item.owner->held;
+    ++item.owner->owned_items;
     ++owned_count_;
   }
 }
@@ -220,19 +220,19 @@ void Planner::leave_state(Entry& entry) {
     case ItemState::kRecalling:
     case ItemState::kRecallBackoff: {
       const ItemHistory& history = histories_.at(&entry);
-      item_deadlines_.erase({history.due, entry.first});
+      item_deadlines_.erase({history.deadline, entry.first});
       if (item.state == ItemState::kWithheld) --withheld_counts_[history.why];
-      if (item.state == ItemState::kRecallBackoff) --item.owner->in_backoff;
+      if (item.state == ItemState::kRecallBackoff) --item.owner->items_in_backoff;
       if (item.state == ItemState::kRecalling) {
-        --moving_count_;
-        --item.owner->leaving;
+        --recalled_count_;
+        --item.owner->outgoing_items;
       }
       break;
     }
   }
   if (item.next != nullptr) --item.next->incoming_items;
   if (item.owner != nullptr) {
-    --item.owner->held;
+    --item.owner->owned_items;
     --owned_count_;
   }
   item.state = ItemState::kUntracked;
@@ -248,7 +248,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   if (found == nullptr) {
     if (created == Revision() && !owner) return;
     if (items_.size() >= settings_.items_max && !owner) {
-      ++ignored_items_;
+      ++ignored_item_count_;
       return;
     }
     found = items_.add(name);
@@ -258,7 +258,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   const Item before = item;
   const std::string owner_before = before.owner == nullptr ? std::string() : before.owner->name;
   const auto history = histories_.find(&entry);
-  const Instant due_before = history == histories_.end() ? kNever : history->second.due;
+  const Instant due_before = history == histories_.end() ? kNever : history->second.deadline;
   leave_state(entry);
   item.created = created;
   item.next = nullptr;
@@ -266,7 +266,7 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     const bool is_same = before.token == owner->token;
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
-    if (!is_same) item.granted_at = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
+    if (!is_same) item.granted_at_seconds = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
     const bool was_asked = before.state == ItemState::kRecalling && !before.is_unconfirmed;
     if (!owner->next.empty()) {
       item.next = owner->next == kNoNextOwner ? nullptr : find_serving_worker(owner->next);
@@ -286,13 +286,13 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     // The item may have lost an owner before the index was loaded. To be safe, start its delay at the time of loading.
     const Instant unknown_until = cause == Cause::kOrdinaryChange ? loaded_at_ : now;
     if (before.state == ItemState::kUntracked && now < unknown_until + settings_.delay) {
-      histories_[&entry].lost_at = unknown_until;
+      histories_[&entry].owner_lost_at = unknown_until;
     }
     // A worker can get an item and expire in the same turn. This planner never saw it own the item, and the delay holds
     // all the same.
     if (before.token != Revision() || cause == Cause::kExpired)
       record_owner_loss(now, entry, before, owner_before, cause);
-    if (created != Revision() || is_delayed(now, entry)) set_free(now, entry);
+    if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);
   }
   std::array<WorkerState*, 4> touched{before.owner, before.next, item.owner, item.next};
   std::ranges::sort(touched);
@@ -314,27 +314,28 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
     return;
   }
   ItemHistory& history = histories_[&entry];
-  const bool is_soon = before.granted_at != 0 && seconds_of(now) - before.granted_at < kEarlyLossSeconds;
+  const bool is_soon =
+      before.granted_at_seconds != 0 && seconds_of(now) - before.granted_at_seconds < kEarlyLossSeconds;
   history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
   if (history.early_owner_losses >= kEarlyOwnerLossesMax) {
     REACHED(pool_item_held_back);
     const uint32_t doubled = std::min<uint32_t>(history.early_owner_losses - kEarlyOwnerLossesMax, 6);
-    history.withheld_until = now + std::min<Duration>(kPoisonBackoffInitial * (1 << doubled), kPoisonBackoffMax);
+    history.withheld_until = now + std::min<Duration>(kCrashLoopBackoffInitial * (1 << doubled), kCrashLoopBackoffMax);
   }
   if (cause != Cause::kExpired) return;
-  history.lost_at = now;
+  history.owner_lost_at = now;
   history.previous_owner = owner;
 }
 
 bool Planner::is_delayed(Instant now, const Entry& entry) const {
   const auto found = histories_.find(&entry);
-  if (found == histories_.end() || found->second.lost_at == Instant::min()) return false;
-  return now < found->second.lost_at + settings_.delay;
+  if (found == histories_.end() || found->second.owner_lost_at == Instant::min()) return false;
+  return now < found->second.owner_lost_at + settings_.delay;
 }
 
 // Makes the item available, now or after its delay. A deleted item is remembered until its delay ends, because the user
 // may recreate it.
-void Planner::set_free(Instant now, Entry& entry) {
+void Planner::mark_item_free(Instant now, Entry& entry) {
   Item& item = entry.second;
   const auto found = histories_.find(&entry);
   if (found == histories_.end()) {
@@ -342,19 +343,19 @@ void Planner::set_free(Instant now, Entry& entry) {
     return;
   }
   ItemHistory& history = found->second;
-  const bool was_lost = history.lost_at != Instant::min();
+  const bool was_lost = history.owner_lost_at != Instant::min();
   WorkerState* const heir = history.previous_owner.empty() ? nullptr : find_serving_worker(history.previous_owner);
   Instant until = kNever;
   if (is_delayed(now, entry)) {
     history.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
-    until = history.lost_at + settings_.delay;
+    until = history.owner_lost_at + settings_.delay;
   } else if (now < history.withheld_until) {
     history.why = v1::HELD_BACK;
     until = history.withheld_until;
   } else if (was_lost && heir == nullptr && !history.previous_owner.empty() &&
-             now < history.lost_at + settings_.rejoin_window) {
+             now < history.owner_lost_at + settings_.rejoin_window) {
     history.why = v1::KEPT;
-    until = history.lost_at + settings_.rejoin_window;
+    until = history.owner_lost_at + settings_.rejoin_window;
   }
   if (until != kNever) {
     item.next = nullptr;
@@ -362,7 +363,7 @@ void Planner::set_free(Instant now, Entry& entry) {
     return;
   }
   if (heir != nullptr) item.next = heir;
-  history.lost_at = Instant::min();
+  history.owner_lost_at = Instant::min();
   history.previous_owner.clear();
   if (history.early_owner_losses == 0) histories_.erase(found);
   enter_state(entry, ItemState::kFree);
@@ -379,7 +380,7 @@ void Planner::process_deadlines(Instant now) {
       items_.erase(entry);
     } else if (item.state == ItemState::kWithheld) {
       leave_state(entry);
-      set_free(now, entry);
+      mark_item_free(now, entry);
       if (item.next != nullptr) reindex_worker(item.next);
     } else if (item.state == ItemState::kRecallBackoff) {
       leave_state(entry);
@@ -389,7 +390,7 @@ void Planner::process_deadlines(Instant now) {
       REACHED(pool_item_not_given_back);
       set_deadline(entry, kNever);
       const bool is_stale = item.created == Revision() || item.created > item.token;
-      const bool is_to_go = is_stale || owner->held > capacity_of(*owner);
+      const bool is_to_go = is_stale || owner->owned_items > capacity_of(*owner);
       if (!is_to_go) timed_out_recalls_.insert(entry.first);
     }
   }
@@ -397,12 +398,13 @@ void Planner::process_deadlines(Instant now) {
 
 // Makes the worker's items movable again, even those in back-off after an unanswered recall.
 void Planner::clear_recall_backoff(const WorkerState& member) {
-  ItemList in_backoff;
-  for (const auto& [due, name] : item_deadlines_) {
+  ItemList items_in_backoff;
+  for (const auto& [deadline, name] : item_deadlines_) {
     Entry& entry = *items_.find(name);
-    if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member) in_backoff.push_back(&entry);
+    if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member)
+      items_in_backoff.push_back(&entry);
   }
-  for (Entry* const entry : in_backoff) {
+  for (Entry* const entry : items_in_backoff) {
     leave_state(*entry);
     enter_state(*entry, ItemState::kOwned);
   }
@@ -414,7 +416,7 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   std::vector<Step> steps;
   process_deadlines(now);
   grant_free_items(steps, steps_max);
-  while (steps.size() < steps_max && !stale_.empty()) recall(now, *stale_.back(), nullptr, steps);
+  while (steps.size() < steps_max && !stale_items_.empty()) recall(now, *stale_items_.back(), nullptr, steps);
   cancel_timed_out_recalls(now, steps, steps_max);
   recall_excess_items(now, steps, steps_max);
   rebalance(now, steps, steps_max);
@@ -432,8 +434,8 @@ void Planner::grant(Entry& entry, WorkerState& to, std::vector<Step>& steps) {
 }
 
 void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
-  while (steps.size() < steps_max && !reserved_.empty()) {
-    Entry& entry = *reserved_.back();
+  while (steps.size() < steps_max && !reserved_items_.empty()) {
+    Entry& entry = *reserved_items_.back();
     WorkerState& next = *entry.second.next;
     leave_state(entry);
     const bool has_spare_capacity = has_room(next);
@@ -445,8 +447,8 @@ void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
       reindex_worker(&next);
     }
   }
-  while (steps.size() < steps_max && !free_.empty() && !available_workers_.empty())
-    grant(*free_.back(), *least_loaded_worker(), steps);
+  while (steps.size() < steps_max && !free_items_.empty() && !available_workers_.empty())
+    grant(*free_items_.back(), *least_loaded_worker(), steps);
 }
 
 void Planner::recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps) {
@@ -473,7 +475,7 @@ void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, si
     Entry& entry = *found;
     Item& item = entry.second;
     // Skip an item that has been released and recalled again since the timeout.
-    if (histories_.at(&entry).due != kNever) continue;
+    if (histories_.at(&entry).deadline != kNever) continue;
     WorkerState* const next = item.next;
     leave_state(entry);
     item.next = nullptr;
@@ -492,8 +494,8 @@ void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, si
 // Recalls items from workers that exceed their capacity because they are draining, were replaced or have left.
 void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max) {
   const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
-  while (steps.size() < steps_max && moving_count_ < moving_max && !over_capacity_.empty()) {
-    WorkerState& member = workers_.at(*over_capacity_.begin());
+  while (steps.size() < steps_max && recalled_count_ < moving_max && !over_capacity_workers_.empty()) {
+    WorkerState& member = workers_.at(*over_capacity_workers_.begin());
     if (member.movable_items.empty()) clear_recall_backoff(member);
     WorkerState* const heir = find_serving_worker(member.name);
     const bool inherits = heir != nullptr && heir != &member && has_room(*heir);
@@ -512,9 +514,9 @@ Planner::Entry* Planner::pick_item_to_move(const WorkerState& member) {
 }
 
 void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  if (!over_capacity_.empty() || !free_.empty() || !reserved_.empty()) return;
+  if (!over_capacity_workers_.empty() || !free_items_.empty() || !reserved_items_.empty()) return;
   const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
-  while (steps.size() < steps_max && moving_count_ < moving_max && !available_workers_.empty() &&
+  while (steps.size() < steps_max && recalled_count_ < moving_max && !available_workers_.empty() &&
          !donor_workers_.empty()) {
     const LoadRank& to = *available_workers_.begin();
     const LoadRank& from = *donor_workers_.begin();
@@ -537,22 +539,22 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
     case ItemState::kGranting:
       return Summary{.why = v1::BEING_PLACED};
     case ItemState::kWithheld:
-      return Summary{.why = history->second.why, .until = history->second.due};
+      return Summary{.why = history->second.why, .until = history->second.deadline};
     case ItemState::kRecalling:
-      return Summary{.is_recall_overdue = history->second.due == kNever};
+      return Summary{.is_recall_overdue = history->second.deadline == kNever};
     default:
       return Summary();
   }
 }
 
-Planner::Counts Planner::unserved() const {
-  Counts counts = withheld_counts_;
+Planner::UnservedCounts Planner::unserved() const {
+  UnservedCounts counts = withheld_counts_;
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
-  counts[v1::BEING_PLACED] += reserved_.size() + grants_in_flight_;
+  counts[v1::BEING_PLACED] += reserved_items_.size() + grants_in_flight_;
   if (!available_workers_.empty()) {
-    counts[v1::BEING_PLACED] += free_.size();
+    counts[v1::BEING_PLACED] += free_items_.size();
   } else {
-    counts[serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM] += free_.size();
+    counts[serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM] += free_items_.size();
   }
   return counts;
 }

@@ -40,12 +40,12 @@ class Planner {
     LogIndex record_written_at;  // the log index at which the worker's record was last written
     uint32_t capacity = 0;
     uint32_t weight = 1;
-    bool is_registered = false;   // the worker's record exists
-    uint32_t held = 0;            // the number of items that the worker owns
-    uint32_t leaving = 0;         // owned items that are being recalled
-    uint32_t in_backoff = 0;      // owned items whose recall timed out and is in back-off
-    uint32_t incoming_items = 0;  // items that are on their way to this worker
-    [[nodiscard]] uint32_t load() const { return held - leaving + incoming_items; }
+    bool is_registered = false;     // the worker's record exists
+    uint32_t owned_items = 0;       // the number of items that the worker owns
+    uint32_t outgoing_items = 0;    // owned items that are being recalled
+    uint32_t items_in_backoff = 0;  // owned items whose recall timed out and is in back-off
+    uint32_t incoming_items = 0;    // items that are on their way to this worker
+    [[nodiscard]] uint32_t load() const { return owned_items - outgoing_items + incoming_items; }
   };
   // The decoded ownership key of an item.
   struct Owner {
@@ -107,9 +107,9 @@ class Planner {
   // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
   [[nodiscard]] size_t owned() const { return owned_count_; }
-  [[nodiscard]] size_t recalled_count() const { return moving_count_; }
+  [[nodiscard]] size_t recalled_count() const { return recalled_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
-  [[nodiscard]] size_t ignored_items() const { return ignored_items_; }
+  [[nodiscard]] size_t ignored_items() const { return ignored_item_count_; }
   struct Summary {
     v1::Unserved why = v1::SERVED;
     Instant until = kNever;          // when the item's delay or back-off ends
@@ -117,8 +117,8 @@ class Planner {
   };
   // Returns nullopt for an unknown item.
   [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
-  using Counts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
-  [[nodiscard]] Counts unserved() const;
+  using UnservedCounts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
+  [[nodiscard]] UnservedCounts unserved() const;
   void for_each_worker(const std::function<void(const Worker&)>& visit) const;
 
  private:
@@ -138,8 +138,8 @@ class Planner {
     Revision token;
     WorkerState* owner = nullptr;
     WorkerState* next = nullptr;
-    uint32_t at = 0;          // the item's index in the list for its state
-    uint32_t granted_at = 0;  // in seconds; zero if unknown
+    uint32_t at = 0;                  // the item's index in the list for its state
+    uint32_t granted_at_seconds = 0;  // in seconds; zero if unknown
     ItemState state = ItemState::kUntracked;
     bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
   };
@@ -169,8 +169,8 @@ class Planner {
   };
   // Few items need these fields, so they are stored outside Item to save memory.
   struct ItemHistory {
-    Instant due = kNever;  // the item's deadline in item_deadlines_
-    Instant lost_at = Instant::min();
+    Instant deadline = kNever;  // the item's deadline in item_deadlines_
+    Instant owner_lost_at = Instant::min();
     Instant withheld_until = Instant::min();
     uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
     v1::Unserved why = v1::SERVED;
@@ -213,16 +213,16 @@ class Planner {
     return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
   }
   [[nodiscard]] bool has_room(const WorkerState& member) const {
-    return member.held + member.incoming_items < capacity_of(member);
+    return member.owned_items + member.incoming_items < capacity_of(member);
   }
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
   void reindex_worker(WorkerState* member);
 
   [[nodiscard]] ItemList& list_of(Item& item);
-  void enter_state(Entry& entry, ItemState state, Instant due = kNever);
+  void enter_state(Entry& entry, ItemState state, Instant deadline = kNever);
   void leave_state(Entry& entry);
-  void set_deadline(Entry& entry, Instant due);
-  void set_free(Instant now, Entry& entry);
+  void set_deadline(Entry& entry, Instant deadline);
+  void mark_item_free(Instant now, Entry& entry);
   [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
   void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
   void process_deadlines(Instant now);
@@ -240,9 +240,9 @@ class Planner {
   Instant loaded_at_{};
   Items items_;
   std::unordered_map<const Entry*, ItemHistory> histories_;
-  ItemList free_;
-  ItemList reserved_;  // free items that are reserved for a particular worker
-  ItemList stale_;
+  ItemList free_items_;
+  ItemList reserved_items_;  // free items that are reserved for a particular worker
+  ItemList stale_items_;
   // the deadlines of items that are withheld, being recalled or in back-off
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
   std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
@@ -251,13 +251,13 @@ class Planner {
   std::map<std::string, WorkerState*, std::less<>> serving_workers_;
   std::set<LoadRank, LeastLoadedFirst> available_workers_;
   std::set<LoadRank, MostLoadedFirst> donor_workers_;
-  std::set<LeaseId> over_capacity_;
+  std::set<LeaseId> over_capacity_workers_;
 
   size_t owned_count_ = 0;
   size_t grants_in_flight_ = 0;
-  size_t moving_count_ = 0;
-  size_t ignored_items_ = 0;
-  Counts withheld_counts_{};
+  size_t recalled_count_ = 0;
+  size_t ignored_item_count_ = 0;
+  UnservedCounts withheld_counts_{};
 };
 
 }  // namespace conclave::layers

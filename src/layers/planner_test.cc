@@ -299,7 +299,7 @@ TEST(PlannerTest, ADelayHoldsForAnItemThatIsMadeAnew) {
   world.expire("w1");
   world.worker("w2", 2);
   world.end("a");
-  EXPECT_EQ(world.planner.unserved(), Planner::Counts{}) << "there is none";
+  EXPECT_EQ(world.planner.unserved(), Planner::UnservedCounts{}) << "there is none";
   world.make("a");
   EXPECT_EQ(world.turn(), "");
   world.now += 5s;
@@ -403,17 +403,17 @@ TEST(PlannerTest, ComesToRestAfterAnything) {
     world.settle();
     ASSERT_EQ(world.turn(), "") << seed;
     ASSERT_EQ(world.owners.size(), world.created.size()) << seed;
-    size_t held = 0;
+    size_t owned_items = 0;
     world.planner.for_each_worker([&](const Planner::Worker& each) {
-      held += each.held;
-      ASSERT_LE(each.held, each.capacity) << seed;
-      ASSERT_EQ(each.leaving + each.incoming_items, 0U) << seed;
+      owned_items += each.owned_items;
+      ASSERT_LE(each.owned_items, each.capacity) << seed;
+      ASSERT_EQ(each.outgoing_items + each.incoming_items, 0U) << seed;
       world.planner.for_each_worker([&](const Planner::Worker& other) {
-        if (!each.is_registered || !other.is_registered || other.held >= other.capacity) return;
-        ASSERT_LE(uint64_t{each.held} * other.weight, (uint64_t{other.held} + 1) * each.weight) << seed;
+        if (!each.is_registered || !other.is_registered || other.owned_items >= other.capacity) return;
+        ASSERT_LE(uint64_t{each.owned_items} * other.weight, (uint64_t{other.owned_items} + 1) * each.weight) << seed;
       });
     });
-    ASSERT_EQ(held, world.created.size()) << seed;
+    ASSERT_EQ(owned_items, world.created.size()) << seed;
   }
 }
 

@@ -15,7 +15,7 @@ std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings) 
       .build();
 }
 
-std::string encode_end_pool(const keyspace::View& view, ByteView pool) {
+std::string encode_delete_pool(const keyspace::View& view, ByteView pool) {
   const std::string key = pool_key(pool);
   const std::optional<keyspace::KeyValue> found = view.get(key);
   v1::PoolSettings settings = pool_settings(view, pool).value_or(v1::PoolSettings());
@@ -27,7 +27,7 @@ std::string encode_end_pool(const keyspace::View& view, ByteView pool) {
 }
 
 std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item) {
-  std::string key = owned_key(pool, item);
+  std::string key = ownership_key(pool, item);
   const std::optional<keyspace::KeyValue> owned = view.get(key);
   if (!owned) return std::nullopt;
   const OwnerValue value = owner_value_of(owned->value);
@@ -46,16 +46,19 @@ std::string encode_move(const OwnedItem& owner, ByteView to) {
 }
 
 bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker) {
-  return view.record(worker_record_key(pool, worker)) != nullptr;
+  return view.system_record(worker_record_key(pool, worker)) != nullptr;
 }
 
 std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker, bool undo) {
   const std::string key = worker_record_key(pool, worker);
-  const keyspace::Record* const found = view.record(key);
+  const keyspace::Record* const found = view.system_record(key);
   WorkerRecord record;
   if (found == nullptr || !decode(found->value, record)) return std::nullopt;
   record.is_drained = !undo;
-  return CommandBuilder().if_record_at(key, found->written_at).put_record(key, encode(record), found->lease).build();
+  return CommandBuilder()
+      .if_record_written_at(key, found->last_write_index)
+      .put_record(key, encode(record), found->lease)
+      .build();
 }
 
 }  // namespace conclave::layers

@@ -15,7 +15,7 @@ namespace conclave::layers {
 // The command fails if the pool already exists.
 [[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings);
 // Starts deleting an existing pool. The pool disappears once all its items have been released.
-[[nodiscard]] std::string encode_end_pool(const keyspace::View& view, ByteView pool);
+[[nodiscard]] std::string encode_delete_pool(const keyspace::View& view, ByteView pool);
 
 // A copy of an item's ownership key.
 struct OwnedItem {

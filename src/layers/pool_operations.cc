@@ -22,7 +22,7 @@ WorkerRecord record_of(const v1::Serve& serve) {
 }
 
 // Returns the other worker name under which the session serves this pool, or an empty string.
-std::string other_name_of(const keyspace::View& view, LeaseId lease, const v1::Serve& serve) {
+std::string other_worker_name_of(const keyspace::View& view, LeaseId lease, const v1::Serve& serve) {
   std::string other;
   const std::string prefix = worker_record_key(serve.pool(), {});
   view.scan_lease_records(lease, prefix, 2, [&](ByteView key, const keyspace::Record&) {
@@ -31,7 +31,7 @@ std::string other_name_of(const keyspace::View& view, LeaseId lease, const v1::S
     return true;
   });
   // A former name also counts while the session owns items under it, because routers look up owners by name.
-  const std::string owned = owned_key(serve.pool(), {});
+  const std::string owned = ownership_key(serve.pool(), {});
   for (const std::string& key : view.lease_keys(lease, owned, 1)) {
     const std::optional<keyspace::KeyValue> item = key.starts_with(owned) ? view.get(key) : std::nullopt;
     const bool is_of_pool = key.find('/', owned.size()) == std::string::npos;
@@ -64,11 +64,11 @@ Plan ServeOperation::plan(const OperationContext& context) {
   const v1::Serve& serve = context.request.serve();
   const keyspace::View& view = backend_.view();
   const LeaseId lease = lease_of(context.session);
-  const std::string key = member_key(workers_group(serve.pool()), serve.worker());
+  const std::string key = member_key(worker_group_name(serve.pool()), serve.worker());
   const std::optional<keyspace::KeyValue> own = view.get(key);
   const bool is_own_worker = own && own->lease == lease;
   const std::optional<v1::PoolSettings> settings = pool_settings(view, serve.pool());
-  const std::string other = other_name_of(view, lease, serve);
+  const std::string other = other_worker_name_of(view, lease, serve);
   Refusal refusal;
   // No check of the feature level is needed, because a pool can exist only if all servers support pools.
   if (!settings || settings->ends()) {
@@ -78,12 +78,12 @@ Plan ServeOperation::plan(const OperationContext& context) {
                "the session serves the pool under another name, or still owns items under another name"};
   } else if (own && !own->lease.is_set()) {
     refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
-  } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsMax) {
+  } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsPerSessionMax) {
     refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
   }
   if (refusal.reason.empty() && serve.update() && !is_own_worker) refusal = kReplaced;
   if (!refusal.reason.empty()) {
-    if (!context.is_fresh) return NeedsReadRound{};
+    if (!context.is_state_current) return NeedsReadRound{};
     return refusal;
   }
   if (own && !is_own_worker && serve.if_free()) {
@@ -94,12 +94,12 @@ Plan ServeOperation::plan(const OperationContext& context) {
   const std::string record_key = worker_record_key(serve.pool(), serve.worker());
   WorkerRecord record = record_of(serve);
   WorkerRecord before;
-  const keyspace::Record* const known = view.record(record_key);
+  const keyspace::Record* const known = view.system_record(record_key);
   // A drain by an operator stays in effect as long as the same session has the worker's name.
   if (is_own_worker && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
   CommandBuilder command;
   if (own) {
-    command.if_on_lease(key, own->lease);
+    command.if_attached_to_lease(key, own->lease);
   } else {
     command.if_create_revision(key, Revision());
   }
@@ -109,7 +109,7 @@ Plan ServeOperation::plan(const OperationContext& context) {
 
 Outcome ServeOperation::on_applied(const OperationContext& context, bool) {
   const v1::Serve& serve = context.request.serve();
-  const std::string key = member_key(workers_group(serve.pool()), serve.worker());
+  const std::string key = member_key(worker_group_name(serve.pool()), serve.worker());
   const std::optional<keyspace::KeyValue> own = backend_.view().get(key);
   if (!own || own->lease != lease_of(context.session)) {
     REACHED(session_worker_replaced_before_answer);
@@ -139,16 +139,16 @@ std::vector<std::string> StopServingOperation::names_of(const v1::SessionRequest
 
 Plan StopServingOperation::plan(const OperationContext& context) {
   const v1::StopServing& stop = context.request.stop_serving();
-  const std::string key = member_key(workers_group(stop.pool()), stop.worker());
+  const std::string key = member_key(worker_group_name(stop.pool()), stop.worker());
   return CommandBuilder()
-      .if_on_lease(key, lease_of(context.session))
+      .if_attached_to_lease(key, lease_of(context.session))
       .erase(key)
       .erase_record(worker_record_key(stop.pool(), stop.worker()));
 }
 
 Outcome StopServingOperation::on_applied(const OperationContext& context, bool) {
   const v1::StopServing& stop = context.request.stop_serving();
-  members_.forget(context.session, member_key(workers_group(stop.pool()), stop.worker()));
+  members_.forget(context.session, member_key(worker_group_name(stop.pool()), stop.worker()));
   v1::SessionResponse out;
   out.mutable_left()->set_revision(backend_.view().revision().value());
   return out;
@@ -156,7 +156,7 @@ Outcome StopServingOperation::on_applied(const OperationContext& context, bool) 
 
 Outcome StopServingOperation::on_guard_failed(const OperationContext& context, uint64_t) {
   const v1::StopServing& stop = context.request.stop_serving();
-  members_.forget(context.session, member_key(workers_group(stop.pool()), stop.worker()));
+  members_.forget(context.session, member_key(worker_group_name(stop.pool()), stop.worker()));
   return kReplaced;
 }
 
@@ -177,17 +177,17 @@ std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& r
 
 Plan GiveBackOperation::plan(const OperationContext& context) {
   const v1::GiveBack& back = context.request.give_back();
-  const std::string key = owned_key(back.pool(), back.item());
+  const std::string key = ownership_key(back.pool(), back.item());
   // The lease guard prevents a session from releasing another session's item with a known token.
   return CommandBuilder()
       .if_create_revision(key, Revision(back.token()))
-      .if_on_lease(key, lease_of(context.session))
+      .if_attached_to_lease(key, lease_of(context.session))
       .erase(key);
 }
 
 Outcome GiveBackOperation::on_applied(const OperationContext& context, bool) {
   const v1::GiveBack& back = context.request.give_back();
-  items_.forget(context.session, owned_key(back.pool(), back.item()));
+  items_.forget(context.session, ownership_key(back.pool(), back.item()));
   v1::SessionResponse out;
   out.mutable_given_back()->set_revision(backend_.view().revision().value());
   return out;

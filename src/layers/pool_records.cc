@@ -11,7 +11,7 @@
 namespace conclave::layers {
 namespace {
 
-constexpr uint8_t kVersion = 1;
+constexpr uint8_t kFormatVersion = 1;
 constexpr size_t kWorkerNameBytesMax = 128;
 constexpr std::string_view kNulSeparator("\0", 1);
 
@@ -53,11 +53,11 @@ std::string pool_key(ByteView pool) {
 std::string item_key(ByteView pool, ByteView item) {
   return concat({pool, "/", item});
 }
-std::string owned_key(ByteView pool, ByteView item) {
+std::string ownership_key(ByteView pool, ByteView item) {
   return concat({kOwnershipKeyPrefix, pool, "/", item});
 }
-std::string workers_group(ByteView pool) {
-  return concat({pool, kWorkersSuffix});
+std::string worker_group_name(ByteView pool) {
+  return concat({pool, kWorkerGroupSuffix});
 }
 
 std::optional<PoolItemName> parse_item_key(ByteView key) {
@@ -66,8 +66,9 @@ std::optional<PoolItemName> parse_item_key(ByteView key) {
   return PoolItemName{.pool = key.substr(0, slash), .item = key.substr(slash + 1)};
 }
 
-std::optional<std::string> scan_below(const keyspace::View& view, ByteView prefix, ByteView from, size_t keys_max,
-                                      const std::function<bool(ByteView name, const keyspace::KeyValue& key)>& visit) {
+std::optional<std::string> scan_direct_children(
+    const keyspace::View& view, ByteView prefix, ByteView from, size_t keys_max,
+    const std::function<bool(ByteView name, const keyspace::KeyValue& key)>& visit) {
   std::optional<std::string> jump;
   const std::string end = claim_prefix_end(prefix);
   std::optional<std::string> next =
@@ -130,7 +131,7 @@ std::optional<WorkerName> parse_worker_record_key(ByteView record_key) {
 std::string encode(const WorkerRecord& record) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kVersion);
+  writer.fixed(kFormatVersion);
   writer.varint(record.capacity);
   writer.varint(record.weight);
   writer.fixed(static_cast<uint8_t>(record.is_drained ? 1 : 0));
@@ -143,7 +144,7 @@ bool decode(ByteView bytes, WorkerRecord& out) {
   const uint64_t capacity = reader.varint();
   const uint64_t weight = reader.varint();
   const uint8_t drained = reader.fixed<uint8_t>();
-  if (!reader.finished() || version != kVersion || capacity > kItemsPerWorkerMax || weight == 0 ||
+  if (!reader.finished() || version != kFormatVersion || capacity > kItemsPerWorkerMax || weight == 0 ||
       weight > kWeightMax || drained > 1) {
     return false;
   }

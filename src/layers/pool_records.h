@@ -37,7 +37,7 @@ inline constexpr std::string_view kPoolKeyPrefix = "/.conclave/pools/";
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 // A pool's workers form a group whose name is the pool's name with this suffix.
-inline constexpr std::string_view kWorkersSuffix = ".workers";
+inline constexpr std::string_view kWorkerGroupSuffix = ".workers";
 // Takes the place of the next owner's name when a recalled item has no next owner.
 inline constexpr std::string_view kNoNextOwner = "-";
 
@@ -50,17 +50,17 @@ inline constexpr std::string_view kNoNextOwner = "-";
 [[nodiscard]] std::string concat(std::initializer_list<ByteView> parts);
 [[nodiscard]] std::string pool_key(ByteView pool);
 [[nodiscard]] std::string item_key(ByteView pool, ByteView item);
-[[nodiscard]] std::string owned_key(ByteView pool, ByteView item);
+[[nodiscard]] std::string ownership_key(ByteView pool, ByteView item);
 // The two parts of a key of the form POOL/ITEM.
 struct PoolItemName {
   ByteView pool;
   ByteView item;
 };
 [[nodiscard]] std::optional<PoolItemName> parse_item_key(ByteView key);
-[[nodiscard]] std::string workers_group(ByteView pool);
+[[nodiscard]] std::string worker_group_name(ByteView pool);
 // Visits the keys directly below `prefix`, starting at `from`, until `visit` returns false or `keys_max` keys were
 // scanned. Returns the key at which to resume, or nullopt at the end.
-[[nodiscard]] std::optional<std::string> scan_below(
+[[nodiscard]] std::optional<std::string> scan_direct_children(
     const keyspace::View& view, ByteView prefix, ByteView from, size_t keys_max,
     const std::function<bool(ByteView name, const keyspace::KeyValue& key)>& visit);
 

@@ -35,13 +35,13 @@ Revision create_revision_of(const std::optional<keyspace::KeyValue>& item) {
 
 void Pools::begin_rebuild() {
   pools_.clear();
-  pending_losses_.clear();
+  expired_items_.clear();
   pending_changes_.clear();
-  to_load_.clear();
-  needs_planning_.clear();
+  pools_to_load_.clear();
+  pools_to_plan_.clear();
   pool_deadlines_.clear();
   begin_load_phase(LoadPhase::kWorkers);
-  is_listing_ = true;
+  is_listing_pools_ = true;
   next_key_to_list_.assign(kPoolKeyPrefix);
 }
 
@@ -61,7 +61,7 @@ void Pools::on_event(const keyspace::Version& event, bool expired) {
       found->second->planner.has_item(name->item, Revision(event.create))) {
     return;
   }
-  auto& to = is_owner && expired && event.is_tombstone() ? pending_losses_ : pending_changes_;
+  auto& to = is_owner && expired && event.is_tombstone() ? expired_items_ : pending_changes_;
   to.push_back({.pool = found->first, .item = std::string(name->item)});
 }
 
@@ -71,9 +71,9 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
   const auto found = pools_.find(name->pool);
   if (found == pools_.end()) return;
   Pool& pool = *found->second;
-  needs_planning_.insert(found->first);
+  pools_to_plan_.insert(found->first);
   const std::string worker(name->worker);
-  const keyspace::Record* const record = view.record(key);
+  const keyspace::Record* const record = view.system_record(key);
   WorkerRecord decoded;
   if (record == nullptr || !decode(record->value, decoded)) {
     pool.planner.remove_worker(worker);
@@ -82,13 +82,13 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
   if (!may_work_(record->lease, name->pool)) decoded.capacity = 0;
   pool.planner.set_worker(now, worker,
                           {.lease = record->lease,
-                           .record_written_at = record->written_at,
+                           .record_written_at = record->last_write_index,
                            .capacity = decoded.is_drained ? 0 : decoded.capacity,
                            .weight = decoded.weight});
 }
 
-void Pools::begin_load_phase(LoadPhase what) {
-  load_phase_ = what;
+void Pools::begin_load_phase(LoadPhase phase) {
+  load_phase_ = phase;
   next_key_to_load_.clear();
 }
 
@@ -100,21 +100,21 @@ void Pools::refresh_settings(const keyspace::View& view, const std::string& name
     set_deadline(name, *found->second, kNever);
     pools_.erase(found);
     // If the deleted pool was being loaded, start loading the next pool from its beginning.
-    if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
-    std::erase(to_load_, name);
+    if (!pools_to_load_.empty() && pools_to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
+    std::erase(pools_to_load_, name);
     return;
   }
   if (found != pools_.end()) {
     found->second->planner.set_settings(settings_of(*settings));
-    needs_planning_.insert(name);
+    pools_to_plan_.insert(name);
     return;
   }
   if (pools_.size() >= kPoolsMax) return;
   auto pool = std::make_unique<Pool>(settings_of(*settings));
-  pool->number = ++last_command_number_;
+  pool->number = ++last_pool_number_;
   pool->steps_max = kStepsPerCommandMax;
   pools_.emplace(name, std::move(pool));
-  to_load_.push_back(name);
+  pools_to_load_.push_back(name);
 }
 
 void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause) {
@@ -124,10 +124,10 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
   }
   const auto found = pools_.find(changed.pool);
   if (found == pools_.end()) return;
-  needs_planning_.insert(found->first);
+  pools_to_plan_.insert(found->first);
   const Revision created = create_revision_of(view.get(item_key(changed.pool, changed.item)));
   std::optional<Planner::Owner> owner;
-  const std::optional<keyspace::KeyValue> owned = view.get(owned_key(changed.pool, changed.item));
+  const std::optional<keyspace::KeyValue> owned = view.get(ownership_key(changed.pool, changed.item));
   if (owned) {
     const OwnerValue value = owner_value_of(owned->value);
     owner = {.token = owned->create, .lease = owned->lease, .worker = value.worker, .next = value.next};
@@ -139,24 +139,24 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
 }
 
 void Pools::after_entry(Instant now, const keyspace::View& view, size_t keys_max) {
-  if (pending_losses_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
+  if (expired_items_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
 }
 
 void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
   keys_max -= process_changes(now, view, keys_max);
   if (keys_max == 0) return;
-  if (is_listing_) {
+  if (is_listing_pools_) {
     list_pools(view, keys_max);
-  } else if (!to_load_.empty()) {
+  } else if (!pools_to_load_.empty()) {
     load_next_batch(now, view, keys_max);
   }
 }
 
 size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t keys_max) {
   const size_t before = keys_max;
-  for (; keys_max > 0 && !pending_losses_.empty(); --keys_max) {
-    refresh_item(now, view, pending_losses_.front(), Planner::Cause::kExpired);
-    pending_losses_.pop_front();
+  for (; keys_max > 0 && !expired_items_.empty(); --keys_max) {
+    refresh_item(now, view, expired_items_.front(), Planner::Cause::kExpired);
+    expired_items_.pop_front();
   }
   for (; keys_max > 0 && !pending_changes_.empty(); --keys_max) {
     refresh_item(now, view, pending_changes_.front(), Planner::Cause::kOrdinaryChange);
@@ -174,13 +174,13 @@ void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
         return true;
       });
   for (const std::string& name : names) refresh_settings(view, name);
-  is_listing_ = next.has_value();
+  is_listing_pools_ = next.has_value();
   if (next) next_key_to_list_ = *next;
 }
 
 // Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
 void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys_max) {
-  const std::string name = to_load_.front();
+  const std::string name = pools_to_load_.front();
   Pool& pool = *pools_.find(name)->second;
   if (load_phase_ == LoadPhase::kWorkers) {
     std::vector<std::string> records;
@@ -194,11 +194,11 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
     next_key_to_load_ = records.back() + '\0';
     return;
   }
-  const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : owned_key(name, {});
+  const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : ownership_key(name, {});
   if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
   std::vector<std::string> items;
   const std::optional<std::string> next =
-      scan_below(view, prefix, next_key_to_load_, keys_max, [&](ByteView item, const keyspace::KeyValue&) {
+      scan_direct_children(view, prefix, next_key_to_load_, keys_max, [&](ByteView item, const keyspace::KeyValue&) {
         if (is_item_name(item)) items.emplace_back(item);
         return true;
       });
@@ -211,39 +211,39 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
     begin_load_phase(LoadPhase::kOwners);
   } else {
     begin_load_phase(LoadPhase::kWorkers);
-    to_load_.pop_front();
+    pools_to_load_.pop_front();
     pool.is_loaded = true;
     pool.planner.finish_loading(now);
-    needs_planning_.insert(name);
+    pools_to_plan_.insert(name);
   }
 }
 
 // ---- Decisions ----
 
 void Pools::set_leader_term(Term term) {
-  if (term_ == term) return;
-  term_ = term;
-  for (const auto& [name, pool] : pools_) needs_planning_.insert(name);
+  if (leader_term_ == term) return;
+  leader_term_ = term;
+  for (const auto& [name, pool] : pools_) pools_to_plan_.insert(name);
 }
 
-void Pools::set_deadline(const std::string& name, Pool& pool, Instant due) {
-  if (pool.due == due) return;
-  if (pool.due != kNever) pool_deadlines_.erase({pool.due, name});
-  pool.due = due;
-  if (due != kNever) pool_deadlines_.emplace(due, name);
+void Pools::set_deadline(const std::string& name, Pool& pool, Instant deadline) {
+  if (pool.deadline == deadline) return;
+  if (pool.deadline != kNever) pool_deadlines_.erase({pool.deadline, name});
+  pool.deadline = deadline;
+  if (deadline != kNever) pool_deadlines_.emplace(deadline, name);
 }
 
 std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view) {
   // Plan only when the index has caught up with all changes.
-  if (term_ == Term() || !pending_losses_.empty() || !pending_changes_.empty()) return std::nullopt;
+  if (leader_term_ == Term() || !expired_items_.empty() || !pending_changes_.empty()) return std::nullopt;
   while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
     const std::string name = pool_deadlines_.begin()->second;
     set_deadline(name, *pools_.find(name)->second, kNever);
-    needs_planning_.insert(name);
+    pools_to_plan_.insert(name);
   }
-  while (!needs_planning_.empty()) {
-    const std::string name = *needs_planning_.begin();
-    needs_planning_.erase(needs_planning_.begin());
+  while (!pools_to_plan_.empty()) {
+    const std::string name = *pools_to_plan_.begin();
+    pools_to_plan_.erase(pools_to_plan_.begin());
     const auto found = pools_.find(name);
     // A skipped pool is queued again when it has been loaded or its command completes.
     if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
@@ -263,8 +263,8 @@ std::optional<std::string> Pools::build_next_command(Instant now, const keyspace
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
   const std::string decided = std::string(kPoolSequencerRecordPrefix) + name;
-  const keyspace::Record* const last = view.record(decided);
-  command.if_record_at(decided, last == nullptr ? LogIndex() : last->written_at);
+  const keyspace::Record* const last = view.system_record(decided);
+  command.if_record_written_at(decided, last == nullptr ? LogIndex() : last->last_write_index);
   if (!steps.empty()) {
     command.put_record(decided, "\1", {});
     add_steps(view, name, pool, steps, command);
@@ -284,12 +284,12 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
   pool.items.clear();
   for (const Planner::Step& step : steps) {
     pool.items.emplace_back(step.item);
-    const std::string key = owned_key(name, step.item);
+    const std::string key = ownership_key(name, step.item);
     const Planner::Worker& worker = *step.worker;
     if (step.kind == Planner::Step::Kind::kGrant) {
       // Require, once for each worker, that its record is unchanged.
       if (workers.insert(worker.lease).second) {
-        command.if_record_at(worker_record_key(name, worker.name), worker.record_written_at);
+        command.if_record_written_at(worker_record_key(name, worker.name), worker.record_written_at);
       }
       command.if_create_revision(key, Revision())
           .if_create_revision(item_key(name, step.item), step.created)
@@ -311,7 +311,7 @@ void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t 
   Pool& pool = *found->second;
   pool.has_command_in_flight = false;
   std::vector<std::string> items = std::exchange(pool.items, {});
-  needs_planning_.insert(name);
+  pools_to_plan_.insert(name);
   if (outcome == ProposalOutcome::kDone) {
     pool.steps_max = std::min(2 * pool.steps_max, kStepsPerCommandMax);
     return;  // the command's events update the planner
@@ -324,7 +324,7 @@ void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t 
     pool.steps_max /= 2;
     return;
   }
-  needs_planning_.erase(name);
+  pools_to_plan_.erase(name);
   set_deadline(name, pool, now + kRetryDelay);
 }
 

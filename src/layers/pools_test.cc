@@ -53,10 +53,10 @@ class PoolsTest : public testing::Test {
     return round_trip(request);
   }
   std::string owner_of(const std::string& item) {
-    const auto found = backend_.view().get(owned_key("p", item));
+    const auto found = backend_.view().get(ownership_key("p", item));
     return found ? fmt::format("{} on {}", found->value, found->lease.value()) : "none";
   }
-  int64_t token_of(const std::string& item) { return backend_.view().get(owned_key("p", item))->create.value(); }
+  int64_t token_of(const std::string& item) { return backend_.view().get(ownership_key("p", item))->create.value(); }
 
   FakeBackend backend_;
   TestStream stream_{backend_};
@@ -167,7 +167,7 @@ TEST_F(PoolsTest, NoTwoDecisionsAreMadeOnOneState) {
   ASSERT_EQ(backend_.writes_waiting(), 1U) << "it gets an item";
   // The grant stays in flight while a snapshot makes the server forget it.
   backend_.delay_write();
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   backend_.settle();
   EXPECT_EQ(owner_of("b"), "w1 on 1");
   backend_.apply_delayed_writes();
@@ -182,7 +182,7 @@ TEST_F(PoolsTest, AnIndexIsReadFromTheState) {
   backend_.erase("p/i7");
   backend_.settle();
   const std::string before = owner_of("i7");
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   backend_.settle();
   const Planner* const planner = backend_.sessions().pools().find("p");
   ASSERT_NE(planner, nullptr);

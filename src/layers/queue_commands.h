@@ -11,7 +11,7 @@ namespace conclave::layers {
 
 // Appends operations that make a failed or dead task ready again and reset its attempts. Returns false if there is no
 // such task or a worker is running it.
-[[nodiscard]] bool add_retry(const keyspace::View& view, ByteView queue, ByteView task, CommandBuilder& command);
+[[nodiscard]] bool add_task_retry(const keyspace::View& view, ByteView queue, ByteView task, CommandBuilder& command);
 
 // The caller must have checked that the queue has no consumers.
 [[nodiscard]] std::string encode_delete_queue(const keyspace::View& view, ByteView queue);

@@ -16,8 +16,8 @@ constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
                             "the session does not have the task under that token, or not any more"};
 constexpr Refusal kFeatureNotEnabled{kFailedPrecondition, "NOT_YET", "not all servers of the cluster know queues"};
 // The delay between a failure and the next attempt doubles each time.
-constexpr uint64_t kInitialRetryMs = 1000;
-constexpr uint64_t kRetryMsMax = 600'000;
+constexpr uint64_t kInitialRetryDelayMs = 1000;
+constexpr uint64_t kRetryDelayMsMax = 600'000;
 
 std::string_view validate_task_name(ByteView queue, ByteView task) {
   if (const auto why = validate_pool_name(queue)) return *why;
@@ -86,7 +86,7 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
     command.if_create_revision(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
   }
   if (!refusal.reason.empty()) {
-    if (!context.is_fresh) return NeedsReadRound{};
+    if (!context.is_state_current) return NeedsReadRound{};
     return refusal;
   }
   ConsumerRecord record{.capacity = consume.capacity(), .once = consume.once(), .worker = consume.worker()};
@@ -126,26 +126,28 @@ std::vector<std::string> EndTaskOperation::names_of(const v1::SessionRequest& re
 Plan EndTaskOperation::plan(const OperationContext& context) {
   const auto& [queue, name, token] = task_reference_of(context.request);
   const keyspace::View& view = backend_.view();
-  const std::string owner = owned_key(queue, name);
+  const std::string owner = ownership_key(queue, name);
   const std::string key = item_key(queue, name);
   const std::string record_key = task_record_key(queue, name);
   const std::optional<keyspace::KeyValue> task = view.get(key);
   CommandBuilder command;
-  command.if_create_revision(owner, Revision(token)).if_on_lease(owner, lease_of(context.session)).erase(owner);
+  command.if_create_revision(owner, Revision(token))
+      .if_attached_to_lease(owner, lease_of(context.session))
+      .erase(owner);
   // The rest of the command is correct only if the task has not changed since we read it.
-  command.if_written_at(key, task ? task->mod : Revision());
+  command.if_mod_revision(key, task ? task->mod : Revision());
   // A task that was overwritten after it was assigned must run again with its new value.
   const bool is_same = task && !task->lease.is_set() && task->mod.value() < token;
   if (!is_same) REACHED(queue_task_put_again);
   if (!is_same || context.request.has_done()) {
     if (is_same) command.erase(key);
-    if (view.record(record_key) != nullptr) command.erase_record(record_key);
+    if (view.system_record(record_key) != nullptr) command.erase_record(record_key);
     return command;
   }
   const v1::Failed& failed = context.request.failed();
   const uint32_t attempts = task_record(view, queue, *task).attempts + 1;
   TaskRecord record{.created = task->create, .attempts = attempts, .error = failed.error()};
-  if (attempts >= kAttemptsMax) {
+  if (attempts >= kTaskAttemptsMax) {
     const std::string dead = dead_letter_queue_name(queue);
     record = {.error = failed.error()};
     return command.erase(key)
@@ -154,15 +156,16 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
         .put_record(task_record_key(dead, name), encode(record), {});
   }
   command.put_record(record_key, encode(record), {});
-  const uint64_t again_ms =
-      failed.has_retry_after_ms() ? failed.retry_after_ms() : std::min(kInitialRetryMs << (attempts - 1), kRetryMsMax);
+  const uint64_t again_ms = failed.has_retry_after_ms()
+                                ? failed.retry_after_ms()
+                                : std::min(kInitialRetryDelayMs << (attempts - 1), kRetryDelayMsMax);
   if (again_ms > 0) add_task_delay(command, view, context.session, queue, name, task->create, again_ms);
   return command;
 }
 
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
   const TaskReference claimed = task_reference_of(context.request);
-  items_.forget(context.session, owned_key(claimed.queue, claimed.task));
+  items_.forget(context.session, ownership_key(claimed.queue, claimed.task));
   v1::SessionResponse out;
   out.mutable_task_ended()->set_revision(backend_.view().revision().value());
   out.mutable_task_ended()->set_again(backend_.view().get(item_key(claimed.queue, claimed.task)).has_value());
@@ -195,17 +198,17 @@ Plan EnqueueOperation::plan(const OperationContext& context) {
   const std::string prefix = item_key(enqueue.queue(), {});
   const std::string end = claim_prefix_end(prefix);
   Refusal refusal;
-  if (!task && view.count(keyspace::KeyRange::of(prefix, end)) >= kTasksMax) {
+  if (!task && view.count(keyspace::KeyRange::of(prefix, end)) >= kTasksPerQueueMax) {
     refusal = {kResourceExhausted, "QUEUE_FULL", "the queue has 1,000,000 tasks"};
   }
   if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kFeatureNotEnabled;
   if (!refusal.reason.empty()) {
-    if (!context.is_fresh) return NeedsReadRound{};
+    if (!context.is_state_current) return NeedsReadRound{};
     return refusal;
   }
   CommandBuilder command;
   if (enqueue.delay_ms() > 0) {
-    command.if_written_at(key, task ? task->mod : Revision());
+    command.if_mod_revision(key, task ? task->mod : Revision());
     add_task_delay(command, view, context.session, enqueue.queue(), enqueue.task(), task ? task->create : Revision(),
                    enqueue.delay_ms());
   }

@@ -7,8 +7,8 @@
 namespace conclave::layers {
 namespace {
 
-constexpr uint8_t kVersion = 1;
-constexpr std::string_view kDeadSuffix = ".dead";
+constexpr uint8_t kFormatVersion = 1;
+constexpr std::string_view kDeadLetterSuffix = ".dead";
 constexpr std::string_view kNulSeparator("\0", 1);
 
 // Returns whether a record with this create revision applies to the task.
@@ -25,7 +25,7 @@ bool is_queue(const keyspace::View& view, ByteView name) {
   return view.get(queue_key(name)).has_value();
 }
 std::string dead_letter_queue_name(ByteView queue) {
-  return concat({queue, kDeadSuffix});
+  return concat({queue, kDeadLetterSuffix});
 }
 
 // ---- Consumers ----
@@ -34,7 +34,7 @@ std::string consumer_record_key(LeaseId lease) {
   return fmt::format("{}{:x}", kConsumerRecordPrefix, static_cast<uint64_t>(lease.value()));
 }
 
-std::optional<LeaseId> parse_consumer_key(ByteView record_key) {
+std::optional<LeaseId> parse_consumer_record_key(ByteView record_key) {
   if (!record_key.starts_with(kConsumerRecordPrefix)) return std::nullopt;
   const std::optional<uint64_t> lease = parse_hex(record_key.substr(kConsumerRecordPrefix.size()));
   return lease ? std::optional(LeaseId(static_cast<int64_t>(*lease))) : std::nullopt;
@@ -43,7 +43,7 @@ std::optional<LeaseId> parse_consumer_key(ByteView record_key) {
 std::string encode(const ConsumerRecord& record) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kVersion);
+  writer.fixed(kFormatVersion);
   writer.varint(record.capacity);
   writer.fixed(static_cast<uint8_t>(record.once ? 1 : 0));
   writer.sized(record.worker);
@@ -59,7 +59,7 @@ bool decode(ByteView bytes, ConsumerRecord& out) {
   const uint8_t once = reader.fixed<uint8_t>();
   const ByteView worker = reader.sized();
   const uint64_t count = reader.varint();
-  if (!reader.ok() || version != kVersion || capacity == 0 || capacity > kTasksPerConsumerMax || once > 1 ||
+  if (!reader.ok() || version != kFormatVersion || capacity == 0 || capacity > kTasksPerConsumerMax || once > 1 ||
       validate_worker_name(worker) || count == 0 || count > kQueuesPerConsumerMax) {
     return false;
   }
@@ -87,7 +87,7 @@ std::string task_record_key(ByteView queue, ByteView task) {
 std::string encode(const TaskRecord& record) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kVersion);
+  writer.fixed(kFormatVersion);
   writer.varint(static_cast<uint64_t>(record.created.value()));
   writer.varint(record.attempts);
   writer.sized(record.error);
@@ -100,7 +100,7 @@ bool decode(ByteView bytes, TaskRecord& out) {
   const uint64_t created = reader.varint();
   const uint64_t attempts = reader.varint();
   const ByteView error = reader.sized();
-  if (!reader.finished() || version != kVersion || created > INT64_MAX || attempts > kAttemptsMax ||
+  if (!reader.finished() || version != kFormatVersion || created > INT64_MAX || attempts > kTaskAttemptsMax ||
       error.size() > kTaskErrorBytesMax) {
     return false;
   }
@@ -111,7 +111,7 @@ bool decode(ByteView bytes, TaskRecord& out) {
 }
 
 TaskRecord task_record(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
-  const keyspace::Record* const found = view.record(task_record_key(queue, task.key.substr(queue.size() + 1)));
+  const keyspace::Record* const found = view.system_record(task_record_key(queue, task.key.substr(queue.size() + 1)));
   TaskRecord record;
   if (found == nullptr || !decode(found->value, record) || !record_applies_to(record.created, task)) {
     return {.created = task.create};
@@ -126,7 +126,7 @@ std::string delay_record_key(ByteView queue, ByteView task) {
 std::string encode_delay_record(Revision created) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kVersion);
+  writer.fixed(kFormatVersion);
   writer.varint(static_cast<uint64_t>(created.value()));
   return out;
 }
@@ -135,12 +135,12 @@ std::optional<Revision> decode_delay_record(ByteView bytes) {
   ByteReader reader(bytes);
   const uint8_t version = reader.fixed<uint8_t>();
   const uint64_t created = reader.varint();
-  if (!reader.finished() || version != kVersion || created > INT64_MAX) return std::nullopt;
+  if (!reader.finished() || version != kFormatVersion || created > INT64_MAX) return std::nullopt;
   return Revision(static_cast<int64_t>(created));
 }
 
 bool is_delayed(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task) {
-  const keyspace::Record* const found = view.record(delay_record_key(queue, task.key.substr(queue.size() + 1)));
+  const keyspace::Record* const found = view.system_record(delay_record_key(queue, task.key.substr(queue.size() + 1)));
   const std::optional<Revision> created = found == nullptr ? std::nullopt : decode_delay_record(found->value);
   return created && record_applies_to(*created, task);
 }

@@ -26,12 +26,12 @@ inline constexpr uint64_t kQueuesFeatureLevel = 4;
 inline constexpr size_t kQueuesMax = 1000;
 inline constexpr size_t kQueuesPerConsumerMax = 32;
 inline constexpr uint32_t kTasksPerConsumerMax = 1000;
-inline constexpr int64_t kTasksMax = 1'000'000;  // per queue
+inline constexpr int64_t kTasksPerQueueMax = 1'000'000;  // per queue
 inline constexpr size_t kTaskBytesMax = size_t{64} << 10;
 inline constexpr size_t kTaskErrorBytesMax = 256;
 inline constexpr uint64_t kTaskDelayMsMax = uint64_t{30} * 24 * 3600 * 1000;
 // A task moves to the dead-letter queue after this many failed attempts.
-inline constexpr uint32_t kAttemptsMax = 10;
+inline constexpr uint32_t kTaskAttemptsMax = 10;
 
 inline constexpr std::string_view kQueueKeyPrefix = "/.conclave/queues/";
 inline constexpr std::string_view kConsumerRecordPrefix = "consumer/";
@@ -53,7 +53,7 @@ struct ConsumerRecord {
 };
 [[nodiscard]] std::string consumer_record_key(LeaseId lease);
 // Returns nullopt if the key is not that of a consumer record.
-[[nodiscard]] std::optional<LeaseId> parse_consumer_key(ByteView record_key);
+[[nodiscard]] std::optional<LeaseId> parse_consumer_record_key(ByteView record_key);
 [[nodiscard]] std::string encode(const ConsumerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, ConsumerRecord& out);
 

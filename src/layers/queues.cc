@@ -32,18 +32,18 @@ Revision create_revision_of(const std::optional<keyspace::KeyValue>& key) {
 void Queues::begin_rebuild() {
   queues_.clear();
   consumers_.clear();
-  available_workers_.clear();
+  available_consumers_.clear();
   consumer_counts_.clear();
   pending_changes_.clear();
-  to_clean_up_.clear();
-  needs_planning_.clear();
-  to_load_.clear();
-  in_flight_.clear();
+  tasks_to_clean_up_.clear();
+  queues_to_plan_.clear();
+  queues_to_load_.clear();
+  in_flight_changes_.clear();
   has_command_in_flight_ = false;
   retry_at_ = kNever;
   ++command_number_;
   is_fully_loaded_ = false;
-  is_listing_ = true;
+  is_listing_queues_ = true;
   next_key_to_list_.assign(kConsumerRecordPrefix);
   begin_load_phase(LoadPhase::kTasks);
 }
@@ -88,14 +88,14 @@ void Queues::queue_change(PendingChange changed) {
 }
 
 void Queues::on_record(const keyspace::View& view, ByteView key) {
-  if (const std::optional<LeaseId> lease = parse_consumer_key(key)) {
-    const keyspace::Record* const record = view.record(key);
+  if (const std::optional<LeaseId> lease = parse_consumer_record_key(key)) {
+    const keyspace::Record* const record = view.system_record(key);
     Consumer& consumer = consumers_[*lease];
     ConsumerRecord decoded;
     if (record == nullptr || !decode(record->value, decoded)) decoded = {.capacity = 0};
     std::erase_if(decoded.queues, [&](const std::string& queue) { return !may_work_(*lease, queue); });
     set_record(*lease, consumer, std::move(decoded));
-    consumer.record_written_at = record == nullptr ? LogIndex() : record->written_at;
+    consumer.record_written_at = record == nullptr ? LogIndex() : record->last_write_index;
     reindex_consumer(*lease);
     return;
   }
@@ -118,9 +118,9 @@ void Queues::set_record(LeaseId lease, Consumer& consumer, ConsumerRecord record
 void Queues::remove_from_available(LeaseId lease, Consumer& consumer) {
   if (!consumer.rank) return;
   for (const std::string& queue : consumer.record.queues) {
-    const auto line = available_workers_.find(queue);
+    const auto line = available_consumers_.find(queue);
     line->second.erase({*consumer.rank, lease});
-    if (line->second.empty()) available_workers_.erase(line);
+    if (line->second.empty()) available_consumers_.erase(line);
   }
   consumer.rank.reset();
 }
@@ -135,8 +135,8 @@ void Queues::reindex_consumer(LeaseId lease) {
   remove_from_available(lease, consumer);
   if (has_spare_capacity) {
     for (const std::string& queue : consumer.record.queues) {
-      available_workers_[queue].emplace(has, lease);
-      if (!took) needs_planning_.insert(queue);
+      available_consumers_[queue].emplace(has, lease);
+      if (!took) queues_to_plan_.insert(queue);
     }
     consumer.rank = has;
   } else if (consumer.record.capacity == 0 && has == 0) {
@@ -149,19 +149,20 @@ void Queues::refresh_queue(const keyspace::View& view, const std::string& name) 
   if (is_queue(view, name)) {
     if (found == queues_.end()) {
       queues_.try_emplace(name);
-      to_load_.push_back(name);
+      queues_to_load_.push_back(name);
     }
     return;
   }
   if (found == queues_.end()) return;
-  while (!found->second.running.empty()) end_running(found->second, std::string(found->second.running.begin()->first));
+  while (!found->second.running.empty())
+    remove_running_task(found->second, std::string(found->second.running.begin()->first));
   queues_.erase(found);
-  if (!to_load_.empty() && to_load_.front() == name) begin_load_phase(LoadPhase::kTasks);
-  std::erase(to_load_, name);
+  if (!queues_to_load_.empty() && queues_to_load_.front() == name) begin_load_phase(LoadPhase::kTasks);
+  std::erase(queues_to_load_, name);
   if (!is_loading()) is_fully_loaded_ = true;
 }
 
-void Queues::end_running(Queue& queue, const std::string& task) {
+void Queues::remove_running_task(Queue& queue, const std::string& task) {
   const auto had = queue.running.find(task);
   const LeaseId lease = had->second.lease;
   queue.running_by_token.erase({had->second.token, task});
@@ -177,11 +178,11 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
   Queue& queue = found->second;
   const std::string& name = changed.task;
   const std::optional<keyspace::KeyValue> task = view.get(item_key(changed.queue, name));
-  const std::optional<keyspace::KeyValue> owner = view.get(owned_key(changed.queue, name));
+  const std::optional<keyspace::KeyValue> owner = view.get(ownership_key(changed.queue, name));
   const bool exists = is_task(task);
 
   const auto had = queue.running.find(name);
-  if (had != queue.running.end() && had->second.token != create_revision_of(owner)) end_running(queue, name);
+  if (had != queue.running.end() && had->second.token != create_revision_of(owner)) remove_running_task(queue, name);
   if (owner && queue.running.try_emplace(name, RunningTask{.lease = owner->lease, .token = owner->create}).second) {
     queue.running_by_token.emplace(owner->create, name);
     ++consumers_[owner->lease].running;
@@ -200,7 +201,7 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
   if (waits) {
     // The task is usually the newest, so the end is a good insertion hint.
     queue.waiting.insert(queue.waiting.end(), {.created = task->create, .name = name});
-    needs_planning_.insert(found->first);
+    queues_to_plan_.insert(found->first);
   } else if (task) {
     queue.waiting.erase({.created = task->create, .name = name});
   }
@@ -212,12 +213,12 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
 
   // A deleted or recreated task can leave an ownership key or records behind, which the leader must clean up.
   const bool is_left = owner ? !exists || task->create > owner->create
-                             : !task && (view.record(task_record_key(changed.queue, name)) != nullptr ||
-                                         view.record(delay_record_key(changed.queue, name)) != nullptr);
+                             : !task && (view.system_record(task_record_key(changed.queue, name)) != nullptr ||
+                                         view.system_record(delay_record_key(changed.queue, name)) != nullptr);
   if (is_left) {
-    to_clean_up_.emplace(changed.queue, name);
+    tasks_to_clean_up_.emplace(changed.queue, name);
   } else {
-    to_clean_up_.erase({changed.queue, name});
+    tasks_to_clean_up_.erase({changed.queue, name});
   }
 }
 
@@ -228,9 +229,9 @@ void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
 void Queues::work(const keyspace::View& view, size_t keys_max) {
   keys_max -= process_changes(view, keys_max);
   if (keys_max == 0) return;
-  if (is_listing_) {
+  if (is_listing_queues_) {
     list_queues(view, keys_max);
-  } else if (!to_load_.empty()) {
+  } else if (!queues_to_load_.empty()) {
     load_next_batch(view, keys_max);
   }
 }
@@ -266,28 +267,29 @@ void Queues::list_queues(const keyspace::View& view, size_t keys_max) {
         return true;
       });
   for (const std::string& name : names) refresh_queue(view, name);
-  is_listing_ = next.has_value();
+  is_listing_queues_ = next.has_value();
   if (next) next_key_to_list_ = *next;
   if (!is_loading()) is_fully_loaded_ = true;
 }
 
-void Queues::begin_load_phase(LoadPhase what) {
-  load_phase_ = what;
+void Queues::begin_load_phase(LoadPhase phase) {
+  load_phase_ = phase;
   next_key_to_load_.clear();
 }
 
 // Loads a batch of the next queue: first its tasks, then their owners, then failure and delay records.
 void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
-  const std::string queue = to_load_.front();
+  const std::string queue = queues_to_load_.front();
   std::vector<std::string> names;
   std::optional<std::string> next;
   if (load_phase_ == LoadPhase::kTasks || load_phase_ == LoadPhase::kOwners) {
-    const std::string prefix = load_phase_ == LoadPhase::kTasks ? item_key(queue, {}) : owned_key(queue, {});
+    const std::string prefix = load_phase_ == LoadPhase::kTasks ? item_key(queue, {}) : ownership_key(queue, {});
     if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
-    next = scan_below(view, prefix, next_key_to_load_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
-      if (is_item_name(name)) names.emplace_back(name);
-      return true;
-    });
+    next =
+        scan_direct_children(view, prefix, next_key_to_load_, keys_max, [&](ByteView name, const keyspace::KeyValue&) {
+          if (is_item_name(name)) names.emplace_back(name);
+          return true;
+        });
   } else {
     const bool are_failures = load_phase_ == LoadPhase::kFailures;
     const std::string prefix = are_failures ? task_record_key(queue, {}) : delay_record_key(queue, {});
@@ -304,9 +306,9 @@ void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
     begin_load_phase(static_cast<LoadPhase>(static_cast<uint8_t>(load_phase_) + 1));
   } else {
     begin_load_phase(LoadPhase::kTasks);
-    to_load_.pop_front();
+    queues_to_load_.pop_front();
     queues_.find(queue)->second.is_loaded = true;
-    needs_planning_.insert(queue);
+    queues_to_plan_.insert(queue);
     if (!is_loading()) is_fully_loaded_ = true;
   }
 }
@@ -314,9 +316,9 @@ void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
 // ---- Decisions ----
 
 void Queues::set_leader_term(Term term) {
-  if (term_ == term) return;
-  term_ = term;
-  for (const auto& [name, queue] : queues_) needs_planning_.insert(name);
+  if (leader_term_ == term) return;
+  leader_term_ = term;
+  for (const auto& [name, queue] : queues_) queues_to_plan_.insert(name);
 }
 
 // A command under construction.
@@ -332,24 +334,24 @@ std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspac
   retry_at_ = kNever;
   Command command{.builder = {}, .events_left = batch_events_max_, .guarded_consumers = {}};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
-  const keyspace::Record* const last = view.record(kQueueSequencerRecordKey);
-  command.builder.if_record_at(kQueueSequencerRecordKey, last == nullptr ? LogIndex() : last->written_at)
+  const keyspace::Record* const last = view.system_record(kQueueSequencerRecordKey);
+  command.builder.if_record_written_at(kQueueSequencerRecordKey, last == nullptr ? LogIndex() : last->last_write_index)
       .put_record(kQueueSequencerRecordKey, "\1", {});
   clean_up_deleted_tasks(view, command);
-  while (command.events_left > 0 && !needs_planning_.empty()) {
-    const std::string name = *needs_planning_.begin();
-    if (!assign_task(view, name, command)) needs_planning_.erase(name);
+  while (command.events_left > 0 && !queues_to_plan_.empty()) {
+    const std::string name = *queues_to_plan_.begin();
+    if (!assign_task(view, name, command)) queues_to_plan_.erase(name);
   }
-  if (in_flight_.empty()) return std::nullopt;
+  if (in_flight_changes_.empty()) return std::nullopt;
   has_command_in_flight_ = true;
   return Decision{.number = ++command_number_, .command = command.builder.build()};
 }
 
 void Queues::clean_up_deleted_tasks(const keyspace::View& view, Command& out) {
-  for (; out.events_left > 0 && !to_clean_up_.empty(); --out.events_left) {
-    const auto [queue, name] = *to_clean_up_.begin();
-    to_clean_up_.erase(to_clean_up_.begin());
-    const std::string key = owned_key(queue, name);
+  for (; out.events_left > 0 && !tasks_to_clean_up_.empty(); --out.events_left) {
+    const auto [queue, name] = *tasks_to_clean_up_.begin();
+    tasks_to_clean_up_.erase(tasks_to_clean_up_.begin());
+    const std::string key = ownership_key(queue, name);
     const std::optional<keyspace::KeyValue> task = view.get(item_key(queue, name));
     const std::optional<keyspace::KeyValue> owner = view.get(key);
     out.builder.if_create_revision(key, create_revision_of(owner))
@@ -357,10 +359,10 @@ void Queues::clean_up_deleted_tasks(const keyspace::View& view, Command& out) {
     if (owner) out.builder.erase(key);
     if (!task) {
       for (const std::string& record : {task_record_key(queue, name), delay_record_key(queue, name)}) {
-        if (view.record(record) != nullptr) out.builder.erase_record(record);
+        if (view.system_record(record) != nullptr) out.builder.erase_record(record);
       }
     }
-    in_flight_.push_back({.queue = queue, .task = name, .to = {}});
+    in_flight_changes_.push_back({.queue = queue, .task = name, .to = {}});
   }
 }
 
@@ -370,8 +372,8 @@ bool Queues::has_waiting_task(const std::string& queue) const {
 }
 
 bool Queues::assign_task(const keyspace::View& view, const std::string& name, Command& out) {
-  const auto line = available_workers_.find(name);
-  if (line == available_workers_.end() || !has_waiting_task(name)) return false;
+  const auto line = available_consumers_.find(name);
+  if (line == available_consumers_.end() || !has_waiting_task(name)) return false;
   const LeaseId lease = line->second.begin()->second;
   Consumer& consumer = consumers_.at(lease);
   // The consumer may also serve a queue of higher priority that has tasks.
@@ -380,27 +382,27 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
   Queue& queue = queues_.find(from)->second;
   const Task task = *queue.waiting.begin();
   const auto lost_task_attempts = queue.lost_task_attempts.find(task.name);
-  if (lost_task_attempts != queue.lost_task_attempts.end() && lost_task_attempts->second >= kAttemptsMax) {
-    move_to_dead_queue(view, from, task, out);
+  if (lost_task_attempts != queue.lost_task_attempts.end() && lost_task_attempts->second >= kTaskAttemptsMax) {
+    move_to_dead_letter_queue(view, from, task, out);
     return true;
   }
-  const std::string key = owned_key(from, task.name);
+  const std::string key = ownership_key(from, task.name);
   const std::string task_key = item_key(from, task.name);
   const std::optional<keyspace::KeyValue> found = view.get(task_key);
   if (out.guarded_consumers.insert(lease).second) {
     const std::string record = consumer_record_key(lease);
-    out.builder.if_record_at(record, consumer.record_written_at);
+    out.builder.if_record_written_at(record, consumer.record_written_at);
     if (consumer.record.once) out.builder.erase_record(record);
   }
   // A client that puts the task again meanwhile may have delayed it.
   out.builder.if_create_revision(key, Revision())
-      .if_written_at(task_key, found ? found->mod : task.created)
+      .if_mod_revision(task_key, found ? found->mod : task.created)
       .put(key, consumer.record.worker, lease);
   if (lost_task_attempts != queue.lost_task_attempts.end()) {
     TaskRecord record{.created = task.created, .attempts = lost_task_attempts->second, .error = "its worker was lost"};
     out.builder.put_record(task_record_key(from, task.name), encode(record), {});
   }
-  in_flight_.push_back({.queue = from, .task = task.name, .to = lease});
+  in_flight_changes_.push_back({.queue = from, .task = task.name, .to = lease});
   queue.waiting.erase(queue.waiting.begin());
   ++consumer.assignments_in_flight;
   reindex_consumer(lease);
@@ -408,19 +410,20 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
   return true;
 }
 
-void Queues::move_to_dead_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out) {
+void Queues::move_to_dead_letter_queue(const keyspace::View& view, const std::string& name, const Task& task,
+                                       Command& out) {
   REACHED(queue_task_buried);
   const std::string key = item_key(name, task.name);
   const std::optional<keyspace::KeyValue> found = view.get(key);
   const std::string dead = dead_letter_queue_name(name);
-  out.builder.if_create_revision(owned_key(name, task.name), Revision())
-      .if_written_at(key, found ? found->mod : task.created)
+  out.builder.if_create_revision(ownership_key(name, task.name), Revision())
+      .if_mod_revision(key, found ? found->mod : task.created)
       .erase(key)
       .erase_record(task_record_key(name, task.name))
       .put(item_key(dead, task.name), found ? found->value : ByteView(), {})
       .put_record(task_record_key(dead, task.name), encode(TaskRecord{.created = {}, .error = "its worker was lost"}),
                   {});
-  in_flight_.push_back({.queue = name, .task = task.name, .to = {}});
+  in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
   queues_.find(name)->second.waiting.erase(task);
   out.events_left -= std::min(out.events_left, kDeadLetterEventCost);
 }
@@ -428,7 +431,7 @@ void Queues::move_to_dead_queue(const keyspace::View& view, const std::string& n
 void Queues::on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome) {
   if (number != command_number_) return;
   has_command_in_flight_ = false;
-  for (InFlightChange& each : std::exchange(in_flight_, {})) {
+  for (InFlightChange& each : std::exchange(in_flight_changes_, {})) {
     if (each.to.is_set()) {
       --consumers_.at(each.to).assignments_in_flight;
       reindex_consumer(each.to);
@@ -460,7 +463,7 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   if (!known.waiting.empty()) out.oldest = known.waiting.begin()->created;
   if (!known.running_by_token.empty()) {
     out.longest_running_token = known.running_by_token.begin()->first;
-    out.longest = known.running_by_token.begin()->second;
+    out.longest_running_task = known.running_by_token.begin()->second;
   }
   return out;
 }

@@ -33,7 +33,7 @@ class CommandBuilder;
 
 class Queues {
  public:
-  explicit Queues(MayWork may_work = anybody_may_work) : may_work_(std::move(may_work)) {}
+  explicit Queues(WorkerPermissionCheck may_work = allow_all_workers) : may_work_(std::move(may_work)) {}
 
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
@@ -51,7 +51,7 @@ class Queues {
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
-  [[nodiscard]] Term term() const { return term_; }
+  [[nodiscard]] Term term() const { return leader_term_; }
   struct Decision {
     uint64_t number = 0;
     std::string command;
@@ -59,9 +59,9 @@ class Queues {
   // Returns the next command to propose, if this server is the leader and its previous command has completed.
   [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
   void on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome);
-  [[nodiscard]] Instant next_deadline() const { return term_ == Term() ? kNever : retry_at_; }
+  [[nodiscard]] Instant next_deadline() const { return leader_term_ == Term() ? kNever : retry_at_; }
   [[nodiscard]] bool has_decisions() const {
-    return may_propose() && retry_at_ == kNever && (!needs_planning_.empty() || !to_clean_up_.empty());
+    return may_propose() && retry_at_ == kNever && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty());
   }
 
   // ---- Status and metrics ----
@@ -71,7 +71,7 @@ class Queues {
     size_t delayed = 0;
     size_t workers = 0;
     Revision oldest;                   // the create revision of the oldest waiting task; zero if none waits
-    std::string longest;               // the name of the longest-running task; empty if none runs
+    std::string longest_running_task;  // the name of the longest-running task; empty if none runs
     Revision longest_running_token{};  // the revision at which the longest-running task was assigned
   };
   // Returns nullopt if the queue does not exist or is still being loaded.
@@ -103,7 +103,7 @@ class Queues {
     LogIndex record_written_at;
     uint32_t running = 0;
     uint32_t assignments_in_flight = 0;  // tasks assigned by the command in flight
-    std::optional<uint32_t> rank;        // the task count under which available_workers_ lists this consumer
+    std::optional<uint32_t> rank;        // the task count under which available_consumers_ lists this consumer
   };
   struct PendingChange {
     std::string queue;
@@ -118,9 +118,9 @@ class Queues {
   };
   enum class LoadPhase : uint8_t { kTasks, kOwners, kFailures, kDelays };
 
-  [[nodiscard]] bool is_loading() const { return is_listing_ || !to_load_.empty(); }
+  [[nodiscard]] bool is_loading() const { return is_listing_queues_ || !queues_to_load_.empty(); }
   [[nodiscard]] bool may_propose() const {
-    return term_ != Term() && is_fully_loaded_ && !has_command_in_flight_ && pending_changes_.empty();
+    return leader_term_ != Term() && is_fully_loaded_ && !has_command_in_flight_ && pending_changes_.empty();
   }
   void queue_change(PendingChange changed);
   size_t process_changes(const keyspace::View& view, size_t keys_max);
@@ -128,8 +128,8 @@ class Queues {
   void refresh_queue(const keyspace::View& view, const std::string& name);
   void list_queues(const keyspace::View& view, size_t keys_max);
   void load_next_batch(const keyspace::View& view, size_t keys_max);
-  void begin_load_phase(LoadPhase what);
-  void end_running(Queue& queue, const std::string& task);
+  void begin_load_phase(LoadPhase phase);
+  void remove_running_task(Queue& queue, const std::string& task);
   // Updates the consumer's rank after its counts changed. Erases a consumer that has no capacity and no tasks.
   void reindex_consumer(LeaseId lease);
   void remove_from_available(LeaseId lease, Consumer& consumer);
@@ -140,32 +140,32 @@ class Queues {
   void clean_up_deleted_tasks(const keyspace::View& view, Command& out);
   // Assigns one task. Returns false if the queue has no waiting task or no available consumer.
   [[nodiscard]] bool assign_task(const keyspace::View& view, const std::string& name, Command& out);
-  void move_to_dead_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
+  void move_to_dead_letter_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
 
   std::map<std::string, Queue, std::less<>> queues_;
   std::map<LeaseId, Consumer> consumers_;
   // For each queue, lists the consumers with spare capacity, ordered by their number of tasks.
-  std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> available_workers_;
+  std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> available_consumers_;
   std::map<std::string, size_t, std::less<>> consumer_counts_;
   std::deque<PendingChange> pending_changes_;
   // deleted tasks whose ownership key or records must be cleaned up
-  std::set<std::pair<std::string, std::string>> to_clean_up_;
+  std::set<std::pair<std::string, std::string>> tasks_to_clean_up_;
   RevisionTimes revision_times_;
 
-  MayWork may_work_;
-  Term term_;
-  std::set<std::string> needs_planning_;  // queues that gained tasks or capacity
+  WorkerPermissionCheck may_work_;
+  Term leader_term_;
+  std::set<std::string> queues_to_plan_;  // queues that gained tasks or capacity
   bool has_command_in_flight_ = false;
-  std::vector<InFlightChange> in_flight_;
+  std::vector<InFlightChange> in_flight_changes_;
   uint64_t command_number_ = 0;
   size_t batch_events_max_ = keyspace::kQueuedRevisionEventsMax;  // the maximum number of events in the next command
   Instant retry_at_ = kNever;
 
   // These fields track the progress of a rebuild.
-  bool is_listing_ = false;
+  bool is_listing_queues_ = false;
   bool is_fully_loaded_ = false;  // the index is fully loaded, so the consumers' task counts are correct
   std::string next_key_to_list_;
-  std::deque<std::string> to_load_;
+  std::deque<std::string> queues_to_load_;
   LoadPhase load_phase_ = LoadPhase::kTasks;
   std::string next_key_to_load_;
 };

@@ -60,17 +60,17 @@ class QueuesTest : public testing::Test {
     return round_trip(request);
   }
   void expire_delay(const std::string& task) {
-    const keyspace::Record* const delayed = backend_.view().record(delay_record_key("q", task));
+    const keyspace::Record* const delayed = backend_.view().system_record(delay_record_key("q", task));
     ASSERT_NE(delayed, nullptr);
     backend_.expire(delayed->lease.value());
     backend_.settle();
   }
   std::string worker_of(const std::string& task, const std::string& queue = "q") {
-    const auto found = backend_.view().get(owned_key(queue, task));
+    const auto found = backend_.view().get(ownership_key(queue, task));
     return found ? std::string(found->value) : "none";
   }
   int64_t token_of(const std::string& task) {
-    const auto found = backend_.view().get(owned_key("q", task));
+    const auto found = backend_.view().get(ownership_key("q", task));
     return found ? found->create.value() : 0;
   }
   bool exists(const std::string& key) { return backend_.view().get(key).has_value(); }
@@ -186,13 +186,13 @@ TEST_F(QueuesTest, WhatIsGivenBackWasNotTried) {
 TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
   (void)consume(1, 1);
   put("q/a", "poison");
-  for (uint32_t attempt = 1; attempt < kAttemptsMax; ++attempt) {
+  for (uint32_t attempt = 1; attempt < kTaskAttemptsMax; ++attempt) {
     const std::string responses = failed(1, "a");
     EXPECT_TRUE(responses.ends_with("ended, again")) << responses;
     EXPECT_EQ(record_of("q", "a").attempts, attempt);
     EXPECT_EQ(worker_of("a"), "none");
     EXPECT_EQ(backend_.sessions().queues().summary("q")->delayed, 1U);
-    const auto lease = backend_.view().lease(backend_.view().record(delay_record_key("q", "a"))->lease);
+    const auto lease = backend_.view().lease(backend_.view().system_record(delay_record_key("q", "a"))->lease);
     EXPECT_EQ(lease->ttl_ms, std::min<int64_t>(1000 << (attempt - 1), 600'000));
     expire_delay("a");
     EXPECT_EQ(worker_of("a"), "w1");
@@ -202,11 +202,11 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
   const std::string responses = failed(1, "a", "no such address");
   EXPECT_TRUE(responses.ends_with("ended")) << responses;
   EXPECT_FALSE(exists("q/a"));
-  EXPECT_EQ(backend_.view().record(task_record_key("q", "a")), nullptr);
+  EXPECT_EQ(backend_.view().system_record(task_record_key("q", "a")), nullptr);
   EXPECT_EQ(backend_.view().get("q.dead/a")->value, "poison");
   EXPECT_EQ(record_of("q.dead", "a").error, "no such address");
   CommandBuilder retry;
-  ASSERT_TRUE(add_retry(backend_.view(), "q", "a", retry));
+  ASSERT_TRUE(add_task_retry(backend_.view(), "q", "a", retry));
   apply(retry.build());
   EXPECT_EQ(worker_of("a"), "w1");
   EXPECT_EQ(record_of("q", "a").attempts, 0U);
@@ -215,7 +215,7 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
 
 TEST_F(QueuesTest, ATaskThatTakesItsWorkersAlongDiesToo) {
   put("q/a", "poison");
-  for (int64_t session = 10; session < 10 + kAttemptsMax; ++session) {
+  for (int64_t session = 10; session < 10 + kTaskAttemptsMax; ++session) {
     stream_.open(session);
     (void)consume(session, 1);
     EXPECT_NE(worker_of("a"), "none");
@@ -254,14 +254,14 @@ TEST_F(QueuesTest, AnIndexIsReadFromTheState) {
   for (int i = 0; i < 50; ++i) put(fmt::format("q/{:02}", i));
   put("q/deeper/item");
   backend_.put("q/claim", LeaseId(3));
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   backend_.settle();
   const auto summary = backend_.sessions().queues().summary("q");
   ASSERT_TRUE(summary);
   EXPECT_EQ(summary->waiting, 47U);
   EXPECT_EQ(summary->running, 3U);
   EXPECT_EQ(summary->workers, 1U);
-  EXPECT_EQ(summary->longest, "00");
+  EXPECT_EQ(summary->longest_running_task, "00");
   EXPECT_EQ(worker_of("03"), "none");
 }
 
@@ -269,7 +269,7 @@ TEST_F(QueuesTest, AQueueThatIsForgottenWhileItIsReadHoldsUpNoOther) {
   (void)consume(1, 1);
   (void)consume(2, 1, {"z"});
   (void)consume(2, 0, {"z"});
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   while (!backend_.sessions().queues().summary("q")) ASSERT_TRUE(backend_.step());
   ASSERT_FALSE(backend_.sessions().queues().summary("z"));
   apply(encode_delete_queue(backend_.view(), "z"));
@@ -287,7 +287,7 @@ TEST_F(QueuesTest, NoTwoDecisionsAreMadeOnOneState) {
   while (backend_.writes_waiting() == 0 || !backend_.sessions().queues().summary("q")) ASSERT_TRUE(backend_.step());
   // The assignment stays in flight while a snapshot makes the server forget it.
   backend_.delay_write();
-  backend_.sessions().on_state_replaced(backend_.now);
+  backend_.sessions().before_state_replaced(backend_.now);
   put("urgent/b");
   EXPECT_EQ(worker_of("b", "urgent"), "1");
   backend_.apply_delayed_writes();
@@ -311,7 +311,7 @@ TEST(QueueRecords, AreReadAsTheyWereWritten) {
   ConsumerRecord consumer_again;
   ASSERT_TRUE(decode(encode(consumer), consumer_again));
   EXPECT_EQ(consumer_again, consumer);
-  EXPECT_EQ(parse_consumer_key(consumer_record_key(LeaseId(0x1f))), LeaseId(0x1f));
+  EXPECT_EQ(parse_consumer_record_key(consumer_record_key(LeaseId(0x1f))), LeaseId(0x1f));
   const TaskRecord task{.created = Revision(9), .attempts = 3, .error = "no"};
   TaskRecord task_again;
   ASSERT_TRUE(decode(encode(task), task_again));

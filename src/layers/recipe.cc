@@ -70,7 +70,7 @@ std::string claim_prefix_end(ByteView prefix) {
   return end;
 }
 
-keyspace::RangeRequest oldest_claim(ByteView prefix, ByteView prefix_end) {
+keyspace::RangeRequest oldest_claim_request(ByteView prefix, ByteView prefix_end) {
   return {.key = prefix,
           .range_end = prefix_end,
           .limit = 1,
@@ -78,12 +78,12 @@ keyspace::RangeRequest oldest_claim(ByteView prefix, ByteView prefix_end) {
           .sort_target = keyspace::SortTarget::kCreate};
 }
 
-bool is_child(ByteView prefix, ByteView key) {
+bool is_direct_child(ByteView prefix, ByteView key) {
   return key.size() > prefix.size() && key.starts_with(prefix) && key.find('/', prefix.size()) == ByteView::npos;
 }
 
 bool is_claim(ByteView prefix, const keyspace::KeyValue& key) {
-  return key.lease.is_set() && is_child(prefix, key.key);
+  return key.lease.is_set() && is_direct_child(prefix, key.key);
 }
 
 ByteView name_of(ByteView key) {
@@ -91,7 +91,8 @@ ByteView name_of(ByteView key) {
   return slash == ByteView::npos ? ByteView() : key.substr(0, slash);
 }
 
-std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteView prefix, ByteView prefix_end) {
+std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix,
+                                                      ByteView prefix_end) {
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
   // The oldest key is nearly always a claim. If it is not, search in batches of growing size.
   for (size_t count = 1;; count *= 16) {

@@ -23,8 +23,9 @@ namespace conclave::layers {
 
 // Derives an id for a lease that the cluster grants to itself. The caller must guard against a collision. A retry at a
 // later log index gets a different id.
-[[nodiscard]] constexpr LeaseId derive_internal_lease_id(LeaseId about, LogIndex index, uint64_t salt) {
-  const uint64_t mixed = mix64(static_cast<uint64_t>(about.value()) ^ index.value() * 0x9e3779b97f4a7c15ULL ^ salt);
+[[nodiscard]] constexpr LeaseId derive_internal_lease_id(LeaseId related_lease, LogIndex index, uint64_t salt) {
+  const uint64_t mixed =
+      mix64(static_cast<uint64_t>(related_lease.value()) ^ index.value() * 0x9e3779b97f4a7c15ULL ^ salt);
   return LeaseId(static_cast<int64_t>(mixed >> 1 | 1));
 }
 
@@ -35,17 +36,17 @@ namespace conclave::layers {
 // Returns the exclusive end of the key range that starts with `prefix`.
 [[nodiscard]] std::string claim_prefix_end(ByteView prefix);
 // Builds a request for the oldest claim. The arguments must outlive the request.
-[[nodiscard]] keyspace::RangeRequest oldest_claim(ByteView prefix, ByteView prefix_end);
+[[nodiscard]] keyspace::RangeRequest oldest_claim_request(ByteView prefix, ByteView prefix_end);
 
 // A claim is a key directly below the prefix that is attached to a lease. A key without a lease does not count, because
 // it would hold the lock for ever.
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
-// oldest_child() returns the owner of a native lock. It skips at most this many older keys of nested locks, such as
-// `orders/42` below `orders`. Beyond that it returns one of those keys, so that the caller waits, which is safe.
+// oldest_direct_claim() returns the owner of a native lock. It skips at most this many older keys of nested locks, such
+// as `orders/42` below `orders`. Beyond that it returns one of those keys, so that the caller waits, which is safe.
 inline constexpr size_t kNestedKeysScanMax = 4096;
-[[nodiscard]] std::optional<keyspace::KeyValue> oldest_child(const keyspace::View& view, ByteView prefix,
-                                                             ByteView prefix_end);
-[[nodiscard]] bool is_child(ByteView prefix, ByteView key);
+[[nodiscard]] std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix,
+                                                                    ByteView prefix_end);
+[[nodiscard]] bool is_direct_child(ByteView prefix, ByteView key);
 // Returns the part of the key before its last slash, or an empty view if there is no slash.
 [[nodiscard]] ByteView name_of(ByteView key);
 

@@ -32,7 +32,7 @@ class RevisionTimes {
 
  private:
   static constexpr Duration kSampleInterval = std::chrono::milliseconds(100);
-  static constexpr int kPrecision = 50;
+  static constexpr int kAgeToErrorRatio = 50;
   static constexpr size_t kSamplesMax = 4096;  // a year needs about a thousand samples
   // A sample covers the revisions after the previous sample, up to `last_revision`.
   struct Sample {
@@ -44,7 +44,7 @@ class RevisionTimes {
     size_t kept = 1;
     for (size_t at = 1; at < samples_.size(); ++at) {
       const Sample& sample = samples_[at];
-      if (sample.started_at - samples_[kept - 1].started_at < (now - sample.started_at) / kPrecision) {
+      if (sample.started_at - samples_[kept - 1].started_at < (now - sample.started_at) / kAgeToErrorRatio) {
         samples_[kept - 1].last_revision = sample.last_revision;
       } else {
         samples_[kept++] = sample;

@@ -14,10 +14,10 @@ void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId 
   const std::string key = claim_key(name, lease_of(session));
   // Giving back needs no permission, and clients choose the numbers of their sessions. Without the lease, session
   // 0x8f3a could delete anybody's key emails/8f3a by cancelling a claim on emails.
-  const bool has_access_control = view.record(keyspace::kRulesRecord) != nullptr;
+  const bool has_access_control = view.system_record(keyspace::kAccessRulesVersionKey) != nullptr;
   command.erase(key, has_access_control ? lease_of(session) : LeaseId());
-  for (const std::string& record : {claim_record_key(key), request_record_key(key)}) {
-    if (view.record(record) != nullptr) command.erase_record(record);
+  for (const std::string& record : {claim_record_key(key), release_request_record_key(key)}) {
+    if (view.system_record(record) != nullptr) command.erase_record(record);
   }
 }
 
@@ -51,7 +51,7 @@ const SessionClaims::Claim& SessionClaims::track(SessionId session, const std::s
   if (token == Revision()) {
     candidacies_[claim.key] = {session, name};
   } else {
-    claim.waiter = ++last_waiter_;
+    claim.waiter = ++last_waiter_id_;
     const ClaimQueue::Outcome outcome = queue_.wait(backend_.view(), claim.waiter, claim_prefix(name), claim.key, token,
                                                     ClaimQueue::NotifyUntil::kLost);
     ASSERT(outcome != ClaimQueue::Outcome::kLost);  // the caller has just read the claim
@@ -82,14 +82,14 @@ void SessionClaims::forget(SessionId session) {
   }
 }
 
-void SessionClaims::forget_ended(SessionId session, const std::vector<std::string>& names) {
+void SessionClaims::forget_deleted_claims(SessionId session, const std::vector<std::string>& names) {
   for (const std::string& name : names) {
     // If the cancelled operation never took effect, the claim belongs to another operation and must stay.
     const Claim* const claim = find(session, name);
     if (claim == nullptr) continue;
     const std::optional<keyspace::KeyValue> own = backend_.view().get(claim->key);
     if (own && own->create == claim->token) continue;
-    const bool is_candidate = backend_.view().record(candidate_record_key(name, session)) != nullptr;
+    const bool is_candidate = backend_.view().system_record(candidate_record_key(name, session)) != nullptr;
     if (claim->token == Revision() && is_candidate) continue;
     forget(session, name);
   }
@@ -109,12 +109,13 @@ v1::SessionResponse SessionClaims::claim_state_response(SessionId session,
   return out;
 }
 
-bool SessionClaims::owns(const std::string& name, const Claim& claim) {
+bool SessionClaims::is_holder(const std::string& name, const Claim& claim) {
   if (claim.granted || claim.token == Revision()) return claim.granted;
   const keyspace::View& view = backend_.view();
   const std::optional<keyspace::KeyValue> owner = owner_of(view, name);
   if (!owner || owner->key == claim.key) return owner.has_value();
-  return holder_limit_of(view, *owner) > 1 && shared_.holds(view, name, {.create = claim.token, .key = claim.key});
+  return holder_limit_of(view, *owner) > 1 &&
+         shared_queues_.holds(view, name, {.create = claim.token, .key = claim.key});
 }
 
 void SessionClaims::describe(SessionId session, v1::SessionAttached& out) {
@@ -125,7 +126,7 @@ void SessionClaims::describe(SessionId session, v1::SessionAttached& out) {
     claim_message.set_name(name);
     claim_message.set_kind(claim.kind == ClaimKind::kLock ? v1::LOCK : v1::ELECTION);
     claim_message.set_token(claim.token.value());
-    claim_message.set_granted(owns(name, claim));
+    claim_message.set_granted(is_holder(name, claim));
   }
 }
 
@@ -162,7 +163,7 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
 
   std::optional<CommandBuilder> next() override {
     const keyspace::View& view = claims_.backend_.view();
-    remaining_.clear();
+    remaining_claims_.clear();
     std::vector<SharedLockQueue::Claim> before;
     for (const auto& [name, token, may_be_candidate] : names_) {
       const std::string key = claim_key(name, lease_of(session_));
@@ -170,25 +171,25 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
       const bool is_it = token == Revision() || may_be_candidate || (own && own->create == token);
       if (own && own->lease == lease_of(session_) && is_it) {
         if (before.empty()) before = blockers_of(view, name, *own);
-        remaining_.emplace_back(name, own->create);
+        remaining_claims_.emplace_back(name, own->create);
         continue;
       }
       const std::string candidate = candidate_record_key(name, session_);
-      const keyspace::Record* record = view.record(candidate);
+      const keyspace::Record* record = view.system_record(candidate);
       if (record == nullptr || !may_be_candidate) continue;
       // Our candidate had a claim. A record that was not converted from a claim belongs to a later campaign.
       CandidateRecord decoded;
       if (token != Revision() && (!decode(record->value, decoded) || decoded.campaign_index == LogIndex())) continue;
-      return CommandBuilder().if_record_at(candidate, record->written_at).erase_record(candidate);
+      return CommandBuilder().if_record_written_at(candidate, record->last_write_index).erase_record(candidate);
     }
-    if (remaining_.empty() || (before.empty() && !is_partly_lost_)) return std::nullopt;
+    if (remaining_claims_.empty() || (before.empty() && !is_partly_lost_)) return std::nullopt;
     CommandBuilder command;
     if (!is_partly_lost_) {
       for (const auto& [create, claim] : before) command.if_create_revision(claim, create);
     }
-    for (const auto& [name, create] : remaining_)
+    for (const auto& [name, create] : remaining_claims_)
       command.if_create_revision(claim_key(name, lease_of(session_)), create);
-    for (const auto& [name, create] : remaining_) erase_claim(command, view, session_, name);
+    for (const auto& [name, create] : remaining_claims_) erase_claim(command, view, session_, name);
     return command;
   }
 
@@ -202,7 +203,7 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
     if (!owner || owner->key == own.key) return {};
     if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
     const SharedLockQueue::Claim claim{.create = own.create, .key = std::string(own.key)};
-    const SharedLockQueue& line = claims_.shared_.load_now(view, name);
+    const SharedLockQueue& line = claims_.shared_queues_.load_now(view, name);
     return line.holds(claim) ? std::vector<SharedLockQueue::Claim>() : line.blockers(claim, holder_limit_of(view, own));
   }
 
@@ -210,14 +211,15 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
   const SessionId session_;
   std::vector<Name> names_;
   const bool is_partly_lost_;
-  std::vector<std::pair<std::string, Revision>> remaining_;  // the name and token of each claim that next() found
+  std::vector<std::pair<std::string, Revision>>
+      remaining_claims_;  // the name and token of each claim that next() found
 };
 
 bool SessionClaims::ClaimWithdrawal::finish() {
-  if (remaining_.empty()) return true;
+  if (remaining_claims_.empty()) return true;
   if (!claims_.registry_.is_attached(session_)) return false;
   REACHED(session_withdrawn_too_late);
-  for (const auto& [name, create] : remaining_) {
+  for (const auto& [name, create] : remaining_claims_) {
     const ClaimKind kind = claim_record_of(claims_.backend_.view(), claim_key(name, lease_of(session_))).kind;
     const Claim& claim = claims_.track(session_, name, kind, create, 0);
     if (claim.granted) claims_.send_granted(session_, name, claim);
@@ -252,43 +254,43 @@ std::unique_ptr<AbandonedClaims> SessionClaims::start_withdrawal(SessionId sessi
 // ---- Loading claims from the keyspace ----
 
 void SessionClaims::list(Instant now, SessionId session, std::move_only_function<void(Instant now)> callback) {
-  LeaseScan listing{.session = session, .from = {}, .names = {}, .callback = std::move(callback)};
-  if (step(listing)) {
-    finish(now, std::move(listing));
+  LeaseScan scan{.session = session, .from = {}, .names = {}, .callback = std::move(callback)};
+  if (scan_lease_batch(scan)) {
+    finish(now, std::move(scan));
     return;
   }
   REACHED(session_listed_in_pieces);
   // Only the first scan sees concurrent changes, so a scan that has to wait must restart from the beginning.
-  if (!lease_scans_.empty()) listing.from.clear();
-  lease_scans_.push_back(std::move(listing));
+  if (!lease_scans_.empty()) scan.from.clear();
+  lease_scans_.push_back(std::move(scan));
 }
 
 // Scans one batch of the lease's keys. Returns true when the scan is complete.
-bool SessionClaims::step(LeaseScan& listing) const {
-  const LeaseId lease = lease_of(listing.session);
+bool SessionClaims::scan_lease_batch(LeaseScan& scan) const {
+  const LeaseId lease = lease_of(scan.session);
   const std::string suffix = claim_key("", lease);  // a slash and the lease id in hexadecimal
-  const std::vector<std::string> keys = backend_.view().lease_keys(lease, listing.from, lease_keys_per_turn_);
+  const std::vector<std::string> keys = backend_.view().lease_keys(lease, scan.from, lease_keys_per_turn_);
   // The lease can also have keys that are not claims.
   for (const std::string& key : keys) {
     if (key.size() > suffix.size() && key.ends_with(suffix)) {
-      listing.names.insert(key.substr(0, key.size() - suffix.size()));
+      scan.names.insert(key.substr(0, key.size() - suffix.size()));
     }
   }
   if (keys.size() < lease_keys_per_turn_) return true;
-  listing.from = keys.back() + '\0';
+  scan.from = keys.back() + '\0';
   return false;
 }
 
 // Reads each claim again, because some may have been deleted during the scan.
-void SessionClaims::finish(Instant now, LeaseScan listing) {
+void SessionClaims::finish(Instant now, LeaseScan scan) {
   const keyspace::View& view = backend_.view();
-  const SessionId session = listing.session;
+  const SessionId session = scan.session;
   struct LoadedClaim {
     ClaimKind kind = ClaimKind::kElection;
     Revision token;  // zero for a candidate that has no claim yet
   };
   std::map<std::string, LoadedClaim> found;
-  for (const std::string& name : listing.names) {
+  for (const std::string& name : scan.names) {
     const std::string key = claim_key(name, lease_of(session));
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (own && own->lease == lease_of(session)) {
@@ -317,7 +319,7 @@ void SessionClaims::finish(Instant now, LeaseScan listing) {
     track(session, name, standing.kind, standing.token, known == nullptr ? 0 : known->operation);
   }
   if (!found.empty()) sessions_.at(session).are_claims_loaded = true;
-  listing.callback(now);
+  scan.callback(now);
   if (!registry_.is_attached(session)) forget(session);
 }
 
@@ -326,21 +328,21 @@ void SessionClaims::work(Instant now, size_t rechecks_max) {
     (void)queue_.recheck(backend_.view(), rechecks_max);
     take_decisions();
   }
-  if (shared_.has_work()) {
+  if (shared_queues_.has_work()) {
     queue_.grant_shared_claims(backend_.view());
     take_decisions();
   }
-  if (lease_scans_.empty() || !step(lease_scans_.front())) return;
-  LeaseScan listing = std::move(lease_scans_.front());
+  if (lease_scans_.empty() || !scan_lease_batch(lease_scans_.front())) return;
+  LeaseScan scan = std::move(lease_scans_.front());
   lease_scans_.pop_front();
-  finish(now, std::move(listing));
+  finish(now, std::move(scan));
 }
 
 // ---- Applied entries ----
 
 void SessionClaims::on_event(const keyspace::Version& event) {
   queue_.on_event(event);
-  if (!shared_.empty()) shared_.on_event(backend_.view(), event.key->bytes());
+  if (!shared_queues_.empty()) shared_queues_.on_event(backend_.view(), event.key->bytes());
   if (event.is_tombstone()) return;
   const ByteView key = event.key->bytes();
   const auto candidacy = candidacies_.find(key);
@@ -360,7 +362,7 @@ void SessionClaims::finish_entry() {
 }
 
 void SessionClaims::on_too_many_events() {
-  shared_.clear();
+  shared_queues_.clear();
   queue_.begin_recheck();
   std::vector<std::pair<SessionId, std::string>> all;
   all.reserve(candidacies_.size());
@@ -371,8 +373,8 @@ void SessionClaims::on_too_many_events() {
   if (!lease_scans_.empty()) lease_scans_.front().from.clear();
 }
 
-void SessionClaims::on_state_replaced() {
-  shared_.clear();
+void SessionClaims::before_state_replaced() {
+  shared_queues_.clear();
   if (!lease_scans_.empty()) lease_scans_.front().from.clear();
 }
 
@@ -391,7 +393,7 @@ void SessionClaims::refresh_candidate(SessionId session, const std::string& name
     if (claim.granted) send_granted(session, name, claim);
     return;
   }
-  if (backend_.view().record(candidate_record_key(name, session)) == nullptr) send_lost(session, name);
+  if (backend_.view().system_record(candidate_record_key(name, session)) == nullptr) send_lost(session, name);
 }
 
 void SessionClaims::take_decisions() {
@@ -404,7 +406,7 @@ void SessionClaims::take_decisions() {
       claim.granted = true;
       send_granted(session, name, claim);
     } else if (!claim.granted && claim.kind == ClaimKind::kElection &&
-               backend_.view().record(candidate_record_key(name, session)) != nullptr) {
+               backend_.view().system_record(candidate_record_key(name, session)) != nullptr) {
       REACHED(session_candidate_again);
       track(session, name, ClaimKind::kElection, {}, claim.operation);
     } else {
@@ -435,8 +437,8 @@ void SessionClaims::send_lost(SessionId session, const std::string& name) {
   v1::Lost& lost = *out.mutable_lost();
   lost.set_name(name);
   lost.set_token(claim.token.value());
-  RequestRecord record;
-  const keyspace::Record* request = backend_.view().record(request_record_key(claim.key));
+  ReleaseRequestRecord record;
+  const keyspace::Record* request = backend_.view().system_record(release_request_record_key(claim.key));
   if (request != nullptr && decode(request->value, record) && record.forced && record.token == claim.token.value()) {
     lost.set_reason(v1::Lost::FORCED);
     lost.set_note(record.note);
@@ -453,10 +455,10 @@ void SessionClaims::send_lost(SessionId session, const std::string& name) {
 // tokens that it does not hold.
 void SessionClaims::send_forced_releases(StreamId stream, SessionId session) {
   backend_.view().scan_lease_records(
-      lease_of(session), kRequestRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {
-        if (!key.starts_with(kRequestRecordPrefix)) return false;
-        RequestRecord request;
-        const std::string name(name_of(key.substr(kRequestRecordPrefix.size())));
+      lease_of(session), kReleaseRequestRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record& record) {
+        if (!key.starts_with(kReleaseRequestRecordPrefix)) return false;
+        ReleaseRequestRecord request;
+        const std::string name(name_of(key.substr(kReleaseRequestRecordPrefix.size())));
         if (!decode(record.value, request) || !request.forced || find(session, name) != nullptr) return true;
         v1::SessionResponse out = registry_.response(session, 0);
         v1::Lost& lost = *out.mutable_lost();
@@ -473,25 +475,25 @@ void SessionClaims::send_release_requests(SessionId session) {
   const auto found = sessions_.find(session);
   if (found == sessions_.end()) return;
   for (const auto& [name, claim] : found->second.claims) {
-    if (!owns(name, claim)) continue;
-    RequestRecord record;
-    const keyspace::Record* request = backend_.view().record(request_record_key(claim.key));
+    if (!is_holder(name, claim)) continue;
+    ReleaseRequestRecord record;
+    const keyspace::Record* request = backend_.view().system_record(release_request_record_key(claim.key));
     if (request != nullptr && decode(request->value, record)) send_release_request(session, name, claim, record);
   }
 }
 
-void SessionClaims::on_request_record(ByteView key) {
-  const keyspace::Record* record = backend_.view().record(key);
+void SessionClaims::on_release_request_record(ByteView key) {
+  const keyspace::Record* record = backend_.view().system_record(key);
   if (record == nullptr) return;
   const SessionId session = session_of(record->lease);
-  const std::string name(name_of(key.substr(kRequestRecordPrefix.size())));
+  const std::string name(name_of(key.substr(kReleaseRequestRecordPrefix.size())));
   const Claim* const claim = find(session, name);
-  RequestRecord request;
+  ReleaseRequestRecord request;
   if (claim != nullptr && decode(record->value, request)) send_release_request(session, name, *claim, request);
 }
 
 void SessionClaims::send_release_request(SessionId session, const std::string& name, const Claim& claim,
-                                         const RequestRecord& record) {
+                                         const ReleaseRequestRecord& record) {
   if (record.forced || record.token != claim.token.value()) return;
   v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_release_requested()->set_name(name);

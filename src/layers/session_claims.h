@@ -38,7 +38,7 @@ class SessionClaims final : public ClaimTracker {
       : lease_keys_per_turn_(lease_keys_per_turn),
         backend_(backend),
         registry_(registry),
-        shared_(lease_keys_per_turn) {}
+        shared_queues_(lease_keys_per_turn) {}
   // Must be called before any other function. The two objects refer to each other, so the constructor cannot do it.
   void set_operations(Operations& operations) { operations_ = &operations; }
 
@@ -48,7 +48,7 @@ class SessionClaims final : public ClaimTracker {
   [[nodiscard]] v1::SessionResponse claim_state_response(SessionId session,
                                                          const std::vector<std::string>& names) const override;
   void erase(SessionId session, const v1::Cancel& cancel, CommandBuilder& command) const override;
-  void forget_ended(SessionId session, const std::vector<std::string>& names) override;
+  void forget_deleted_claims(SessionId session, const std::vector<std::string>& names) override;
   void forget(SessionId session) override;
   [[nodiscard]] std::unique_ptr<AbandonedClaims> start_withdrawal(SessionId session, uint64_t sequence,
                                                                   const std::vector<std::string>& names,
@@ -64,7 +64,7 @@ class SessionClaims final : public ClaimTracker {
   const Claim& track(SessionId session, const std::string& name, ClaimKind kind, Revision token, uint64_t operation);
   void forget(SessionId session, const std::string& name);
   // Returns the wait queues of shared locks and semaphores.
-  [[nodiscard]] SharedLockQueues& shared() { return shared_; }
+  [[nodiscard]] SharedLockQueues& shared() { return shared_queues_; }
 
   // ---- Used when a session attaches ----
   // Lists the session's claims in `out`. A claim that holds its lock counts as granted, even if the notification has
@@ -81,15 +81,17 @@ class SessionClaims final : public ClaimTracker {
   void finish_entry();
   void on_too_many_events();
   void on_candidate_record(SessionId session, const std::string& name);
-  void on_request_record(ByteView key);
+  void on_release_request_record(ByteView key);
   // Restarts the scans in progress, because a snapshot has replaced the keyspace.
-  void on_state_replaced();
+  void before_state_replaced();
 
   [[nodiscard]] bool needs_events() const {
-    return queue_.waiters() > 0 || !candidacies_.empty() || !lease_scans_.empty() || !shared_.empty();
+    return queue_.waiters() > 0 || !candidacies_.empty() || !lease_scans_.empty() || !shared_queues_.empty();
   }
   [[nodiscard]] size_t waiting() const { return queue_.waiting(); }
-  [[nodiscard]] bool has_work() const { return queue_.is_rechecking() || !lease_scans_.empty() || shared_.has_work(); }
+  [[nodiscard]] bool has_work() const {
+    return queue_.is_rechecking() || !lease_scans_.empty() || shared_queues_.has_work();
+  }
   // Does one batch of background work. It must not be called while a large entry is being applied.
   void work(Instant now, size_t rechecks_max);
 
@@ -112,25 +114,25 @@ class SessionClaims final : public ClaimTracker {
     size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
 
-  [[nodiscard]] bool step(LeaseScan& listing) const;
-  void finish(Instant now, LeaseScan listing);
+  [[nodiscard]] bool scan_lease_batch(LeaseScan& scan) const;
+  void finish(Instant now, LeaseScan scan);
   void refresh_candidate(SessionId session, const std::string& name);
   void take_decisions();
   void send_granted(SessionId session, const std::string& name, const Claim& claim);
   void send_lost(SessionId session, const std::string& name);
   void send_release_request(SessionId session, const std::string& name, const Claim& claim,
-                            const RequestRecord& record);
-  [[nodiscard]] bool owns(const std::string& name, const Claim& claim);
+                            const ReleaseRequestRecord& record);
+  [[nodiscard]] bool is_holder(const std::string& name, const Claim& claim);
 
   const size_t lease_keys_per_turn_;
   SessionsBackend& backend_;
   StreamRegistry& registry_;
   Operations* operations_ = nullptr;
   std::unordered_map<SessionId, Session> sessions_;  // only sessions that have claims
-  SharedLockQueues shared_;
-  ClaimQueue queue_{ClaimQueue::Scope::kDirectChildren, &shared_};
+  SharedLockQueues shared_queues_;
+  ClaimQueue queue_{ClaimQueue::Scope::kDirectChildren, &shared_queues_};
   std::unordered_map<ClaimQueue::WaiterId, std::pair<SessionId, std::string>> waiters_;
-  ClaimQueue::WaiterId last_waiter_ = 0;
+  ClaimQueue::WaiterId last_waiter_id_ = 0;
   // Indexes candidates by the key that their claim will have. Sort before iterating, to stay deterministic.
   std::unordered_map<std::string, std::pair<SessionId, std::string>, Hash, std::equal_to<>> candidacies_;
   // the candidates whose claim the current entry created

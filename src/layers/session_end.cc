@@ -18,7 +18,7 @@ constexpr size_t kDelayedClaimsMax = 4000;
 constexpr size_t kHoldersScanMax = 1024;
 
 // Returns the lock delays of the lease's claims, by key.
-std::map<std::string, uint32_t> delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
+std::map<std::string, uint32_t> lock_delays_of(const keyspace::View& view, LeaseId lease, size_t count) {
   std::map<std::string, uint32_t> out;
   view.scan_lease_records(lease, kClaimRecordPrefix, kDelayedClaimsMax,
                           [&](ByteView key, const keyspace::Record& record) {
@@ -37,7 +37,7 @@ std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, cons
   const ByteView name = name_of(own.key);
   const std::string prefix = claim_prefix(name);
   const std::string end = claim_prefix_end(prefix);
-  const std::optional<keyspace::KeyValue> owner = oldest_child(view, prefix, end);
+  const std::optional<keyspace::KeyValue> owner = oldest_direct_claim(view, prefix, end);
   if (!owner || owner->key == own.key) return {};
   if (holder_limit_of(view, *owner) == 1) return {{.create = owner->create, .key = std::string(owner->key)}};
   SharedLockQueue line;
@@ -54,14 +54,14 @@ std::vector<SharedLockQueue::Claim> blockers_of(const keyspace::View& view, cons
 }  // namespace
 
 bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
-  return !delays_of(view, lease, 1).empty();
+  return !lock_delays_of(view, lease, 1).empty();
 }
 
 std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease) {
   CommandBuilder command;
-  command.if_lease(lease);
+  command.if_lease_exists(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
-  for (const auto& [key, delay_ms] : delays_of(view, lease, kDelayedClaimsMax)) {
+  for (const auto& [key, delay_ms] : lock_delays_of(view, lease, kDelayedClaimsMax)) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;
     const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);

@@ -166,8 +166,8 @@ TEST(ClaimRecord, RecordsAreReadBackAndOthersRefused) {
     EXPECT_FALSE(decode(encode(claim) + std::string("\x05\0", 2), claim_back));
     EXPECT_FALSE(decode(encode(claim) + "\x05", claim_back));
   }
-  const RequestRecord request{.token = 9, .forced = true, .note = "x"};
-  RequestRecord request_back;
+  const ReleaseRequestRecord request{.token = 9, .forced = true, .note = "x"};
+  ReleaseRequestRecord request_back;
   ASSERT_TRUE(decode(encode(request), request_back));
   EXPECT_EQ(request, request_back);
   for (const std::string& bad : {std::string(), std::string("\x02"), encode(claim) + "x", encode(claim).substr(0, 3)}) {

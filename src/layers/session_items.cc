@@ -30,7 +30,7 @@ void set_value(v1::OwnedItem& out, const keyspace::View& view, ByteView pool) {
   }
 }
 
-PoolItemName parse_owner_key(ByteView owner_key) {
+PoolItemName parse_ownership_key(ByteView owner_key) {
   return parse_item_key(owner_key.substr(kOwnershipKeyPrefix.size())).value_or(PoolItemName());
 }
 
@@ -62,7 +62,8 @@ class SessionItems::ItemMessages {
 
 void SessionItems::list(SessionId session, const std::string& served_pool) {
   if (!registry_.is_attached(session)) return;
-  bool is_worker = !served_pool.empty() || backend_.view().record(consumer_record_key(lease_of(session))) != nullptr;
+  bool is_worker =
+      !served_pool.empty() || backend_.view().system_record(consumer_record_key(lease_of(session))) != nullptr;
   backend_.view().scan_lease_records(lease_of(session), kWorkerRecordPrefix, 1,
                                      [&](ByteView key, const keyspace::Record&) {
                                        is_worker = is_worker || key.starts_with(kWorkerRecordPrefix);
@@ -72,38 +73,38 @@ void SessionItems::list(SessionId session, const std::string& served_pool) {
     is_worker = is_worker || key.starts_with(kOwnershipKeyPrefix);
   }
   if (!is_worker) return;
-  std::set<std::string>& pools = to_list_[session];
+  std::set<std::string>& pools = pending_full_lists_[session];
   if (!served_pool.empty()) pools.insert(served_pool);
 }
 
 void SessionItems::forget(SessionId session, const std::string& key) {
-  const auto found = owned_.find(key);
-  if (found == owned_.end() || found->second.session != session) return;
-  owned_.erase(found);
-  sessions_.at(session).erase(key);
+  const auto found = ownerships_.find(key);
+  if (found == ownerships_.end() || found->second.session != session) return;
+  ownerships_.erase(found);
+  keys_by_session_.at(session).erase(key);
 }
 
 void SessionItems::forget(SessionId session) {
-  const auto found = sessions_.find(session);
-  if (found == sessions_.end()) return;
-  for (const std::string& key : found->second) owned_.erase(key);
-  sessions_.erase(found);
+  const auto found = keys_by_session_.find(session);
+  if (found == keys_by_session_.end()) return;
+  for (const std::string& key : found->second) ownerships_.erase(key);
+  keys_by_session_.erase(found);
 }
 
 // ---- Full lists ----
 
 void SessionItems::work() {
-  for (size_t left = kSessionsPerTurn; left > 0 && !to_check_.empty(); --left) {
-    list(to_check_.back());
-    to_check_.pop_back();
+  for (size_t left = kSessionsPerTurn; left > 0 && !sessions_to_check_.empty(); --left) {
+    list(sessions_to_check_.back());
+    sessions_to_check_.pop_back();
   }
-  if (to_list_.empty()) return;
-  const auto next = to_list_.extract(to_list_.begin());
+  if (pending_full_lists_.empty()) return;
+  const auto next = pending_full_lists_.extract(pending_full_lists_.begin());
   const SessionId session = next.key();
   if (!registry_.is_attached(session)) return;
   forget(session);
   const keyspace::View& view = backend_.view();
-  std::set<std::string>& own = sessions_[session];
+  std::set<std::string>& own = keys_by_session_[session];
   // Group the items by pool or queue.
   std::map<std::string, ItemMessages> pools;
   for (const std::string& pool : next.mapped()) (void)pools[pool].last();
@@ -113,7 +114,7 @@ void SessionItems::work() {
     return worker.has_value();
   });
   ConsumerRecord consumer;
-  const keyspace::Record* const consumes = view.record(consumer_record_key(lease_of(session)));
+  const keyspace::Record* const consumes = view.system_record(consumer_record_key(lease_of(session)));
   if (consumes != nullptr && decode(consumes->value, consumer)) {
     for (const std::string& queue : consumer.queues) (void)pools[queue].last();
   }
@@ -127,7 +128,7 @@ void SessionItems::work() {
         break;
       }
       const std::optional<keyspace::KeyValue> owned = view.get(key);
-      const PoolItemName name = parse_owner_key(key);
+      const PoolItemName name = parse_ownership_key(key);
       if (!owned || name.item.empty()) continue;
       ItemMessages& messages = pools[std::string(name.pool)];
       const int64_t token = owned->create.value();
@@ -135,7 +136,7 @@ void SessionItems::work() {
       const bool is_recalled = !owner_value_of(owned->value).next.empty();
       if (is_recalled) set_item(*messages.all().back().add_wanted(), name.item, token);
       own.insert(key);
-      owned_[key] = {.session = session, .token = token, .is_recalled = is_recalled};
+      ownerships_[key] = {.session = session, .token = token, .is_recalled = is_recalled};
     }
     if (more) from = keys.back() + '\0';
   }
@@ -159,7 +160,7 @@ void SessionItems::on_event(const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
   if (!key.starts_with(kOwnershipKeyPrefix)) return;
   const bool owner_is_attached = event.lease() != 0 && registry_.is_attached(session_of(LeaseId(event.lease())));
-  if (owner_is_attached || owned_.contains(key)) changed_keys_.emplace_back(key);
+  if (owner_is_attached || ownerships_.contains(key)) changed_keys_.emplace_back(key);
 }
 
 void SessionItems::finish_entry() {
@@ -173,10 +174,10 @@ void SessionItems::finish_entry() {
 void SessionItems::check_ownership(const std::string& key, PendingUpdates& updates) {
   const keyspace::View& view = backend_.view();
   const std::optional<keyspace::KeyValue> now = view.get(key);
-  const PoolItemName name = parse_owner_key(key);
+  const PoolItemName name = parse_ownership_key(key);
   const std::string pool(name.pool);
-  const auto known = owned_.find(key);
-  if (known != owned_.end() && (!now || now->create.value() != known->second.token)) {
+  const auto known = ownerships_.find(key);
+  if (known != ownerships_.end() && (!now || now->create.value() != known->second.token)) {
     REACHED(session_item_lost);
     const SessionId session = known->second.session;
     set_item(*updates[{session, pool}].last().add_lost(), name.item, known->second.token);
@@ -185,14 +186,14 @@ void SessionItems::check_ownership(const std::string& key, PendingUpdates& updat
   if (!now) return;
   const SessionId session = session_of(now->lease);
   if (!registry_.is_attached(session)) return;
-  const auto owner = sessions_.find(session);
-  if (owner == sessions_.end()) {
+  const auto owner = keys_by_session_.find(session);
+  if (owner == keys_by_session_.end()) {
     // The session has had no full list from this server, because its Serve was cancelled or ran on another server.
     REACHED(session_item_unexpected);
     list(session);
     return;
   }
-  const auto [owned, is_new] = owned_.try_emplace(key);
+  const auto [owned, is_new] = ownerships_.try_emplace(key);
   const int64_t token = now->create.value();
   const bool is_recalled = !owner_value_of(now->value).next.empty();
   if (is_new) {
@@ -205,7 +206,7 @@ void SessionItems::check_ownership(const std::string& key, PendingUpdates& updat
 }
 
 void SessionItems::on_too_many_events() {
-  to_check_ = registry_.all_sessions();
+  sessions_to_check_ = registry_.all_sessions();
 }
 
 }  // namespace conclave::layers

@@ -33,12 +33,12 @@ class SessionItems {
   void on_event(const keyspace::Version& event);
   void finish_entry();
   void on_too_many_events();
-  [[nodiscard]] bool has_work() const { return !to_list_.empty() || !to_check_.empty(); }
+  [[nodiscard]] bool has_work() const { return !pending_full_lists_.empty() || !sessions_to_check_.empty(); }
   // Sends the next scheduled list, or checks a batch of sessions for items.
   void work();
 
  private:
-  struct Owned {
+  struct Ownership {
     SessionId session;
     int64_t token = 0;
     bool is_recalled = false;
@@ -55,12 +55,12 @@ class SessionItems {
 
   SessionsBackend& backend_;
   StreamRegistry& registry_;
-  std::unordered_map<SessionId, std::set<std::string>> sessions_;        // the ownership keys of each session
-  std::unordered_map<std::string, Owned, Hash, std::equal_to<>> owned_;  // by ownership key
+  std::unordered_map<SessionId, std::set<std::string>> keys_by_session_;          // the ownership keys of each session
+  std::unordered_map<std::string, Ownership, Hash, std::equal_to<>> ownerships_;  // by ownership key
   std::vector<std::string> changed_keys_;
-  std::vector<SessionId> to_check_;
+  std::vector<SessionId> sessions_to_check_;
   // sessions that await a full list, with the pools they just joined
-  std::map<SessionId, std::set<std::string>> to_list_;
+  std::map<SessionId, std::set<std::string>> pending_full_lists_;
 };
 
 }  // namespace conclave::layers

@@ -58,11 +58,11 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
 }
 
 // The caller is checked again after a read round if it was refused, and after the entry if the rules changed before it.
-void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_fresh) {
+void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_state_current) {
   v1::SessionRequest request;
   request.mutable_open();
-  const std::optional<Refusal> denial = backend_.check_access(id, request, is_fresh);
-  if (denial && is_fresh) {
+  const std::optional<Refusal> denial = backend_.check_access(id, request, is_state_current);
+  if (denial && is_state_current) {
     registry_.refuse(id, session, 0, *denial);
     return;
   }
@@ -168,7 +168,7 @@ void SessionLifecycle::attach_after_read(Attachment attachment) {
           begin_attachment(now, attachment);
         } else {
           REACHED(session_attached_after_large_entry);
-          deferred_.push_back(std::move(attachment));
+          deferred_attachments_.push_back(std::move(attachment));
         }
       }));
 }
@@ -321,7 +321,7 @@ void SessionLifecycle::redirect_due_sessions(Instant now) {
       registry_.send(id, std::move(out));
       detach(id, session);
     }
-    redirected_sessions_ += sessions.size();
+    redirected_session_count_ += sessions.size();
     next_redirect_at_ = now + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(sessions.size()) /
                                   static_cast<int64_t>(redirects_per_second_);
   }
@@ -333,9 +333,9 @@ void SessionLifecycle::close_stream(StreamId stream) {
 }
 
 void SessionLifecycle::run_deferred(Instant now) {
-  for (size_t count = deferred_.size(); count > 0; --count) {
-    const Attachment attachment = std::move(deferred_.front());
-    deferred_.pop_front();
+  for (size_t count = deferred_attachments_.size(); count > 0; --count) {
+    const Attachment attachment = std::move(deferred_attachments_.front());
+    deferred_attachments_.pop_front();
     begin_attachment(now, attachment);
   }
 }

@@ -38,14 +38,14 @@ class SessionLifecycle {
   void end_session(SessionId session, v1::SessionEnded::Reason reason);
 
   // Attachments are deferred while a large entry is being applied.
-  [[nodiscard]] bool has_deferred() const { return !deferred_.empty(); }
+  [[nodiscard]] bool has_deferred() const { return !deferred_attachments_.empty(); }
   void run_deferred(Instant now);
 
   // A server that lags behind the leader redirects its sessions to other servers, at a limited rate.
   void set_lagging(Instant now, bool lagging);
   void redirect_due_sessions(Instant now);
   [[nodiscard]] Instant next_deadline() const { return streams_to_redirect_.empty() ? kNever : next_redirect_at_; }
-  [[nodiscard]] uint64_t redirected_sessions() const { return redirected_sessions_; }
+  [[nodiscard]] uint64_t redirected_sessions() const { return redirected_session_count_; }
 
  private:
   // A pending request to attach a session to a stream.
@@ -58,7 +58,7 @@ class SessionLifecycle {
     bool lists_claims = true;   // the response lists everything that the session owns; false for a unary call
   };
 
-  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_fresh);
+  void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_state_current);
   void on_opened(StreamId stream, SessionId session, const RequestResult& answer);
   void attach_after_read(Attachment attachment);
   void begin_attachment(Instant now, const Attachment& attachment);
@@ -77,11 +77,11 @@ class SessionLifecycle {
   SessionItems& items_;
   ElectionObservers& observers_;
 
-  std::deque<Attachment> deferred_;
+  std::deque<Attachment> deferred_attachments_;
   bool is_lagging_ = false;
   std::deque<StreamId> streams_to_redirect_;  // may contain streams that have closed since
   Instant next_redirect_at_{};
-  uint64_t redirected_sessions_ = 0;
+  uint64_t redirected_session_count_ = 0;
 };
 
 }  // namespace conclave::layers

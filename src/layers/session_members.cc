@@ -22,37 +22,38 @@ std::string member_key(ByteView group, ByteView member) {
 
 void erase_member(CommandBuilder& command, const keyspace::View& view, SessionId session, const std::string& key) {
   if (!is_member(view, session, key)) return;
-  command.if_on_lease(key, lease_of(session)).erase(key);
+  command.if_attached_to_lease(key, lease_of(session)).erase(key);
   // If the member is a pool's worker, its worker record must be deleted too.
   const ByteView group = name_of(key);
-  if (!group.ends_with(kWorkersSuffix)) return;
-  const std::string record =
-      worker_record_key(group.substr(0, group.size() - kWorkersSuffix.size()), ByteView(key).substr(group.size() + 1));
-  if (view.record(record) != nullptr) command.erase_record(record);
+  if (!group.ends_with(kWorkerGroupSuffix)) return;
+  const std::string record = worker_record_key(group.substr(0, group.size() - kWorkerGroupSuffix.size()),
+                                               ByteView(key).substr(group.size() + 1));
+  if (view.system_record(record) != nullptr) command.erase_record(record);
 }
 
 size_t SessionMembers::count_of(SessionId session) const {
-  const auto found = keys_.find(session);
-  return found == keys_.end() ? 0 : found->second.size();
+  const auto found = keys_by_session_.find(session);
+  return found == keys_by_session_.end() ? 0 : found->second.size();
 }
 
 void SessionMembers::track(SessionId session, const std::string& key) {
   if (!registry_.is_attached(session)) return;
-  keys_[session].insert(key);
-  by_key_[key].insert(session);
+  keys_by_session_[session].insert(key);
+  sessions_by_key_[key].insert(session);
 }
 
 void SessionMembers::forget(SessionId session, const std::string& key) {
-  const auto found = keys_.find(session);
-  if (found == keys_.end() || found->second.erase(key) == 0) return;
-  if (found->second.empty()) keys_.erase(found);
-  const auto followers = by_key_.find(key);
+  const auto found = keys_by_session_.find(session);
+  if (found == keys_by_session_.end() || found->second.erase(key) == 0) return;
+  if (found->second.empty()) keys_by_session_.erase(found);
+  const auto followers = sessions_by_key_.find(key);
   followers->second.erase(session);
-  if (followers->second.empty()) by_key_.erase(followers);
+  if (followers->second.empty()) sessions_by_key_.erase(followers);
 }
 
 void SessionMembers::forget(SessionId session) {
-  for (auto found = keys_.find(session); found != keys_.end(); found = keys_.find(session)) {
+  for (auto found = keys_by_session_.find(session); found != keys_by_session_.end();
+       found = keys_by_session_.find(session)) {
     forget(session, std::string(*found->second.begin()));
   }
 }
@@ -61,7 +62,7 @@ void SessionMembers::describe(SessionId session, const v1::AttachSession& reques
   if (!request.members().empty()) out.set_knows_members(true);
   size_t looked_at = 0;
   for (const v1::Membership& membership : request.members()) {
-    if (++looked_at > kMembershipsMax) return;
+    if (++looked_at > kMembershipsPerSessionMax) return;
     const std::string key = member_key(membership.group(), membership.member());
     if (!is_member(backend_.view(), session, key)) continue;
     *out.add_members() = membership;
@@ -70,9 +71,9 @@ void SessionMembers::describe(SessionId session, const v1::AttachSession& reques
 }
 
 void SessionMembers::on_event(const keyspace::Version& event) {
-  if (by_key_.empty()) return;
-  const auto found = by_key_.find(event.key->bytes());
-  if (found != by_key_.end()) changed_keys_.push_back(found->first);
+  if (sessions_by_key_.empty()) return;
+  const auto found = sessions_by_key_.find(event.key->bytes());
+  if (found != sessions_by_key_.end()) changed_keys_.push_back(found->first);
 }
 
 void SessionMembers::finish_entry() {
@@ -80,23 +81,23 @@ void SessionMembers::finish_entry() {
 }
 
 void SessionMembers::on_too_many_events() {
-  to_check_.clear();
-  to_check_.reserve(by_key_.size());
-  for (const auto& [key, sessions] : by_key_) to_check_.push_back(key);
-  std::ranges::sort(to_check_, std::greater<>());
+  keys_to_check_.clear();
+  keys_to_check_.reserve(sessions_by_key_.size());
+  for (const auto& [key, sessions] : sessions_by_key_) keys_to_check_.push_back(key);
+  std::ranges::sort(keys_to_check_, std::greater<>());
 }
 
 void SessionMembers::work(size_t keys_max) {
-  for (; !to_check_.empty() && keys_max > 0; --keys_max) {
-    const std::string key = std::move(to_check_.back());
-    to_check_.pop_back();
+  for (; !keys_to_check_.empty() && keys_max > 0; --keys_max) {
+    const std::string key = std::move(keys_to_check_.back());
+    keys_to_check_.pop_back();
     check_membership(key);
   }
 }
 
 void SessionMembers::check_membership(const std::string& key) {
-  const auto found = by_key_.find(key);
-  if (found == by_key_.end()) return;
+  const auto found = sessions_by_key_.find(key);
+  if (found == sessions_by_key_.end()) return;
   const std::optional<keyspace::KeyValue> now = backend_.view().get(key);
   const LeaseId has_it = now ? now->lease : LeaseId();
   const std::set<SessionId> sessions = found->second;

@@ -17,7 +17,7 @@
 
 namespace conclave::layers {
 
-inline constexpr size_t kMembershipsMax = 1024;  // per session
+inline constexpr size_t kMembershipsPerSessionMax = 1024;  // per session
 
 [[nodiscard]] std::string member_key(ByteView group, ByteView member);
 // Appends a deletion of the member's key if the session currently owns it.
@@ -40,8 +40,8 @@ class SessionMembers {
   void on_event(const keyspace::Version& event);
   void finish_entry();
   void on_too_many_events();
-  [[nodiscard]] bool needs_events() const { return !by_key_.empty(); }
-  [[nodiscard]] bool has_work() const { return !to_check_.empty(); }
+  [[nodiscard]] bool needs_events() const { return !sessions_by_key_.empty(); }
+  [[nodiscard]] bool has_work() const { return !keys_to_check_.empty(); }
   void work(size_t keys_max);
 
  private:
@@ -53,11 +53,11 @@ class SessionMembers {
 
   SessionsBackend& backend_;
   StreamRegistry& registry_;
-  std::unordered_map<SessionId, std::set<std::string>> keys_;
+  std::unordered_map<SessionId, std::set<std::string>> keys_by_session_;
   // sort before iterating, to stay deterministic
-  std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> by_key_;
-  std::vector<std::string> changed_keys_;  // the tracked keys that the current entry changed
-  std::vector<std::string> to_check_;      // processed from the back
+  std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> sessions_by_key_;
+  std::vector<std::string> changed_keys_;   // the tracked keys that the current entry changed
+  std::vector<std::string> keys_to_check_;  // processed from the back
 };
 
 }  // namespace conclave::layers

@@ -21,67 +21,68 @@ void SessionRenewer::renew(StreamId id, const v1::KeepSessions& request) {
     registry_.refuse(id, SessionId(), 0, {kResourceExhausted, "OVERLOADED", "too many keep-alives in flight"});
     return;
   }
-  const uint64_t number = ++last_message_;
-  Message& message = messages_[number];
+  const uint64_t message_id = ++last_message_id_;
+  Message& message = messages_[message_id];
   message.stream = id;
   message.answer.set_id(request.id());
   ++stream.keep_alives_in_flight;
   if (request.sessions().empty()) {
-    message.unsent.assign(stream.sessions.begin(), stream.sessions.end());
+    message.unsent_sessions.assign(stream.sessions.begin(), stream.sessions.end());
   } else {
     for (const int64_t asked : request.sessions()) {
       const SessionId session(static_cast<uint64_t>(asked));
       if (stream.sessions.contains(session)) {
-        message.unsent.push_back(session);
+        message.unsent_sessions.push_back(session);
       } else {
         message.answer.add_failed(asked);
       }
     }
   }
-  std::erase_if(message.unsent, [&](SessionId session) {
+  std::erase_if(message.unsent_sessions, [&](SessionId session) {
     if (backend_.may_renew(id, session)) return false;
     message.answer.add_failed(lease_of(session).value());
     return true;
   });
-  message.waiting = message.unsent.size();
-  if (message.waiting == 0) {
-    finish(number);
+  message.unanswered_count = message.unsent_sessions.size();
+  if (message.unanswered_count == 0) {
+    finish(message_id);
     return;
   }
-  unsent_messages_.push_back(number);
+  unsent_messages_.push_back(message_id);
   work();
 }
 
 void SessionRenewer::work() {
   while (has_work()) {
-    const uint64_t number = unsent_messages_.front();
-    std::vector<SessionId>& unsent = messages_.at(number).unsent;
-    const auto count = static_cast<ptrdiff_t>(std::min(unsent.size(), in_flight_max_ - in_flight_));
-    Batch batch{.message = number, .sessions = {unsent.end() - count, unsent.end()}};
-    unsent.erase(unsent.end() - count, unsent.end());
+    const uint64_t message_id = unsent_messages_.front();
+    std::vector<SessionId>& unsent_sessions = messages_.at(message_id).unsent_sessions;
+    const auto count =
+        static_cast<ptrdiff_t>(std::min(unsent_sessions.size(), sessions_in_flight_max_ - sessions_in_flight_));
+    Batch batch{.message = message_id, .sessions = {unsent_sessions.end() - count, unsent_sessions.end()}};
+    unsent_sessions.erase(unsent_sessions.end() - count, unsent_sessions.end());
     // Dequeue before sending, because a synchronous result can destroy the message.
-    if (unsent.empty()) unsent_messages_.pop_front();
+    if (unsent_sessions.empty()) unsent_messages_.pop_front();
     std::vector<LeaseId> leases;
     leases.reserve(batch.sessions.size());
     for (const SessionId session : batch.sessions) leases.push_back(lease_of(session));
-    in_flight_ += batch.sessions.size();
-    pending_.emplace(++last_request_id_, std::move(batch));
+    sessions_in_flight_ += batch.sessions.size();
+    pending_batches_.emplace(++last_request_id_, std::move(batch));
     backend_.keep_alive(last_request_id_, std::move(leases));
   }
 }
 
-template <class Note>
-void SessionRenewer::complete_batch(BackendRequestId request_id, Note note) {
-  const auto asked = pending_.extract(request_id);
+template <class RecordResult>
+void SessionRenewer::complete_batch(BackendRequestId request_id, RecordResult record_result) {
+  const auto asked = pending_batches_.extract(request_id);
   if (asked.empty()) return;
   const Batch& batch = asked.mapped();
   Message& message = messages_.at(batch.message);
-  in_flight_ -= batch.sessions.size();
-  message.waiting -= batch.sessions.size();
+  sessions_in_flight_ -= batch.sessions.size();
+  message.unanswered_count -= batch.sessions.size();
   for (size_t i = 0; i < batch.sessions.size(); ++i) {
-    note(message.answer, static_cast<int64_t>(batch.sessions[i].value()), i);
+    record_result(message.answer, static_cast<int64_t>(batch.sessions[i].value()), i);
   }
-  if (message.waiting == 0) finish(batch.message);
+  if (message.unanswered_count == 0) finish(batch.message);
 }
 
 void SessionRenewer::on_renewed(BackendRequestId request_id, std::span<const int64_t> ttl_ms) {
@@ -94,8 +95,8 @@ void SessionRenewer::on_renewal_failed(BackendRequestId request_id) {
   complete_batch(request_id, [](v1::SessionsKept& answer, int64_t session, size_t) { answer.add_failed(session); });
 }
 
-void SessionRenewer::finish(uint64_t number) {
-  const auto found = messages_.extract(number);
+void SessionRenewer::finish(uint64_t message_id) {
+  const auto found = messages_.extract(message_id);
   v1::SessionResponse out = registry_.response(SessionId(), 0);
   *out.mutable_kept() = std::move(found.mapped().answer);
   StreamRegistry::Stream* const stream = registry_.find(found.mapped().stream);

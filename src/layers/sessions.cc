@@ -45,7 +45,7 @@ constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 // Limits the candidate records read per turn of the event loop while the election index is rebuilt.
 constexpr size_t kRecordsPerTurn = 1024;
 
-MayWork make_permission_check(SessionsBackend& backend) {
+WorkerPermissionCheck make_permission_check(SessionsBackend& backend) {
   return [&backend](LeaseId lease, ByteView name) { return backend.may_work(session_of(lease), name); };
 }
 ProposalOutcome outcome_of(const RequestResult& answer) {
@@ -62,7 +62,7 @@ class Sessions::Impl {
 
   void request(Instant now, StreamId stream, const v1::SessionRequest& request);
   void on_applied(Instant now, const keyspace::Applied& applied);
-  void on_state_replaced();
+  void before_state_replaced();
   void set_leading(Term term);
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
@@ -129,8 +129,8 @@ Sessions::Impl::Impl(const SessionsOptions& options, SessionsBackend& backend)
   operations_.add(RequestKind::kRelease, std::make_unique<ReleaseOperation>(backend, claims_));
   operations_.add(RequestKind::kCampaign, std::make_unique<CampaignOperation>(backend, claims_));
   operations_.add(RequestKind::kProclaim, std::make_unique<ProclaimOperation>(backend));
-  operations_.add(RequestKind::kResign, std::make_unique<EndTermOperation>(backend, claims_, elections_));
-  operations_.add(RequestKind::kTransfer, std::make_unique<EndTermOperation>(backend, claims_, elections_));
+  operations_.add(RequestKind::kResign, std::make_unique<ResignOrTransferOperation>(backend, claims_, elections_));
+  operations_.add(RequestKind::kTransfer, std::make_unique<ResignOrTransferOperation>(backend, claims_, elections_));
   operations_.add(RequestKind::kJoin, std::make_unique<JoinOperation>(backend, members_));
   operations_.add(RequestKind::kUpdate, std::make_unique<UpdateMemberOperation>(backend, members_));
   operations_.add(RequestKind::kLeave, std::make_unique<LeaveOperation>(backend, members_));
@@ -246,10 +246,10 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
       if (!decode_candidate_key(change.key, name, candidate)) continue;
       observers_.on_candidates_changed(name);
       claims_.on_candidate_record(candidate, name);
-    } else if (change.key.starts_with(kRequestRecordPrefix) && !change.deleted) {
-      claims_.on_request_record(change.key);
-    } else if (change.key.starts_with(keyspace::kSessionUserRecords)) {
-      const keyspace::Record* const user = backend_.view().record(change.key);
+    } else if (change.key.starts_with(kReleaseRequestRecordPrefix) && !change.deleted) {
+      claims_.on_release_request_record(change.key);
+    } else if (change.key.starts_with(keyspace::kSessionUserRecordPrefix)) {
+      const keyspace::Record* const user = backend_.view().system_record(change.key);
       if (user != nullptr) worker_review_.review_session(now, backend_.view(), user->lease);
     } else if (change.key.starts_with(kWorkerRecordPrefix)) {
       pools_.on_record(now, backend_.view(), change.key);
@@ -289,11 +289,11 @@ void Sessions::Impl::update_pools_and_queues(const keyspace::Applied& applied, b
 }
 
 // The events between the old state and the snapshot were never seen here, so all sessions must attach again.
-void Sessions::Impl::on_state_replaced() {
+void Sessions::Impl::before_state_replaced() {
   REACHED(sessions_state_replaced);
   for (const SessionId session : registry_.all_sessions()) lifecycle_.end_session(session, v1::SessionEnded::MOVED);
-  claims_.on_state_replaced();
-  observers_.on_state_replaced();
+  claims_.before_state_replaced();
+  observers_.before_state_replaced();
   elections_.begin_rebuild();
   pools_.begin_rebuild();
   queues_.begin_rebuild();
@@ -436,7 +436,7 @@ void Sessions::on_read(Instant now, BackendRequestId request_id) {
 void Sessions::on_read_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason) {
   impl_->pending().answer(now, request_id, {.kind = RequestResult::Kind::kRefused, .reason = reason});
 }
-void Sessions::on_kept_alive(BackendRequestId request_id, std::span<const int64_t> ttl_ms) {
+void Sessions::on_keep_alive_done(BackendRequestId request_id, std::span<const int64_t> ttl_ms) {
   impl_->renewer().on_renewed(request_id, ttl_ms);
 }
 void Sessions::on_keep_alive_refused(BackendRequestId request_id) {
@@ -448,8 +448,8 @@ void Sessions::on_applied(Instant now, const keyspace::Applied& applied) {
 void Sessions::on_access_changed() {
   impl_->review().begin();
 }
-void Sessions::on_state_replaced(Instant) {
-  impl_->on_state_replaced();
+void Sessions::before_state_replaced(Instant) {
+  impl_->before_state_replaced();
 }
 void Sessions::set_leading(Term term) {
   impl_->set_leading(term);

@@ -23,7 +23,7 @@ namespace conclave::layers {
 
 struct SessionsOptions {
   size_t sessions_per_stream_max = 16'384;
-  // Limits a session's operations in flight. A correct client never exceeds kSessionWindow.
+  // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
   size_t operations_per_session_max = 64;
   size_t claims_per_session_max = 1024;
   // Renewals beyond this limit wait here, so that the replica does not refuse them.
@@ -66,8 +66,8 @@ class Sessions {
   void on_write_unknown(Instant now, BackendRequestId request_id);
   void on_read(Instant now, BackendRequestId request_id);
   void on_read_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason);
-  void on_kept_alive(BackendRequestId request_id,
-                     std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
+  void on_keep_alive_done(BackendRequestId request_id,
+                          std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
   void on_keep_alive_refused(BackendRequestId request_id);
 
   // ---- State changes ----
@@ -76,7 +76,7 @@ class Sessions {
   // The answers of SessionsBackend::may_work may have changed. Called before that entry's on_applied.
   void on_access_changed();
   // Call this when a snapshot has replaced the keyspace. All clients are asked to attach their sessions again.
-  void on_state_replaced(Instant now);
+  void before_state_replaced(Instant now);
   // Pass the current term once this server is the leader and has applied the term's first entry. Otherwise pass zero.
   void set_leading(Term term);
   // When this server starts to lag behind the leader, tick() sends MOVED to the sessions attached at that moment, one

@@ -40,8 +40,9 @@ class SessionsBackend {
 
   // ---- Access control. The defaults allow everything. ----
   // Returns a refusal if the stream's caller may not make this request. A refusal is audited and sent to the client
-  // only if `is_fresh` is set, which means that the state is no older than the request.
-  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&, bool /*is_fresh*/) {
+  // only if `is_state_current` is set, which means that the state is no older than the request.
+  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&,
+                                                            bool /*is_state_current*/) {
     return std::nullopt;
   }
   // Like write(), but the entry has no effect, with kAuthOldRevision, if a right was taken away in the meantime.

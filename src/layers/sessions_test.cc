@@ -274,7 +274,7 @@ TEST_F(SessionsTest, ARepeatedAcquireIsAnsweredFromTheState) {
   open(1);
   send_request(acquire_of(1, 1, "orders"));
   EXPECT_EQ(run_until_idle(), "1#1 claimed orders@2+");
-  const StreamId other = attached_elsewhere(1);
+  const StreamId other = attach_on_new_stream(1);
   EXPECT_EQ(responses_of(other), "1 attached orders@2+");
   const v1::SessionRequest again = as_retry(acquire_of(1, 1, "orders"));
   send_on(other, again);
@@ -327,7 +327,7 @@ TEST_F(SessionsTest, ACancelOfWhatIsWithdrawnIsAnswered) {
   uint64_t sequence = 1;
   for (const char how : {'n', 'g', 'u'}) {
     SCOPED_TRACE(how);
-    const StreamId call = call_of(2);
+    const StreamId call = open_unary_stream(2);
     const uint64_t target = ++sequence;
     send_on(call,
             acquire_of(2, target, how == 'g' ? "orders" : "other"));  // the session is already queued for "orders"
@@ -346,7 +346,7 @@ TEST_F(SessionsTest, ACancelIsAnsweredWhateverIsDecided) {
   send_request(acquire_of(1, 1, "orders"));
   EXPECT_EQ(run_until_idle(), "1#1 claimed orders@2+");
   // The claim has been deleted by the time the Acquire is retried.
-  const StreamId other = attached_elsewhere(1);
+  const StreamId other = attach_on_new_stream(1);
   (void)responses_of(other);
   backend_.erase("orders/1");
   send_on(other, as_retry(acquire_of(1, 1, "orders")));
@@ -374,7 +374,7 @@ TEST_F(SessionsTest, ACancelIsAnsweredWhateverIsDecided) {
 TEST_F(SessionsTest, WhatAnotherOperationWaitsForIsToldOf) {
   set_up_holder_and_waiter();
   (void)responses();
-  const StreamId call = call_of(2);
+  const StreamId call = open_unary_stream(2);
   send_on(call, acquire_of(2, 2, "orders"));
   backend_.sessions().withdraw(backend_.now, call, SessionId(2), 2);
   backend_.lose_write();
@@ -587,17 +587,17 @@ TEST_F(SessionsTest, AnOwnerIsAskedAndForced) {
   open(1);
   send_request(acquire_of(1, 1, "orders"));
   EXPECT_EQ(run_until_idle(), "1#1 claimed orders@2+");
-  const std::string record = request_record_key("orders/1");
+  const std::string record = release_request_record_key("orders/1");
   CommandBuilder request;
   request.if_create_revision("orders/1", Revision(2))
-      .put_record(record, encode(RequestRecord{.token = 2, .note = "soon"}), LeaseId(1));
+      .put_record(record, encode(ReleaseRequestRecord{.token = 2, .note = "soon"}), LeaseId(1));
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, request.build());
   EXPECT_EQ(responses(), "1 asked for orders@2 soon");
   send_request(attach_of(1, 2));
   EXPECT_EQ(run_until_idle(), "1 attached orders@2+; 1 asked for orders@2 soon");
   CommandBuilder force;
   force.if_create_revision("orders/1", Revision(2))
-      .put_record(record, encode(RequestRecord{.token = 2, .forced = true, .note = "now"}), LeaseId(1))
+      .put_record(record, encode(ReleaseRequestRecord{.token = 2, .forced = true, .note = "now"}), LeaseId(1))
       .erase("orders/1");
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, force.build());
   EXPECT_EQ(responses(), "1 lost orders@2 FORCED now");
@@ -611,7 +611,7 @@ TEST_F(SessionsTest, AnOwnerIsAskedAndForced) {
   // Releasing the claim also deletes its release request.
   send_request(release_of(1, 10, "orders", 4));
   EXPECT_EQ(run_until_idle(), "1#10 released");
-  EXPECT_EQ(backend_.view().record(record), nullptr);
+  EXPECT_EQ(backend_.view().system_record(record), nullptr);
 }
 
 }  // namespace

@@ -13,7 +13,7 @@
 namespace conclave::layers {
 namespace {
 
-uint32_t lease_id_in_key(ByteView value) {
+uint32_t parse_holder_limit(ByteView value) {
   if (value.size() < 2 || value.front() != '\0' || value[1] == '0') return 1;
   uint32_t number = 0;
   const char* const end = value.data() + value.size();
@@ -29,10 +29,10 @@ std::string encode_holder_limit(uint32_t at_once) {
 }
 
 uint32_t holder_limit_of(const keyspace::View& view, const keyspace::KeyValue& claim) {
-  const uint32_t number = lease_id_in_key(claim.value);
+  const uint32_t number = parse_holder_limit(claim.value);
   if (number == 1) return 1;
   ClaimRecord record;
-  const keyspace::Record* const found = view.record(claim_record_key(claim.key));
+  const keyspace::Record* const found = view.system_record(claim_record_key(claim.key));
   const bool elects = found != nullptr && decode(found->value, record) && record.kind == ClaimKind::kElection;
   return elects ? 1 : number;
 }
@@ -41,7 +41,7 @@ std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView 
   const std::string prefix = claim_prefix(name);
   const std::string end = claim_prefix_end(prefix);
   std::vector<keyspace::KeyValue> holders;
-  const std::optional<keyspace::KeyValue> oldest = oldest_child(view, prefix, end);
+  const std::optional<keyspace::KeyValue> oldest = oldest_direct_claim(view, prefix, end);
   if (!oldest || count == 0 || oldest->create > last) return holders;
   holders.push_back(*oldest);
   if (count == 1 || holder_limit_of(view, *oldest) == 1) return holders;
@@ -61,15 +61,15 @@ std::vector<keyspace::KeyValue> holders_of(const keyspace::View& view, ByteView 
 
 // ---- The queue of one lock ----
 
-void SharedLockQueue::decrement_count(CountByLimit& numbers, uint32_t number) {
-  const auto found = numbers.find(number);
-  if (--found->second == 0) numbers.erase(found);
+void SharedLockQueue::decrement_count(CountByLimit& counts, uint32_t number) {
+  const auto found = counts.find(number);
+  if (--found->second == 0) counts.erase(found);
 }
 
 void SharedLockQueue::reset_holders() {
-  next_ = claims_.begin();
-  holders_ = 0;
-  holder_limits_.clear();
+  first_non_holder_ = claims_.begin();
+  holder_count_ = 0;
+  holder_counts_by_limit_.clear();
 }
 
 void SharedLockQueue::put(const Claim& claim, uint32_t at_once) {
@@ -82,13 +82,13 @@ void SharedLockQueue::put(const Claim& claim, uint32_t at_once) {
   const auto [at, is_new] = claims_.emplace(claim, at_once);
   ASSERT(is_new);
   create_revisions_[claim.key] = claim.create;
-  count(claim_limits_, at_once);
+  count(claim_counts_by_limit_, at_once);
   if (std::next(at) != claims_.end()) {
     // A change before the tail can affect the holders. That happens during loading, or if a claim's value is
     // overwritten.
     reset_holders();
-  } else if (next_ == claims_.end()) {
-    next_ = at;
+  } else if (first_non_holder_ == claims_.end()) {
+    first_non_holder_ = at;
   }
 }
 
@@ -97,31 +97,32 @@ void SharedLockQueue::erase(const std::string& key) {
   if (known == create_revisions_.end()) return;
   const auto at = claims_.find({known->second, key});
   if (holds(at->first)) {
-    --holders_;
-    decrement_count(holder_limits_, at->second);
-  } else if (at == next_) {
-    ++next_;
+    --holder_count_;
+    decrement_count(holder_counts_by_limit_, at->second);
+  } else if (at == first_non_holder_) {
+    ++first_non_holder_;
   }
-  decrement_count(claim_limits_, at->second);
+  decrement_count(claim_counts_by_limit_, at->second);
   claims_.erase(at);
   create_revisions_.erase(known);
 }
 
 bool SharedLockQueue::compute_holders(size_t count) {
-  for (; next_ != claims_.end(); ++next_) {
-    const uint32_t least =
-        holder_limits_.empty() ? next_->second : std::min(next_->second, holder_limits_.begin()->first);
-    if (holders_ >= least) return true;
+  for (; first_non_holder_ != claims_.end(); ++first_non_holder_) {
+    const uint32_t least = holder_counts_by_limit_.empty()
+                               ? first_non_holder_->second
+                               : std::min(first_non_holder_->second, holder_counts_by_limit_.begin()->first);
+    if (holder_count_ >= least) return true;
     if (count-- == 0) return false;
-    ++holders_;
-    SharedLockQueue::count(holder_limits_, next_->second);
-    new_holders_.push_back(next_->first.key);
+    ++holder_count_;
+    SharedLockQueue::count(holder_counts_by_limit_, first_non_holder_->second);
+    new_holders_.push_back(first_non_holder_->first.key);
   }
   return true;
 }
 
 bool SharedLockQueue::holds(const Claim& claim) const {
-  return claims_.contains(claim) && (next_ == claims_.end() || claim < next_->first);
+  return claims_.contains(claim) && (first_non_holder_ == claims_.end() || claim < first_non_holder_->first);
 }
 
 std::vector<SharedLockQueue::Claim> SharedLockQueue::blockers(const Claim& claim, uint32_t at_once) const {
@@ -133,7 +134,7 @@ std::vector<SharedLockQueue::Claim> SharedLockQueue::blockers(const Claim& claim
       least = at->second;
       strictest = at;
     }
-    if (at == LimitByClaim::const_iterator(next_)) break;
+    if (at == LimitByClaim::const_iterator(first_non_holder_)) break;
   }
   std::vector<Claim> out;
   if (strictest != claims_.end()) out.push_back(strictest->first);
@@ -147,7 +148,7 @@ std::vector<SharedLockQueue::Claim> SharedLockQueue::blockers(const Claim& claim
 void SharedLockQueue::visit(const std::function<bool(const Claim& claim, bool holds)>& visit) const {
   bool is_holder = true;
   for (LimitByClaim::const_iterator at = claims_.begin(); at != claims_.end(); ++at) {
-    if (at == LimitByClaim::const_iterator(next_)) is_holder = false;
+    if (at == LimitByClaim::const_iterator(first_non_holder_)) is_holder = false;
     if (!visit(at->first, is_holder)) return;
   }
 }
@@ -155,26 +156,26 @@ void SharedLockQueue::visit(const std::function<bool(const Claim& claim, bool ho
 // ---- The cache of queues ----
 
 SharedLockQueues::LockState& SharedLockQueues::find_or_create(ByteView name) {
-  const auto found = names_.find(name);
-  if (found != names_.end()) return found->second;
-  LockState& state = names_[std::string(name)];
-  state.from = claim_prefix(name);
-  loading_.emplace(name);
+  const auto found = locks_by_name_.find(name);
+  if (found != locks_by_name_.end()) return found->second;
+  LockState& state = locks_by_name_[std::string(name)];
+  state.next_key_to_load = claim_prefix(name);
+  loading_locks_.emplace(name);
   return state;
 }
 
 void SharedLockQueues::step(const keyspace::View& view, const std::string& name, LockState& state) {
-  if (!state.from.empty()) {
+  if (!state.next_key_to_load.empty()) {
     const std::string prefix = claim_prefix(name);
     const std::optional<std::string> next =
-        view.scan(keyspace::KeyRange::of(state.from, claim_prefix_end(prefix)), claims_per_turn_,
+        view.scan(keyspace::KeyRange::of(state.next_key_to_load, claim_prefix_end(prefix)), claims_per_turn_,
                   [&](const keyspace::KeyValue& key) {
                     if (is_claim(prefix, key)) {
                       state.queue.put({.create = key.create, .key = std::string(key.key)}, holder_limit_of(view, key));
                     }
                     return true;
                   });
-    state.from = next.value_or("");
+    state.next_key_to_load = next.value_or("");
     if (next) {
       REACHED(shared_line_read_in_pieces);
       return;
@@ -204,10 +205,10 @@ bool SharedLockQueues::holds(const keyspace::View& view, ByteView name, const Sh
 }
 
 void SharedLockQueues::on_event(const keyspace::View& view, ByteView key) {
-  if (names_.empty()) return;
+  if (locks_by_name_.empty()) return;
   const ByteView name = name_of(key);
-  const auto found = names_.find(name);
-  if (found == names_.end()) return;
+  const auto found = locks_by_name_.find(name);
+  if (found == locks_by_name_.end()) return;
   LockState& state = found->second;
   const std::optional<keyspace::KeyValue> claim = view.get(key);
   if (claim && is_claim(claim_prefix(name), *claim)) {
@@ -216,13 +217,13 @@ void SharedLockQueues::on_event(const keyspace::View& view, ByteView key) {
     state.queue.erase(std::string(key));
   }
   state.is_loaded = false;
-  loading_.emplace(name);
+  loading_locks_.emplace(name);
 }
 
 std::vector<std::string> SharedLockQueues::take_new_holders(const keyspace::View& view) {
   std::vector<std::string> holders;
-  for (auto at = loading_.begin(); at != loading_.end();) {
-    LockState& state = names_.at(*at);
+  for (auto at = loading_locks_.begin(); at != loading_locks_.end();) {
+    LockState& state = locks_by_name_.at(*at);
     if (!state.is_loaded) step(view, *at, state);
     std::vector<std::string> more = state.queue.take_new_holders();
     holders.insert(holders.end(), std::make_move_iterator(more.begin()), std::make_move_iterator(more.end()));
@@ -230,15 +231,15 @@ std::vector<std::string> SharedLockQueues::take_new_holders(const keyspace::View
       ++at;
       continue;
     }
-    if (state.queue.claims() == 0) names_.erase(*at);
-    at = loading_.erase(at);
+    if (state.queue.claims() == 0) locks_by_name_.erase(*at);
+    at = loading_locks_.erase(at);
   }
   return holders;
 }
 
 void SharedLockQueues::clear() {
-  names_.clear();
-  loading_.clear();
+  locks_by_name_.clear();
+  loading_locks_.clear();
 }
 
 }  // namespace conclave::layers

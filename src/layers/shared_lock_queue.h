@@ -58,9 +58,9 @@ class SharedLockQueue {
   // ---- Valid after compute_holders() has returned true ----
   [[nodiscard]] bool holds(const Claim& claim) const;
   [[nodiscard]] size_t claims() const { return claims_.size(); }
-  [[nodiscard]] size_t holders() const { return holders_; }
+  [[nodiscard]] size_t holders() const { return holder_count_; }
   [[nodiscard]] uint32_t lowest_holder_limit() const {
-    return claim_limits_.empty() ? kUnlimitedHolders : claim_limits_.begin()->first;
+    return claim_counts_by_limit_.empty() ? kUnlimitedHolders : claim_counts_by_limit_.begin()->first;
   }
   // Returns claims that block the waiting `claim`: it cannot be granted while all of them exist.
   [[nodiscard]] std::vector<Claim> blockers(const Claim& claim, uint32_t at_once) const;
@@ -71,16 +71,16 @@ class SharedLockQueue {
  private:
   using LimitByClaim = std::map<Claim, uint32_t>;
   using CountByLimit = std::map<uint32_t, size_t>;
-  static void count(CountByLimit& numbers, uint32_t number) { ++numbers[number]; }
-  static void decrement_count(CountByLimit& numbers, uint32_t number);
+  static void count(CountByLimit& counts, uint32_t number) { ++counts[number]; }
+  static void decrement_count(CountByLimit& counts, uint32_t number);
   void reset_holders();
 
   LimitByClaim claims_;
   std::unordered_map<std::string, Revision> create_revisions_;  // the create revision of each claim's key
-  LimitByClaim::iterator next_ = claims_.end();                 // the first claim that is not known to be a holder
-  size_t holders_ = 0;
-  CountByLimit claim_limits_;   // counts all claims by their holder limit
-  CountByLimit holder_limits_;  // counts the holders by their holder limit
+  LimitByClaim::iterator first_non_holder_ = claims_.end();     // the first claim that is not known to be a holder
+  size_t holder_count_ = 0;
+  CountByLimit claim_counts_by_limit_;   // counts all claims by their holder limit
+  CountByLimit holder_counts_by_limit_;  // counts the holders by their holder limit
   std::vector<std::string> new_holders_;
 };
 
@@ -102,15 +102,15 @@ class SharedLockQueues {
   void on_event(const keyspace::View& view, ByteView key);
   // Continues loading queues, and returns the claims that have become holders since the last call.
   [[nodiscard]] std::vector<std::string> take_new_holders(const keyspace::View& view);
-  [[nodiscard]] bool has_work() const { return !loading_.empty(); }
-  [[nodiscard]] bool empty() const { return names_.empty(); }
+  [[nodiscard]] bool has_work() const { return !loading_locks_.empty(); }
+  [[nodiscard]] bool empty() const { return locks_by_name_.empty(); }
   // Drops all queues. They are reloaded on demand.
   void clear();
 
  private:
   struct LockState {
     SharedLockQueue queue;
-    std::string from;  // the next key to load; empty once all are loaded
+    std::string next_key_to_load;  // the next key to load; empty once all are loaded
     bool is_loaded = false;
   };
   struct Hash {
@@ -121,8 +121,8 @@ class SharedLockQueues {
   void step(const keyspace::View& view, const std::string& name, LockState& state);
 
   const size_t claims_per_turn_;
-  std::unordered_map<std::string, LockState, Hash, std::equal_to<>> names_;
-  std::set<std::string> loading_;
+  std::unordered_map<std::string, LockState, Hash, std::equal_to<>> locks_by_name_;
+  std::set<std::string> loading_locks_;
 };
 
 }  // namespace conclave::layers

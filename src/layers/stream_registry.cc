@@ -19,8 +19,8 @@ void set_error(v1::SessionResponse& response, const Refusal& refusal) {
 // ---- Streams ----
 
 StreamId StreamRegistry::open() {
-  streams_.emplace(++last_stream_, Stream());
-  return last_stream_;
+  streams_.emplace(++last_stream_id_, Stream());
+  return last_stream_id_;
 }
 
 std::set<SessionId> StreamRegistry::close(StreamId stream) {

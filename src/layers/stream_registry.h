@@ -74,7 +74,7 @@ class StreamRegistry {
   const size_t sessions_per_stream_max_;
   SessionsBackend& backend_;
   std::map<StreamId, Stream> streams_;
-  StreamId last_stream_ = 0;
+  StreamId last_stream_id_ = 0;
   std::unordered_map<SessionId, Session> sessions_;  // sort before iterating, to stay deterministic
 };
 

@@ -17,8 +17,8 @@ constexpr Duration kBusyRetryDelay = std::chrono::milliseconds(1);
 }  // namespace
 
 void Withdrawals::start(Instant now, Withdrawal withdrawal) {
-  withdrawals_.emplace(++last_number_, std::move(withdrawal));
-  run_withdrawal(now, last_number_);
+  withdrawals_.emplace(++last_withdrawal_id_, std::move(withdrawal));
+  run_withdrawal(now, last_withdrawal_id_);
 }
 
 bool Withdrawals::has_session(SessionId session) const {
@@ -27,36 +27,36 @@ bool Withdrawals::has_session(SessionId session) const {
 
 void Withdrawals::tick(Instant now) {
   while (!retries_.empty() && retries_.begin()->first <= now) {
-    const uint64_t number = retries_.begin()->second;
+    const uint64_t withdrawal_id = retries_.begin()->second;
     retries_.erase(retries_.begin());
-    run_withdrawal(now, number);
+    run_withdrawal(now, withdrawal_id);
   }
 }
 
 // Proposes one command at a time until no waiting claim is left.
-void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
-  Withdrawal& withdrawal = withdrawals_.at(number);
+void Withdrawals::run_withdrawal(Instant now, uint64_t withdrawal_id) {
+  Withdrawal& withdrawal = withdrawals_.at(withdrawal_id);
   if (!backend_.is_readable()) {
-    retries_.emplace(now + kBusyRetryDelay, number);
+    retries_.emplace(now + kBusyRetryDelay, withdrawal_id);
     return;
   }
   const bool marks = withdrawal.may_be_in_flight;
   const std::optional<CommandBuilder> command = marks ? CommandBuilder() : withdrawal.claims->next();
   if (command) {
     const BackendRequestId request_id =
-        pending_.add([this, number, marks](Instant at, BackendRequestId, const RequestResult& answer) {
+        pending_.add([this, withdrawal_id, marks](Instant at, BackendRequestId, const RequestResult& answer) {
           if (answer.kind != RequestResult::Kind::kApplied) {
-            retries_.emplace(at + kRetryDelay, number);
+            retries_.emplace(at + kRetryDelay, withdrawal_id);
             return;
           }
-          // kRepeated means that the operation had been applied. With any other result there is nothing to delete: the
-          // operation never took effect, or a later incarnation now owns its claims.
+          // kAlreadyApplied means that the operation had been applied. With any other result there is nothing to
+          // delete: the operation never took effect, or a later incarnation now owns its claims.
           if (marks) {
-            Withdrawal& marked = withdrawals_.at(number);
+            Withdrawal& marked = withdrawals_.at(withdrawal_id);
             marked.may_be_in_flight = false;
-            if (answer.reply->error != ErrorId::kRepeated) marked.claims->clear();
+            if (answer.reply->error != ErrorId::kAlreadyApplied) marked.claims->clear();
           }
-          run_withdrawal(at, number);
+          run_withdrawal(at, withdrawal_id);
         });
     keyspace::CommandHeader header{.kind = CommandKind::kInternal};
     if (marks) {
@@ -73,7 +73,7 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t number) {
     set_error(out, {kAborted, "WOULD_BLOCK", "the lock was not granted in time, and the claim was withdrawn"});
     registry_.push(withdrawal.session, out);
   }
-  withdrawals_.erase(number);
+  withdrawals_.erase(withdrawal_id);
 }
 
 }  // namespace conclave::layers

@@ -46,13 +46,13 @@ class Withdrawals {
   [[nodiscard]] Instant next_deadline() const { return retries_.empty() ? kNever : retries_.begin()->first; }
 
  private:
-  void run_withdrawal(Instant now, uint64_t number);
+  void run_withdrawal(Instant now, uint64_t withdrawal_id);
 
   SessionsBackend& backend_;
   PendingRequests& pending_;
   StreamRegistry& registry_;
   std::map<uint64_t, Withdrawal> withdrawals_;
-  uint64_t last_number_ = 0;
+  uint64_t last_withdrawal_id_ = 0;
   std::set<std::pair<Instant, uint64_t>> retries_;
 };
 

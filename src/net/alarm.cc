@@ -14,8 +14,8 @@
 namespace conclave::net {
 
 // A pending wait keeps this object alive after the Alarm is destroyed.
-struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
-  Descriptor(Loop& of, std::function<void()> call)
+struct Alarm::TimerFd : std::enable_shared_from_this<TimerFd> {
+  TimerFd(Loop& of, std::function<void()> call)
       : loop(of),
         on_expiry(std::move(call)),
         timer(of.context(), timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK)) {
@@ -41,24 +41,24 @@ struct Alarm::Descriptor : std::enable_shared_from_this<Descriptor> {
 };
 
 Alarm::Alarm(Loop& loop, std::function<void()> on_expiry)
-    : descriptor_(std::make_shared<Descriptor>(loop, std::move(on_expiry))) {
-  descriptor_->wait();
+    : timer_fd_(std::make_shared<TimerFd>(loop, std::move(on_expiry))) {
+  timer_fd_->wait();
 }
 
 Alarm::~Alarm() {
   asio::error_code ignored;
-  descriptor_->timer.close(ignored);
+  timer_fd_->timer.close(ignored);
 }
 
 void Alarm::set(Instant at) {
-  if (at == at_) return;
-  at_ = at;
+  if (at == expires_at_) return;
+  expires_at_ = at;
   itimerspec when = {};
   if (at != kNever) {
     const int64_t nanoseconds = std::max<int64_t>(to_nanoseconds(at), 1);  // Zero would disarm the timer.
     when.it_value = {.tv_sec = nanoseconds / 1'000'000'000, .tv_nsec = nanoseconds % 1'000'000'000};
   }
-  const int failed = timerfd_settime(descriptor_->timer.native_handle(), TFD_TIMER_ABSTIME, &when, nullptr);
+  const int failed = timerfd_settime(timer_fd_->timer.native_handle(), TFD_TIMER_ABSTIME, &when, nullptr);
   ASSERT(failed == 0);
 }
 

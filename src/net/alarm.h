@@ -23,9 +23,9 @@ class Alarm {
   void set(Instant at);
 
  private:
-  struct Descriptor;
-  std::shared_ptr<Descriptor> descriptor_;
-  Instant at_ = kNever;
+  struct TimerFd;
+  std::shared_ptr<TimerFd> timer_fd_;
+  Instant expires_at_ = kNever;
 };
 
 }  // namespace conclave::net

@@ -23,14 +23,14 @@ class BufferQuota {
   }
   // Returns whether so many response bytes are unread that new requests must be refused.
   [[nodiscard]] bool is_full() const {
-    return queued_bytes_ > kQueuedBytesMax || server_total_.responses > kResponseBytesHeldMax;
+    return queued_bytes_ > kQueuedBytesMax || server_total_.responses > kServerResponseBytesMax;
   }
   // Records the new size of an incomplete request. Returns false if it grew and a limit is now exceeded.
   [[nodiscard]] bool resize_request(size_t before, size_t after) {
     partial_request_bytes_ += after - before;
     server_total_.requests += after - before;
     return after <= before ||
-           (partial_request_bytes_ <= kPartialBytesMax && server_total_.requests <= kRequestBytesHeldMax);
+           (partial_request_bytes_ <= kPartialRequestBytesMax && server_total_.requests <= kServerRequestBytesMax);
   }
 
  private:
@@ -38,7 +38,7 @@ class BufferQuota {
   // socket itself is slow, the server stops reading much earlier.
   static constexpr size_t kQueuedBytesMax = size_t{64} << 20;
   // Flow control does not limit incomplete requests, because a message must be complete before it is handled.
-  static constexpr size_t kPartialBytesMax = size_t{64} << 20;
+  static constexpr size_t kPartialRequestBytesMax = size_t{64} << 20;
 
   BufferedBytes& server_total_;
   size_t queued_bytes_ = 0;

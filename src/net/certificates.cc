@@ -73,7 +73,7 @@ bool add_extension(X509* certificate, X509* issuer, int kind, const char* value)
 }
 
 // Creates a certificate with the fields that all kinds share: serial number, validity, subject and key.
-Result<Certificate> begin(const std::string& name, Validity validity, EVP_PKEY* key) {
+Result<Certificate> new_certificate(const std::string& name, Validity validity, EVP_PKEY* key) {
   if (!is_printable_ascii(name, kNameBytesMax)) {
     return fail(ErrorCode::kInvalidArgument, "'{}' cannot be a certificate's name: 1 to {} printable ASCII characters",
                 name, kNameBytesMax);
@@ -105,7 +105,7 @@ void add_name(GENERAL_NAMES* names, int kind, std::string_view text) {
   sk_GENERAL_NAME_push(names, name);
 }
 
-const char* usages(CertificateUse use) {
+const char* extended_key_usage_of(CertificateUse use) {
   switch (use) {
     case CertificateUse::kServer:
       return "serverAuth";
@@ -134,7 +134,7 @@ Status add_alternative_names(X509* certificate, const CertificateRequest& reques
   }
   ERR_clear_error();  // Hosts that are not IP addresses leave parse errors behind.
   if (request.use == CertificateUse::kPeer) {
-    add_name(names.get(), GEN_URI, fmt::format("{}{}", kMemberUri, request.name));
+    add_name(names.get(), GEN_URI, fmt::format("{}{}", kMemberUriPrefix, request.name));
   }
   if (sk_GENERAL_NAME_num(names.get()) == 0) return {};
   if (X509_add1_ext_i2d(certificate, NID_subject_alt_name, names.get(), 0, X509V3_ADD_DEFAULT) != 1) {
@@ -145,11 +145,11 @@ Status add_alternative_names(X509* certificate, const CertificateRequest& reques
 
 }  // namespace
 
-Result<CertificateAndKey> make_authority(const std::string& name, Validity validity) {
+Result<CertificateAndKey> make_certificate_authority(const std::string& name, Validity validity) {
   ERR_clear_error();
   const Key key(EVP_EC_gen("P-256"));
   if (!key) return std::unexpected(openssl_error("key"));
-  ASSIGN_OR_RETURN(const Certificate certificate, begin(name, validity, key.get()));
+  ASSIGN_OR_RETURN(const Certificate certificate, new_certificate(name, validity, key.get()));
   X509* const own = certificate.get();
   // pathlen:0 forbids intermediate CAs.
   if (X509_set_issuer_name(own, X509_get_subject_name(own)) != 1 ||
@@ -180,13 +180,13 @@ Result<CertificateAndKey> issue_certificate(const CertificateAndKey& authority, 
   }
   const Key key(EVP_EC_gen("P-256"));
   if (!key) return std::unexpected(openssl_error("key"));
-  ASSIGN_OR_RETURN(const Certificate certificate, begin(request.name, request.validity, key.get()));
+  ASSIGN_OR_RETURN(const Certificate certificate, new_certificate(request.name, request.validity, key.get()));
   X509* const own = certificate.get();
   RETURN_IF_ERROR(add_alternative_names(own, request));
   if (X509_set_issuer_name(own, X509_get_subject_name(issuer.get())) != 1 ||
       !add_extension(own, issuer.get(), NID_basic_constraints, "critical,CA:FALSE") ||
       !add_extension(own, issuer.get(), NID_key_usage, "critical,digitalSignature") ||
-      !add_extension(own, issuer.get(), NID_ext_key_usage, usages(request.use)) ||
+      !add_extension(own, issuer.get(), NID_ext_key_usage, extended_key_usage_of(request.use)) ||
       !add_extension(own, issuer.get(), NID_subject_key_identifier, "hash") ||
       !add_extension(own, issuer.get(), NID_authority_key_identifier, "keyid:always") ||
       X509_sign(own, issuer_key.get(), EVP_sha256()) == 0) {

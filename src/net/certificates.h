@@ -33,7 +33,7 @@ struct CertificateRequest {
   Validity validity;
 };
 
-[[nodiscard]] Result<CertificateAndKey> make_authority(const std::string& name, Validity validity);
+[[nodiscard]] Result<CertificateAndKey> make_certificate_authority(const std::string& name, Validity validity);
 // Fails with kInvalidArgument if a name or host is invalid, or if `authority` is not a readable CA.
 [[nodiscard]] Result<CertificateAndKey> issue_certificate(const CertificateAndKey& authority,
                                                           const CertificateRequest& request);

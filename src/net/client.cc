@@ -9,7 +9,7 @@
 namespace conclave::net {
 namespace {
 
-GrpcStatus refusal() {
+GrpcStatus too_many_calls_status() {
   return {.code = grpc_code::kResourceExhausted, .message = "too many calls in flight"};
 }
 
@@ -18,7 +18,7 @@ class RefusedCall final : public ClientCall {
  public:
   RefusedCall(Loop& loop, ClientCallEvents events) {
     loop.post([events = std::move(events), alive = std::weak_ptr(alive_)] {
-      if (!alive.expired()) events.on_finished(refusal());
+      if (!alive.expired()) events.on_finished(too_many_calls_status());
     });
   }
   void send(std::string_view) override {}
@@ -36,14 +36,14 @@ class TcpChannel final : public Channel {
   TcpChannel(const TcpChannel&) = delete;
   TcpChannel& operator=(const TcpChannel&) = delete;
   ~TcpChannel() override {
-    for (const auto& connection : retired_) connection->abandon();
+    for (const auto& connection : retired_connections_) connection->abandon();
     if (connection_) connection_->abandon();
   }
 
   void call(std::string_view path, std::string_view request, Duration timeout, Http2Client::Done done) override {
     if (is_full()) {
       return loop_.post([done = std::move(done), alive = std::weak_ptr(alive_)]() mutable {
-        if (!alive.expired()) done(refusal(), {});
+        if (!alive.expired()) done(too_many_calls_status(), {});
       });
     }
     connection().call(path, request, timeout, std::move(done));
@@ -67,9 +67,9 @@ class TcpChannel final : public Channel {
 
   Http2Client& connection() {
     if (connection_ && !connection_->accepts_calls()) {
-      std::erase_if(retired_, [](const auto& connection) { return connection->is_dead(); });
+      std::erase_if(retired_connections_, [](const auto& connection) { return connection->is_dead(); });
       // Keep the old connection until its pending calls finish.
-      if (!connection_->is_dead()) retired_.push_back(std::move(connection_));
+      if (!connection_->is_dead()) retired_connections_.push_back(std::move(connection_));
       connection_ = nullptr;
     }
     if (!connection_) {
@@ -86,7 +86,7 @@ class TcpChannel final : public Channel {
   std::string metadata_name_;
   std::string metadata_value_;
   std::shared_ptr<Http2Client> connection_;
-  std::vector<std::shared_ptr<Http2Client>> retired_;
+  std::vector<std::shared_ptr<Http2Client>> retired_connections_;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 

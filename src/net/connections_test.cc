@@ -27,7 +27,7 @@ class ConnectionsTest : public Http2Test {
   std::unique_ptr<RawPeer> connect_idle() {
     auto peer = connect();
     peer->send(request(1, "/test.Echo/Unary", message("x")));
-    EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+    EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
     return peer;
   }
   std::unique_ptr<RawPeer> connect_silent() {
@@ -51,7 +51,7 @@ TEST_F(ConnectionsTest, TheSilentMakeRoomAndTheBusyDoNot) {
   EXPECT_EQ(server->port_counts().evicted, 1U);
   // The connection that has been idle the longest is evicted next.
   idle_first->send(request(3, "/test.Echo/Unary", message("x")));
-  EXPECT_TRUE(run_until([&] { return ended(*idle_first) == 2; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*idle_first) == 2; }));
   const auto third_busy = connect_busy();
   EXPECT_TRUE(run_until([&] { return idle_later->is_closed(); }));
   EXPECT_EQ(goaway(*idle_later), 0U) << "told, so that its client asks again elsewhere";
@@ -136,7 +136,7 @@ TEST_F(ConnectionsTest, WithoutDescriptorsTheBacklogWaitsAndTheLoopRests) {
   none.rlim_cur = 0;
   ASSERT_EQ(::setrlimit(RLIMIT_NOFILE, &none), 0);
   int turns = 0;
-  loop.add_turn_end([&](Instant) { ++turns; });
+  loop.add_turn_end_callback([&](Instant) { ++turns; });
   const bool failed = run_until([&] { return server->port_counts().failures >= 3; });
   ASSERT_EQ(::setrlimit(RLIMIT_NOFILE, &before), 0);
   EXPECT_TRUE(failed);

@@ -21,7 +21,7 @@ void Dialer::begin(const std::string& host, uint16_t port) {
   const asio::ip::address address = asio::ip::make_address(host, error);
   if (!error) {
     addresses_.emplace_back(address, port);
-    return try_next();
+    return try_next_address();
   }
   is_resolving_ = true;
   resolver_.async_resolve(host, std::to_string(port), tcp::resolver::numeric_service,
@@ -40,26 +40,26 @@ void Dialer::begin(const std::string& host, uint16_t port) {
                               self->error_ = CloseReason::kNameNotFound;
                               return self->end();
                             }
-                            self->try_next();
+                            self->try_next_address();
                           });
 }
 
-void Dialer::try_next() {
+void Dialer::try_next_address() {
   loop_.cancel(std::exchange(next_attempt_timer_, 0));
-  if (attempts_.size() == addresses_.size()) return;
-  const size_t attempt = attempts_.size();
+  if (attempt_sockets_.size() == addresses_.size()) return;
+  const size_t attempt = attempt_sockets_.size();
   // A reallocation would move sockets that are connecting.
-  if (attempts_.empty()) attempts_.reserve(addresses_.size());
+  if (attempt_sockets_.empty()) attempt_sockets_.reserve(addresses_.size());
   if (attempt > 0) REACHED(net_dial_next_address);
-  attempts_.emplace_back(loop_.context())
+  attempt_sockets_.emplace_back(loop_.context())
       .async_connect(addresses_[attempt], [self = shared_from_this(), attempt](const asio::error_code& error) {
         self->loop_.enter();
         self->on_attempt_finished(attempt, error);
       });
-  if (attempts_.size() < addresses_.size()) {
+  if (attempt_sockets_.size() < addresses_.size()) {
     next_attempt_timer_ = loop_.call_at(loop_.now() + kNextAddressDelay, [this] {
       next_attempt_timer_ = 0;
-      try_next();
+      try_next_address();
     });
   }
 }
@@ -68,15 +68,15 @@ void Dialer::on_attempt_finished(size_t attempt, const asio::error_code& error) 
   if (!done_) return;
   if (!error) {
     const Done done = std::exchange(done_, nullptr);
-    Socket connected = std::move(attempts_[attempt]);
+    Socket connected = std::move(attempt_sockets_[attempt]);
     cancel();
     return done(std::move(connected));
   }
   // Prefer to report a refusal, which is more informative than a timeout.
   if (error == asio::error::connection_refused) error_ = CloseReason::kRefused;
-  ++failed_attempts_;
-  if (failed_attempts_ == addresses_.size()) return end();
-  if (failed_attempts_ == attempts_.size()) try_next();
+  ++failed_attempt_count_;
+  if (failed_attempt_count_ == addresses_.size()) return end();
+  if (failed_attempt_count_ == attempt_sockets_.size()) try_next_address();
 }
 
 void Dialer::end() {
@@ -89,7 +89,7 @@ void Dialer::cancel() {
   done_ = nullptr;
   loop_.cancel(std::exchange(next_attempt_timer_, 0));
   resolver_.cancel();
-  for (Socket& attempt : attempts_) {
+  for (Socket& attempt : attempt_sockets_) {
     asio::error_code ignored;
     attempt.close(ignored);
   }

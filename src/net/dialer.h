@@ -28,7 +28,7 @@ class Dialer : public std::enable_shared_from_this<Dialer> {
   [[nodiscard]] bool is_resolving() const { return is_resolving_; }
 
  private:
-  void try_next();
+  void try_next_address();
   void on_attempt_finished(size_t attempt, const asio::error_code& error);
   void end();
 
@@ -37,8 +37,8 @@ class Dialer : public std::enable_shared_from_this<Dialer> {
   Done done_;  // null once the dial has finished
   bool is_resolving_ = false;
   std::vector<asio::ip::tcp::endpoint> addresses_;
-  std::vector<Socket> attempts_;  // one socket for each address tried so far
-  size_t failed_attempts_ = 0;
+  std::vector<Socket> attempt_sockets_;  // one socket for each address tried so far
+  size_t failed_attempt_count_ = 0;
   CloseReason error_ = CloseReason::kUnreachable;
   TimerId next_attempt_timer_ = 0;
 };

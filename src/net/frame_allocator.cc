@@ -10,7 +10,7 @@ namespace {
 
 // A block holds a frame header and 16 KiB of payload, rounded up to whole pages. Smaller allocations go to malloc.
 constexpr size_t kBlockBytes = size_t{20} << 10;
-constexpr size_t kSizeMin = size_t{16} << 10;
+constexpr size_t kBlockAllocationBytesMin = size_t{16} << 10;
 
 }  // namespace
 
@@ -43,14 +43,14 @@ bool FrameAllocator::owns(const void* block) const {
 }
 
 void* FrameAllocator::allocate(size_t size) {
-  if (size < kSizeMin || size > kBlockBytes || blocks_ == nullptr) return std::malloc(size);
-  if (!free_.empty()) {
-    const uint32_t number = free_.back();
-    free_.pop_back();
+  if (size < kBlockAllocationBytesMin || size > kBlockBytes || blocks_ == nullptr) return std::malloc(size);
+  if (!free_blocks_.empty()) {
+    const uint32_t number = free_blocks_.back();
+    free_blocks_.pop_back();
     return blocks_ + number * kBlockBytes;
   }
-  if (used_ == blocks_max_) return std::malloc(size);
-  return blocks_ + used_++ * kBlockBytes;
+  if (blocks_ever_used_ == blocks_max_) return std::malloc(size);
+  return blocks_ + blocks_ever_used_++ * kBlockBytes;
 }
 
 void* FrameAllocator::reallocate(void* block, size_t size) {
@@ -66,7 +66,7 @@ void* FrameAllocator::reallocate(void* block, size_t size) {
 
 void FrameAllocator::release(void* block) {
   if (!owns(block)) return std::free(block);
-  free_.push_back(static_cast<uint32_t>(static_cast<size_t>(static_cast<char*>(block) - blocks_) / kBlockBytes));
+  free_blocks_.push_back(static_cast<uint32_t>(static_cast<size_t>(static_cast<char*>(block) - blocks_) / kBlockBytes));
 }
 
 }  // namespace conclave::net

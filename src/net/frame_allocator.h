@@ -32,8 +32,8 @@ class FrameAllocator {
   nghttp2_mem functions_;
   char* blocks_ = nullptr;  // null if the mapping failed
   size_t blocks_max_;
-  size_t used_ = 0;             // the number of blocks that were ever handed out
-  std::vector<uint32_t> free_;  // the indexes of released blocks
+  size_t blocks_ever_used_ = 0;        // the number of blocks that were ever handed out
+  std::vector<uint32_t> free_blocks_;  // the indexes of released blocks
 };
 
 }  // namespace conclave::net

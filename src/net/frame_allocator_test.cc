@@ -11,7 +11,7 @@
 namespace conclave::net {
 namespace {
 
-constexpr size_t kFrame = (size_t{16} << 10) + 10;  // the buffer size that nghttp2 requests
+constexpr size_t kFrameBufferBytes = (size_t{16} << 10) + 10;  // the buffer size that nghttp2 requests
 constexpr size_t kPage = size_t{4} << 10;
 
 class FrameAllocatorTest : public testing::Test {
@@ -26,26 +26,27 @@ class FrameAllocatorTest : public testing::Test {
 };
 
 TEST_F(FrameAllocatorTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
-  void* const first = allocate(kFrame);
-  void* const second = reallocate(nullptr, kFrame);
+  void* const first = allocate(kFrameBufferBytes);
+  void* const second = reallocate(nullptr, kFrameBufferBytes);
   EXPECT_TRUE(is_page_aligned(first) && is_page_aligned(second));
-  EXPECT_GE(std::abs(static_cast<char*>(first) - static_cast<char*>(second)), static_cast<ptrdiff_t>(kFrame));
-  std::memset(first, 'a', kFrame);
-  std::memset(second, 'b', kFrame);
-  EXPECT_EQ(static_cast<char*>(first)[kFrame - 1], 'a');
+  EXPECT_GE(std::abs(static_cast<char*>(first) - static_cast<char*>(second)),
+            static_cast<ptrdiff_t>(kFrameBufferBytes));
+  std::memset(first, 'a', kFrameBufferBytes);
+  std::memset(second, 'b', kFrameBufferBytes);
+  EXPECT_EQ(static_cast<char*>(first)[kFrameBufferBytes - 1], 'a');
   release(first);
-  EXPECT_EQ(allocate(kFrame), first);
+  EXPECT_EQ(allocate(kFrameBufferBytes), first);
   release(first);
   release(second);
 }
 
 TEST_F(FrameAllocatorTest, FallsBackToMalloc) {
-  void* const first = allocate(kFrame);
-  void* const second = allocate(kFrame);
-  void* const third = allocate(kFrame);
+  void* const first = allocate(kFrameBufferBytes);
+  void* const second = allocate(kFrameBufferBytes);
+  void* const third = allocate(kFrameBufferBytes);
   void* const small = allocate(100);
   void* const large = allocate(size_t{1} << 20);
-  std::memset(third, 'c', kFrame);
+  std::memset(third, 'c', kFrameBufferBytes);
   std::memset(small, 's', 100);
   std::memset(large, 'l', size_t{1} << 20);
   for (void* const block : {third, small, large, second, first}) release(block);
@@ -53,13 +54,13 @@ TEST_F(FrameAllocatorTest, FallsBackToMalloc) {
 }
 
 TEST_F(FrameAllocatorTest, AFrameMayGrowOutOfIt) {
-  void* const block = allocate(kFrame);
-  std::memset(block, 'g', kFrame);
-  EXPECT_EQ(reallocate(block, kFrame + 100), block);
+  void* const block = allocate(kFrameBufferBytes);
+  std::memset(block, 'g', kFrameBufferBytes);
+  EXPECT_EQ(reallocate(block, kFrameBufferBytes + 100), block);
   void* const larger = reallocate(block, size_t{1} << 20);
   EXPECT_NE(larger, block);
-  EXPECT_EQ(std::string_view(static_cast<char*>(larger), kFrame), std::string(kFrame, 'g'));
-  EXPECT_EQ(allocate(kFrame), block);
+  EXPECT_EQ(std::string_view(static_cast<char*>(larger), kFrameBufferBytes), std::string(kFrameBufferBytes, 'g'));
+  EXPECT_EQ(allocate(kFrameBufferBytes), block);
   release(block);
   release(larger);
 }

@@ -42,7 +42,7 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   void notify_drained() override;
 
  private:
-  void end_data(uint32_t& flags) override;
+  void set_end_of_data_flags(uint32_t& flags) override;
   void on_deadline();
   void read_messages(ByteView piece);
   void read_compressed(ByteView message);
@@ -62,7 +62,7 @@ class GrpcCall final : public Http2Stream, public ServerCall {
 
 GrpcCall::~GrpcCall() {
   connection_.loop().cancel(timer_);
-  (void)connection_.quota().resize_request(reader_.held_bytes(), 0);
+  (void)connection_.quota().resize_request(reader_.buffered_size(), 0);
 }
 
 void GrpcCall::begin() {
@@ -95,9 +95,9 @@ void GrpcCall::begin() {
 
 void GrpcCall::on_data(ByteView piece) {
   if (handler_ == nullptr) return;
-  const size_t held_before = reader_.held_bytes();
+  const size_t held_before = reader_.buffered_size();
   read_messages(piece);
-  if (connection_.quota().resize_request(held_before, reader_.held_bytes()) || handler_ == nullptr) return;
+  if (connection_.quota().resize_request(held_before, reader_.buffered_size()) || handler_ == nullptr) return;
   REACHED(net_partial_requests_full);
   abort_with_status(grpc_code::kResourceExhausted, "too many unfinished request messages", kRetryAfter);
 }
@@ -116,7 +116,7 @@ void GrpcCall::read_messages(ByteView piece) {
         }
         if (finished_) return;
         break;
-      case MessageReader::Next::kMore:
+      case MessageReader::Next::kNeedMoreInput:
         return;
       case MessageReader::Next::kTooLarge:
         return abort_with_status(grpc_code::kResourceExhausted, "request message is too large");
@@ -147,7 +147,8 @@ void GrpcCall::read_compressed(ByteView message) {
 void GrpcCall::on_half_close() {
   if (handler_ == nullptr) return;
   on_stream_active();
-  if (reader_.in_message()) return abort_with_status(grpc_code::kInternal, "the request ends within a message");
+  if (reader_.has_partial_message())
+    return abort_with_status(grpc_code::kInternal, "the request ends within a message");
   handler_->on_half_close();
 }
 
@@ -203,12 +204,12 @@ void GrpcCall::finish(const GrpcStatus& status) {
 
 void GrpcCall::start_response() {
   if (started_) return resume();
-  const std::array<nghttp2_nv, 2> headers = {http2_constant(":status", "200"),
-                                             http2_constant("content-type", "application/grpc")};
+  const std::array<nghttp2_nv, 2> headers = {http2_static_header(":status", "200"),
+                                             http2_static_header("content-type", "application/grpc")};
   start(headers);
 }
 
-void GrpcCall::end_data(uint32_t& flags) {
+void GrpcCall::set_end_of_data_flags(uint32_t& flags) {
   flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
   submit_trailers();
 }
@@ -247,7 +248,7 @@ class DetailTrailers {
 
 void GrpcCall::submit_trailers() {
   if (status_.ok() && status_.message.empty()) {
-    const nghttp2_nv ok = http2_constant("grpc-status", "0");
+    const nghttp2_nv ok = http2_static_header("grpc-status", "0");
     nghttp2_submit_trailer(connection_.session(), id_, &ok, 1);
     return;
   }
@@ -267,11 +268,11 @@ void GrpcCall::submit_trailers_only() {
   const std::string message = percent_encode(status_.message);
   const DetailTrailers details(status_);
   std::array<nghttp2_nv, 7> headers = {
-      http2_constant(":status", "200"), http2_constant("content-type", "application/grpc"),
+      http2_static_header(":status", "200"), http2_static_header("content-type", "application/grpc"),
       http2_header("grpc-status", code_text(status_.code, buffer), NGHTTP2_NV_FLAG_NO_COPY_NAME)};
   size_t count = 3;
   if (!message.empty()) headers[count++] = http2_header("grpc-message", message, NGHTTP2_NV_FLAG_NO_COPY_NAME);
-  if (sends_accept_encoding_) headers[count++] = http2_constant("grpc-accept-encoding", kEncodings);
+  if (sends_accept_encoding_) headers[count++] = http2_static_header("grpc-accept-encoding", kEncodings);
   count = details.add(headers, count);
   nghttp2_submit_response(connection_.session(), id_, headers.data(), count, nullptr);
   connection_.request_flush();

@@ -35,36 +35,36 @@ MessageReader::Next MessageReader::check_prefix(const char* prefix, size_t& size
 }
 
 void MessageReader::take(size_t bytes_wanted) {
-  if (partial_.size() >= bytes_wanted) return;
-  const size_t count = std::min(bytes_wanted - partial_.size(), piece_.size());
-  partial_.append(piece_.substr(0, count));
-  piece_.remove_prefix(count);
+  if (partial_message_.size() >= bytes_wanted) return;
+  const size_t count = std::min(bytes_wanted - partial_message_.size(), unread_input_.size());
+  partial_message_.append(unread_input_.substr(0, count));
+  unread_input_.remove_prefix(count);
 }
 
 MessageReader::Next MessageReader::next(ByteView& message) {
-  if (delivered_) {
-    delivered_ = false;
+  if (is_partial_delivered_) {
+    is_partial_delivered_ = false;
     // An idle stream keeps no large buffer.
-    if (partial_.capacity() > kSegmentBytes) partial_ = std::string();
-    partial_.clear();
+    if (partial_message_.capacity() > kSegmentBytes) partial_message_ = std::string();
+    partial_message_.clear();
   }
   size_t size = 0;
-  if (partial_.empty() && piece_.size() >= kGrpcPrefixBytes) {
+  if (partial_message_.empty() && unread_input_.size() >= kGrpcPrefixBytes) {
     // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size is checked above
-    if (const Next bad = check_prefix(piece_.data(), size); bad != Next::kMessage) return bad;
-    if (piece_.size() - kGrpcPrefixBytes >= size) {
-      message = piece_.substr(kGrpcPrefixBytes, size);
-      piece_.remove_prefix(kGrpcPrefixBytes + size);
+    if (const Next bad = check_prefix(unread_input_.data(), size); bad != Next::kMessage) return bad;
+    if (unread_input_.size() - kGrpcPrefixBytes >= size) {
+      message = unread_input_.substr(kGrpcPrefixBytes, size);
+      unread_input_.remove_prefix(kGrpcPrefixBytes + size);
       return Next::kMessage;
     }
   }
   take(kGrpcPrefixBytes);
-  if (partial_.size() < kGrpcPrefixBytes) return Next::kMore;
-  if (const Next bad = check_prefix(partial_.data(), size); bad != Next::kMessage) return bad;
+  if (partial_message_.size() < kGrpcPrefixBytes) return Next::kNeedMoreInput;
+  if (const Next bad = check_prefix(partial_message_.data(), size); bad != Next::kMessage) return bad;
   take(kGrpcPrefixBytes + size);
-  if (partial_.size() < kGrpcPrefixBytes + size) return Next::kMore;
-  message = ByteView(partial_).substr(kGrpcPrefixBytes);
-  delivered_ = true;
+  if (partial_message_.size() < kGrpcPrefixBytes + size) return Next::kNeedMoreInput;
+  message = ByteView(partial_message_).substr(kGrpcPrefixBytes);
+  is_partial_delivered_ = true;
   return Next::kMessage;
 }
 
@@ -72,10 +72,10 @@ void OutboundMessages::add_prefix(std::string& segment, size_t size) {
   const char prefix[kGrpcPrefixBytes] = {0, static_cast<char>(size >> 24), static_cast<char>(size >> 16),
                                          static_cast<char>(size >> 8), static_cast<char>(size)};
   segment.append(prefix, kGrpcPrefixBytes);
-  bytes_ += kGrpcPrefixBytes + size;
+  queued_bytes_ += kGrpcPrefixBytes + size;
 }
 
-std::string& OutboundMessages::open_segment(size_t incoming_bytes) {
+std::string& OutboundMessages::writable_segment(size_t incoming_bytes) {
   if (segments_.size() == first_segment_ || segments_.back().size() + incoming_bytes > kSegmentBytes)
     segments_.emplace_back();
   return segments_.back();
@@ -84,13 +84,13 @@ std::string& OutboundMessages::open_segment(size_t incoming_bytes) {
 void OutboundMessages::add(std::string&& message) {
   if (message.size() <= kSegmentBytes) return add(std::string_view(message));
   ASSERT_CMP(message.size(), <=, size_t{UINT32_MAX});
-  add_prefix(open_segment(kGrpcPrefixBytes), message.size());
+  add_prefix(writable_segment(kGrpcPrefixBytes), message.size());
   segments_.push_back(std::move(message));
 }
 
 void OutboundMessages::add(std::string_view message) {
   ASSERT_CMP(message.size(), <=, size_t{UINT32_MAX});
-  std::string& segment = open_segment(kGrpcPrefixBytes + message.size());
+  std::string& segment = writable_segment(kGrpcPrefixBytes + message.size());
   if (segment.empty()) segment.reserve(kGrpcPrefixBytes + message.size());
   add_prefix(segment, message.size());
   segment.append(message);
@@ -100,35 +100,35 @@ void OutboundMessages::add_pieces(std::span<std::string> pieces) {
   size_t size = 0;
   for (const std::string& piece : pieces) size += piece.size();
   ASSERT_CMP(size, <=, size_t{UINT32_MAX});
-  add_prefix(open_segment(kGrpcPrefixBytes), size);
+  add_prefix(writable_segment(kGrpcPrefixBytes), size);
   for (std::string& piece : pieces) segments_.push_back(std::move(piece));
 }
 
 void OutboundMessages::add_bytes(std::string bytes) {
-  bytes_ += bytes.size();
+  queued_bytes_ += bytes.size();
   if (bytes.size() <= kSegmentBytes) {
-    open_segment(bytes.size()).append(bytes);
+    writable_segment(bytes.size()).append(bytes);
   } else {
     segments_.push_back(std::move(bytes));
   }
 }
 
 void OutboundMessages::take(size_t count, std::string& out) {
-  ASSERT_CMP(count, <=, bytes_);
-  bytes_ -= count;
+  ASSERT_CMP(count, <=, queued_bytes_);
+  queued_bytes_ -= count;
   while (count > 0) {
     std::string& segment = segments_[first_segment_];
-    const size_t piece = std::min(count, segment.size() - offset_);
-    out.append(segment, offset_, piece);
-    offset_ += piece;
+    const size_t piece = std::min(count, segment.size() - first_segment_offset_);
+    out.append(segment, first_segment_offset_, piece);
+    first_segment_offset_ += piece;
     count -= piece;
-    if (offset_ < segment.size()) break;
-    offset_ = 0;
+    if (first_segment_offset_ < segment.size()) break;
+    first_segment_offset_ = 0;
     // Free a consumed segment immediately. The vector is compacted once half of it is consumed.
     segment = std::string();
     ++first_segment_;
   }
-  if (bytes_ == 0) {
+  if (queued_bytes_ == 0) {
     clear();
   } else if (first_segment_ >= 64 && first_segment_ * 2 >= segments_.size()) {
     segments_.erase(segments_.begin(), segments_.begin() + static_cast<std::ptrdiff_t>(first_segment_));
@@ -139,8 +139,8 @@ void OutboundMessages::take(size_t count, std::string& out) {
 void OutboundMessages::clear() {
   segments_.clear();
   first_segment_ = 0;
-  offset_ = 0;
-  bytes_ = 0;
+  first_segment_offset_ = 0;
+  queued_bytes_ = 0;
 }
 
 std::optional<Duration> parse_grpc_timeout(std::string_view text) {

@@ -17,40 +17,40 @@ namespace conclave::net {
 
 inline constexpr size_t kGrpcPrefixBytes = 5;
 
-// Splits a stream into messages. Call feed() with a piece, and then next() until it returns kMore. A message that lies
-// within one piece is not copied. At most one message is buffered, and memory grows only as bytes arrive.
+// Splits a stream into messages. Call feed() with a piece, and then next() until it returns kNeedMoreInput. A message
+// that lies within one piece is not copied. At most one message is buffered, and memory grows only as bytes arrive.
 class MessageReader {
  public:
   enum class Next : uint8_t {
     kMessage,
-    kMore,        // More input is needed.
-    kTooLarge,    // This error and the next two end the stream.
-    kCompressed,  // The message is compressed, and allow_compressed() was not called.
-    kMalformed,   // The prefix has an undefined flag.
+    kNeedMoreInput,  // More input is needed.
+    kTooLarge,       // This error and the next two end the stream.
+    kCompressed,     // The message is compressed, and allow_compressed() was not called.
+    kMalformed,      // The prefix has an undefined flag.
   };
 
   explicit MessageReader(size_t message_bytes_max) : message_bytes_max_(message_bytes_max) {}
 
   // Makes next() return compressed messages unchanged. The size limit applies to their compressed size.
   void allow_compressed() { allows_compressed_ = true; }
-  void feed(ByteView piece) { piece_ = piece; }
+  void feed(ByteView piece) { unread_input_ = piece; }
   // The returned view is valid until the next call.
   [[nodiscard]] Next next(ByteView& message);
   // Returns whether the last message from next() is compressed.
   [[nodiscard]] bool is_compressed() const { return is_compressed_; }
   // Returns whether a message is incomplete, in which case the stream must not end.
-  [[nodiscard]] bool in_message() const { return !partial_.empty(); }
+  [[nodiscard]] bool has_partial_message() const { return !partial_message_.empty(); }
   // Returns the buffered size of the incomplete message.
-  [[nodiscard]] size_t held_bytes() const { return partial_.size(); }
+  [[nodiscard]] size_t buffered_size() const { return partial_message_.size(); }
 
  private:
   [[nodiscard]] Next check_prefix(const char* prefix, size_t& size);
   void take(size_t bytes_wanted);
 
   size_t message_bytes_max_;
-  ByteView piece_;
-  std::string partial_;     // the incomplete message, with its prefix
-  bool delivered_ = false;  // next() has returned the contents of partial_.
+  ByteView unread_input_;
+  std::string partial_message_;        // the incomplete message, with its prefix
+  bool is_partial_delivered_ = false;  // next() has returned the contents of partial_message_.
   bool allows_compressed_ = false;
   bool is_compressed_ = false;
 };
@@ -65,20 +65,20 @@ class OutboundMessages {
   void add_pieces(std::span<std::string> pieces);
   // Adds raw bytes without a message prefix.
   void add_bytes(std::string bytes);
-  [[nodiscard]] size_t size() const { return bytes_; }
-  [[nodiscard]] bool empty() const { return bytes_ == 0; }
+  [[nodiscard]] size_t size() const { return queued_bytes_; }
+  [[nodiscard]] bool empty() const { return queued_bytes_ == 0; }
   // Moves the first `count` bytes to the end of `out`; count is at most size().
   void take(size_t count, std::string& out);
   void clear();
 
  private:
-  [[nodiscard]] std::string& open_segment(size_t incoming_bytes);
+  [[nodiscard]] std::string& writable_segment(size_t incoming_bytes);
   void add_prefix(std::string& segment, size_t size);
 
   std::vector<std::string> segments_;
-  size_t first_segment_ = 0;  // the index of the first segment with unsent bytes
-  size_t offset_ = 0;         // the bytes of that segment that were already taken
-  size_t bytes_ = 0;
+  size_t first_segment_ = 0;         // the index of the first segment with unsent bytes
+  size_t first_segment_offset_ = 0;  // the bytes of that segment that were already taken
+  size_t queued_bytes_ = 0;
 };
 
 // Parses a value such as "100m": up to 8 digits and one of the units H, M, S, m, u, n. Returns nullopt if it is

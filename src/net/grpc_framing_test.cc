@@ -37,10 +37,10 @@ TEST(MessageReader, CutsMessagesOutOfAnyPieces) {
       ByteView message;
       Next next;
       while ((next = reader.next(message)) == Next::kMessage) seen.emplace_back(message);
-      ASSERT_EQ(next, Next::kMore);
+      ASSERT_EQ(next, Next::kNeedMoreInput);
     }
     ASSERT_EQ(seen, messages);
-    ASSERT_FALSE(reader.in_message());
+    ASSERT_FALSE(reader.has_partial_message());
   }
 }
 
@@ -48,11 +48,11 @@ TEST(MessageReader, RefusesBeforeItCollects) {
   const auto first = [](ByteView bytes) {
     MessageReader reader(1000);
     ByteView message;
-    Next next = Next::kMore;
+    Next next = Next::kNeedMoreInput;
     for (const char byte : bytes) {
       reader.feed(ByteView(&byte, 1));
       next = reader.next(message);
-      if (next != Next::kMore) break;
+      if (next != Next::kNeedMoreInput) break;
     }
     MessageReader whole(1000);
     whole.feed(bytes);
@@ -61,7 +61,7 @@ TEST(MessageReader, RefusesBeforeItCollects) {
   };
   EXPECT_EQ(first({"\0\xff\xff\xff\xff", 5}), Next::kTooLarge);
   EXPECT_EQ(first({"\0\0\0\x03\xe9", 5}), Next::kTooLarge);
-  EXPECT_EQ(first({"\0\0\0\x03\xe8", 5}), Next::kMore);
+  EXPECT_EQ(first({"\0\0\0\x03\xe8", 5}), Next::kNeedMoreInput);
   EXPECT_EQ(first({"\1\0\0\0\1x", 6}), Next::kCompressed);
   EXPECT_EQ(first({"\2\0\0\0\1x", 6}), Next::kMalformed);
 }
@@ -73,8 +73,8 @@ TEST(MessageReader, KnowsThatAMessageIsCut) {
   for (size_t size = 1; size < bytes.size(); ++size) {
     MessageReader cut(1000);
     cut.feed(std::string_view(bytes).substr(0, size));
-    EXPECT_EQ(cut.next(message), Next::kMore);
-    EXPECT_TRUE(cut.in_message()) << size;
+    EXPECT_EQ(cut.next(message), Next::kNeedMoreInput);
+    EXPECT_TRUE(cut.has_partial_message()) << size;
   }
 }
 

@@ -93,7 +93,7 @@ TEST_F(GzipTest, ACompressedRequestIsTheRequest) {
   peer->send(call_with("gzip",
                        compressed_message(gzip_bytes(text)) + message("plain") + compressed_message(gzip_bytes("")),
                        "/test.Echo/Stream"));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   std::string body;
   for (const Frame& got : frames_in(peer->received())) {
     if (got.type == kData) body += got.payload;
@@ -148,7 +148,7 @@ TEST_F(GzipTest, ManyThatBecomeMuchLongerAreAFlood) {
             frame(kData, kEndStream, 2 * call + 1, usual);
   }
   other->send(many);
-  EXPECT_TRUE(run_until([&] { return ended(*other) == 60; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*other) == 60; }));
 }
 
 TEST_F(GzipTest, AnUnknownEncodingGetsTheSupportedList) {

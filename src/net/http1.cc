@@ -43,7 +43,7 @@ std::string_view trim(std::string_view text) {
   return text;
 }
 
-struct Fields {
+struct ParsedHeaders {
   std::optional<std::string_view> host;
   bool chunked = false;
   bool close = false;
@@ -53,7 +53,7 @@ struct Fields {
 };
 
 // Handles a target of the form "http://HOST/path", whose host overrides the Host header (RFC 9112, 3.2.2).
-bool take_authority(std::string_view& target, std::string& authority) {
+bool parse_target_authority(std::string_view& target, std::string& authority) {
   const size_t scheme = target.find("://");
   if (scheme == std::string_view::npos) return false;
   const std::string_view name = target.substr(0, scheme);
@@ -64,7 +64,7 @@ bool take_authority(std::string_view& target, std::string& authority) {
   return !authority.empty() && authority.find('@') == std::string::npos;
 }
 
-bool parse_request_line(std::string_view line, Http1Request& out, bool& is_1_1) {
+bool parse_request_line(std::string_view line, Http1Request& out, bool& is_http_1_1) {
   const size_t first = line.find(' ');
   if (first == std::string_view::npos) return false;
   const size_t second = line.find(' ', first + 1);
@@ -74,16 +74,16 @@ bool parse_request_line(std::string_view line, Http1Request& out, bool& is_1_1) 
   const std::string_view version = line.substr(second + 1);
   if (!is_token(method) || method.size() > 32) return false;
   if (!std::all_of(target.begin(), target.end(), [](char c) { return c > 0x20 && c < 0x7f; })) return false;
-  if (!target.starts_with('/') && !take_authority(target, out.request.authority)) return false;
+  if (!target.starts_with('/') && !parse_target_authority(target, out.request.authority)) return false;
   if (version != "HTTP/1.1" && version != "HTTP/1.0") return false;
-  is_1_1 = version == "HTTP/1.1";
+  is_http_1_1 = version == "HTTP/1.1";
   out.request.method = method;
   if (!target.starts_with('/')) out.request.target = '/';
   out.request.target += target;
   return true;
 }
 
-bool parse_length(std::string_view value, Fields& fields) {
+bool parse_length(std::string_view value, ParsedHeaders& fields) {
   // A duplicate Content-Length would allow request smuggling.
   if (fields.content_length || value.empty() || value.size() > 9) return false;
   size_t length = 0;
@@ -95,7 +95,7 @@ bool parse_length(std::string_view value, Fields& fields) {
   return true;
 }
 
-bool parse_connection(std::string_view value, Fields& fields) {
+bool parse_connection(std::string_view value, ParsedHeaders& fields) {
   while (!value.empty()) {
     const size_t comma = std::min(value.find(','), value.size());
     const std::string_view option = trim(value.substr(0, comma));
@@ -106,7 +106,7 @@ bool parse_connection(std::string_view value, Fields& fields) {
   return true;
 }
 
-bool parse_field(std::string_view line, Fields& fields, HttpRequest& request) {
+bool parse_field(std::string_view line, ParsedHeaders& fields, HttpRequest& request) {
   const size_t colon = line.find(':');
   if (colon == std::string_view::npos) return false;
   const std::string_view name = line.substr(0, colon);
@@ -129,7 +129,7 @@ bool parse_field(std::string_view line, Fields& fields, HttpRequest& request) {
   return true;
 }
 
-std::string_view reason(int status) {
+std::string_view reason_phrase(int status) {
   switch (status) {
     case 200:
       return "OK";
@@ -167,7 +167,7 @@ std::string_view reason(int status) {
 }
 
 // Cuts a header value at the first line break, to prevent header injection.
-std::string_view one_line(std::string_view text) {
+std::string_view first_line_of(std::string_view text) {
   return text.substr(0, std::min(text.find_first_of("\r\n"), text.size()));
 }
 
@@ -177,7 +177,7 @@ std::string retry_after(const HttpResponse& response) {
 }
 
 std::string allow(const HttpResponse& response) {
-  return response.allow.empty() ? "" : fmt::format("Allow: {}\r\n", one_line(response.allow));
+  return response.allow.empty() ? "" : fmt::format("Allow: {}\r\n", first_line_of(response.allow));
 }
 
 }  // namespace
@@ -189,39 +189,40 @@ Http1ParseResult parse_http1(ByteView bytes, Http1Request& out) {
   // Reject a bad first byte immediately, so that a client of another protocol is not left waiting.
   const ByteView head = bytes.substr(0, end == ByteView::npos ? searched : end);
   if (!head.empty() && !is_token(head.front())) return Http1ParseResult::kBad;
-  if (end == ByteView::npos) return searched == kHttp1HeaderBytesMax ? Http1ParseResult::kBad : Http1ParseResult::kMore;
+  if (end == ByteView::npos)
+    return searched == kHttp1HeaderBytesMax ? Http1ParseResult::kBad : Http1ParseResult::kNeedMoreInput;
 
-  Fields fields;
-  bool is_1_1 = false;
+  ParsedHeaders fields;
+  bool is_http_1_1 = false;
   std::string_view rest = head;
   for (bool first = true; first || !rest.empty(); first = false) {
     const size_t line_end = std::min(rest.find("\r\n"), rest.size());
     const std::string_view line = rest.substr(0, line_end);
     rest.remove_prefix(std::min(line_end + 2, rest.size()));
-    const bool good = first ? parse_request_line(line, out, is_1_1) : parse_field(line, fields, out.request);
+    const bool good = first ? parse_request_line(line, out, is_http_1_1) : parse_field(line, fields, out.request);
     if (!good) return Http1ParseResult::kBad;
   }
-  if (is_1_1 && !fields.host) return Http1ParseResult::kBad;
+  if (is_http_1_1 && !fields.host) return Http1ParseResult::kBad;
   // Chunked encoding with a Content-Length, or in HTTP/1.0, would allow request smuggling.
-  if (fields.chunked && (fields.content_length || !is_1_1)) return Http1ParseResult::kBad;
+  if (fields.chunked && (fields.content_length || !is_http_1_1)) return Http1ParseResult::kBad;
   const size_t length = fields.content_length.value_or(0);
   if (length > kHttpBodyBytesMax) return Http1ParseResult::kTooLarge;
   if (out.request.authority.empty()) out.request.authority = fields.host.value_or("");
   const size_t begin = end + 4;
-  out.is_1_1 = is_1_1;
+  out.is_http_1_1 = is_http_1_1;
   out.bytes = begin + length;
-  out.expects_continue = is_1_1 && fields.expects_continue;
-  out.keep_alive = !fields.close && (is_1_1 || fields.keep_alive);
-  if (fields.chunked) return Http1ParseResult::kChunks;
-  if (bytes.size() - begin < length) return Http1ParseResult::kMore;
+  out.expects_continue = is_http_1_1 && fields.expects_continue;
+  out.keep_alive = !fields.close && (is_http_1_1 || fields.keep_alive);
+  if (fields.chunked) return Http1ParseResult::kChunkedBodyFollows;
+  if (bytes.size() - begin < length) return Http1ParseResult::kNeedMoreInput;
   out.request.body = bytes.substr(begin, length);
   return Http1ParseResult::kRequest;
 }
 
 Http1ParseResult ChunkedBody::take(std::string& input, std::string& body) {
   size_t used = 0;
-  Http1ParseResult next = Http1ParseResult::kMore;
-  while (next == Http1ParseResult::kMore) {
+  Http1ParseResult next = Http1ParseResult::kNeedMoreInput;
+  while (next == Http1ParseResult::kNeedMoreInput) {
     const std::string_view rest = std::string_view(input).substr(used);
     if (part_ == Part::kData) {
       const size_t taken = std::min(remaining_bytes_, rest.size());
@@ -242,24 +243,25 @@ Http1ParseResult ChunkedBody::take(std::string& input, std::string& body) {
       break;
     }
     used += end + 2;
-    next = take_line(rest.substr(0, end), body.size());
+    next = parse_line(rest.substr(0, end), body.size());
   }
   input.erase(0, used);
   return next;
 }
 
-// Returns kMore if the line is valid and the body continues.
-Http1ParseResult ChunkedBody::take_line(std::string_view line, size_t body_bytes) {
+// Returns kNeedMoreInput if the line is valid and the body continues.
+Http1ParseResult ChunkedBody::parse_line(std::string_view line, size_t body_bytes) {
   if (part_ == Part::kDataEnd) {
     part_ = Part::kSize;
-    return Http1ParseResult::kMore;
+    return Http1ParseResult::kNeedMoreInput;
   }
   if (part_ == Part::kTrailers) {
     if (line.empty()) return Http1ParseResult::kRequest;
     trailer_bytes_ += line.size() + 2;
     const size_t colon = std::min(line.find(':'), line.size());
     const bool is_field = colon < line.size() && is_token(line.substr(0, colon)) && is_field_value(line.substr(colon));
-    return is_field && trailer_bytes_ < kHttp1HeaderBytesMax ? Http1ParseResult::kMore : Http1ParseResult::kBad;
+    return is_field && trailer_bytes_ < kHttp1HeaderBytesMax ? Http1ParseResult::kNeedMoreInput
+                                                             : Http1ParseResult::kBad;
   }
   const std::string_view digits = line.substr(0, line.find(';'));
   const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), remaining_bytes_, 16);
@@ -269,20 +271,20 @@ Http1ParseResult ChunkedBody::take_line(std::string_view line, size_t body_bytes
   if (remaining_bytes_ > kHttpBodyBytesMax || body_bytes + remaining_bytes_ > kHttpBodyBytesMax)
     return Http1ParseResult::kTooLarge;
   part_ = remaining_bytes_ == 0 ? Part::kTrailers : Part::kData;
-  return Http1ParseResult::kMore;
+  return Http1ParseResult::kNeedMoreInput;
 }
 
 void format_http1(const HttpResponse& response, bool keep_alive, bool head, std::string& out) {
   fmt::format_to(std::back_inserter(out),
                  "HTTP/1.1 {} {}\r\nContent-Type: {}\r\nContent-Length: {}\r\n{}{}Connection: {}\r\n\r\n",
-                 response.status, reason(response.status), one_line(response.content_type), response.body.size(),
-                 retry_after(response), allow(response), keep_alive ? "keep-alive" : "close");
+                 response.status, reason_phrase(response.status), first_line_of(response.content_type),
+                 response.body.size(), retry_after(response), allow(response), keep_alive ? "keep-alive" : "close");
   if (!head) out.append(response.body);
 }
 
 void format_http1_head(const HttpResponse& response, bool keep_alive, bool chunked, std::string& out) {
   fmt::format_to(std::back_inserter(out), "HTTP/1.1 {} {}\r\nContent-Type: {}\r\n{}Connection: {}\r\n\r\n",
-                 response.status, reason(response.status), one_line(response.content_type),
+                 response.status, reason_phrase(response.status), first_line_of(response.content_type),
                  chunked ? "Transfer-Encoding: chunked\r\n" : "", keep_alive ? "keep-alive" : "close");
 }
 

@@ -15,21 +15,21 @@ inline constexpr size_t kHttp1HeaderBytesMax = size_t{16} << 10;
 
 enum class Http1ParseResult : uint8_t {
   kRequest,
-  kChunks,    // The headers are complete, and a chunked body follows (see ChunkedBody).
-  kMore,      // More input is needed.
-  kBad,       // Respond with 400 and close.
-  kTooLarge,  // The body is too large. Respond with 413 and close.
+  kChunkedBodyFollows,  // The headers are complete, and a chunked body follows (see ChunkedBody).
+  kNeedMoreInput,       // More input is needed.
+  kBad,                 // Respond with 400 and close.
+  kTooLarge,            // The body is too large. Respond with 413 and close.
 };
 
 struct Http1Request {
   HttpRequest request;
   bool keep_alive = true;
-  bool is_1_1 = false;
+  bool is_http_1_1 = false;
   bool expects_continue = false;  // The client waits for "100 Continue" before it sends the body.
-  size_t bytes = 0;               // the input bytes consumed; after kMore, the total needed, or zero if unknown
+  size_t bytes = 0;  // the input bytes consumed; after kNeedMoreInput, the total needed, or zero if unknown
 };
 
-// Parses the request at the start of `bytes`. After kMore, call it again with the longer input.
+// Parses the request at the start of `bytes`. After kNeedMoreInput, call it again with the longer input.
 [[nodiscard]] Http1ParseResult parse_http1(ByteView bytes, Http1Request& out);
 
 // Decodes a chunked body (RFC 9112, 7.1). Chunk extensions and trailers are ignored.
@@ -41,7 +41,7 @@ class ChunkedBody {
 
  private:
   enum class Part : uint8_t { kSize, kData, kDataEnd, kTrailers };
-  [[nodiscard]] Http1ParseResult take_line(std::string_view line, size_t body_bytes);
+  [[nodiscard]] Http1ParseResult parse_line(std::string_view line, size_t body_bytes);
 
   Part part_ = Part::kSize;
   size_t remaining_bytes_ = 0;  // the bytes remaining in the current chunk

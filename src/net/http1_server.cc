@@ -28,53 +28,53 @@ class Http1Server final : public Protocol, private HttpResponder {
   Http1Server(const Http1Server&) = delete;
   Http1Server& operator=(const Http1Server&) = delete;
   ~Http1Server() override {
-    buffered_bytes_.requests -= counted_input_;
-    buffered_bytes_.responses -= counted_output_;
+    buffered_bytes_.requests -= counted_input_bytes_;
+    buffered_bytes_.responses -= counted_output_bytes_;
   }
 
   void on_bytes(ByteView bytes) override {
     if (finished_) return;
     exchange_.destroy_finished_handler();
-    if (input_.size() + bytes.size() > (answering_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
+    if (input_.size() + bytes.size() > (is_responding_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
     input_.append(bytes);
     update_buffered_bytes();
-    if (buffered_bytes_.requests > kRequestBytesHeldMax) {
+    if (buffered_bytes_.requests > kServerRequestBytesMax) {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
     // Do not parse again until the whole body has arrived.
-    if (!answering_ && input_.size() >= bytes_needed_) serve();
+    if (!is_responding_ && input_.size() >= bytes_needed_) serve();
   }
 
   void produce_output(std::string& out, size_t bytes_max) override {
     exchange_.destroy_finished_handler();
     const size_t taken = std::min(queued_bytes(), bytes_max - std::min(bytes_max, out.size()));
-    out.append(output_, sent_, taken);
-    sent_ += taken;
-    if (sent_ == output_.size()) {
+    out.append(output_, sent_output_bytes_, taken);
+    sent_output_bytes_ += taken;
+    if (sent_output_bytes_ == output_.size()) {
       output_.clear();
-      sent_ = 0;
+      sent_output_bytes_ = 0;
       if (output_.capacity() > kHttp1HeaderBytesMax) output_ = std::string();
     }
     update_buffered_bytes();
-    if (above_drain_threshold_ && queued_bytes() < kHttpDrainedBytes) {
+    if (above_drain_threshold_ && queued_bytes() < kHttpDrainThresholdBytes) {
       above_drain_threshold_ = false;
       exchange_.on_drained();
     }
   }
   [[nodiscard]] bool is_finished() const override { return finished_ && queued_bytes() == 0; }
-  [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_; }
+  [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_output_bytes_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
   [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
   [[nodiscard]] Activity activity() const override {
-    if (answering_) return Activity::kBusy;
+    if (is_responding_) return Activity::kBusy;
     return has_received_request_ && !finished_ ? Activity::kIdle : Activity::kNoRequestYet;
   }
   void send_goaway() override { finished_ = true; }
   void drain() override {
     draining_ = true;
-    if (!answering_) finished_ = true;
+    if (!is_responding_) finished_ = true;
     host_.request_flush();
   }
   void end() override {
@@ -87,63 +87,63 @@ class Http1Server final : public Protocol, private HttpResponder {
     finished_ = true;
     exchange_.cancel();
     // An error response cannot be sent in the middle of another response.
-    if (!answering_) format_http1(http_refusal(status), false, false, output_);
+    if (!is_responding_) format_http1(http_refusal(status), false, false, output_);
     host_.request_flush();
   }
 
   // Updates the server-wide count of buffered bytes.
   void update_buffered_bytes() {
-    const size_t input = input_.size() + parsed_.request.body.size();
-    buffered_bytes_.requests += input - counted_input_;
-    buffered_bytes_.responses += queued_bytes() - counted_output_;
-    counted_input_ = input;
-    counted_output_ = queued_bytes();
+    const size_t input = input_.size() + current_request_.request.body.size();
+    buffered_bytes_.requests += input - counted_input_bytes_;
+    buffered_bytes_.responses += queued_bytes() - counted_output_bytes_;
+    counted_input_bytes_ = input;
+    counted_output_bytes_ = queued_bytes();
   }
 
   void serve() {
-    if (!(chunks_ ? take_chunks() : take_request())) return;
-    chunks_.reset();
-    const Http1Request asked = std::exchange(parsed_, {});
+    if (!(chunked_body_ ? parse_chunked_body() : parse_next_request())) return;
+    chunked_body_.reset();
+    const Http1Request asked = std::exchange(current_request_, {});
     if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
     update_buffered_bytes();
-    if (buffered_bytes_.responses > kResponseBytesHeldMax) {
+    if (buffered_bytes_.responses > kServerResponseBytesMax) {
       REACHED(net_http1_answers_full);
       return refuse(503);
     }
-    answering_ = true;
+    is_responding_ = true;
     has_received_request_ = true;
     timeout_at_ = kNever;
     keep_alive_ = asked.keep_alive;
-    is_head_ = asked.request.method == "HEAD";
-    is_1_1_ = asked.is_1_1;
+    is_head_request_ = asked.request.method == "HEAD";
+    is_http_1_1_ = asked.is_http_1_1;
     if (const std::optional<HttpResponse> refused = guard_.refusal(asked.request)) return answer(*refused);
     exchange_.begin(service_, asked.request, *this);
   }
 
-  // This function and the next return true once `parsed_` holds a complete request.
-  bool take_request() {
-    const Http1ParseResult next = parse_http1(input_, parsed_);
-    if (next == Http1ParseResult::kMore) {
-      if (bytes_needed_ == 0 && parsed_.bytes > 0) send_continue();
-      bytes_needed_ = parsed_.bytes;
+  // This function and the next return true once `current_request_` holds a complete request.
+  bool parse_next_request() {
+    const Http1ParseResult next = parse_http1(input_, current_request_);
+    if (next == Http1ParseResult::kNeedMoreInput) {
+      if (bytes_needed_ == 0 && current_request_.bytes > 0) send_continue();
+      bytes_needed_ = current_request_.bytes;
       return false;
     }
     if (!check_parse_result(next)) return false;
     bytes_needed_ = 0;
-    input_.erase(0, parsed_.bytes);
+    input_.erase(0, current_request_.bytes);
     if (next == Http1ParseResult::kRequest) return true;
-    chunks_.emplace();
+    chunked_body_.emplace();
     if (input_.empty()) send_continue();
-    return take_chunks();
+    return parse_chunked_body();
   }
-  bool take_chunks() {
-    const Http1ParseResult next = chunks_->take(input_, parsed_.request.body);
+  bool parse_chunked_body() {
+    const Http1ParseResult next = chunked_body_->take(input_, current_request_.request.body);
     update_buffered_bytes();
-    return next != Http1ParseResult::kMore && check_parse_result(next);
+    return next != Http1ParseResult::kNeedMoreInput && check_parse_result(next);
   }
 
   void send_continue() {
-    if (!parsed_.expects_continue) return;
+    if (!current_request_.expects_continue) return;
     output_.append(kHttp1Continue);
     host_.request_flush();
   }
@@ -158,29 +158,29 @@ class Http1Server final : public Protocol, private HttpResponder {
 
   void answer(const HttpResponse& response) override {
     if (finished_) return;
-    format_http1(response, keeps_alive(), is_head_, output_);
+    format_http1(response, keeps_alive(), is_head_request_, output_);
     on_response_complete();
   }
   void begin(const HttpResponse& head) override {
     if (finished_) return;
-    if (!is_1_1_) keep_alive_ = false;
-    format_http1_head(head, keeps_alive(), is_1_1_, output_);
+    if (!is_http_1_1_) keep_alive_ = false;
+    format_http1_head(head, keeps_alive(), is_http_1_1_, output_);
     host_.request_flush();
   }
   void send(std::string_view piece) override {
-    if (finished_ || is_head_) return;
-    if (is_1_1_) {
+    if (finished_ || is_head_request_) return;
+    if (is_http_1_1_) {
       format_http1_chunk(piece, output_);
     } else {
       output_.append(piece);
     }
     update_buffered_bytes();
-    if (queued_bytes() > kHttpDrainedBytes) above_drain_threshold_ = true;
+    if (queued_bytes() > kHttpDrainThresholdBytes) above_drain_threshold_ = true;
     host_.request_flush();
   }
   void finish() override {
     if (finished_) return;
-    if (is_1_1_ && !is_head_) output_.append(kHttp1LastChunk);
+    if (is_http_1_1_ && !is_head_request_) output_.append(kHttp1LastChunk);
     on_response_complete();
   }
 
@@ -188,7 +188,7 @@ class Http1Server final : public Protocol, private HttpResponder {
 
   void on_response_complete() {
     finished_ = !keeps_alive();
-    answering_ = false;
+    is_responding_ = false;
     if (exchange_.is_open()) exchange_.end();
     timeout_at_ = loop_.now() + kIdleTimeout;
     update_buffered_bytes();
@@ -197,7 +197,7 @@ class Http1Server final : public Protocol, private HttpResponder {
     if (!finished_ && !input_.empty()) {
       loop_.post([at = std::weak_ptr(alive_)] {
         const std::shared_ptr<Http1Server*> self = at.lock();
-        if (self && !(*self)->answering_ && !(*self)->finished_) (*self)->serve();
+        if (self && !(*self)->is_responding_ && !(*self)->finished_) (*self)->serve();
       });
     }
   }
@@ -211,19 +211,20 @@ class Http1Server final : public Protocol, private HttpResponder {
   std::string input_;
   size_t bytes_needed_ = 0;  // the input size at which parsing is tried again
   std::string output_;
-  size_t sent_ = 0;  // the bytes of output_ that were already sent
-  size_t counted_input_ = 0;
-  size_t counted_output_ = 0;
-  Http1Request parsed_;                // the request whose body is being received
-  std::optional<ChunkedBody> chunks_;  // set while a chunked body is being received
-  HttpExchange exchange_;              // the request that is being answered
+  size_t sent_output_bytes_ = 0;  // the bytes of output_ that were already sent
+  size_t counted_input_bytes_ = 0;
+  size_t counted_output_bytes_ = 0;
+  Http1Request current_request_;             // the request whose body is being received
+  std::optional<ChunkedBody> chunked_body_;  // set while a chunked body is being received
+  HttpExchange exchange_;                    // the request that is being answered
   Instant timeout_at_;
-  bool answering_ = false;
+  bool is_responding_ = false;
   bool has_received_request_ = false;  // At least one complete request has arrived.
   bool keep_alive_ = false;
-  bool is_head_ = false;
-  bool is_1_1_ = false;
-  bool above_drain_threshold_ = false;  // queued bytes were above kHttpDrainedBytes since on_drained() was called
+  bool is_head_request_ = false;
+  bool is_http_1_1_ = false;
+  bool above_drain_threshold_ =
+      false;  // queued bytes were above kHttpDrainThresholdBytes since on_drained() was called
   bool draining_ = false;
   bool finished_ = false;
 };

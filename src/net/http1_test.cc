@@ -31,7 +31,7 @@ TEST(Http1Parser, ReadsARequestAndSaysHowLongItIs) {
   EXPECT_TRUE(request.keep_alive);
   EXPECT_EQ(bytes.substr(request.bytes), "GET /next");
   for (size_t size = 0; size + 9 < bytes.size(); ++size) {
-    EXPECT_EQ(parse(ByteView(bytes).substr(0, size)), Http1ParseResult::kMore) << size;
+    EXPECT_EQ(parse(ByteView(bytes).substr(0, size)), Http1ParseResult::kNeedMoreInput) << size;
   }
 }
 
@@ -95,10 +95,10 @@ TEST(Http1Parser, GivesTheFieldsAndWhatIsMissing) {
   Http1Request request;
   const std::string head =
       "POST / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\nX-Two: a\r\nContent-Length: 10\r\n\r\n";
-  ASSERT_EQ(parse_http1(head + "12345", request), Http1ParseResult::kMore);
+  ASSERT_EQ(parse_http1(head + "12345", request), Http1ParseResult::kNeedMoreInput);
   EXPECT_EQ(request.bytes, head.size() + 10);
   EXPECT_TRUE(request.expects_continue);
-  ASSERT_EQ(parse_http1(head.substr(0, 30), request), Http1ParseResult::kMore);
+  ASSERT_EQ(parse_http1(head.substr(0, 30), request), Http1ParseResult::kNeedMoreInput);
   EXPECT_EQ(request.bytes, 0U);
   ASSERT_EQ(parse_http1(head + "1234567890", request), Http1ParseResult::kRequest);
   ASSERT_EQ(request.request.fields.size(), 4U);
@@ -183,7 +183,7 @@ TEST(Http1Format, SendsRetryAfterInSeconds) {
 class Http1ServerTest : public LoopTest {
  protected:
   Http1ServerTest() : server(std::move(*Server::listen(loop, service, {}))) {
-    loop.add_turn_end([this](Instant) { server->flush(); });
+    loop.add_turn_end_callback([this](Instant) { server->flush(); });
   }
   static size_t count(std::string_view text, std::string_view what) {
     size_t found = 0;

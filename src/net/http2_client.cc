@@ -23,7 +23,7 @@ namespace {
 constexpr int32_t kStreamWindowBytes = 4 << 20;
 constexpr int32_t kConnectionWindowBytes = 16 << 20;
 constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
-constexpr size_t kPumpBytes = size_t{256} << 10;
+constexpr size_t kOutputBatchBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
 constexpr size_t kGoawayTextBytesMax = 200;
 constexpr Duration kConnectTimeout = std::chrono::seconds(5);
@@ -138,8 +138,8 @@ class Stream {
   std::optional<uint32_t> grpc_status_;
   std::string grpc_message_;
   Duration retry_after_{};
-  bool sent_all_ = false;
-  bool deferred_ = false;
+  bool is_half_closed_ = false;
+  bool is_data_deferred_ = false;
   bool finished_ = false;
 };
 
@@ -154,10 +154,10 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   [[nodiscard]] bool accepts_calls() const override {
     return !dead_ && nghttp2_session_check_request_allowed(session_) != 0;
   }
-  [[nodiscard]] bool is_connected() const override { return !dead_ && established_; }
+  [[nodiscard]] bool is_connected() const override { return !dead_ && has_received_settings_; }
   [[nodiscard]] const std::string& goaway_text() const { return goaway_text_; }
   [[nodiscard]] bool is_dead() const override { return dead_; }
-  [[nodiscard]] size_t calls() const override { return calls_; }
+  [[nodiscard]] size_t calls() const override { return call_count_; }
   void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
   [[nodiscard]] std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) override;
   void set_metadata(const std::string& name, const std::string& value) override {
@@ -194,15 +194,15 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   nghttp2_session* session_ = nullptr;
   std::unique_ptr<TcpSocket> socket_;
   Stream* streams_ = nullptr;
-  size_t calls_ = 0;
-  std::string unsent_;   // output that the kernel has not accepted yet
-  std::string scratch_;  // a buffer for flush()
+  size_t call_count_ = 0;
+  std::string unsent_output_;  // output that the kernel has not accepted yet
+  std::string scratch_;        // a buffer for flush()
   TimerId connect_timer_ = 0;
   TimerId keep_alive_timer_ = 0;  // runs while there are calls
   Instant last_received_at_{};
   std::optional<Instant> ping_sent_at_;  // unset unless a keep-alive ping is outstanding
   bool connected_ = false;               // The socket is connected.
-  bool established_ = false;             // The server's SETTINGS have arrived.
+  bool has_received_settings_ = false;   // The server's SETTINGS have arrived.
   std::string goaway_text_;              // the debug text of a GOAWAY with an error
   bool flush_scheduled_ = false;
   bool dead_ = false;
@@ -225,13 +225,13 @@ class UnaryStream final : public Stream {
 
  protected:
   void deliver_message(ByteView message) override {
-    if (++messages_ == 1) response_.assign(message);
+    if (++message_count_ == 1) response_.assign(message);
   }
   void deliver_status(const GrpcStatus& status) override {
     session().loop().cancel(std::exchange(timer_, 0));
     Http2Client::Done done = std::move(done_);
-    if (status.ok() && messages_ != 1) {
-      done({.code = grpc_code::kInternal, .message = fmt::format("{} answers to one request", messages_)}, {});
+    if (status.ok() && message_count_ != 1) {
+      done({.code = grpc_code::kInternal, .message = fmt::format("{} answers to one request", message_count_)}, {});
     } else {
       done(status, status.ok() ? ByteView(response_) : ByteView());
     }
@@ -240,7 +240,7 @@ class UnaryStream final : public Stream {
  private:
   Http2Client::Done done_;
   std::string response_;
-  size_t messages_ = 0;
+  size_t message_count_ = 0;
   TimerId timer_ = 0;
 };
 
@@ -250,14 +250,15 @@ struct CallState {
   ClientCallEvents events;
 };
 
-class OpenStream final : public Stream {
+class StreamingCallStream final : public Stream {
  public:
-  OpenStream(Session& session, std::shared_ptr<CallState> link) : Stream(session), call_state_(std::move(link)) {
+  StreamingCallStream(Session& session, std::shared_ptr<CallState> link)
+      : Stream(session), call_state_(std::move(link)) {
     call_state_->stream = this;
   }
-  OpenStream(const OpenStream&) = delete;
-  OpenStream& operator=(const OpenStream&) = delete;
-  ~OpenStream() override { call_state_->stream = nullptr; }
+  StreamingCallStream(const StreamingCallStream&) = delete;
+  StreamingCallStream& operator=(const StreamingCallStream&) = delete;
+  ~StreamingCallStream() override { call_state_->stream = nullptr; }
 
  protected:
   void deliver_message(ByteView message) override {
@@ -271,12 +272,12 @@ class OpenStream final : public Stream {
   const std::shared_ptr<CallState> call_state_;
 };
 
-class OpenCall final : public ClientCall {
+class StreamingCall final : public ClientCall {
  public:
-  explicit OpenCall(std::shared_ptr<CallState> link) : call_state_(std::move(link)) {}
-  OpenCall(const OpenCall&) = delete;
-  OpenCall& operator=(const OpenCall&) = delete;
-  ~OpenCall() override {
+  explicit StreamingCall(std::shared_ptr<CallState> link) : call_state_(std::move(link)) {}
+  StreamingCall(const StreamingCall&) = delete;
+  StreamingCall& operator=(const StreamingCall&) = delete;
+  ~StreamingCall() override {
     Stream* const stream = call_state_->stream;
     if (stream == nullptr || stream->finished()) return;
     stream->detach();
@@ -324,7 +325,7 @@ void Stream::on_data(ByteView piece) {
         deliver_message(message);
         if (finished_) return;
         break;
-      case MessageReader::Next::kMore:
+      case MessageReader::Next::kNeedMoreInput:
         return;
       case MessageReader::Next::kTooLarge:
         return fail(grpc_code::kResourceExhausted, "response message is too large");
@@ -337,7 +338,7 @@ void Stream::on_data(ByteView piece) {
 
 GrpcStatus Stream::final_status() const {
   if (grpc_status_) {
-    if (*grpc_status_ == 0 && reader_.in_message()) {
+    if (*grpc_status_ == 0 && reader_.has_partial_message()) {
       return {.code = grpc_code::kInternal, .message = "the response ends within a message"};
     }
     return {.code = *grpc_status_, .message = grpc_message_, .retry_after = retry_after_};
@@ -349,7 +350,7 @@ GrpcStatus Stream::final_status() const {
 void Stream::on_end() {
   finish(final_status());
   // The server has finished, so stop sending.
-  if (!sent_all_) reset();
+  if (!is_half_closed_) reset();
 }
 
 void Stream::on_closed(uint32_t error) {
@@ -377,26 +378,26 @@ void Stream::reset() {
 }
 
 void Stream::send(std::string_view message) {
-  if (sent_all_ || finished_ || session_.is_dead()) return;
+  if (is_half_closed_ || finished_ || session_.is_dead()) return;
   out_.add(message);
-  if (std::exchange(deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
+  if (std::exchange(is_data_deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
   session_.request_flush();
 }
 
 void Stream::half_close() {
-  if (std::exchange(sent_all_, true) || session_.is_dead()) return;
-  if (std::exchange(deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
+  if (std::exchange(is_half_closed_, true) || session_.is_dead()) return;
+  if (std::exchange(is_data_deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
   session_.request_flush();
 }
 
 ssize_t Stream::read(size_t length, uint32_t* flags) {
   const size_t count = std::min(length, out_.size());
-  if (count == 0 && !sent_all_) {
-    deferred_ = true;
+  if (count == 0 && !is_half_closed_) {
+    is_data_deferred_ = true;
     return NGHTTP2_ERR_DEFERRED;
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
-  if (sent_all_ && count == out_.size()) *flags |= NGHTTP2_DATA_FLAG_EOF;
+  if (is_half_closed_ && count == out_.size()) *flags |= NGHTTP2_DATA_FLAG_EOF;
   return static_cast<ssize_t>(count);
 }
 
@@ -493,8 +494,8 @@ void Session::call(std::string_view path, std::string_view request, Duration tim
 std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvents events) {
   auto link = std::make_shared<CallState>();
   link->events = std::move(events);
-  start(std::make_unique<OpenStream>(*this, link), path, Duration::zero());
-  return std::make_unique<OpenCall>(std::move(link));
+  start(std::make_unique<StreamingCallStream>(*this, link), path, Duration::zero());
+  return std::make_unique<StreamingCall>(std::move(link));
 }
 
 void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
@@ -524,7 +525,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   raw->next = streams_;
   if (streams_ != nullptr) streams_->previous = raw;
   streams_ = raw;
-  ++calls_;
+  ++call_count_;
   if (keep_alive_timer_ == 0) arm_keep_alive();
   request_flush();
 }
@@ -537,7 +538,7 @@ void Session::arm_keep_alive() {
     if (ping_sent_at_ && now - *ping_sent_at_ >= kChannelPingInterval) {
       return fail_connection({.code = grpc_code::kUnavailable, .message = "the server does not answer any more"});
     }
-    if (established_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
+    if (has_received_settings_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
       ping_sent_at_ = now;
       nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
       request_flush();
@@ -553,7 +554,7 @@ void Session::remove(Stream& stream) {
     streams_ = stream.next;
   }
   if (stream.next != nullptr) stream.next->previous = stream.previous;
-  --calls_;
+  --call_count_;
   delete &stream;
 }
 
@@ -563,8 +564,8 @@ void Session::on_frame(const nghttp2_frame& frame) {
     goaway_text_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kGoawayTextBytesMax));
     while (!goaway_text_.empty() && goaway_text_.back() == '\n') goaway_text_.pop_back();
   }
-  if (frame.hd.type == NGHTTP2_SETTINGS && (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0 && !established_) {
-    established_ = true;
+  if (frame.hd.type == NGHTTP2_SETTINGS && (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0 && !has_received_settings_) {
+    has_received_settings_ = true;
     loop_.cancel(std::exchange(connect_timer_, 0));
   }
   if (frame.hd.type != NGHTTP2_HEADERS && frame.hd.type != NGHTTP2_DATA) return;
@@ -611,16 +612,16 @@ void Session::on_closed(CloseReason end) {
 
 bool Session::send_output() {
   size_t flushed = 0;
-  if (!unsent_.empty()) {
-    const ByteView piece = unsent_;
+  if (!unsent_output_.empty()) {
+    const ByteView piece = unsent_output_;
     const size_t taken = socket_->write({&piece, 1});
-    unsent_.erase(0, taken);
-    if (!unsent_.empty()) return true;
+    unsent_output_.erase(0, taken);
+    if (!unsent_output_.empty()) return true;
     flushed = taken;
   }
   while (flushed < kFlushBytesMax) {
     scratch_.clear();
-    while (scratch_.size() < kPumpBytes) {
+    while (scratch_.size() < kOutputBatchBytes) {
       const uint8_t* data = nullptr;
       const ssize_t size = nghttp2_session_mem_send(session_, &data);
       if (size < 0) return false;
@@ -632,10 +633,10 @@ bool Session::send_output() {
     const size_t taken = socket_->write({&piece, 1});
     flushed += taken;
     if (taken < piece.size()) {
-      unsent_.assign(piece.substr(taken));
+      unsent_output_.assign(piece.substr(taken));
       return true;
     }
-    if (piece.size() < kPumpBytes) return true;
+    if (piece.size() < kOutputBatchBytes) return true;
   }
   request_flush();  // Send the rest in the next turn.
   return true;
@@ -646,7 +647,7 @@ void Session::flush() {
   if (dead_ || !connected_) return;
   if (!send_output()) return fail_connection({.code = grpc_code::kUnavailable, .message = "the connection broke"});
   if (dead_) return;
-  if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_.empty()) {
+  if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_output_.empty()) {
     return fail_connection({.code = grpc_code::kUnavailable, .message = "the server closes the connection"});
   }
   socket_->read_next();
@@ -661,7 +662,7 @@ void Session::fail_connection(const GrpcStatus& status) {
   // A callback may end other calls, which only marks them. No stream is freed here, because one may still be in use
   // further up the stack.
   for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->finish(status);
-  calls_ = 0;
+  call_count_ = 0;
 }
 
 void Session::abandon() {

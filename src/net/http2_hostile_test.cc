@@ -34,7 +34,7 @@ TEST_F(Http2HostileTest, ARequestInSingleBytesIsARequest) {
     EXPECT_TRUE(run_until([&] { return peer->sent_all(); }));
     run_for(std::chrono::microseconds(100));
   }
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   EXPECT_NE(peer->received().find(message("slow")), std::string::npos);
   EXPECT_EQ(headers(*peer)[1]["grpc-status"], "0");
 }
@@ -45,7 +45,7 @@ TEST_F(Http2HostileTest, SeveralMessagesInOneFrameAndOneInSeveral) {
   peer->send(frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Stream")) +
              frame(kData, 0, 1, message("a") + message("") + message("b") + long_message.substr(0, 3)) +
              frame(kData, 0, 1, long_message.substr(3, 50)) + frame(kData, kEndStream, 1, long_message.substr(53)));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   std::string body;
   for (const Frame& got : frames_in(peer->received())) {
     if (got.type == kData) body += got.payload;
@@ -98,7 +98,7 @@ TEST_F(Http2HostileTest, HeadersOfACallAreReadAndChecked) {
   auto peer = connect();
   peer->send(frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Header") + hpack({{"x-test", "its value"}})) +
              frame(kData, kEndStream, 1));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   EXPECT_NE(peer->received().find(message("its value")), std::string::npos);
 }
 
@@ -174,7 +174,7 @@ TEST_F(Http2HostileTest, HeadersThatCannotBeResetTheirCallOnly) {
 TEST_F(Http2HostileTest, ACallPastItsTimeIsEndedByTheServer) {
   auto peer = connect();
   peer->send(frame(kHeaders, kEndHeaders, 1, request_headers("/test.Echo/Never") + hpack({{"grpc-timeout", "30m"}})));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   EXPECT_EQ(headers(*peer)[1]["grpc-status"], "4");
   EXPECT_EQ(service.counts.cancelled, 1U);
   // The client has not half-closed, so the server resets the stream.
@@ -226,7 +226,7 @@ TEST_F(Http2HostileTest, WindowUpdatesAreLimitedUnlessDataWasSent) {
   auto peer = connect();
   for (uint32_t i = 0; i < 5; ++i) {
     peer->send(updates(9000) + request(2 * i + 1, "/test.Echo/Unary", message("x")));
-    ASSERT_TRUE(run_until([&] { return peer->is_closed() || ended(*peer) == i + 1; }));
+    ASSERT_TRUE(run_until([&] { return peer->is_closed() || finished_stream_count(*peer) == i + 1; }));
   }
   EXPECT_FALSE(goaway(*peer).has_value());
   peer->send(updates(40'000));
@@ -242,7 +242,7 @@ TEST_F(Http2HostileTest, FramesThatHttp2DoesNotKnowArePassedOver) {
     bytes += frame(static_cast<FrameType>(type), 0xff, type % 3, std::string(type, 'u'));
   }
   peer->send(bytes + request(1, "/test.Echo/Unary", message("x")));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   EXPECT_EQ(headers(*peer)[1]["grpc-status"], "0");
 }
 
@@ -250,7 +250,7 @@ TEST_F(Http2HostileTest, PingsBetweenAnswersAreNoFlood) {
   auto peer = connect();
   for (uint32_t i = 0; i < 1500; ++i) {
     peer->send(request(2 * i + 1, "/test.Echo/Unary", message("x")) + frame(kPing, 0, 0, "12345678"));
-    ASSERT_TRUE(run_until([&] { return ended(*peer) == i + 1; }));
+    ASSERT_TRUE(run_until([&] { return finished_stream_count(*peer) == i + 1; }));
   }
   EXPECT_FALSE(goaway(*peer).has_value());
 }
@@ -282,7 +282,7 @@ TEST_F(Http2HostileTest, StreamsThatTheServerHasToResetAreCountedToo) {
     }
     peer->send(bytes + request(stream, "/test.Echo/Unary", message("x")));
     stream += 2;
-    ASSERT_TRUE(run_until([&] { return peer->is_closed() || ended(*peer) == answers; }));
+    ASSERT_TRUE(run_until([&] { return peer->is_closed() || finished_stream_count(*peer) == answers; }));
   }
   EXPECT_TRUE(peer->is_closed());
   EXPECT_EQ(goaway(*peer), kEnhanceYourCalm);
@@ -356,7 +356,7 @@ TEST_F(Http2HostileTest, TenMebibytesToASlowReaderStayWithinBounds) {
   }));
   EXPECT_EQ(body, (size_t{10} << 20) + size_t{160} * 5);
   EXPECT_GT(service.counts.drained, 10U);
-  EXPECT_LE(service.counts.queued_max, (size_t{192} << 10) + 10);
+  EXPECT_LE(service.counts.queued_bytes_max, (size_t{192} << 10) + 10);
 }
 
 TEST_F(Http2HostileTest, AConnectionWhoseAnswersAreNotReadIsNotRead) {
@@ -450,7 +450,7 @@ TEST(Patience, ConnectionsThatSayNothingAreClosedAndIdleOnesKept) {
   Loop loop(clock);
   EchoService service;
   auto server = std::move(*Server::listen(loop, service, {}));
-  loop.add_turn_end([&](Instant) { server->flush(); });
+  loop.add_turn_end_callback([&](Instant) { server->flush(); });
   std::function<bool()> until;
   loop.set_deadline([&] {
     if (until()) loop.stop();

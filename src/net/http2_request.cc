@@ -27,11 +27,11 @@ class Http2Request final : public Http2Stream, private HttpResponder {
  public:
   Http2Request(Http2Server& connection, int32_t id, const RequestHead& head)
       : Http2Stream(connection, id),
-        request_(head.plain()),
+        request_(head.to_http_request()),
         refusal_(early_refusal(head, request_, connection.guard())),
         head_bytes_(std::min(head.bytes(), kHeaderListBytesMax)),
-        is_head_(request_.method == "HEAD") {
-    if (const std::string_view length = head.header("content-length"); !length.empty()) read_length(length);
+        is_head_request_(request_.method == "HEAD") {
+    if (const std::string_view length = head.header("content-length"); !length.empty()) parse_content_length(length);
     expects_continue_ = head.header("expect") == "100-continue";
     rejects_before_body_ = expects_continue_ || head.is_grpc();
   }
@@ -53,7 +53,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
       answer(refusal_ ? *refusal_ : http_refusal(408));
     });
     if (!expects_continue_) return;
-    const nghttp2_nv continue_status = http2_constant(":status", "100");
+    const nghttp2_nv continue_status = http2_static_header(":status", "100");
     nghttp2_submit_headers(connection_.session(), NGHTTP2_FLAG_NONE, id_, nullptr, &continue_status, 1, nullptr);
     connection_.request_flush();
   }
@@ -69,7 +69,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     if (finished_) return;
     on_stream_active();
     connection_.loop().cancel(std::exchange(timer_, 0));
-    if (!refusal_ && length_.value_or(request_.body.size()) != request_.body.size()) refuse(400);
+    if (!refusal_ && content_length_.value_or(request_.body.size()) != request_.body.size()) refuse(400);
     if (refusal_) return answer(*refusal_);
     connection_.request_queue().push(id_);
   }
@@ -90,7 +90,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   void answer(const HttpResponse& response) override {
     ASSERT(!finished_);
     const std::string length = std::to_string(response.body.size());
-    if (!is_head_ && !response.body.empty()) {
+    if (!is_head_request_ && !response.body.empty()) {
       out_.add_bytes(response.body);
       on_output_queued(0);
     }
@@ -100,7 +100,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   void begin(const HttpResponse& head) override { submit(head, ""); }
   void send(std::string_view piece) override {
     ASSERT(!finished_);
-    if (is_head_) return;
+    if (is_head_request_) return;
     const size_t before = out_.size();
     out_.add_bytes(std::string(piece));
     on_output_queued(before);
@@ -151,7 +151,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     return connection_.quota().resize_request(std::exchange(reserved_bytes_, bytes), bytes);
   }
 
-  void read_length(std::string_view text) {
+  void parse_content_length(std::string_view text) {
     size_t length = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), length);
     if (error != std::errc() || end != text.data() + text.size()) {
@@ -159,17 +159,17 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     } else if (length > kHttpBodyBytesMax) {
       refusal_ = http_refusal(413);
     }
-    length_ = length;
+    content_length_ = length;
   }
 
   HttpRequest request_;  // cleared once the request is dispatched
   std::optional<HttpResponse> refusal_;
-  std::optional<size_t> length_;  // the value of content-length
+  std::optional<size_t> content_length_;  // the value of content-length
   const size_t head_bytes_;
   size_t reserved_bytes_ = 0;
   TimerId timer_ = 0;  // runs until the request is complete
   HttpExchange exchange_;
-  const bool is_head_;
+  const bool is_head_request_;
   bool expects_continue_ = false;  // The client waits for "100 Continue" before it sends the body.
   bool rejects_before_body_ = false;
 };

@@ -76,7 +76,7 @@ TEST_F(Http2RequestTest, ManyAtOnceAreAllAnswered) {
 TEST_F(Http2RequestTest, OneIsServedInATurn) {
   auto peer = connect();
   size_t turns = 0;
-  loop.add_turn_end([&](Instant) { ++turns; });
+  loop.add_turn_end_callback([&](Instant) { ++turns; });
   std::string all;
   for (uint32_t i = 0; i < 100; ++i) all += get(2 * i + 1, "/x");
   peer->send(all);

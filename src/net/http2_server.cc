@@ -75,15 +75,15 @@ struct Http2Server::Callbacks {
                       void* user_data) {
           self(user_data).out_->append(view(head, 9));
           static_cast<Http2Stream*>(source->ptr)->take(length, *self(user_data).out_);
-          self(user_data).control_frame_limit_.restore();
-          self(user_data).settings_limit_.restore();
-          self(user_data).window_update_limit_.restore();
-          self(user_data).strikes_.reset();
+          self(user_data).control_frame_limit_.refill_fully();
+          self(user_data).settings_limit_.refill_fully();
+          self(user_data).window_update_limit_.refill_fully();
+          self(user_data).ping_strikes_.reset();
           return 0;
         });
     nghttp2_session_callbacks_set_on_frame_send_callback(
         callbacks, [](nghttp2_session* session, const nghttp2_frame* frame, void* user_data) {
-          if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).strikes_.reset();
+          if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).ping_strikes_.reset();
           // A client can provoke a reset with an invalid frame, so charge that like its own RST_STREAM.
           if (frame->hd.type == NGHTTP2_RST_STREAM && frame->rst_stream.error_code != NGHTTP2_NO_ERROR) {
             self(user_data).charge(self(user_data).reset_limit_);
@@ -131,12 +131,12 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
     : host_(host),
       loop_(context.loop),
       service_(context.service),
-      guard_(context.guard),
+      origin_guard_(context.guard),
       quota_(context.buffered_bytes),
       created_at_(loop_.now()),
       last_received_at_(loop_.now()),
       keep_alive_(options.keep_alive),
-      strikes_(options.keep_alive.min_time) {
+      ping_strikes_(options.keep_alive.min_client_ping_interval) {
   static const Callbacks kCallbacks;
   const int failed =
       nghttp2_session_server_new3(&session_, kCallbacks.callbacks, this, kCallbacks.option, memory.functions());
@@ -156,13 +156,13 @@ Http2Server::~Http2Server() {
 }
 
 Instant Http2Server::timeout_at() const {
-  if (!established_) return created_at_ + kPrefaceTimeout;
+  if (!has_received_settings_) return created_at_ + kPrefaceTimeout;
   return std::min(ping_deadline_, headers_stream_id_ == 0 ? kNever : headers_started_at_ + kHeadersTimeout);
 }
 
 void Http2Server::on_bytes(ByteView bytes) {
   if (broken_) return;
-  to_destroy_.clear();
+  handlers_to_destroy_.clear();
   last_received_at_ = loop_.now();
   ping_deadline_ = kNever;
   const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
@@ -172,7 +172,7 @@ void Http2Server::on_bytes(ByteView bytes) {
 }
 
 void Http2Server::produce_output(std::string& out, size_t bytes_max) {
-  to_destroy_.clear();
+  handlers_to_destroy_.clear();
   out_ = &out;
   while (!broken_ && out.size() < bytes_max) {
     const uint8_t* data = nullptr;
@@ -201,7 +201,7 @@ void Http2Server::open_stream(int32_t id) {
   RequestHead head = std::exchange(head_, {});
   if (!head.end_of_headers()) return reset_malformed(id);
   // A forbidden gRPC call from a browser is handled as a plain request, so that it gets a readable 403.
-  const bool is_call = head.is_grpc() && (!head.is_from_browser() || !guard_.refusal(head.plain()));
+  const bool is_call = head.is_grpc() && (!head.is_from_browser() || !origin_guard_.refusal(head.to_http_request()));
   std::unique_ptr<Http2Stream> made =
       is_call ? make_grpc_call(*this, id, std::move(head)) : make_http2_request(*this, id, head);
   if (nghttp2_session_set_stream_user_data(session_, id, made.get()) != 0) return;  // The stream is already closed.
@@ -259,7 +259,7 @@ void Http2Server::on_ping(bool is_answer) {
     if (!std::exchange(ping_outstanding_, false)) charge(control_frame_limit_);
     return;
   }
-  if (strikes_.allows(loop_.now(), streams_ != nullptr)) return charge(control_frame_limit_);
+  if (ping_strikes_.record_ping(loop_.now(), streams_ != nullptr)) return charge(control_frame_limit_);
   REACHED(net_too_many_pings);
   // Two GOAWAY frames are needed. Only the first can carry a reason, and only the second terminates the session.
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
@@ -307,7 +307,7 @@ void Http2Server::on_frame(const nghttp2_frame& frame) {
       charge(reset_limit_);
       break;
     case NGHTTP2_SETTINGS:
-      established_ = true;
+      has_received_settings_ = true;
       if ((frame.hd.flags & NGHTTP2_FLAG_ACK) == 0) charge(settings_limit_);
       break;
     case NGHTTP2_PING:
@@ -346,7 +346,7 @@ void Http2Server::end() {
   // Cancel all streams before deleting any, because a handler may finish other calls of this connection.
   for (Http2Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->cancel();
   while (streams_ != nullptr) delete std::exchange(streams_, streams_->next);
-  to_destroy_.clear();
+  handlers_to_destroy_.clear();
 }
 
 std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,

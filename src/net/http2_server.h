@@ -41,7 +41,7 @@ class Http2Stream {
   virtual void on_half_close() = 0;
   // Called when the stream is closed.
   virtual void cancel() = 0;
-  // Called when the queued output drops back below kDrainedBytes.
+  // Called when the queued output drops back below kDrainThresholdBytes.
   virtual void notify_drained() = 0;
   // Called by RequestQueue when it is this request's turn.
   virtual void serve() {}
@@ -54,7 +54,7 @@ class Http2Stream {
 
  protected:
   // Called after the last response byte, to set nghttp2's data flags.
-  virtual void end_data(uint32_t& flags) { flags |= NGHTTP2_DATA_FLAG_EOF; }
+  virtual void set_end_of_data_flags(uint32_t& flags) { flags |= NGHTTP2_DATA_FLAG_EOF; }
   // Marks the stream as active, once a complete message or the end of the request has arrived.
   void on_stream_active();
   // Call this after appending to `out_`.
@@ -73,7 +73,7 @@ class Http2Stream {
  private:
   bool is_active_ = false;
   bool deferred_ = false;               // nghttp2 is waiting for resume().
-  bool above_drain_threshold_ = false;  // The queue has exceeded kDrainedBytes since the last notify_drained().
+  bool above_drain_threshold_ = false;  // The queue has exceeded kDrainThresholdBytes since the last notify_drained().
 };
 
 class Http2Server final : public Protocol {
@@ -92,7 +92,7 @@ class Http2Server final : public Protocol {
   [[nodiscard]] Instant timeout_at() const override;
   [[nodiscard]] Activity activity() const override {
     if (broken_ || !has_received_request_) return Activity::kNoRequestYet;
-    return active_streams_ > 0 ? Activity::kBusy : Activity::kIdle;
+    return active_stream_count_ > 0 ? Activity::kBusy : Activity::kIdle;
   }
   void drain() override;
   void send_goaway() override {
@@ -104,7 +104,7 @@ class Http2Server final : public Protocol {
 
   Loop& loop() { return loop_; }
   Service& service() { return service_; }
-  const OriginGuard& guard() { return guard_; }
+  const OriginGuard& guard() { return origin_guard_; }
   nghttp2_session* session() { return session_; }
   void request_flush() { host_.request_flush(); }
   [[nodiscard]] std::string client() const { return host_.client(); }
@@ -116,13 +116,13 @@ class Http2Server final : public Protocol {
   }
   void charge_decompression(size_t compressed, size_t inflated);
   // Destroys the handler later, because one of its functions may be running.
-  void destroy_later(std::unique_ptr<CallHandler> handler) { to_destroy_.push_back(std::move(handler)); }
+  void destroy_later(std::unique_ptr<CallHandler> handler) { handlers_to_destroy_.push_back(std::move(handler)); }
   void queue_drained_event(int32_t stream) { drained_streams_.push_back(stream); }
   void on_stream_active() {
     has_received_request_ = true;
-    ++active_streams_;
+    ++active_stream_count_;
   }
-  void on_active_stream_closed() { --active_streams_; }
+  void on_active_stream_closed() { --active_stream_count_; }
 
  private:
   struct Callbacks;
@@ -142,12 +142,12 @@ class Http2Server final : public Protocol {
   ProtocolHost& host_;
   Loop& loop_;
   Service& service_;
-  const OriginGuard& guard_;
+  const OriginGuard& origin_guard_;
   BufferQuota quota_;
   nghttp2_session* session_ = nullptr;
   Http2Stream* streams_ = nullptr;  // the head of the list, which owns the streams
   std::string* out_ = nullptr;      // set only during produce_output()
-  std::vector<std::unique_ptr<CallHandler>> to_destroy_;
+  std::vector<std::unique_ptr<CallHandler>> handlers_to_destroy_;
   std::vector<int32_t> drained_streams_;
   Instant created_at_;
   Instant last_received_at_;
@@ -156,15 +156,15 @@ class Http2Server final : public Protocol {
   TimerId keep_alive_timer_ = 0;    // runs while there are streams
   Instant ping_deadline_ = kNever;  // set from a ping until the client sends anything
   bool ping_outstanding_ = false;   // The server's last ping is not acknowledged yet.
-  PingStrikes strikes_;
+  PingStrikes ping_strikes_;
   int32_t headers_stream_id_ = 0;  // the stream whose headers or trailers are being received, or 0
   Instant headers_started_at_;
   RequestHead head_;        // the headers received so far
   RequestFields trailers_;  // validates the trailers being received
   RequestQueue request_queue_{*this};
-  size_t active_streams_ = 0;          // the number of streams that have received a complete message or request
-  bool has_received_request_ = false;  // At least one stream has been active.
-  bool established_ = false;           // the client's first SETTINGS arrived
+  size_t active_stream_count_ = 0;      // the number of streams that have received a complete message or request
+  bool has_received_request_ = false;   // At least one stream has been active.
+  bool has_received_settings_ = false;  // the client's first SETTINGS arrived
   bool broken_ = false;
   bool ended_ = false;
   // Limits stream resets, which cost a client nothing (the "rapid reset" attack). A legitimate client whose calls time
@@ -198,7 +198,7 @@ class Http2Server final : public Protocol {
           .flags = flags};
 }
 // Makes a header from static strings, which nghttp2 does not copy.
-[[nodiscard]] inline nghttp2_nv http2_constant(std::string_view name, std::string_view value) {
+[[nodiscard]] inline nghttp2_nv http2_static_header(std::string_view name, std::string_view value) {
   return http2_header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
 }
 

@@ -4,7 +4,7 @@
 namespace conclave::net {
 namespace {
 
-constexpr size_t kDrainedBytes = size_t{64} << 10;
+constexpr size_t kDrainThresholdBytes = size_t{64} << 10;
 
 }  // namespace
 
@@ -19,7 +19,7 @@ void Http2Stream::on_stream_active() {
 
 void Http2Stream::on_output_queued(size_t queued_before) {
   connection_.quota().add_queued(out_.size() - queued_before);
-  if (out_.size() > kDrainedBytes) above_drain_threshold_ = true;
+  if (out_.size() > kDrainThresholdBytes) above_drain_threshold_ = true;
 }
 
 void Http2Stream::start(std::span<const nghttp2_nv> headers) {
@@ -45,14 +45,14 @@ ssize_t Http2Stream::read(size_t length, uint32_t* flags) {
     return NGHTTP2_ERR_DEFERRED;
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
-  if (finished_ && count == out_.size()) end_data(*flags);
+  if (finished_ && count == out_.size()) set_end_of_data_flags(*flags);
   return static_cast<ssize_t>(count);
 }
 
 void Http2Stream::take(size_t count, std::string& out) {
   out_.take(count, out);
   connection_.quota().drop_queued(count);
-  if (above_drain_threshold_ && !finished_ && out_.size() < kDrainedBytes) {
+  if (above_drain_threshold_ && !finished_ && out_.size() < kDrainThresholdBytes) {
     above_drain_threshold_ = false;
     connection_.queue_drained_event(id_);
   }

@@ -29,7 +29,7 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpRespo
   responder_ = open;
   std::unique_ptr<HttpHandler> handler = service.open_http(request, answer);
   if (*open == nullptr) {
-    to_destroy_ = std::move(handler);  // The handler has already responded.
+    finished_handler_ = std::move(handler);  // The handler has already responded.
     return;
   }
   handler_ = std::move(handler);
@@ -41,13 +41,13 @@ void HttpExchange::begin(Service& service, const HttpRequest& request, HttpRespo
 
 void HttpExchange::end() {
   *responder_ = nullptr;
-  to_destroy_ = std::move(handler_);
+  finished_handler_ = std::move(handler_);
 }
 
 void HttpExchange::cancel() {
   if (!is_open()) return;
   end();
-  if (to_destroy_) to_destroy_->on_cancel();
+  if (finished_handler_) finished_handler_->on_cancel();
 }
 
 }  // namespace conclave::net

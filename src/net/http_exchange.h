@@ -13,7 +13,7 @@ inline constexpr size_t kHttpBodyBytesMax = size_t{4} << 20;
 // The time allowed for receiving a whole request. With HTTP/1.1 it applies to the first request of a connection.
 inline constexpr Duration kHttpRequestTimeout = std::chrono::seconds(10);
 // The threshold for HttpHandler::on_drained().
-inline constexpr size_t kHttpDrainedBytes = size_t{64} << 10;
+inline constexpr size_t kHttpDrainThresholdBytes = size_t{64} << 10;
 
 // Returns the server's own error response for status 400, 408, 413, 431 or 503.
 [[nodiscard]] HttpResponse http_refusal(int status);
@@ -33,13 +33,13 @@ class HttpExchange {
     if (handler_) handler_->on_drained();
   }
   // Destroys the finished handler. None of its functions may be running.
-  void destroy_finished_handler() { to_destroy_.reset(); }
+  void destroy_finished_handler() { finished_handler_.reset(); }
 
  private:
   // shared with the response callback; points to null once the exchange has ended
   std::shared_ptr<HttpResponder*> responder_;
   std::unique_ptr<HttpHandler> handler_;
-  std::unique_ptr<HttpHandler> to_destroy_;
+  std::unique_ptr<HttpHandler> finished_handler_;
 };
 
 }  // namespace conclave::net

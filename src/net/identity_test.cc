@@ -38,7 +38,7 @@ class IdentityService final : public Service {
 class ClientIdentityTest : public LoopTest {
  protected:
   ClientIdentityTest() {
-    loop.add_turn_end([this](Instant) {
+    loop.add_turn_end_callback([this](Instant) {
       if (server) server->flush();
     });
   }

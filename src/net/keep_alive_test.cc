@@ -22,22 +22,22 @@ Instant at(int64_t s) {
 
 TEST(PingStrikes, TwoAreAllowedAndAResponseClearsThem) {
   PingStrikes strikes(seconds(5));
-  EXPECT_TRUE(strikes.allows(at(100), true)) << "the first is never too soon";
-  EXPECT_TRUE(strikes.allows(at(104), true));
-  EXPECT_TRUE(strikes.allows(at(108), true));
-  EXPECT_FALSE(strikes.allows(at(112), true));
+  EXPECT_TRUE(strikes.record_ping(at(100), true)) << "the first is never too soon";
+  EXPECT_TRUE(strikes.record_ping(at(104), true));
+  EXPECT_TRUE(strikes.record_ping(at(108), true));
+  EXPECT_FALSE(strikes.record_ping(at(112), true));
   strikes.reset();
-  EXPECT_TRUE(strikes.allows(at(112), true));
-  for (int64_t s = 117; s < 1000; s += 5) EXPECT_TRUE(strikes.allows(at(s), true)) << s;
+  EXPECT_TRUE(strikes.record_ping(at(112), true));
+  for (int64_t s = 117; s < 1000; s += 5) EXPECT_TRUE(strikes.record_ping(at(s), true)) << s;
 }
 
 TEST(PingStrikes, PingsWithoutStreamsAreStrikes) {
   PingStrikes strikes(seconds(5));
-  for (int64_t i = 0; i < 10; ++i) EXPECT_TRUE(strikes.allows(at(i * 7200), false)) << i;
-  EXPECT_TRUE(strikes.allows(at(72'000), false));
-  EXPECT_TRUE(strikes.allows(at(73'000), false));
-  EXPECT_TRUE(strikes.allows(at(74'000), false));
-  EXPECT_FALSE(strikes.allows(at(75'000), false));
+  for (int64_t i = 0; i < 10; ++i) EXPECT_TRUE(strikes.record_ping(at(i * 7200), false)) << i;
+  EXPECT_TRUE(strikes.record_ping(at(72'000), false));
+  EXPECT_TRUE(strikes.record_ping(at(73'000), false));
+  EXPECT_TRUE(strikes.record_ping(at(74'000), false));
+  EXPECT_FALSE(strikes.record_ping(at(75'000), false));
 }
 
 class KeepAliveTest : public Http2Test {
@@ -47,7 +47,7 @@ class KeepAliveTest : public Http2Test {
     return static_cast<size_t>(
         std::ranges::count_if(frames, [](const Frame& got) { return got.type == kPing && (got.flags & kAck) == 0; }));
   }
-  static size_t answered(RawPeer& peer) {
+  static size_t ping_ack_count(RawPeer& peer) {
     const auto frames = frames_in(peer.received());
     return static_cast<size_t>(
         std::ranges::count_if(frames, [](const Frame& got) { return got.type == kPing && (got.flags & kAck) != 0; }));
@@ -96,7 +96,7 @@ TEST_F(KeepAliveTest, AnAckRestartsThePingInterval) {
 TEST_F(KeepAliveTest, NoPingsWithoutACall) {
   auto peer = connect();
   peer->send(request(1, "/test.Echo/Unary", message("x")));
-  EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+  EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
   for (int i = 0; i < 5; ++i) pass(hours(1));
   expect_alive();
   EXPECT_EQ(pings(*peer), 0U);
@@ -115,7 +115,7 @@ TEST_F(KeepAliveTest, ZeroMeansNever) {
 TEST_F(KeepAliveTest, TheChannelAnswers) {
   const auto sent = [] {
     uint64_t hits = 0;
-    for (const Mark* mark : all_marks()) {
+    for (const Mark* mark : all_coverage_marks()) {
       if (std::string_view(mark->name) == "net_keep_alive_ping") hits += mark->hits.load();
     }
     return hits;
@@ -195,7 +195,7 @@ TEST_F(KeepAliveTest, TooManyPingsCauseGoaway) {
   auto peer = connect_with_call();
   const std::string ping = frame(kPing, 0, 0, "12345678");
   peer->send(ping + ping + ping);
-  EXPECT_TRUE(run_until([&] { return answered(*peer) == 3; }));
+  EXPECT_TRUE(run_until([&] { return ping_ack_count(*peer) == 3; }));
   EXPECT_FALSE(goaway(*peer).has_value());
   peer->send(ping);
   EXPECT_TRUE(run_until([&] { return peer->is_closed(); }));
@@ -213,7 +213,7 @@ TEST_F(KeepAliveTest, PingsAtTheAllowedRateAreAnswered) {
   for (size_t i = 1; i <= 10; ++i) {
     pass(seconds(5));
     peer->send(frame(kPing, 0, 0, "12345678"));
-    ASSERT_TRUE(run_until([&] { return answered(*peer) == i; }));
+    ASSERT_TRUE(run_until([&] { return ping_ack_count(*peer) == i; }));
   }
   EXPECT_FALSE(goaway(*peer).has_value());
   // A connection without calls is not allowed frequent pings.
@@ -221,7 +221,7 @@ TEST_F(KeepAliveTest, PingsAtTheAllowedRateAreAnswered) {
   for (size_t i = 1; i <= 3; ++i) {
     pass(seconds(5));
     idle->send(frame(kPing, 0, 0, "12345678"));
-    ASSERT_TRUE(run_until([&] { return answered(*idle) == i; }));
+    ASSERT_TRUE(run_until([&] { return ping_ack_count(*idle) == i; }));
   }
   pass(seconds(5));
   idle->send(frame(kPing, 0, 0, "12345678"));

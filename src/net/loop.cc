@@ -43,8 +43,8 @@ struct Loop::Implementation {
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
   TimerHeap timers;
   std::vector<std::function<void(Instant)>> turn_end_callbacks;
-  std::vector<std::move_only_function<void()>> turn_end_calls;
-  std::vector<std::move_only_function<void()>> running_turn_end_calls;  // a reusable buffer for the current turn
+  std::vector<std::move_only_function<void()>> one_shot_calls;
+  std::vector<std::move_only_function<void()>> running_one_shot_calls;  // a reusable buffer for the current turn
   std::function<Instant()> deadline;
   bool in_turn = false;
   bool had_normal_work = false;  // This turn has handled normal-priority work.
@@ -56,9 +56,9 @@ struct Loop::Implementation {
   std::atomic<bool> stopping{false};
 
   std::mutex mutex;
-  std::vector<std::move_only_function<void()>> posted;  // guarded by the mutex
-  bool asleep = false;                                  // guarded by mutex; if true, the next post() must wake the loop
-  std::vector<std::move_only_function<void()>> running_posts;  // a reusable buffer for the current turn
+  std::vector<std::move_only_function<void()>> posted_work;  // guarded by the mutex
+  bool is_asleep = false;  // guarded by mutex; if true, the next post() must wake the loop
+  std::vector<std::move_only_function<void()>> running_posted_work;  // a reusable buffer for the current turn
 };
 
 // Returns when the next low-priority call may start.
@@ -98,17 +98,17 @@ void Loop::post(std::move_only_function<void()> work) {
   bool wake = false;
   {
     const std::lock_guard lock(self.mutex);
-    self.posted.push_back(std::move(work));
-    wake = std::exchange(self.asleep, false);
+    self.posted_work.push_back(std::move(work));
+    wake = std::exchange(self.is_asleep, false);
   }
   if (wake) asio::post(self.context, [this] { enter(); });
 }
 
 void Loop::at_turn_end(std::move_only_function<void()> call) {
-  implementation_->turn_end_calls.push_back(std::move(call));
+  implementation_->one_shot_calls.push_back(std::move(call));
 }
 
-void Loop::add_turn_end(std::function<void(Instant now)> end) {
+void Loop::add_turn_end_callback(std::function<void(Instant now)> end) {
   implementation_->turn_end_callbacks.push_back(std::move(end));
 }
 
@@ -139,7 +139,7 @@ void Loop::run() {
 void Loop::wait() {
   Implementation& self = *implementation_;
   self.in_turn = false;
-  if (!self.turn_end_calls.empty()) return;
+  if (!self.one_shot_calls.empty()) return;
   Instant until = self.timers.next();
   if (self.deadline) until = std::min(until, self.deadline());
   const Instant now = self.clock.now();
@@ -147,13 +147,13 @@ void Loop::wait() {
   if (until <= now) return;
   {
     const std::lock_guard lock(self.mutex);
-    if (!self.posted.empty() || self.stopping.load(std::memory_order_relaxed)) return;
-    self.asleep = true;
+    if (!self.posted_work.empty() || self.stopping.load(std::memory_order_relaxed)) return;
+    self.is_asleep = true;
   }
   const Duration sleep = until == kNever ? kSleepMax : std::min(until - now, kSleepMax);
   self.context.run_one_for(sleep);
   const std::lock_guard lock(self.mutex);
-  self.asleep = false;
+  self.is_asleep = false;
 }
 
 // This runs before the end-of-turn callbacks, so its output is flushed in the same turn.
@@ -180,17 +180,17 @@ void Loop::turn() {
   for (size_t due = self.timers.size(); due > 0 && self.timers.next() <= now_; --due) self.timers.take()();
   {
     const std::lock_guard lock(self.mutex);
-    std::swap(self.posted, self.running_posts);
+    std::swap(self.posted_work, self.running_posted_work);
   }
-  self.had_normal_work |= !self.running_posts.empty();
-  for (auto& work : self.running_posts) work();
-  self.running_posts.clear();
+  self.had_normal_work |= !self.running_posted_work.empty();
+  for (auto& work : self.running_posted_work) work();
+  self.running_posted_work.clear();
   run_low_priority();
   now_ = self.clock.now();
   for (size_t i = 0; i < self.turn_end_callbacks.size(); ++i) self.turn_end_callbacks[i](now_);
-  std::swap(self.turn_end_calls, self.running_turn_end_calls);
-  for (auto& call : self.running_turn_end_calls) call();
-  self.running_turn_end_calls.clear();
+  std::swap(self.one_shot_calls, self.running_one_shot_calls);
+  for (auto& call : self.running_one_shot_calls) call();
+  self.running_one_shot_calls.clear();
 }
 
 void Loop::stop() {

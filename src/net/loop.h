@@ -34,8 +34,8 @@ class Loop {
   void enter();
   // Replaces enter() in handlers that only schedule low-priority work.
   void enter_low_priority();
-  // Runs `call` once at the end of this turn, after the add_turn_end() callbacks. If scheduled from such a call, it
-  // runs at the end of the next turn.
+  // Runs `call` once at the end of this turn, after the add_turn_end_callback() callbacks. If scheduled from such a
+  // call, it runs at the end of the next turn.
   void at_turn_end(std::move_only_function<void()> call);
 
   // Returns the time at which the current turn began.
@@ -50,7 +50,7 @@ class Loop {
   void post_low_priority(std::move_only_function<void()> call);
 
   // Registers a callback for the end of every turn. If it posts more work, the next turn starts immediately.
-  void add_turn_end(std::function<void(Instant now)> end);
+  void add_turn_end_callback(std::function<void(Instant now)> end);
   // Sets the function that is called after each turn to decide how long the loop may sleep. It returns kNever for no
   // deadline, or a time that has passed to request another turn immediately.
   void set_deadline(std::function<Instant()> deadline);

@@ -95,11 +95,11 @@ TEST_F(LoopTurns, ATimerMayCancelAnotherAndMakeMore) {
 TEST_F(LoopTurns, TurnEndsComeInOrderAfterAllWork) {
   std::vector<std::string> order;
   bool first = true;
-  loop.add_turn_end([&](Instant) {
+  loop.add_turn_end_callback([&](Instant) {
     order.emplace_back("end 1");
     if (std::exchange(first, false)) loop.post([&] { order.emplace_back("from end"); });
   });
-  loop.add_turn_end([&](Instant) { order.emplace_back("end 2"); });
+  loop.add_turn_end_callback([&](Instant) { order.emplace_back("end 2"); });
   loop.post([&] {
     order.emplace_back("a");
     loop.post([&] { order.emplace_back("later turn"); });
@@ -117,7 +117,7 @@ TEST_F(LoopTurns, PostsFromOtherThreadsAllArriveInTheirOrder) {
   std::vector<int> seen(4, 0);
   size_t total = 0;
   uint64_t turns = 0;
-  loop.add_turn_end([&](Instant) { ++turns; });
+  loop.add_turn_end_callback([&](Instant) { ++turns; });
   std::vector<std::thread> threads;
   threads.reserve(seen.size());
   for (size_t t = 0; t < seen.size(); ++t) {
@@ -138,7 +138,7 @@ TEST_F(LoopTurns, PostsFromOtherThreadsAllArriveInTheirOrder) {
 
 TEST_F(LoopTurns, AnIdleLoopSleeps) {
   uint64_t turns = 0;
-  loop.add_turn_end([&](Instant) { ++turns; });
+  loop.add_turn_end_callback([&](Instant) { ++turns; });
   loop.call_at(clock.now() + seconds(100), [] {});
   timespec before{};
   clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before);
@@ -157,7 +157,7 @@ TEST(Loop, SleepsNoLongerThanItsDeadline) {
   int turns = 0;
   loop.set_deadline([&] { return deadline; });
   Instant woke{};
-  loop.add_turn_end([&](Instant now) {
+  loop.add_turn_end_callback([&](Instant now) {
     ++turns;
     if (now < deadline) return;
     woke = now;
@@ -175,7 +175,7 @@ TEST(Loop, ADeadlineThatIsPastMakesTheNextTurnComeAtOnce) {
   Loop loop(clock);
   loop.set_deadline([&] { return Instant(); });
   int turns = 0;
-  loop.add_turn_end([&](Instant) {
+  loop.add_turn_end_callback([&](Instant) {
     if (++turns == 1000) loop.stop();
   });
   const Instant begin = clock.now();
@@ -196,7 +196,7 @@ TEST(Loop, StopFromAnotherThreadWakesIt) {
 // Measures the share of time that an endless series of 100 us low-priority calls gets, on a simulated clock. If `busy`
 // is set, normal work of 50 us per call competes with them.
 struct LowPriorityTest : LoopTest {
-  double part(bool busy, seconds time) {
+  double low_priority_share(bool busy, seconds time) {
     Duration used{};
     std::function<void()> work = [&] {
       clock.shift += microseconds(100);
@@ -216,11 +216,11 @@ struct LowPriorityTest : LoopTest {
 };
 
 TEST_F(LowPriorityTest, GetsAQuarterOfABusyLoop) {
-  EXPECT_NEAR(part(true, seconds(10)), 0.25, 0.05);
+  EXPECT_NEAR(low_priority_share(true, seconds(10)), 0.25, 0.05);
 }
 
 TEST_F(LowPriorityTest, HasAllOfItOtherwise) {
-  EXPECT_GT(part(false, seconds(10)), 0.8);
+  EXPECT_GT(low_priority_share(false, seconds(10)), 0.8);
 }
 
 TEST_F(LowPriorityTest, KeepsItsOrder) {

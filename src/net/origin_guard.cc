@@ -23,7 +23,7 @@ struct Authority {
   friend bool operator==(const Authority&, const Authority&) = default;
 };
 
-bool is_name(std::string_view host) {
+bool is_host_name(std::string_view host) {
   return !host.empty() && std::ranges::all_of(host, [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' || c == '_';
   });
@@ -46,7 +46,7 @@ bool read_host(std::string_view text, Authority& out) {
   if (out.host.ends_with('.')) out.host.pop_back();
   in_addr address{};
   out.is_address = ::inet_pton(AF_INET, out.host.c_str(), &address) == 1;
-  return is_name(out.host);
+  return is_host_name(out.host);
 }
 
 // Parses HOST or HOST:PORT.
@@ -94,7 +94,7 @@ std::string sanitize(std::string_view text) {
 OriginGuard::OriginGuard(const std::vector<std::string>& hosts) {
   for (const std::string& host : hosts) {
     Authority known;
-    if (read_host(host, known)) hosts_.push_back(std::move(known.host));
+    if (read_host(host, known)) allowed_hosts_.push_back(std::move(known.host));
   }
 }
 
@@ -113,7 +113,7 @@ std::string OriginGuard::find_violation(const HttpRequest& request) const {
                        sanitize(request.authority));
   }
   if (!requested->is_address && requested->host != "localhost" &&
-      std::ranges::find(hosts_, requested->host) == hosts_.end()) {
+      std::ranges::find(allowed_hosts_, requested->host) == allowed_hosts_.end()) {
     return fmt::format(
         "a web page asked for '{0}', which is not known as a name of this server: if it is one, or a proxy's in front "
         "of it, start the server with --allowed-hosts {0}",

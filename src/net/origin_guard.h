@@ -30,7 +30,7 @@ class OriginGuard {
  private:
   // Describes the violation in one line, or returns an empty string.
   [[nodiscard]] std::string find_violation(const HttpRequest& request) const;
-  std::vector<std::string> hosts_;
+  std::vector<std::string> allowed_hosts_;
 };
 
 // Parses the "HOST,HOST" list of --allowed-hosts. Fails with kInvalidArgument.

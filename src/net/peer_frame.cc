@@ -27,7 +27,7 @@ std::string_view to_string(PeerVerdict verdict) {
       return "another server";
     case PeerVerdict::kStaleBoot:
       return "an earlier boot";
-    case PeerVerdict::kFull:
+    case PeerVerdict::kTooManyLinks:
       return "too many links";
     case PeerVerdict::kVersion:
       return "unknown version";
@@ -74,7 +74,7 @@ Result<PeerHello> decode_peer_hello(ByteView bytes) {
   PeerHello hello{.is_answer = kind == 2, .verdict = static_cast<PeerVerdict>(verdict)};
   hello.cluster = ClusterId(reader.fixed<uint64_t>());
   hello.member = NodeId(reader.fixed<uint64_t>());
-  hello.boot = Boot(reader.fixed<uint64_t>());
+  hello.boot = BootNumber(reader.fixed<uint64_t>());
   hello.receiver = NodeId(reader.fixed<uint64_t>());
   hello.features.lowest = reader.fixed<uint16_t>();
   hello.features.highest = reader.fixed<uint16_t>();
@@ -96,13 +96,13 @@ std::array<char, kPeerFrameHeadBytes> encode_peer_frame_head(env::Lane lane, Byt
 }
 
 void PeerFrameReader::take(size_t bytes_wanted) {
-  if (partial_.size() >= bytes_wanted) return;
-  const size_t count = std::min(bytes_wanted - partial_.size(), piece_.size());
-  partial_.append(piece_.substr(0, count));
-  piece_.remove_prefix(count);
+  if (partial_frame_.size() >= bytes_wanted) return;
+  const size_t count = std::min(bytes_wanted - partial_frame_.size(), unread_input_.size());
+  partial_frame_.append(unread_input_.substr(0, count));
+  unread_input_.remove_prefix(count);
 }
 
-PeerFrameReader::Next PeerFrameReader::open(ByteView bytes, PeerFrame& frame) {
+PeerFrameReader::Next PeerFrameReader::decode_frame(ByteView bytes, PeerFrame& frame) {
   const ByteView payload = bytes.substr(kPeerFrameHeadBytes);
   if (load_le<uint32_t>(bytes.data() + 4) != frame_checksum(bytes[8], payload)) return Next::kBad;
   if (static_cast<uint8_t>(bytes[8]) > static_cast<uint8_t>(env::Lane::kBulk)) return Next::kBad;
@@ -111,29 +111,29 @@ PeerFrameReader::Next PeerFrameReader::open(ByteView bytes, PeerFrame& frame) {
 }
 
 PeerFrameReader::Next PeerFrameReader::next(PeerFrame& frame) {
-  if (delivered_) {
-    delivered_ = false;
-    if (partial_.capacity() > kPartialBytesKept) partial_ = std::string();
-    partial_.clear();
+  if (is_partial_delivered_) {
+    is_partial_delivered_ = false;
+    if (partial_frame_.capacity() > kPartialBytesKept) partial_frame_ = std::string();
+    partial_frame_.clear();
   }
-  if (partial_.empty() && piece_.size() >= kPeerFrameHeadBytes) {
+  if (partial_frame_.empty() && unread_input_.size() >= kPeerFrameHeadBytes) {
     // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size is checked above
-    const size_t size = load_le<uint32_t>(piece_.data());
+    const size_t size = load_le<uint32_t>(unread_input_.data());
     if (size > kPeerFrameBytesMax) return Next::kBad;
-    if (piece_.size() - kPeerFrameHeadBytes >= size) {
-      const ByteView whole = piece_.substr(0, kPeerFrameHeadBytes + size);
-      piece_.remove_prefix(whole.size());
-      return open(whole, frame);
+    if (unread_input_.size() - kPeerFrameHeadBytes >= size) {
+      const ByteView whole = unread_input_.substr(0, kPeerFrameHeadBytes + size);
+      unread_input_.remove_prefix(whole.size());
+      return decode_frame(whole, frame);
     }
   }
   take(kPeerFrameHeadBytes);
-  if (partial_.size() < kPeerFrameHeadBytes) return Next::kMore;
-  const size_t size = load_le<uint32_t>(partial_.data());
+  if (partial_frame_.size() < kPeerFrameHeadBytes) return Next::kNeedMoreInput;
+  const size_t size = load_le<uint32_t>(partial_frame_.data());
   if (size > kPeerFrameBytesMax) return Next::kBad;
   take(kPeerFrameHeadBytes + size);
-  if (partial_.size() < kPeerFrameHeadBytes + size) return Next::kMore;
-  delivered_ = true;
-  return open(partial_, frame);
+  if (partial_frame_.size() < kPeerFrameHeadBytes + size) return Next::kNeedMoreInput;
+  is_partial_delivered_ = true;
+  return decode_frame(partial_frame_, frame);
 }
 
 }  // namespace conclave::net

@@ -20,7 +20,7 @@ enum class PeerVerdict : uint8_t {
   kWrongCluster = 1,
   kWrongReceiver = 2,  // the hello was meant for another server: an address is wrong
   kStaleBoot = 3,      // a newer process of the sender is already connected
-  kFull = 4,           // too many links
+  kTooManyLinks = 4,   // too many links
   kVersion = 5,        // not a version the receiver speaks
   kUntrusted = 6,      // with TLS: no certificate of the peers' CA, or one that does not name the member
   kUnknownMember = 7,  // not a member that the receiver knows
@@ -43,7 +43,7 @@ struct PeerHello {
   PeerVerdict verdict = PeerVerdict::kAccepted;  // used only in a response
   ClusterId cluster;
   NodeId member;  // the sender
-  Boot boot;
+  BootNumber boot;
   NodeId receiver;  // the intended recipient
   FeatureRange features;
 };
@@ -67,20 +67,20 @@ struct PeerFrame {
 // Splits the bytes of a link into frames. It is used like MessageReader.
 class PeerFrameReader {
  public:
-  enum class Next : uint8_t { kFrame, kMore, kBad };  // After kBad the link must be closed.
+  enum class Next : uint8_t { kFrame, kNeedMoreInput, kBad };  // After kBad the link must be closed.
 
-  void feed(ByteView piece) { piece_ = piece; }
+  void feed(ByteView piece) { unread_input_ = piece; }
   // The payload is valid until the next call.
   [[nodiscard]] Next next(PeerFrame& frame);
-  [[nodiscard]] bool in_frame() const { return !partial_.empty(); }
+  [[nodiscard]] bool has_partial_frame() const { return !partial_frame_.empty(); }
 
  private:
-  [[nodiscard]] static Next open(ByteView bytes, PeerFrame& frame);
+  [[nodiscard]] static Next decode_frame(ByteView bytes, PeerFrame& frame);
   void take(size_t bytes_wanted);
 
-  ByteView piece_;
-  std::string partial_;
-  bool delivered_ = false;  // next() has returned the contents of partial_.
+  ByteView unread_input_;
+  std::string partial_frame_;
+  bool is_partial_delivered_ = false;  // next() has returned the contents of partial_frame_.
 };
 
 }  // namespace conclave::net

@@ -17,7 +17,7 @@ namespace {
 
 // A cluster has at most 16 members; the rest is room for dead connections and unknown clients. At the limit, the oldest
 // link without a hello is evicted, so silent connections cannot lock members out.
-constexpr size_t kAcceptedMax = 64;
+constexpr size_t kIncomingLinksMax = 64;
 constexpr Duration kHelloTimeout = std::chrono::seconds(2);
 constexpr Duration kAckTimeout = std::chrono::seconds(3);
 
@@ -40,7 +40,7 @@ class PeerReader final : public TcpEvents {
   // Closes the link without notifying the receiver.
   void close();
   [[nodiscard]] NodeId from() const { return from_; }  // unset until the hello has arrived
-  [[nodiscard]] Boot boot() const { return boot_; }
+  [[nodiscard]] BootNumber boot() const { return boot_; }
   [[nodiscard]] bool is_closed() const { return closed_; }
   // Returns null for a plaintext link.
   [[nodiscard]] const TlsSession* tls() const { return socket_->tls(); }
@@ -48,17 +48,17 @@ class PeerReader final : public TcpEvents {
 
  private:
   // Returns how many of the bytes belonged to the hello.
-  [[nodiscard]] size_t take_hello(ByteView bytes);
+  [[nodiscard]] size_t consume_hello_bytes(ByteView bytes);
   void handle_hello(const PeerHello& hello);
   [[nodiscard]] bool answer(PeerVerdict verdict, NodeId to);
   void break_link();
 
   TcpPeerLinks& links_;
   std::unique_ptr<TcpSocket> socket_;
-  std::string hello_;
-  PeerFrameReader frames_;
+  std::string hello_bytes_;
+  PeerFrameReader frame_reader_;
   NodeId from_;
-  Boot boot_;
+  BootNumber boot_;
   TimerId timer_ = 0;
   bool handshake_done_ = false;  // the handshake is done
   bool closed_ = false;
@@ -111,19 +111,19 @@ class TcpPeerLinks final : public PeerLinks {
   const PeerLinksOptions& options() { return options_; }
   // Decides whether to accept the hello. An accepted link replaces an earlier link from the same peer.
   [[nodiscard]] PeerVerdict check_hello(const PeerHello& hello, PeerReader& reader);
-  void on_incoming_link(NodeId from, Boot boot) {
+  void on_incoming_link(NodeId from, BootNumber boot) {
     if (PeerSender* sender = find(from)) sender->on_incoming_link(boot);
   }
-  void count_corruption(NodeId from) { count(corruptions_, from); }
+  void count_corruption(NodeId from) { count(corrupt_link_counts_, from); }
   void count_received(NodeId from, size_t bytes) {
     port_counts_.bytes_received += bytes;
     count(received_bytes_, from, bytes);
   }
 
  private:
-  using Counts = std::vector<std::pair<NodeId, uint64_t>>;
-  static void count(Counts& counts, NodeId of, uint64_t by = 1);
-  [[nodiscard]] static uint64_t count_of(const Counts& counts, NodeId of);
+  using CountsByPeer = std::vector<std::pair<NodeId, uint64_t>>;
+  static void count(CountsByPeer& counts, NodeId of, uint64_t by = 1);
+  [[nodiscard]] static uint64_t count_of(const CountsByPeer& counts, NodeId of);
   PeerSender* find(NodeId id) {
     for (const auto& sender : senders_) {
       if (sender->address().id == id) return sender.get();
@@ -157,9 +157,9 @@ class TcpPeerLinks final : public PeerLinks {
   std::vector<std::unique_ptr<PeerSender>>
       stopped_senders_;  // destroyed in the next flush(), because they may be on the stack
   std::vector<std::unique_ptr<PeerReader>> readers_;
-  Counts corruptions_;
-  Counts impostors_;
-  Counts received_bytes_;  // bytes received from each peer
+  CountsByPeer corrupt_link_counts_;
+  CountsByPeer impostor_link_counts_;
+  CountsByPeer received_bytes_;  // bytes received from each peer
   uint64_t tls_failures_ = 0;
   PortCounts port_counts_;
 };
@@ -200,18 +200,18 @@ void PeerReader::on_closed(CloseReason) {
 
 void PeerReader::on_bytes(ByteView bytes) {
   if (!from_.is_set()) {
-    bytes.remove_prefix(take_hello(bytes));
+    bytes.remove_prefix(consume_hello_bytes(bytes));
     if (!from_.is_set()) return;
   }
   links_.count_received(from_, bytes.size());
-  frames_.feed(bytes);
+  frame_reader_.feed(bytes);
   while (!closed_) {
     PeerFrame frame;
-    switch (frames_.next(frame)) {
+    switch (frame_reader_.next(frame)) {
       case PeerFrameReader::Next::kFrame:
         links_.receiver().on_frame(from_, frame.payload);
         break;
-      case PeerFrameReader::Next::kMore:
+      case PeerFrameReader::Next::kNeedMoreInput:
         return;
       case PeerFrameReader::Next::kBad:
         REACHED(net_peer_frame_corrupt);
@@ -221,16 +221,16 @@ void PeerReader::on_bytes(ByteView bytes) {
   }
 }
 
-size_t PeerReader::take_hello(ByteView bytes) {
-  const size_t count = std::min(kPeerHelloBytes - hello_.size(), bytes.size());
-  hello_.append(bytes.substr(0, count));
-  if (hello_.size() < kPeerHelloBytes) return count;
-  const Result<PeerHello> hello = decode_peer_hello(hello_);
+size_t PeerReader::consume_hello_bytes(ByteView bytes) {
+  const size_t count = std::min(kPeerHelloBytes - hello_bytes_.size(), bytes.size());
+  hello_bytes_.append(bytes.substr(0, count));
+  if (hello_bytes_.size() < kPeerHelloBytes) return count;
+  const Result<PeerHello> hello = decode_peer_hello(hello_bytes_);
   if (hello && !hello->is_answer) {
     handle_hello(*hello);
   } else {
     if (!hello && hello.error().code == ErrorCode::kVersion) (void)answer(PeerVerdict::kVersion, NodeId());
-    if (tls() == nullptr && hello_.front() == kTlsHandshakeRecord) {
+    if (tls() == nullptr && hello_bytes_.front() == kTlsHandshakeRecord) {
       links_.report_tls_refusal("it speaks TLS, and this server has no --peer-cert", socket_->remote());
     }
     close();
@@ -282,7 +282,7 @@ PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader
     }
     if (!tls->identifies_member(known->address().name)) {
       REACHED(net_peer_impostor);
-      count(impostors_, hello.member);
+      count(impostor_link_counts_, hello.member);
       report_tls_refusal(fmt::format("its certificate does not name the member '{}'", known->address().name),
                          reader.remote());
       return PeerVerdict::kUntrusted;
@@ -306,7 +306,7 @@ PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader
 // Only open links are counted, because closed ones stay in the list until the next flush().
 bool TcpPeerLinks::make_room() {
   const auto is_open = [](const auto& reader) { return !reader->is_closed(); };
-  if (std::ranges::count_if(readers_, is_open) < static_cast<std::ptrdiff_t>(kAcceptedMax)) return true;
+  if (std::ranges::count_if(readers_, is_open) < static_cast<std::ptrdiff_t>(kIncomingLinksMax)) return true;
   const auto silent = std::ranges::find_if(
       readers_, [](const auto& reader) { return !reader->is_closed() && !reader->from().is_set(); });
   if (silent == readers_.end()) return false;
@@ -396,17 +396,17 @@ void TcpPeerLinks::set_tls(std::shared_ptr<const TlsContext> tls) {
   options_.tls = std::move(tls);
 }
 
-void TcpPeerLinks::count(Counts& counts, NodeId of, uint64_t by) {
+void TcpPeerLinks::count(CountsByPeer& counts, NodeId of, uint64_t by) {
   for (auto& [id, count] : counts) {
     if (id == of) {
       count += by;
       return;
     }
   }
-  if (counts.size() < kAcceptedMax) counts.emplace_back(of, by);
+  if (counts.size() < kIncomingLinksMax) counts.emplace_back(of, by);
 }
 
-uint64_t TcpPeerLinks::count_of(const Counts& counts, NodeId of) {
+uint64_t TcpPeerLinks::count_of(const CountsByPeer& counts, NodeId of) {
   for (const auto& [id, count] : counts) {
     if (id == of) return count;
   }
@@ -418,8 +418,8 @@ std::vector<PeerLinkState> TcpPeerLinks::states() const {
   for (const auto& sender : senders_) {
     states.push_back(sender->state());
     states.back().bytes_received = count_of(received_bytes_, states.back().id);
-    states.back().corruptions = count_of(corruptions_, states.back().id);
-    states.back().impostors = count_of(impostors_, states.back().id);
+    states.back().corrupt_link_count = count_of(corrupt_link_counts_, states.back().id);
+    states.back().impostor_link_count = count_of(impostor_link_counts_, states.back().id);
     states.back().has_incoming_link = std::ranges::any_of(
         readers_, [&](const auto& reader) { return !reader->is_closed() && reader->from() == states.back().id; });
   }

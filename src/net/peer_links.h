@@ -40,7 +40,7 @@ struct PeerAddress {
 struct PeerLinksOptions {
   ClusterId cluster;
   NodeId self;
-  Boot boot;
+  BootNumber boot;
   FeatureRange features;
   std::string address = "127.0.0.1";      // the listen address
   uint16_t port = 0;                      // 0 selects a free port
@@ -58,8 +58,8 @@ inline constexpr Duration kRemovedPeerGracePeriod = std::chrono::seconds(1);
 
 struct PeerLinkState {
   NodeId id;
-  bool connected = false;  // The outgoing link is established.
-  uint64_t breaks = 0;     // how often an established link has closed
+  bool connected = false;    // The outgoing link is established.
+  uint64_t break_count = 0;  // how often an established link has closed
   uint64_t frames_sent = 0;
   uint64_t frames_dropped = 0;
   uint64_t bytes_sent = 0;
@@ -72,9 +72,9 @@ struct PeerLinkState {
   std::optional<CloseReason> connect_error;
   bool has_incoming_link = false;  // The incoming link from the peer is established.
   // The number of incoming links that were closed because a frame had a bad checksum, length or lane.
-  uint64_t corruptions = 0;
+  uint64_t corrupt_link_count = 0;
   // The number of incoming links that claimed to be this peer but presented another member's certificate.
-  uint64_t impostors = 0;
+  uint64_t impostor_link_count = 0;
 };
 
 class PeerLinks : public env::Network {

@@ -41,7 +41,7 @@ struct Machine {
 class PeerLinksTest : public LoopTest {
  protected:
   PeerLinksTest() {
-    loop.add_turn_end([this](Instant) {
+    loop.add_turn_end_callback([this](Instant) {
       for (auto& [id, machine] : machines) {
         if (machine.links) machine.links->flush();
       }
@@ -51,7 +51,7 @@ class PeerLinksTest : public LoopTest {
   Machine& start(uint64_t id, uint64_t boot = 1, uint16_t port = 0, ClusterId cluster = kCluster) {
     Machine& machine = machines[id];
     auto made = PeerLinks::listen(loop, machine.recorder,
-                                  {.cluster = cluster, .self = NodeId(id), .boot = Boot(boot), .port = port});
+                                  {.cluster = cluster, .self = NodeId(id), .boot = BootNumber(boot), .port = port});
     EXPECT_TRUE(made.has_value()) << made.error().message;
     machine.links = std::move(*made);
     return machine;
@@ -75,7 +75,8 @@ class PeerLinksTest : public LoopTest {
     return {};
   }
   static std::string hello(uint64_t from, uint64_t to, uint64_t boot = 1, ClusterId cluster = kCluster) {
-    return encode(PeerHello{.cluster = cluster, .member = NodeId(from), .boot = Boot(boot), .receiver = NodeId(to)});
+    return encode(
+        PeerHello{.cluster = cluster, .member = NodeId(from), .boot = BootNumber(boot), .receiver = NodeId(to)});
   }
   static std::string frame(Lane lane, ByteView payload) {
     const auto head = encode_peer_frame_head(lane, payload);
@@ -203,7 +204,7 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   EXPECT_LT(clock.now() - before, seconds(1));
   run_for(milliseconds(300));
   EXPECT_EQ(machines[1].recorder.broken_links[NodeId(2)], 3) << "attempts that fail later are no news";
-  EXPECT_EQ(state(1, 2).breaks, 1U) << "of the links it made, one stood";
+  EXPECT_EQ(state(1, 2).break_count, 1U) << "of the links it made, one stood";
   machines[1].links->send(NodeId(2), Lane::kConsensus, "into the void");
   EXPECT_GE(state(1, 2).frames_dropped, 1U);
 
@@ -250,7 +251,7 @@ TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
   RawPeer later(loop, machines[1].links->port());
   later.send(encode(PeerHello{.cluster = kCluster,
                               .member = NodeId(2),
-                              .boot = Boot(1),
+                              .boot = BootNumber(1),
                               .receiver = NodeId(1),
                               .features = {.lowest = 2, .highest = 5}}));
   EXPECT_TRUE(run_until([&] { return later.is_closed(); }));
@@ -261,7 +262,7 @@ TEST_F(PeerLinksTest, BuildsThatKnowNoFeatureLevelInCommonKeepApart) {
   RawPeer both(loop, machines[1].links->port());
   both.send(encode(PeerHello{.cluster = kCluster,
                              .member = NodeId(3),
-                             .boot = Boot(1),
+                             .boot = BootNumber(1),
                              .receiver = NodeId(1),
                              .features = {.lowest = 1, .highest = 5}}));
   EXPECT_TRUE(run_until([&] { return both.received().size() == kPeerHelloBytes; }));
@@ -353,7 +354,7 @@ TEST_F(PeerLinksTest, ADamagedFrameEndsTheLink) {
   peer.send(hello(2, 1) + std::string("\x01\x00\x00\x04", 4) + std::string(5, '\0'));
   EXPECT_TRUE(run_until([&] { return peer.is_closed(); }));
   EXPECT_TRUE(one.recorder.frames.empty());
-  EXPECT_EQ(state(1, 2).corruptions, static_cast<uint64_t>(broken) + 1);
+  EXPECT_EQ(state(1, 2).corrupt_link_count, static_cast<uint64_t>(broken) + 1);
 }
 
 TEST_F(PeerLinksTest, AnInvalidLaneClosesTheLink) {
@@ -393,8 +394,8 @@ TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   damaged[20] = static_cast<char>(damaged[20] ^ 1);
   std::string later = hello(2, 1);
   later[4] = 2;
-  const std::string answer = encode(
-      PeerHello{.is_answer = true, .cluster = kCluster, .member = NodeId(2), .boot = Boot(1), .receiver = NodeId(1)});
+  const std::string answer = encode(PeerHello{
+      .is_answer = true, .cluster = kCluster, .member = NodeId(2), .boot = BootNumber(1), .receiver = NodeId(1)});
   for (const std::string& bytes : {damaged, later, answer, std::string(100, 'G'), hello(1, 1), hello(0, 1)}) {
     RawPeer peer(loop, one.links->port());
     peer.send(bytes);
@@ -451,7 +452,7 @@ TEST_F(PeerLinksTest, AStrangerIsRefusedUntilItIsKnown) {
   bool known = false;
   Machine& one = machines[1];
   one.links = std::move(*PeerLinks::listen(
-      loop, one.recorder, {.cluster = kCluster, .self = NodeId(1), .boot = Boot(1), .is_known = [&](NodeId id) {
+      loop, one.recorder, {.cluster = kCluster, .self = NodeId(1), .boot = BootNumber(1), .is_known = [&](NodeId id) {
                              return known && id == NodeId(2);
                            }}));
   start(2);
@@ -485,9 +486,9 @@ TEST_F(PeerLinksTest, APeerMayBeRemovedFromACallback) {
       *PeerLinks::listen(loop, remover,
                          {.cluster = kCluster,
                           .self = NodeId(1),
-                          .boot = Boot(1),
+                          .boot = BootNumber(1),
                           .peers = {{.id = NodeId(2), .host = "127.0.0.1", .port = machines[2].links->port()}}}));
-  loop.add_turn_end([&](Instant) {
+  loop.add_turn_end_callback([&](Instant) {
     if (links) links->flush();
   });
   EXPECT_TRUE(run_until([&] { return remover.link_up_counts == 1; }));

@@ -40,7 +40,7 @@ PeerSender::PeerSender(Loop& loop, env::NetworkReceiver& receiver, const LocalId
       address_(std::move(address)),
       tls_(std::move(tls)),
       random_(self.id.value() ^ (address_.id.value() << 20) ^ (self.boot.value() << 40)) {
-  counts_.id = address_.id;
+  link_state_.id = address_.id;
 }
 
 PeerSender::~PeerSender() {
@@ -51,11 +51,11 @@ void PeerSender::stop() {
   phase_ = Phase::kStopped;
   loop_.cancel(std::exchange(timer_, 0));
   if (socket_) socket_->close();
-  drop_queued();
+  drop_queued_frames();
 }
 
 PeerLinkState PeerSender::state() const {
-  PeerLinkState state = counts_;
+  PeerLinkState state = link_state_;
   state.connected = phase_ == Phase::kEstablished;
   return state;
 }
@@ -103,7 +103,7 @@ void PeerSender::reconnect_now() {
 
 void PeerSender::connect() {
   phase_ = Phase::kConnecting;
-  peer_hello_.clear();
+  peer_hello_bytes_.clear();
   timeout_extensions_ = 0;
   const Address to = current_address();
   socket_ =
@@ -115,13 +115,13 @@ void PeerSender::on_connect_timeout() {
   const bool is_resolving = phase_ == Phase::kConnecting && socket_->is_resolving();
   if (is_resolving && ++timeout_extensions_ < kTimeoutExtensionsMax)
     return set_timer(kConnectTimeout, &PeerSender::on_connect_timeout);
-  counts_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
+  link_state_.connect_error = is_resolving ? CloseReason::kNameNotFound : CloseReason::kUnreachable;
   reconnect_after(next_backoff());
 }
 
 void PeerSender::on_connected() {
   if (socket_->tls() != nullptr && !socket_->tls()->identifies_member(address_.name)) {
-    counts_.tls_error = fmt::format("its certificate does not name the member '{}'", address_.name);
+    link_state_.tls_error = fmt::format("its certificate does not name the member '{}'", address_.name);
     return refuse(PeerVerdict::kUntrusted);
   }
   phase_ = Phase::kAwaitingHello;
@@ -139,22 +139,22 @@ void PeerSender::on_connected() {
 
 void PeerSender::on_bytes(ByteView bytes) {
   // A peer sends nothing on this link except its hello.
-  if (phase_ != Phase::kAwaitingHello || peer_hello_.size() + bytes.size() > kPeerHelloBytes) {
+  if (phase_ != Phase::kAwaitingHello || peer_hello_bytes_.size() + bytes.size() > kPeerHelloBytes) {
     const bool was_established = phase_ == Phase::kEstablished;
     reconnect_after(next_backoff());
     if (was_established) receiver_.on_link_broken(address_.id);
     return;
   }
-  peer_hello_.append(bytes);
-  if (peer_hello_.size() < kPeerHelloBytes) return socket_->read_next();
-  const Result<PeerHello> hello = decode_peer_hello(peer_hello_);
+  peer_hello_bytes_.append(bytes);
+  if (peer_hello_bytes_.size() < kPeerHelloBytes) return socket_->read_next();
+  const Result<PeerHello> hello = decode_peer_hello(peer_hello_bytes_);
   if (hello && hello->is_answer) return on_peer_hello(*hello);
   refuse(!hello && hello.error().code == ErrorCode::kVersion ? PeerVerdict::kVersion : PeerVerdict::kWrongReceiver);
 }
 
 void PeerSender::on_peer_hello(const PeerHello& hello) {
   if (hello.verdict != PeerVerdict::kAccepted) {
-    counts_.tls_error.clear();
+    link_state_.tls_error.clear();
     return refuse(hello.verdict);
   }
   if (hello.cluster != self_.cluster) return refuse(PeerVerdict::kWrongCluster);
@@ -164,53 +164,53 @@ void PeerSender::on_peer_hello(const PeerHello& hello) {
   phase_ = Phase::kEstablished;
   peer_boot_ = hello.boot;
   backoff_ = Duration::zero();
-  just_broke_ = false;
+  link_just_broke_ = false;
   writable_ = true;
-  counts_.connect_error = std::nullopt;
-  counts_.refusal = PeerVerdict::kAccepted;
+  link_state_.connect_error = std::nullopt;
+  link_state_.refusal = PeerVerdict::kAccepted;
   socket_->read_next();  // Keep reading, to detect when the link closes.
   receiver_.on_link_up(address_.id);
 }
 
 void PeerSender::refuse(PeerVerdict verdict) {
   REACHED(net_peer_refused);
-  ++counts_.refusals;
-  counts_.refusal = verdict;
-  counts_.connect_error = std::nullopt;
+  ++link_state_.refusals;
+  link_state_.refusal = verdict;
+  link_state_.connect_error = std::nullopt;
   // These three refusals are temporary. For example, a lagging peer learns of a new member late.
-  const bool for_long =
-      verdict != PeerVerdict::kFull && verdict != PeerVerdict::kStaleBoot && verdict != PeerVerdict::kUnknownMember;
+  const bool for_long = verdict != PeerVerdict::kTooManyLinks && verdict != PeerVerdict::kStaleBoot &&
+                        verdict != PeerVerdict::kUnknownMember;
   reconnect_after(for_long && !address_.alternate_address ? kRefusedBackoff : next_backoff());
 }
 
 void PeerSender::on_closed(CloseReason end) {
   const bool was_established = phase_ == Phase::kEstablished;
   if (end == CloseReason::kTls && !was_established) {
-    counts_.tls_error = socket_->tls()->failure();
+    link_state_.tls_error = socket_->tls()->failure();
     return refuse(PeerVerdict::kUntrusted);
   }
-  if (!was_established) counts_.connect_error = end;
+  if (!was_established) link_state_.connect_error = end;
   // A refused reconnect right after a break proves that the peer's process has exited.
-  const bool gone = just_broke_ && end == CloseReason::kRefused;
+  const bool gone = link_just_broke_ && end == CloseReason::kRefused;
   reconnect_after(next_backoff());
-  just_broke_ = was_established;
+  link_just_broke_ = was_established;
   if (was_established || gone) receiver_.on_link_broken(address_.id);
 }
 
 void PeerSender::reconnect_after(Duration wait) {
   if (phase_ == Phase::kEstablished) {
-    ++counts_.breaks;
+    ++link_state_.break_count;
   } else if (address_.alternate_address) {
     uses_alternate_address_ = !uses_alternate_address_;
   }
   phase_ = Phase::kBackoff;
-  just_broke_ = false;
+  link_just_broke_ = false;
   socket_->close();
-  drop_queued();
+  drop_queued_frames();
   set_timer(wait, &PeerSender::connect);
 }
 
-void PeerSender::on_incoming_link(Boot boot) {
+void PeerSender::on_incoming_link(BootNumber boot) {
   if (phase_ == Phase::kEstablished && peer_boot_ < boot) {
     // The peer has restarted, so this link leads to a dead process.
     REACHED(net_peer_heard_in_new_boot);
@@ -226,27 +226,27 @@ void PeerSender::send(env::Lane lane, std::string frame) {
   // Frames are queued during a connection attempt, so that the first messages of a starting cluster are not lost.
   if (phase_ == Phase::kBackoff || phase_ == Phase::kStopped || frame.size() > kPeerFrameBytesMax ||
       queued + frame.size() > queued_max) {
-    ++counts_.frames_dropped;
+    ++link_state_.frames_dropped;
     return;
   }
   queued += frame.size();
-  lanes_[static_cast<size_t>(lane)].push_back(std::move(frame));
+  lane_queues_[static_cast<size_t>(lane)].push_back(std::move(frame));
 }
 
-void PeerSender::drop_queued() {
-  for (auto& lane : lanes_) {
-    counts_.frames_dropped += lane.size();
+void PeerSender::drop_queued_frames() {
+  for (auto& lane : lane_queues_) {
+    link_state_.frames_dropped += lane.size();
     lane.clear();
   }
-  counts_.frames_dropped += batch_.size();
+  link_state_.frames_dropped += batch_.size();
   batch_.clear();
-  urgent_bytes_ = bulk_bytes_ = batch_bytes_ = written_ = 0;
+  urgent_bytes_ = bulk_bytes_ = batch_bytes_ = first_frame_written_bytes_ = 0;
 }
 
 // Fills the next write batch in lane order. The previous batch must be fully written.
 void PeerSender::fill_batch() {
-  for (size_t i = 0; i < kLanes; ++i) {
-    Ring<std::string>& lane = lanes_[i];
+  for (size_t i = 0; i < kLaneCount; ++i) {
+    Ring<std::string>& lane = lane_queues_[i];
     const auto which = static_cast<env::Lane>(i);
     while (!lane.empty() && batch_bytes_ < kBatchBytes) {
       std::string payload = std::move(lane.front());
@@ -265,7 +265,7 @@ bool PeerSender::write_batch() {
     std::array<ByteView, 64> pieces;
     size_t count = 0;
     size_t wanted = 0;
-    size_t skip = written_;
+    size_t skip = first_frame_written_bytes_;
     for (size_t i = 0; i < batch_.size() && count + 2 <= pieces.size(); ++i) {
       for (ByteView piece : {ByteView(batch_[i].head.data(), kPeerFrameHeadBytes), ByteView(batch_[i].payload)}) {
         const size_t skipped = std::min(skip, piece.size());
@@ -276,14 +276,14 @@ bool PeerSender::write_batch() {
       }
     }
     const size_t taken = socket_->write({pieces.data(), count});
-    counts_.bytes_sent += taken;
-    written_ += taken;
-    while (!batch_.empty() && written_ >= kPeerFrameHeadBytes + batch_.front().payload.size()) {
+    link_state_.bytes_sent += taken;
+    first_frame_written_bytes_ += taken;
+    while (!batch_.empty() && first_frame_written_bytes_ >= kPeerFrameHeadBytes + batch_.front().payload.size()) {
       const size_t size = kPeerFrameHeadBytes + batch_.front().payload.size();
-      written_ -= size;
+      first_frame_written_bytes_ -= size;
       batch_bytes_ -= size;
       batch_.pop_front();
-      ++counts_.frames_sent;
+      ++link_state_.frames_sent;
     }
     if (taken < wanted) return false;
   }
@@ -292,7 +292,7 @@ bool PeerSender::write_batch() {
 
 bool PeerSender::flush() {
   if (phase_ != Phase::kEstablished || !writable_) return false;
-  const uint64_t before = counts_.bytes_sent;
+  const uint64_t before = link_state_.bytes_sent;
   for (;;) {
     if (batch_.empty()) fill_batch();
     if (batch_.empty()) return false;
@@ -300,7 +300,7 @@ bool PeerSender::flush() {
       writable_ = false;
       return false;
     }
-    if (counts_.bytes_sent - before > kFlushBytesMax) return true;
+    if (link_state_.bytes_sent - before > kFlushBytesMax) return true;
   }
 }
 

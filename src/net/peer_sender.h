@@ -20,7 +20,7 @@ class PeerSender final : public TcpEvents {
   struct LocalIdentity {
     ClusterId cluster;
     NodeId id;
-    Boot boot;
+    BootNumber boot;
     FeatureRange features;
   };
 
@@ -44,7 +44,7 @@ class PeerSender final : public TcpEvents {
   // Returns true if frames remain after this turn's byte limit.
   bool flush();
   // Called when the peer has connected to this server, which shows that it is up with this boot number.
-  void on_incoming_link(Boot boot);
+  void on_incoming_link(BootNumber boot);
 
   [[nodiscard]] const PeerAddress& address() const { return address_; }
   [[nodiscard]] PeerLinkState state() const;
@@ -66,7 +66,7 @@ class PeerSender final : public TcpEvents {
   void refuse(PeerVerdict verdict);
   // Closes the socket and reconnects after `wait`.
   void reconnect_after(Duration wait);
-  void drop_queued();
+  void drop_queued_frames();
   void fill_batch();
   [[nodiscard]] bool write_batch();
   void set_timer(Duration in, void (PeerSender::*call)());
@@ -85,22 +85,23 @@ class PeerSender final : public TcpEvents {
 
   Phase phase_ = Phase::kBackoff;
   std::unique_ptr<TcpSocket> socket_;
-  std::string peer_hello_;      // the part of the peer's hello received so far
-  Boot peer_boot_;              // valid while the link is established
-  TimerId timer_ = 0;           // either the backoff or the connect timeout
-  int timeout_extensions_ = 0;  // how often the connect timeout was extended for a slow DNS lookup
+  std::string peer_hello_bytes_;  // the part of the peer's hello received so far
+  BootNumber peer_boot_;          // valid while the link is established
+  TimerId timer_ = 0;             // either the backoff or the connect timeout
+  int timeout_extensions_ = 0;    // how often the connect timeout was extended for a slow DNS lookup
   Duration backoff_{};
-  bool just_broke_ = false;  // An established link broke, and no attempt has finished since.
+  bool link_just_broke_ = false;  // An established link broke, and no attempt has finished since.
 
-  static constexpr size_t kLanes = 3;
-  std::array<Ring<std::string>, kLanes> lanes_;
+  static constexpr size_t kLaneCount = 3;
+  std::array<Ring<std::string>, kLaneCount> lane_queues_;
   size_t urgent_bytes_ = 0;  // the bytes queued in the first two lanes
   size_t bulk_bytes_ = 0;
-  Ring<OutgoingFrame> batch_;  // the frames being written; `written_` bytes of the first are already sent
+  Ring<OutgoingFrame>
+      batch_;  // the frames being written; `first_frame_written_bytes_` bytes of the first are already sent
   size_t batch_bytes_ = 0;
-  size_t written_ = 0;
+  size_t first_frame_written_bytes_ = 0;
   bool writable_ = false;
-  PeerLinkState counts_;
+  PeerLinkState link_state_;
 };
 
 }  // namespace conclave::net

@@ -30,8 +30,8 @@ struct BufferedBytes {
   size_t requests = 0;
   size_t responses = 0;
 };
-inline constexpr size_t kRequestBytesHeldMax = size_t{512} << 20;
-inline constexpr size_t kResponseBytesHeldMax = size_t{1} << 30;
+inline constexpr size_t kServerRequestBytesMax = size_t{512} << 20;
+inline constexpr size_t kServerResponseBytesMax = size_t{1} << 30;
 
 // A connection's activity. When the port is full, connections are evicted in this order.
 enum class Activity : uint8_t {

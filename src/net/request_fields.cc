@@ -42,7 +42,7 @@ bool is_valid_field_value(std::string_view value) {
   return found == std::array<uint8_t, kBlockBytes>{};
 }
 
-bool is_trailers(std::string_view value) {
+bool is_te_trailers(std::string_view value) {
   constexpr std::string_view kTrailers = "trailers";
   return std::equal(value.begin(), value.end(), kTrailers.begin(), kTrailers.end(), [](char a, char b) {
     return (a >= 'A' && a <= 'Z' ? static_cast<char>(a + ('a' - 'A')) : a) == b;
@@ -53,15 +53,15 @@ bool is_trailers(std::string_view value) {
 
 bool RequestFields::take(std::string_view name, std::string_view value) {
   if (!is_valid_field_value(value)) return false;
-  if (name.starts_with(':')) return take_pseudo(name, value);
+  if (name.starts_with(':')) return check_pseudo_header(name, value);
   seen_regular_header_ = true;
   if (!is_valid_field_name(name) ||
       std::find(kForbiddenHeaders.begin(), kForbiddenHeaders.end(), name) != kForbiddenHeaders.end())
     return false;
-  return name != "te" || is_trailers(value);
+  return name != "te" || is_te_trailers(value);
 }
 
-bool RequestFields::take_pseudo(std::string_view name, std::string_view value) {
+bool RequestFields::check_pseudo_header(std::string_view name, std::string_view value) {
   const auto found = std::find(kPseudoHeaders.begin(), kPseudoHeaders.end(), name);
   if (seen_regular_header_ || found == kPseudoHeaders.end()) return false;
   const auto bit = static_cast<uint8_t>(1U << static_cast<unsigned>(found - kPseudoHeaders.begin()));

@@ -16,7 +16,7 @@ class RequestFields {
   [[nodiscard]] bool end_of_headers();
 
  private:
-  [[nodiscard]] bool take_pseudo(std::string_view name, std::string_view value);
+  [[nodiscard]] bool check_pseudo_header(std::string_view name, std::string_view value);
 
   uint8_t seen_pseudo_headers_ = 0;   // one bit for each pseudo-header seen
   bool seen_regular_header_ = false;  // A regular header was seen, so no pseudo-header may follow.

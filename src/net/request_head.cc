@@ -10,7 +10,7 @@ namespace {
 // Room for the fields of common gRPC clients and a token, so that a call allocates once.
 constexpr size_t kInitialCapacity = 512;
 
-struct Sizes {
+struct FieldSizes {
   uint16_t name;
   uint16_t value;
 };
@@ -27,7 +27,7 @@ template <typename Visitor>
 void RequestHead::for_each_field(Visitor visit) const {
   std::string_view rest = fields_;
   while (!rest.empty()) {
-    Sizes sizes;
+    FieldSizes sizes;
     std::memcpy(&sizes, rest.data(), sizeof(sizes));
     rest.remove_prefix(sizeof(sizes));
     if (visit(rest.substr(0, sizes.name), rest.substr(sizes.name, sizes.value))) return;
@@ -37,17 +37,17 @@ void RequestHead::for_each_field(Visitor visit) const {
 
 bool RequestHead::take(std::string_view name, std::string_view value) {
   if (!validator_.take(name, value)) return false;
-  bytes_ += name.size() + value.size() + 32;
+  header_list_bytes_ += name.size() + value.size() + 32;
   if (name == "content-type") is_grpc_ = is_grpc_type(value);
   if (name == ":method") is_post_ = value == "POST";
   is_from_browser_ = is_from_browser_ || OriginGuard::is_from_browser(name);
   if (is_too_large()) return true;
   if (fields_.empty()) fields_.reserve(kInitialCapacity);
-  const Sizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};
+  const FieldSizes sizes{.name = static_cast<uint16_t>(name.size()), .value = static_cast<uint16_t>(value.size())};
   fields_.append(reinterpret_cast<const char*>(&sizes), sizeof(sizes));
   fields_.append(name);
   if (name == ":path") {
-    path_at_ = fields_.size();
+    path_offset_ = fields_.size();
     path_size_ = value.size();
   }
   fields_.append(value);
@@ -64,7 +64,7 @@ std::string_view RequestHead::header(std::string_view name) const {
   return found;
 }
 
-HttpRequest RequestHead::plain() const {
+HttpRequest RequestHead::to_http_request() const {
   HttpRequest request;
   for_each_field([&request](std::string_view name, std::string_view value) {
     if (!name.starts_with(':')) request.fields.emplace_back(name, value);

@@ -5,8 +5,8 @@
 namespace conclave::net {
 
 void RequestQueue::push(int32_t stream) {
-  waiting_.push_back(stream);
-  if (waiting_.size() == 1) schedule();
+  waiting_streams_.push_back(stream);
+  if (waiting_streams_.size() == 1) schedule();
 }
 
 void RequestQueue::schedule() {
@@ -18,11 +18,11 @@ void RequestQueue::schedule() {
 
 void RequestQueue::serve_next() {
   Http2Stream* stream = nullptr;
-  while (stream == nullptr && !waiting_.empty()) {
-    stream = connection_.find(waiting_.front());  // null if the client has reset the stream
-    waiting_.pop_front();
+  while (stream == nullptr && !waiting_streams_.empty()) {
+    stream = connection_.find(waiting_streams_.front());  // null if the client has reset the stream
+    waiting_streams_.pop_front();
   }
-  if (!waiting_.empty()) schedule();
+  if (!waiting_streams_.empty()) schedule();
   if (stream != nullptr) stream->serve();
 }
 

@@ -26,7 +26,7 @@ class RequestQueue {
   void serve_next();
 
   Http2Server& connection_;
-  std::list<int32_t> waiting_;
+  std::list<int32_t> waiting_streams_;
   std::shared_ptr<RequestQueue*> alive_;  // Posted callbacks hold this weakly. It is allocated on first use.
 };
 

@@ -21,7 +21,7 @@ namespace {
 
 constexpr std::string_view kHttp2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 // The limits for one write and for one turn, so that a fast reader cannot starve other connections.
-constexpr size_t kPumpBytes = size_t{256} << 10;
+constexpr size_t kOutputBatchBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
 // The server stops reading from a connection whose socket is full and has this much output queued.
 constexpr size_t kUnsentBytesMax = size_t{8} << 20;
@@ -35,7 +35,7 @@ constexpr std::string_view kHttp2GoawayHead("\7\0\0\0\0\0", 6);  // type, flags,
 constexpr std::string_view kHttp2GoawayBody("\0\0\0\0\0\0\0\14", 8);
 
 // Responds in the client's own protocol, so that the client can show the error text.
-std::string answer_plaintext(ByteView first_bytes) {
+std::string plaintext_error_response(ByteView first_bytes) {
   std::string answer;
   if (first_bytes.starts_with(kHttp2Preface.substr(0, 4))) {
     answer.append(kHttp2Settings);
@@ -84,7 +84,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   std::list<Connection*>::iterator activity_position;
   bool needs_flush = false;
   // The position in the server's list of unfinished handshakes.
-  std::optional<std::list<Connection*>::iterator> handshake;
+  std::optional<std::list<Connection*>::iterator> handshake_position;
 
   void close();
 
@@ -98,11 +98,11 @@ class Connection final : public TcpEvents, public ProtocolHost {
   ClientIdentity identity_;             // refers to certificate_name_
   std::unique_ptr<Protocol> protocol_;  // null until the protocol is detected
   std::string first_bytes_;
-  std::string unsent_;  // output that the kernel has not accepted yet
+  std::string unsent_output_;  // output that the kernel has not accepted yet
   Instant idle_deadline_;
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
-  bool received_bytes_ = false;  // Bytes have arrived since the last flush().
+  bool has_input_since_flush_ = false;  // Bytes have arrived since the last flush().
   bool lingering_ = false;
   bool closed_ = false;
   bool draining_ = false;
@@ -114,8 +114,8 @@ class TcpServer final : public Server {
       : loop_(loop),
         service_(service),
         options_(std::move(options)),
-        guard_(options_.browser_hosts),
-        frame_memory_(options_.connections_max) {}
+        origin_guard_(options_.browser_hosts),
+        frame_allocator_(options_.connections_max) {}
   TcpServer(const TcpServer&) = delete;
   TcpServer& operator=(const TcpServer&) = delete;
   ~TcpServer() override {
@@ -136,7 +136,7 @@ class TcpServer final : public Server {
   [[nodiscard]] size_t connections() const override { return connections_.size(); }
   [[nodiscard]] size_t queued_bytes() const override { return buffered_bytes_.responses; }
   [[nodiscard]] PortCounts port_counts() const override {
-    PortCounts counts = counts_;
+    PortCounts counts = port_counts_;
     counts.failures = closed_listener_failures_ + (listener_ ? listener_->failures() : 0);
     return counts;
   }
@@ -147,19 +147,19 @@ class TcpServer final : public Server {
   [[nodiscard]] TlsCounts tls_counts() const override { return tls_counts_; }
 
   void flush() override {
-    if (to_flush_.empty() && closed_connections_.empty()) return;
-    std::swap(to_flush_, flushing_);
-    for (Connection* connection : flushing_) {
+    if (connections_to_flush_.empty() && closed_connections_.empty()) return;
+    std::swap(connections_to_flush_, connections_being_flushed_);
+    for (Connection* connection : connections_being_flushed_) {
       connection->needs_flush = false;
       if (connection->flush()) connection->request_flush();
     }
-    flushing_.clear();
+    connections_being_flushed_.clear();
     for (const auto& connection : closed_connections_) {
-      if (connection->needs_flush) std::erase(to_flush_, connection.get());
+      if (connection->needs_flush) std::erase(connections_to_flush_, connection.get());
     }
     closed_connections_.clear();
     // Some connections still have output, so request another turn.
-    if (!to_flush_.empty()) loop_.post([] {});
+    if (!connections_to_flush_.empty()) loop_.post([] {});
   }
 
   void drain() override {
@@ -176,19 +176,19 @@ class TcpServer final : public Server {
   Loop& loop() { return loop_; }
   const ServerOptions& options() { return options_; }
   [[nodiscard]] ProtocolContext protocol_context() {
-    return {.loop = loop_, .service = service_, .guard = guard_, .buffered_bytes = buffered_bytes_};
+    return {.loop = loop_, .service = service_, .guard = origin_guard_, .buffered_bytes = buffered_bytes_};
   }
-  FrameAllocator& frame_memory() { return frame_memory_; }
+  FrameAllocator& frame_allocator() { return frame_allocator_; }
   void report_tls_refusal(std::string_view why, const std::string& from) {
     if (!why.empty() && options_.on_tls_refused) options_.on_tls_refused(why, from);
   }
   void record_handshake(Connection& connection, bool is_done) {
     ++(is_done ? tls_counts_.handshakes : tls_counts_.failures);
-    handshakes_.erase(*std::exchange(connection.handshake, std::nullopt));
+    handshakes_.erase(*std::exchange(connection.handshake_position, std::nullopt));
   }
-  void count_timeout() { ++counts_.timeouts; }
-  void count_received(size_t bytes) { counts_.bytes_received += bytes; }
-  void count_sent(size_t bytes) { counts_.bytes_sent += bytes; }
+  void count_timeout() { ++port_counts_.timeouts; }
+  void count_received(size_t bytes) { port_counts_.bytes_received += bytes; }
+  void count_sent(size_t bytes) { port_counts_.bytes_sent += bytes; }
   std::string& scratch() { return scratch_; }
   // Moves the connection to the back of the list for its activity, where it is evicted last.
   void update_activity(Connection& connection, Activity activity) {
@@ -197,7 +197,7 @@ class TcpServer final : public Server {
     to.splice(to.end(), from, connection.activity_position);
     connection.listed_activity = activity;
   }
-  void schedule_flush(Connection& connection) { to_flush_.push_back(&connection); }
+  void schedule_flush(Connection& connection) { connections_to_flush_.push_back(&connection); }
   // The connection is destroyed at the end of flush(), because it may still be on the stack.
   void remove_connection(Connection& connection) {
     by_activity_[static_cast<size_t>(connection.listed_activity)].erase(connection.activity_position);
@@ -217,7 +217,7 @@ class TcpServer final : public Server {
       const auto& list = by_activity_[static_cast<size_t>(silent)];
       if (list.empty()) continue;
       REACHED(net_connection_evicted);
-      ++counts_.evicted;
+      ++port_counts_.evicted;
       list.front()->evict();
       return true;
     }
@@ -234,17 +234,17 @@ class TcpServer final : public Server {
       // Close the connection instead of leaving it in the backlog, where the client would wait until it times out. This
       // way it tries another server at once.
       REACHED(net_connections_full);
-      ++counts_.refused;
+      ++port_counts_.refused;
       return;  // Dropping the socket closes it.
     }
-    ++counts_.accepted;
-    if (options_.tls) socket = accept_tls(std::move(socket), options_.tls, answer_plaintext);
+    ++port_counts_.accepted;
+    if (options_.tls) socket = accept_tls(std::move(socket), options_.tls, plaintext_error_response);
     connections_.push_back(std::make_unique<Connection>(*this, std::move(socket)));
     connections_.back()->index = connections_.size() - 1;
     auto& greeting = by_activity_[static_cast<size_t>(Activity::kNoRequestYet)];
     connections_.back()->activity_position = greeting.insert(greeting.end(), connections_.back().get());
     if (options_.tls) {
-      connections_.back()->handshake = handshakes_.insert(handshakes_.end(), connections_.back().get());
+      connections_.back()->handshake_position = handshakes_.insert(handshakes_.end(), connections_.back().get());
     }
     connections_.back()->start();
   }
@@ -252,21 +252,21 @@ class TcpServer final : public Server {
   Loop& loop_;
   Service& service_;
   ServerOptions options_;  // Only `tls` ever changes.
-  const OriginGuard guard_;
+  const OriginGuard origin_guard_;
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
   BufferedBytes buffered_bytes_;
-  FrameAllocator frame_memory_;
+  FrameAllocator frame_allocator_;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<std::unique_ptr<Connection>> closed_connections_;
-  std::vector<Connection*> to_flush_;
-  std::vector<Connection*> flushing_;
+  std::vector<Connection*> connections_to_flush_;
+  std::vector<Connection*> connections_being_flushed_;
   std::string scratch_;
   std::list<Connection*> handshakes_;  // the oldest first
   TlsCounts tls_counts_;
   std::array<std::list<Connection*>, kActivityCount>
       by_activity_;  // each list starts with the longest-silent connection
-  PortCounts counts_;
+  PortCounts port_counts_;
   uint64_t closed_listener_failures_ = 0;  // the listener's failure count, saved when it is closed
 };
 
@@ -304,7 +304,7 @@ void Connection::on_bytes(ByteView bytes) {
   request_flush();  // The flush requests the next read.
   server_.count_received(bytes.size());
   if (lingering_) return;
-  received_bytes_ = true;
+  has_input_since_flush_ = true;
   if (protocol_) return protocol_->on_bytes(bytes);
   first_bytes_.append(bytes);
   detect_protocol();
@@ -326,7 +326,7 @@ void Connection::detect_protocol() {
   if (agreed == "http/1.1" || !is_http2) {
     protocol_ = make_http1_protocol(*this, server_.protocol_context());
   } else if (compared == kHttp2Preface.size()) {
-    protocol_ = make_http2_protocol(*this, server_.protocol_context(), server_.options(), server_.frame_memory());
+    protocol_ = make_http2_protocol(*this, server_.protocol_context(), server_.options(), server_.frame_allocator());
   } else {
     return;
   }
@@ -341,7 +341,7 @@ void Connection::on_closed(CloseReason) {
 
 void Connection::close() {
   if (std::exchange(closed_, true)) return;
-  if (handshake) {
+  if (handshake_position) {
     server_.report_tls_refusal(socket_->tls()->failure(), client());
     server_.record_handshake(*this, false);
   }
@@ -395,30 +395,30 @@ void Connection::arm_timeout() {
 
 bool Connection::send_output() {
   size_t flushed = 0;
-  if (!unsent_.empty()) {
-    const ByteView piece = unsent_;
+  if (!unsent_output_.empty()) {
+    const ByteView piece = unsent_output_;
     const size_t taken = socket_->write({&piece, 1});
     server_.count_sent(taken);
-    unsent_.erase(0, taken);
-    if (!unsent_.empty()) return false;
-    if (unsent_.capacity() > kPumpBytes) unsent_ = std::string();
+    unsent_output_.erase(0, taken);
+    if (!unsent_output_.empty()) return false;
+    if (unsent_output_.capacity() > kOutputBatchBytes) unsent_output_ = std::string();
     flushed = taken;
   }
   std::string& scratch = server_.scratch();
   while (protocol_ && flushed < kFlushBytesMax) {
     scratch.clear();
-    protocol_->produce_output(scratch, kPumpBytes);
+    protocol_->produce_output(scratch, kOutputBatchBytes);
     if (scratch.empty() || closed_) return false;
     const ByteView piece = scratch;
     const size_t taken = socket_->write({&piece, 1});
     server_.count_sent(taken);
     flushed += taken;
     if (taken < piece.size()) {
-      unsent_.assign(piece.substr(taken));
+      unsent_output_.assign(piece.substr(taken));
       return false;
     }
     // All output is sent. If on_drained() added more, it has scheduled another flush.
-    if (piece.size() < kPumpBytes) return false;
+    if (piece.size() < kOutputBatchBytes) return false;
   }
   return flushed >= kFlushBytesMax;
 }
@@ -427,7 +427,7 @@ bool Connection::flush() {
   if (closed_) return false;
   const bool more = !lingering_ && send_output();
   if (closed_) return false;
-  if (protocol_ && protocol_->is_finished() && unsent_.empty() && !more && !lingering_) {
+  if (protocol_ && protocol_->is_finished() && unsent_output_.empty() && !more && !lingering_) {
     lingering_ = true;
     idle_deadline_ = server_.loop().now() + kLingerTimeout;
     socket_->shutdown_write();
@@ -435,10 +435,11 @@ bool Connection::flush() {
   arm_timeout();
   // Trickling in the first request does not protect a connection from eviction.
   const Activity now = activity();
-  const bool is_heard = std::exchange(received_bytes_, false) && now != Activity::kNoRequestYet;
+  const bool is_heard = std::exchange(has_input_since_flush_, false) && now != Activity::kNoRequestYet;
   if (is_heard || now != listed_activity) server_.update_activity(*this, now);
   // Stop reading while the socket is backed up. on_writable() leads back here once it drains.
-  const bool full = !unsent_.empty() && unsent_.size() + (protocol_ ? protocol_->queued_bytes() : 0) > kUnsentBytesMax;
+  const bool full =
+      !unsent_output_.empty() && unsent_output_.size() + (protocol_ ? protocol_->queued_bytes() : 0) > kUnsentBytesMax;
   if (!full) socket_->read_next();
   return more;
 }

@@ -142,7 +142,7 @@ struct KeepAlive {
   // The server closes the connection if it stays silent for this long after a ping.
   Duration timeout = std::chrono::seconds(20);
   // The minimum interval between a client's pings (ping_strikes.h).
-  Duration min_time = std::chrono::seconds(5);
+  Duration min_client_ping_interval = std::chrono::seconds(5);
 };
 
 struct ServerOptions {

@@ -20,7 +20,7 @@ using std::chrono::seconds;
 class ServerTest : public LoopTest {
  protected:
   ServerTest() {
-    loop.add_turn_end([this](Instant) {
+    loop.add_turn_end_callback([this](Instant) {
       if (server) server->flush();
     });
     start();
@@ -172,7 +172,7 @@ TEST_F(ServerTest, TenMebibytesEachWayKeepTheirBoundsAndOrder) {
     return finished;
   }));
   EXPECT_EQ(heard, kMessages);
-  EXPECT_LE(service.counts.queued_max, (size_t{128} << 10) + kMessage + kMessage);
+  EXPECT_LE(service.counts.queued_bytes_max, (size_t{128} << 10) + kMessage + kMessage);
 }
 
 TEST_F(ServerTest, CancellingNotifiesOnlyTheHandler) {

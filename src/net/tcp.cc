@@ -82,8 +82,8 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
 
   void read_next() {
-    if (reading_ || !socket_.is_open()) return;
-    reading_ = true;
+    if (is_read_pending_ || !socket_.is_open()) return;
+    is_read_pending_ = true;
     socket_.async_wait(tcp::socket::wait_read, [self = shared_from_this()](const asio::error_code& error) {
       if (self->is_low_priority_ && !error) {
         self->loop_.enter_low_priority();
@@ -92,7 +92,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
       }
       self->loop_.enter();
       if (error) {
-        self->reading_ = false;
+        self->is_read_pending_ = false;
       } else {
         self->read_now();
       }
@@ -169,7 +169,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
 
   void read_now() {
-    reading_ = false;
+    is_read_pending_ = false;
     read();
   }
 
@@ -192,11 +192,11 @@ class Socket : public std::enable_shared_from_this<Socket> {
   }
 
   void wait_writable() {
-    if (waiting_writable_) return;
-    waiting_writable_ = true;
+    if (awaits_writable_) return;
+    awaits_writable_ = true;
     socket_.async_wait(tcp::socket::wait_write, [self = shared_from_this()](const asio::error_code& error) {
       self->loop_.enter();
-      self->waiting_writable_ = false;
+      self->awaits_writable_ = false;
       if (!error && self->events_ != nullptr) self->events_->on_writable();
     });
   }
@@ -221,8 +221,8 @@ class Socket : public std::enable_shared_from_this<Socket> {
   TcpEvents* events_ = nullptr;     // null before set_events() and after close()
   bool is_local_ = false;
   bool is_low_priority_ = false;
-  bool reading_ = false;
-  bool waiting_writable_ = false;
+  bool is_read_pending_ = false;
+  bool awaits_writable_ = false;
 };
 
 // The user owns this handle, while pending completion handlers keep the socket itself alive.

@@ -7,12 +7,12 @@
 namespace conclave::net {
 
 uint64_t TimerHeap::add(Instant at, Call call) {
-  if (free_.empty()) {
-    free_.push_back(static_cast<uint32_t>(slots_.size()));
+  if (free_slots_.empty()) {
+    free_slots_.push_back(static_cast<uint32_t>(slots_.size()));
     slots_.emplace_back();
   }
-  const uint32_t slot = free_.back();
-  free_.pop_back();
+  const uint32_t slot = free_slots_.back();
+  free_slots_.pop_back();
   slots_[slot].at = at;
   slots_[slot].call = std::move(call);
   heap_.push_back(slot);
@@ -84,7 +84,7 @@ void TimerHeap::release(uint32_t slot) {
   slots_[slot].call = nullptr;
   // Zero is skipped when the count wraps: no id is zero.
   if (++slots_[slot].generation == 0) slots_[slot].generation = 1;
-  free_.push_back(slot);
+  free_slots_.push_back(slot);
 }
 
 }  // namespace conclave::net

@@ -40,7 +40,7 @@ class TimerHeap {
   void release(uint32_t slot);
 
   std::vector<Slot> slots_;
-  std::vector<uint32_t> free_;
+  std::vector<uint32_t> free_slots_;
   std::vector<uint32_t> heap_;  // a binary min-heap of slot indexes
 };
 

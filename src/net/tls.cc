@@ -24,7 +24,7 @@ namespace conclave::net {
 namespace {
 
 // This allows an intermediate CA or two, and limits the cost of verifying a chain.
-constexpr int kChainMax = 4;
+constexpr int kChainDepthMax = 4;
 constexpr size_t kRecordBytes = size_t{16} << 10;
 // The TLS 1.2 suites with forward secrecy and authenticated encryption. All TLS 1.3 suites have both.
 constexpr const char* kTls12Ciphers =
@@ -133,7 +133,7 @@ std::string_view text_of(const ASN1_STRING* text) {
 
 struct AlternativeNames {
   std::vector<std::string> dns;
-  std::vector<std::string> members;  // the member URIs, without the prefix kMemberUri
+  std::vector<std::string> members;  // the member URIs, without the prefix kMemberUriPrefix
 };
 
 AlternativeNames alternative_names_of(const X509* certificate) {
@@ -146,7 +146,7 @@ AlternativeNames alternative_names_of(const X509* certificate) {
     if (one->type == GEN_DNS) found.dns.emplace_back(text_of(one->d.dNSName));
     if (one->type != GEN_URI) continue;
     const std::string_view uri = text_of(one->d.uniformResourceIdentifier);
-    if (uri.starts_with(kMemberUri)) found.members.emplace_back(uri.substr(kMemberUri.size()));
+    if (uri.starts_with(kMemberUriPrefix)) found.members.emplace_back(uri.substr(kMemberUriPrefix.size()));
   }
   return found;
 }
@@ -199,7 +199,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   SSL_CTX_set_session_cache_mode(native, SSL_SESS_CACHE_OFF);
   // Release empty buffers, because most connections are idle.
   SSL_CTX_set_mode(native, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-  SSL_CTX_set_verify_depth(native, kChainMax);
+  SSL_CTX_set_verify_depth(native, kChainDepthMax);
   // A key with a passphrase is refused; asking the terminal would hang a server.
   SSL_CTX_set_default_passwd_cb(native, [](char*, int, int, void*) { return 0; });
   if (SSL_CTX_set_cipher_list(native, kTls12Ciphers) != 1) {
@@ -241,19 +241,19 @@ struct TlsSession::BufferBio {
   static int read(BIO* bio, char* into, int size) {
     auto& session = *static_cast<TlsSession*>(BIO_get_data(bio));
     BIO_clear_retry_flags(bio);
-    if (session.in_.empty()) {
+    if (session.wire_input_.empty()) {
       BIO_set_retry_read(bio);
       return -1;
     }
-    const size_t count = std::min(static_cast<size_t>(size), session.in_.size());
-    std::memcpy(into, session.in_.data(), count);
-    session.in_.remove_prefix(count);
+    const size_t count = std::min(static_cast<size_t>(size), session.wire_input_.size());
+    std::memcpy(into, session.wire_input_.data(), count);
+    session.wire_input_.remove_prefix(count);
     return static_cast<int>(count);
   }
   static int write(BIO* bio, const char* from, int size) {
     auto& session = *static_cast<TlsSession*>(BIO_get_data(bio));
-    ASSERT(session.out_ != nullptr);
-    session.out_->append(from, static_cast<size_t>(size));
+    ASSERT(session.wire_output_ != nullptr);
+    session.wire_output_->append(from, static_cast<size_t>(size));
     return size;
   }
   static long control(BIO*, int command, long, void*) { return command == BIO_CTRL_FLUSH ? 1 : 0; }
@@ -328,8 +328,8 @@ void TlsSession::record_failure(int result) {
 }
 
 void TlsSession::receive(ByteView wire, std::string& plain, std::string& wire_out) {
-  in_ = wire;
-  out_ = &wire_out;
+  wire_input_ = wire;
+  wire_output_ = &wire_out;
   ERR_clear_error();
   if (phase_ == Phase::kHandshake) {
     const int result = SSL_do_handshake(native_);
@@ -351,14 +351,14 @@ void TlsSession::receive(ByteView wire, std::string& plain, std::string& wire_ou
     record_failure(result);
     break;
   }
-  in_ = {};
-  out_ = nullptr;
+  wire_input_ = {};
+  wire_output_ = nullptr;
 }
 
 bool TlsSession::send(ByteView plain, std::string& wire_out) {
   if (phase_ != Phase::kOpen) return false;
   if (plain.empty()) return true;
-  out_ = &wire_out;
+  wire_output_ = &wire_out;
   ERR_clear_error();
   size_t written = 0;
   const int result = SSL_write_ex(native_, plain.data(), plain.size(), &written);
@@ -366,17 +366,17 @@ bool TlsSession::send(ByteView plain, std::string& wire_out) {
     record_failure(result);
     phase_ = Phase::kFailed;
   }
-  out_ = nullptr;
+  wire_output_ = nullptr;
   return result == 1;
 }
 
 void TlsSession::end(std::string& wire_out) {
   if (phase_ != Phase::kOpen && phase_ != Phase::kEnded) return;
-  out_ = &wire_out;
+  wire_output_ = &wire_out;
   ERR_clear_error();
   (void)SSL_shutdown(native_);
   ERR_clear_error();
-  out_ = nullptr;
+  wire_output_ = nullptr;
 }
 
 std::string TlsSession::protocol() const {

@@ -21,7 +21,7 @@ struct ssl_st;
 namespace conclave::net {
 
 // A peer certificate names its member with this URI prefix followed by the member's exact name.
-inline constexpr std::string_view kMemberUri = "conclave://member/";
+inline constexpr std::string_view kMemberUriPrefix = "conclave://member/";
 
 // The paths of PEM files. Each may be empty.
 struct TlsFiles {
@@ -111,7 +111,7 @@ class TlsSession {
   [[nodiscard]] const std::string& failure() const { return failure_; }
   // Returns the negotiated ALPN protocol, or an empty string.
   [[nodiscard]] std::string protocol() const;
-  // Returns whether the peer's certificate names this member, by the alternative name kMemberUri + name. If the
+  // Returns whether the peer's certificate names this member, by the alternative name kMemberUriPrefix + name. If the
   // certificate has no such URI, an identical DNS name also counts.
   [[nodiscard]] bool identifies_member(std::string_view name) const;
   [[nodiscard]] CertificateNames remote_names() const;
@@ -124,8 +124,8 @@ class TlsSession {
   const std::shared_ptr<const TlsContext> context_;
   ssl_st* native_ = nullptr;
   // OpenSSL's input and output, valid only during a call.
-  ByteView in_;
-  std::string* out_ = nullptr;
+  ByteView wire_input_;
+  std::string* wire_output_ = nullptr;
   Phase phase_ = Phase::kHandshake;
   std::string failure_;
 };

@@ -21,7 +21,7 @@ using std::chrono::seconds;
 class TlsServerTest : public LoopTest {
  protected:
   TlsServerTest() {
-    loop.add_turn_end([this](Instant) {
+    loop.add_turn_end_callback([this](Instant) {
       if (server) server->flush();
     });
     start({.tls = server_tls(certificate)});
@@ -265,7 +265,7 @@ struct RecordingReceiver final : env::NetworkReceiver {
 class TlsPeersTest : public LoopTest {
  protected:
   TlsPeersTest() {
-    loop.add_turn_end([this](Instant) {
+    loop.add_turn_end_callback([this](Instant) {
       for (auto& [id, machine] : machines) {
         if (machine.links) machine.links->flush();
       }
@@ -280,7 +280,7 @@ class TlsPeersTest : public LoopTest {
   void start(uint64_t id, std::shared_ptr<const TlsContext> tls) {
     auto made =
         PeerLinks::listen(loop, machines[id].receiver,
-                          {.cluster = ClusterId(7), .self = NodeId(id), .boot = Boot(1), .tls = std::move(tls)});
+                          {.cluster = ClusterId(7), .self = NodeId(id), .boot = BootNumber(1), .tls = std::move(tls)});
     ASSERT_TRUE(made.has_value()) << made.error().message;
     machines[id].links = std::move(*made);
   }
@@ -332,10 +332,11 @@ TEST_F(TlsPeersTest, AnotherMembersCertificateIsRefused) {
   start(2, issue(3));  // Server 2 uses the certificate of server 3.
   configure_both_peers();
   // Both the incoming and the outgoing link are refused.
-  EXPECT_TRUE(run_until([&] { return state(1).refusals > 0 && state(1).impostors > 0 && state(2).refusals > 0; }));
+  EXPECT_TRUE(
+      run_until([&] { return state(1).refusals > 0 && state(1).impostor_link_count > 0 && state(2).refusals > 0; }));
   EXPECT_EQ(state(1).refusal, PeerVerdict::kUntrusted);
   EXPECT_EQ(state(2).refusal, PeerVerdict::kUntrusted);
-  EXPECT_EQ(state(2).impostors, 0U);
+  EXPECT_EQ(state(2).impostor_link_count, 0U);
   EXPECT_EQ(machines[1].receiver.link_up_count + machines[2].receiver.link_up_count, 0);
 }
 

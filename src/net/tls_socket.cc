@@ -11,7 +11,7 @@ namespace {
 // Small writes are coalesced into records of up to this size.
 constexpr size_t kRecordBytes = size_t{16} << 10;
 // This much is encrypted per write. Ciphertext that the kernel does not accept is buffered.
-constexpr size_t kEncryptBytes = size_t{64} << 10;
+constexpr size_t kEncryptBatchBytes = size_t{64} << 10;
 // Only a peer that requests key updates without reading the replies can reach this limit.
 constexpr size_t kUnsentBytesMax = size_t{512} << 10;
 
@@ -51,7 +51,7 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   TlsSocket& operator=(const TlsSocket&) = delete;
   ~TlsSocket() override {
     close();
-    if (destroyed_ != nullptr) *destroyed_ = true;
+    if (destroyed_flag_ != nullptr) *destroyed_flag_ = true;
   }
 
   void accept(std::unique_ptr<TcpSocket> socket) {
@@ -79,7 +79,9 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   void set_unsent_max(uint32_t bytes) override { socket_->set_unsent_max(bytes); }
   [[nodiscard]] const TlsSession* tls() const override { return session_.get(); }
   [[nodiscard]] bool is_resolving() const override { return socket_->is_resolving(); }
-  [[nodiscard]] std::string remote() const override { return remote_.empty() ? socket_->remote() : remote_; }
+  [[nodiscard]] std::string remote() const override {
+    return remote_address_.empty() ? socket_->remote() : remote_address_;
+  }
 
  private:
   void on_connected() override;
@@ -96,53 +98,53 @@ class TlsSocket final : public TcpSocket, private TcpEvents {
   std::unique_ptr<TcpSocket> socket_;
   TcpEvents* events_ = nullptr;             // null before set_events() and after close()
   PlaintextResponder plaintext_responder_;  // null once the first bytes were seen
-  bool* destroyed_ = nullptr;               // set during a callback that may destroy this object
+  bool* destroyed_flag_ = nullptr;          // set during a callback that may destroy this object
   bool read_requested_ = false;             // read_next() was called, and no bytes were delivered since.
-  bool writable_wanted_ = false;
-  bool shutdown_pending_ = false;  // Shut down the sending side once all output is written.
-  bool refused_ = false;           // A plaintext error was sent, and further input is ignored.
-  std::string unsent_;
-  std::string remote_;  // saved when TLS fails, because the socket may be closed by then
+  bool owner_awaits_writable_ = false;
+  bool shutdown_pending_ = false;       // Shut down the sending side once all output is written.
+  bool has_refused_plaintext_ = false;  // A plaintext error was sent, and further input is ignored.
+  std::string unsent_ciphertext_;
+  std::string remote_address_;  // saved when TLS fails, because the socket may be closed by then
 };
 
 size_t TlsSocket::write(std::span<const ByteView> pieces) {
   size_t total = 0;
   size_t skip = 0;
   std::string& wire = scratch().wire;
-  while (unsent_.empty() && !pieces.empty() && !shutdown_pending_) {
+  while (unsent_ciphertext_.empty() && !pieces.empty() && !shutdown_pending_) {
     wire.clear();
-    while (!pieces.empty() && wire.size() < kEncryptBytes) {
+    while (!pieces.empty() && wire.size() < kEncryptBatchBytes) {
       const ByteView record = take_record(pieces, skip, scratch().coalesced);
       if (!session_->send(record, wire)) {
         // The handshake is unfinished or the session has failed. After a failure, shut down so that the peer
         // disconnects.
         if (session_->phase() == TlsSession::Phase::kFailed) socket_->shutdown_write();
-        writable_wanted_ = true;
+        owner_awaits_writable_ = true;
         return total;
       }
       total += record.size();
     }
     write_wire(wire);
   }
-  writable_wanted_ = !pieces.empty();
+  owner_awaits_writable_ = !pieces.empty();
   return total;
 }
 
 void TlsSocket::write_wire(ByteView wire) {
   if (wire.empty()) return;
-  const size_t taken = unsent_.empty() ? socket_->write({&wire, 1}) : 0;
-  unsent_.append(wire.substr(taken));
+  const size_t taken = unsent_ciphertext_.empty() ? socket_->write({&wire, 1}) : 0;
+  unsent_ciphertext_.append(wire.substr(taken));
 }
 
 void TlsSocket::on_writable() {
-  if (!unsent_.empty()) {
-    const ByteView piece = unsent_;
-    unsent_.erase(0, socket_->write({&piece, 1}));
-    if (!unsent_.empty()) return;
-    unsent_ = std::string();
+  if (!unsent_ciphertext_.empty()) {
+    const ByteView piece = unsent_ciphertext_;
+    unsent_ciphertext_.erase(0, socket_->write({&piece, 1}));
+    if (!unsent_ciphertext_.empty()) return;
+    unsent_ciphertext_ = std::string();
   }
   if (shutdown_pending_) return socket_->shutdown_write();
-  if (std::exchange(writable_wanted_, false) && events_ != nullptr) events_->on_writable();
+  if (std::exchange(owner_awaits_writable_, false) && events_ != nullptr) events_->on_writable();
 }
 
 void TlsSocket::shutdown_write() {
@@ -151,13 +153,13 @@ void TlsSocket::shutdown_write() {
   wire.clear();
   session_->end(wire);
   write_wire(wire);
-  if (unsent_.empty()) socket_->shutdown_write();
+  if (unsent_ciphertext_.empty()) socket_->shutdown_write();
 }
 
 void TlsSocket::close() {
   events_ = nullptr;
   if (!socket_) return;
-  if (unsent_.empty() && !shutdown_pending_) {
+  if (unsent_ciphertext_.empty() && !shutdown_pending_) {
     // Send close_notify on a best-effort basis, so that the peer can tell a close from a truncation.
     std::string& wire = scratch().wire;
     wire.clear();
@@ -166,7 +168,7 @@ void TlsSocket::close() {
   }
   shutdown_pending_ = true;
   socket_->close();
-  unsent_ = std::string();
+  unsent_ciphertext_ = std::string();
 }
 
 void TlsSocket::end(CloseReason how) {
@@ -192,8 +194,8 @@ bool TlsSocket::refuses_plaintext(ByteView wire) {
   const std::string words = answer(wire);
   if (words.empty()) return false;
   REACHED(net_tls_plaintext_refused);
-  refused_ = true;
-  remote_ = socket_->remote();
+  has_refused_plaintext_ = true;
+  remote_address_ = socket_->remote();
   // Let the session fail on this input so that it records the reason. Its TLS alert is discarded.
   std::string plain;
   std::string alert;
@@ -206,7 +208,7 @@ bool TlsSocket::refuses_plaintext(ByteView wire) {
 }
 
 void TlsSocket::on_bytes(ByteView wire) {
-  if (refused_ || refuses_plaintext(wire)) {
+  if (has_refused_plaintext_ || refuses_plaintext(wire)) {
     // Keep reading, because closing with unread input would reset the connection and lose the response.
     socket_->read_next();
     return;
@@ -223,12 +225,12 @@ void TlsSocket::step(ByteView wire) {
   const bool was_handshake = session_->phase() == Phase::kHandshake;
   session_->receive(wire, plain, out);
   write_wire(out);
-  if (unsent_.size() > kUnsentBytesMax) {
+  if (unsent_ciphertext_.size() > kUnsentBytesMax) {
     REACHED(net_tls_answers_unread);
     return end(CloseReason::kReset);
   }
   bool destroyed = false;
-  destroyed_ = &destroyed;
+  destroyed_flag_ = &destroyed;
   if (was_handshake && (session_->phase() == Phase::kOpen || session_->phase() == Phase::kEnded)) {
     socket_->set_low_priority(false);
     events_->on_connected();
@@ -239,12 +241,12 @@ void TlsSocket::step(ByteView wire) {
     events_->on_bytes(plain);
     if (destroyed) return;
   }
-  destroyed_ = nullptr;
+  destroyed_flag_ = nullptr;
   if (events_ == nullptr) return;
   if (session_->phase() == Phase::kEnded) return end(CloseReason::kClosed);
   if (session_->phase() == Phase::kFailed) {
     REACHED(net_tls_failed);
-    remote_ = socket_->remote();
+    remote_address_ = socket_->remote();
     return end(CloseReason::kTls);
   }
   // Keep reading during the handshake, or if the owner still waits because the record is incomplete.

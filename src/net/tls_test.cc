@@ -238,12 +238,12 @@ TEST_F(TlsTest, BadFilesAreRefusedWithAReason) {
 TEST_F(TlsTest, OnlyAnAuthorityIssues) {
   const int64_t now = std::time(nullptr);
   const Validity validity{.from = now, .until = now + 60};
-  auto ca = make_authority("ca", validity);
+  auto ca = make_certificate_authority("ca", validity);
   ASSERT_TRUE(ca.has_value());
   auto leaf = issue_certificate(*ca, {.name = "leaf", .use = CertificateUse::kPeer, .validity = validity});
   ASSERT_TRUE(leaf.has_value()) << leaf.error().message;
   EXPECT_FALSE(issue_certificate(*leaf, {.name = "x", .validity = validity}).has_value());
-  auto other = make_authority("other", validity);
+  auto other = make_certificate_authority("other", validity);
   EXPECT_FALSE(issue_certificate({ca->certificate, other->key}, {.name = "x", .validity = validity}).has_value());
   EXPECT_FALSE(issue_certificate({"", ""}, {.name = "x", .validity = validity}).has_value());
   EXPECT_FALSE(issue_certificate(*ca, {.name = "", .validity = validity}).has_value());

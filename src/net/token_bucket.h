@@ -19,7 +19,7 @@ class TokenBucket {
     tokens_ -= amount;
     return tokens_ >= 0;
   }
-  void restore() { tokens_ = burst_; }
+  void refill_fully() { tokens_ = burst_; }
 
  private:
   void refill(Instant now) {

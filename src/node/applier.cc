@@ -15,7 +15,7 @@ Applier::Applier(ReplicaContext& context, RaftDriver& driver, AppliedState& stat
       state_(state),
       settings_(settings),
       write_queue_(write_queue),
-      leases_(leases),
+      lease_manager_(leases),
       member_changes_(member_changes),
       snapshotter_(snapshotter),
       digest_exchange_(digest_exchange),
@@ -45,7 +45,7 @@ void Applier::apply_committed(Instant now) {
 void Applier::on(Instant now, StateLoaded& result) {
   if (!snapshotter_.finish_install(result.metadata)) return;
   const std::vector<RequestId> unknown = write_queue_.abandon_in_flight();
-  context_.clients->on_state_replaced();
+  context_.clients->before_state_replaced();
   state_.replace(std::move(result.keyspace), result.metadata.last.index);
   // If this server was removed and added again, the snapshot may be the only evidence of that.
   state_.check_if_removed();
@@ -56,7 +56,7 @@ void Applier::on(Instant now, StateLoaded& result) {
   member_changes_.abandon_in_flight();
   advance_term(result.metadata.last.term);
   // This server may have become the leader while the snapshot was loading.
-  if (state_.is_ready_to_lead() && !leases_.clock().is_leading()) leases_.start_leading(now);
+  if (state_.is_ready_to_lead() && !lease_manager_.clock().is_leading()) lease_manager_.start_leading(now);
 }
 
 void Applier::prefetch_committed(LogIndex commit) const {
@@ -77,7 +77,7 @@ void Applier::finish_entry(Instant now, const Entry& entry) {
   if (entry.type == EntryType::kCommand) {
     driver_.record_applied(entry);
     const keyspace::Effects& effects = state_.keyspace().effects();
-    leases_.on_applied(now, effects);
+    lease_manager_.on_applied(now, effects);
     const bool has_records = !effects.records.empty();
     write_queue_.on_applied(state_.keyspace().reply());
     context_.clients->on_applied(effects);
@@ -87,13 +87,13 @@ void Applier::finish_entry(Instant now, const Entry& entry) {
   if (!member_changes_.empty()) member_changes_.on_applied(entry);
   if (entry.index.value() % options_.entries_per_digest == 0) digest_exchange_.broadcast_digest();
   // A new leader renews and expires leases only after applying its first entry (docs/internals/safety.md, rule 2).
-  if (state_.is_ready_to_lead() && !leases_.clock().is_leading()) leases_.start_leading(now);
+  if (state_.is_ready_to_lead() && !lease_manager_.clock().is_leading()) lease_manager_.start_leading(now);
 }
 
 void Applier::advance_term(Term term) {
   if (term <= state_.applied_term()) return;
   state_.set_applied_term(term);
-  write_queue_.requeue_before_term(term);
+  write_queue_.requeue_writes_from_earlier_terms(term);
 }
 
 }  // namespace conclave::node

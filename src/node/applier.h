@@ -40,7 +40,7 @@ class Applier {
   AppliedState& state_;
   ClusterSettings& settings_;
   WriteQueue& write_queue_;
-  LeaseManager& leases_;
+  LeaseManager& lease_manager_;
   MemberChangeQueue& member_changes_;
   Snapshotter& snapshotter_;
   DigestExchange& digest_exchange_;

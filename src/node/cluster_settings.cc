@@ -29,7 +29,7 @@ void ClusterSettings::reload(Instant now) {
   const bool clock_lease = node::clock_lease_reads(state_.keyspace());
   if (clock_lease == clock_lease_reads_) return;
   clock_lease_reads_ = clock_lease;
-  driver_.step(now, raft::ClockLease{.enabled = clock_lease});
+  driver_.step(now, raft::ClockLeaseSetting{.enabled = clock_lease});
 }
 
 void ClusterSettings::raise_feature_level(Instant now) {
@@ -38,7 +38,7 @@ void ClusterSettings::raise_feature_level(Instant now) {
   if (is_feature_level_held(state_.keyspace())) return;
   if (query_term_ != term) {
     query_term_ = term;
-    peer_levels_.clear();
+    peer_feature_levels_.clear();
     queried_at_ = Instant::min();
   }
   if (queried_at_ != Instant::min() && now < queried_at_ + options_.forward_retry_interval) return;
@@ -48,8 +48,8 @@ void ClusterSettings::raise_feature_level(Instant now) {
   bool all_replied = true;
   for (const Member& member : membership.members()) {
     if (member.id == options_.raft.self) continue;
-    const auto reported = peer_levels_.find(member.id);
-    if (reported != peer_levels_.end()) {
+    const auto reported = peer_feature_levels_.find(member.id);
+    if (reported != peer_feature_levels_.end()) {
       level = std::min(level, reported->second);
       continue;
     }
@@ -58,16 +58,16 @@ void ClusterSettings::raise_feature_level(Instant now) {
   }
   if (!all_replied) return;
   // Query again next time, because a member can be upgraded or downgraded at any moment.
-  peer_levels_.clear();
+  peer_feature_levels_.clear();
   if (level <= feature_level_) return;
-  const keyspace::Record* record = state_.keyspace().record(kFeatureLevelRecord);
+  const keyspace::Record* record = state_.keyspace().system_record(kFeatureLevelRecordKey);
   const std::string value = encode_feature_level(level);
   keyspace::InternalCommand command;
-  command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordAt,
-                            .key = kFeatureLevelRecord,
-                            .number = record == nullptr ? 0 : record->written_at.value()});
+  command.guards.push_back({.kind = keyspace::Guard::Kind::kRecordVersion,
+                            .key = kFeatureLevelRecordKey,
+                            .number = record == nullptr ? 0 : record->last_write_index.value()});
   command.operations.push_back(
-      {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = kFeatureLevelRecord, .value = value});
+      {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = kFeatureLevelRecordKey, .value = value});
   std::string body;
   keyspace::encode(command, body);
   const SharedBytes bytes = keyspace::encode_command({.kind = keyspace::CommandKind::kInternal, .term = term}, body);
@@ -77,17 +77,18 @@ void ClusterSettings::raise_feature_level(Instant now) {
 
 void ClusterSettings::on(Instant, NodeId from, const FeatureQuery& frame) {
   if (frame.term != raft_.term() || from != raft_.leader()) return;
-  host_.send(from, env::Lane::kForward,
-             encode(Features{.group = options_.raft.group, .term = frame.term, .level = options_.feature_level_max}));
+  host_.send(
+      from, env::Lane::kForward,
+      encode(FeatureReply{.group = options_.raft.group, .term = frame.term, .level = options_.feature_level_max}));
 }
 
-void ClusterSettings::on(Instant, NodeId from, const Features& frame) {
+void ClusterSettings::on(Instant, NodeId from, const FeatureReply& frame) {
   if (!driver_.is_leader() || frame.term != raft_.term() || query_term_ != frame.term) return;
   if (!raft_.membership().contains(from)) return;
-  peer_levels_[from] = frame.level;
+  peer_feature_levels_[from] = frame.level;
   // Once all members have replied, evaluate the replies in this turn.
   const bool all_replied = std::ranges::all_of(raft_.membership().members(), [this](const Member& member) {
-    return member.id == options_.raft.self || peer_levels_.contains(member.id);
+    return member.id == options_.raft.self || peer_feature_levels_.contains(member.id);
   });
   if (all_replied) queried_at_ = Instant::min();
 }

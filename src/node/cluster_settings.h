@@ -25,7 +25,7 @@ class ClusterSettings {
   // discarded when the term changes, because a member may restart with an older build.
   void raise_feature_level(Instant now);
   void on(Instant now, NodeId from, const FeatureQuery& frame);
-  void on(Instant now, NodeId from, const Features& frame);
+  void on(Instant now, NodeId from, const FeatureReply& frame);
 
  private:
   RaftDriver& driver_;
@@ -37,7 +37,7 @@ class ClusterSettings {
   uint64_t feature_level_ = 1;
   bool clock_lease_reads_ = false;
 
-  std::map<NodeId, uint64_t> peer_levels_;  // the replies received in query_term_
+  std::map<NodeId, uint64_t> peer_feature_levels_;  // the replies received in query_term_
   Term query_term_;
   Instant queried_at_ = Instant::min();
 };

@@ -50,7 +50,7 @@ TEST(ReplicaTest, TheFeatureLevelIsRaisedOnceAllMembersKnowIt) {
 TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   Group group(3);
   group.elect();
-  group.put_record(group.leader(), kFeatureLevelHeldRecord, kSettingOn);
+  group.put_record(group.leader(), kFeatureLevelHeldSettingKey, kSettingOn);
   group.advance(seconds(1));
   for (uint64_t id = 1; id <= 3; ++id) {
     group.member(id).feature_level_max = 2;
@@ -67,7 +67,7 @@ TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   group.restart(1);
   group.advance(seconds(3));
   EXPECT_EQ(group.member(1).unsupported_level, 0U);
-  group.put_record(group.elect(), kFeatureLevelHeldRecord, kSettingOff);
+  group.put_record(group.elect(), kFeatureLevelHeldSettingKey, kSettingOff);
   group.advance(seconds(3));
   EXPECT_EQ(group.replica(2).feature_level(), 1U) << "one does not know it";
   group.member(1).feature_level_max = 2;
@@ -113,18 +113,18 @@ TEST(ReplicaTest, ASettingIsReplicatedAndSurvivesARestart) {
   Group group(3);
   const uint64_t leader = group.elect();
   const uint64_t follower = leader == 1 ? 2 : 1;
-  EXPECT_LT(group.replica(leader).raft().lease_until(), group.now);
-  group.put_record(follower, kClockLeaseReadsRecord, kSettingOn);
+  EXPECT_LT(group.replica(leader).raft().clock_lease_expiry(), group.now);
+  group.put_record(follower, kClockLeaseReadsSettingKey, kSettingOn);
   group.advance(seconds(1));
-  EXPECT_GT(group.replica(leader).raft().lease_until(), group.now);
+  EXPECT_GT(group.replica(leader).raft().clock_lease_expiry(), group.now);
   for (uint64_t id = 1; id <= 3; ++id) group.crash(id);
   for (uint64_t id = 1; id <= 3; ++id) group.restart(id);
   const uint64_t next = group.elect();
   group.advance(seconds(1));
-  EXPECT_GT(group.replica(next).raft().lease_until(), group.now);
-  group.put_record(next, kClockLeaseReadsRecord, "whatever a later version may write");
+  EXPECT_GT(group.replica(next).raft().clock_lease_expiry(), group.now);
+  group.put_record(next, kClockLeaseReadsSettingKey, "whatever a later version may write");
   group.advance(seconds(1));
-  EXPECT_LT(group.replica(next).raft().lease_until(), group.now) << "as by default";
+  EXPECT_LT(group.replica(next).raft().clock_lease_expiry(), group.now) << "as by default";
 }
 
 }  // namespace

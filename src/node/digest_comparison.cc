@@ -8,7 +8,7 @@ namespace {
 // Replicas apply an index at about the same time. A replica that lags further is compared at a later index.
 constexpr size_t kIndexesKept = 8;
 // The limit on digests stored per index. It exceeds the maximum number of members.
-constexpr size_t kPeersKept = 64;
+constexpr size_t kPeersPerIndexMax = 64;
 
 }  // namespace
 
@@ -31,7 +31,7 @@ DigestComparison::Verdict DigestComparison::record_peer(NodeId peer, LogIndex in
                                                         const Membership& membership) {
   if (digests_by_index_.size() >= kIndexesKept && index < digests_by_index_.begin()->first) return Verdict::kNone;
   DigestsAtIndex& digests = digests_at(index);
-  if (digests.peers.size() < kPeersKept || digests.peers.contains(peer)) digests.peers[peer] = digest;
+  if (digests.peers.size() < kPeersPerIndexMax || digests.peers.contains(peer)) digests.peers[peer] = digest;
   return compare(digests, membership);
 }
 

@@ -12,7 +12,7 @@ std::string encode_feature_level(uint64_t level) {
 }
 
 std::optional<uint64_t> feature_level(const keyspace::Keyspace& keyspace) {
-  const keyspace::Record* record = keyspace.record(kFeatureLevelRecord);
+  const keyspace::Record* record = keyspace.system_record(kFeatureLevelRecordKey);
   if (record == nullptr) return 1;
   ByteReader reader(record->value);
   const uint64_t level = reader.varint();

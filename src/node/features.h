@@ -24,7 +24,7 @@ namespace conclave::node {
 //   5: access control, with records of users and roles and permission checks during apply
 inline constexpr uint64_t kFeatureLevelMax = 5;
 
-inline constexpr std::string_view kFeatureLevelRecord = "feature-level";
+inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";
 
 [[nodiscard]] std::string encode_feature_level(uint64_t level);
 // Returns the cluster's level, which defaults to 1. Returns nullopt if a newer build wrote an unreadable record.

@@ -11,19 +11,19 @@ namespace conclave::node {
 ForwardReceiver::ForwardReceiver(ReplicaContext& context, RaftDriver& driver)
     : context_(context), driver_(driver), options_(context.options), host_(context.host), raft_(driver.raft()) {}
 
-void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
+void ForwardReceiver::on(Instant now, NodeId from, const ForwardRequest& frame) {
   const raft::Status status = raft_.status();
   // Ignore frames for another term or leader. The sender learns the outcome from the log.
   if (!driver_.is_leader() || frame.term != status.term) return;
-  if (term_ != status.term) {
-    sources_.clear();
-    term_ = status.term;
+  if (sources_term_ != status.term) {
+    forward_sources_.clear();
+    sources_term_ = status.term;
   }
   if (!raft_.membership().contains(from)) {
     ++context_.counters.frames_refused;
     return;
   }
-  ForwardSource& source = sources_[from];
+  ForwardSource& source = forward_sources_[from];
   if (frame.boot < source.boot) return;
   if (frame.boot > source.boot) source = {.boot = frame.boot};
   ForwardReply reply{.group = options_.raft.group, .term = status.term, .boot = frame.boot, .next = source.next};
@@ -50,7 +50,7 @@ void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
       ++context_.counters.frames_refused;
       return;
     }
-    if (lane_of(command.header.kind, command.body) != WriteLane::kRelease) lane = WriteLane::kWrite;
+    if (write_lane_of(command.header.kind, command.body) != WriteLane::kRelease) lane = WriteLane::kWrite;
     commands.push_back(SharedBytes::copy_of(frame.commands[i]));
   }
   for (size_t at = 0; at < commands.size();) {
@@ -70,7 +70,7 @@ void ForwardReceiver::on(Instant now, NodeId from, const Forward& frame) {
     if (refusal == raft::Refusal::kOverloaded) {
       // Skip these sequence numbers permanently, so that a delayed duplicate is not accepted after the refusal.
       REACHED(forward_refused);
-      reply.refused_first = source.next;
+      reply.first_refused_sequence = source.next;
       reply.refused_count = commands.size() - at;
       reply.no_space = refused == RequestRefusal::kNoSpace;
       source.next += reply.refused_count;

@@ -14,12 +14,12 @@ class ForwardReceiver {
  public:
   ForwardReceiver(ReplicaContext& context, RaftDriver& driver);
 
-  void on(Instant now, NodeId from, const Forward& frame);
+  void on(Instant now, NodeId from, const ForwardRequest& frame);
 
  private:
   // The next sequence number that the leader expects from a follower.
   struct ForwardSource {
-    Boot boot;
+    BootNumber boot;
     uint64_t next = 1;
   };
 
@@ -29,8 +29,8 @@ class ForwardReceiver {
   ReplicaHost& host_;
   const raft::Raft& raft_;
 
-  std::map<NodeId, ForwardSource> sources_;  // valid in term_
-  Term term_;
+  std::map<NodeId, ForwardSource> forward_sources_;  // valid in sources_term_
+  Term sources_term_;
 };
 
 }  // namespace conclave::node

@@ -9,7 +9,7 @@ struct FrameEncoder {
     writer.fixed<uint8_t>(static_cast<uint8_t>(kind));
     writer.varint(group.value());
   }
-  void operator()(const Forward& frame) const {
+  void operator()(const ForwardRequest& frame) const {
     write_frame_header(FrameKind::kForward, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
@@ -22,7 +22,7 @@ struct FrameEncoder {
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.next);
-    writer.varint(frame.refused_first);
+    writer.varint(frame.first_refused_sequence);
     writer.varint(frame.refused_count);
     writer.fixed<uint8_t>(frame.no_space ? 1 : 0);
   }
@@ -31,7 +31,7 @@ struct FrameEncoder {
     writer.varint(frame.term.value());
     writer.varint(frame.boot.value());
     writer.varint(frame.id);
-    writer.fixed<uint8_t>(frame.renews ? 1 : 0);
+    writer.fixed<uint8_t>(frame.is_renewal ? 1 : 0);
     writer.varint(frame.leases.size());
     for (const LeaseId lease : frame.leases) writer.fixed<uint64_t>(static_cast<uint64_t>(lease.value()));
   }
@@ -67,13 +67,13 @@ struct FrameEncoder {
     write_frame_header(FrameKind::kFeatureQuery, frame.group);
     writer.varint(frame.term.value());
   }
-  void operator()(const Features& frame) const {
-    write_frame_header(FrameKind::kFeatures, frame.group);
+  void operator()(const FeatureReply& frame) const {
+    write_frame_header(FrameKind::kFeatureReply, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.level);
   }
-  void operator()(const AppliedUpTo& frame) const {
-    write_frame_header(FrameKind::kAppliedUpTo, frame.group);
+  void operator()(const LeaderAppliedIndex& frame) const {
+    write_frame_header(FrameKind::kLeaderAppliedIndex, frame.group);
     writer.varint(frame.term.value());
     writer.varint(frame.index.value());
   }
@@ -126,7 +126,7 @@ std::string_view to_string(ChangeRefusal refusal) {
       return "not caught up";
     case ChangeRefusal::kLastVoter:
       return "the last voter";
-    case ChangeRefusal::kTooFewActive:
+    case ChangeRefusal::kTooFewActiveVoters:
       return "too few active voters would be left";
     case ChangeRefusal::kTooManyMembers:
       return "too many members";
@@ -152,9 +152,9 @@ Result<Frame> decode_frame(ByteView bytes) {
   Frame frame;
   switch (static_cast<FrameKind>(kind)) {
     case FrameKind::kForward: {
-      Forward forward{.group = group};
+      ForwardRequest forward{.group = group};
       forward.term = Term(reader.varint());
-      forward.boot = Boot(reader.varint());
+      forward.boot = BootNumber(reader.varint());
       forward.first = reader.varint();
       const uint64_t count = read_count(reader, kForwardCommandsMax, 1);
       forward.commands.reserve(count);
@@ -166,9 +166,9 @@ Result<Frame> decode_frame(ByteView bytes) {
     case FrameKind::kForwardReply: {
       ForwardReply reply{.group = group};
       reply.term = Term(reader.varint());
-      reply.boot = Boot(reader.varint());
+      reply.boot = BootNumber(reader.varint());
       reply.next = reader.varint();
-      reply.refused_first = reader.varint();
+      reply.first_refused_sequence = reader.varint();
       reply.refused_count = reader.varint();
       reply.no_space = read_flag(reader);
       frame = reply;
@@ -177,9 +177,9 @@ Result<Frame> decode_frame(ByteView bytes) {
     case FrameKind::kKeepAlive: {
       KeepAlive alive{.group = group};
       alive.term = Term(reader.varint());
-      alive.boot = Boot(reader.varint());
+      alive.boot = BootNumber(reader.varint());
       alive.id = reader.varint();
-      alive.renews = read_flag(reader);
+      alive.is_renewal = read_flag(reader);
       const uint64_t count = read_count(reader, kKeepAliveLeasesMax, 8);
       alive.leases.reserve(count);
       for (uint64_t i = 0; i < count; ++i) alive.leases.emplace_back(static_cast<int64_t>(reader.fixed<uint64_t>()));
@@ -188,7 +188,7 @@ Result<Frame> decode_frame(ByteView bytes) {
     }
     case FrameKind::kKeepAliveReply: {
       KeepAliveReply reply{.group = group};
-      reply.boot = Boot(reader.varint());
+      reply.boot = BootNumber(reader.varint());
       reply.id = reader.varint();
       reply.ok = read_flag(reader);
       const uint64_t count = read_count(reader, kKeepAliveLeasesMax, 1);
@@ -211,7 +211,7 @@ Result<Frame> decode_frame(ByteView bytes) {
     case FrameKind::kChange: {
       ChangeRequest request{.group = group};
       request.term = Term(reader.varint());
-      request.boot = Boot(reader.varint());
+      request.boot = BootNumber(reader.varint());
       request.id = reader.varint();
       request.change.kind = static_cast<MemberChangeKind>(reader.fixed<uint8_t>());
       request.change.id = NodeId(reader.fixed<uint64_t>());
@@ -222,7 +222,7 @@ Result<Frame> decode_frame(ByteView bytes) {
     }
     case FrameKind::kChangeReply: {
       ChangeReply reply{.group = group};
-      reply.boot = Boot(reader.varint());
+      reply.boot = BootNumber(reader.varint());
       reply.id = reader.varint();
       const auto refusal = reader.fixed<uint8_t>();
       if (refusal > static_cast<uint8_t>(ChangeRefusal::kChangePending)) reader.reject();
@@ -234,16 +234,16 @@ Result<Frame> decode_frame(ByteView bytes) {
       frame = FeatureQuery{.group = group, .term = Term(reader.varint())};
       break;
     }
-    case FrameKind::kFeatures: {
-      Features features{.group = group};
+    case FrameKind::kFeatureReply: {
+      FeatureReply features{.group = group};
       features.term = Term(reader.varint());
       features.level = reader.varint();
       if (features.level == 0) reader.reject();
       frame = features;
       break;
     }
-    case FrameKind::kAppliedUpTo: {
-      AppliedUpTo reported{.group = group};
+    case FrameKind::kLeaderAppliedIndex: {
+      LeaderAppliedIndex reported{.group = group};
       reported.term = Term(reader.varint());
       reported.index = LogIndex(reader.varint());
       frame = reported;

@@ -26,29 +26,29 @@ enum class FrameKind : uint8_t {
   kChange = 7,
   kChangeReply = 8,
   kFeatureQuery = 9,
-  kFeatures = 10,
-  kAppliedUpTo = 11,
+  kFeatureReply = 10,
+  kLeaderAppliedIndex = 11,
   kLeaderEligibility = 12,
 };
 
 // Commands forwarded to the leader of `term`. The sender numbers them from 1 in each term, and the leader accepts each
 // number once, in order (docs/internals/safety.md, rule 4). Accepted commands can still be lost if the term ends.
-struct Forward {
+struct ForwardRequest {
   GroupId group;
   Term term;
-  Boot boot;           // the sender's boot
+  BootNumber boot;     // the sender's boot
   uint64_t first = 0;  // the sequence number of the first command
   std::vector<ByteView> commands;
 };
 
-// Sent only if the leader did not accept some commands of a Forward.
+// Sent only if the leader did not accept some commands of a ForwardRequest.
 struct ForwardReply {
   GroupId group;
   Term term;
-  Boot boot;          // the requester's boot
+  BootNumber boot;    // the requester's boot
   uint64_t next = 0;  // the sequence number that the leader expects; all lower ones were accepted or refused
   // The range of commands refused due to overload or a full disk. The leader will never accept these numbers.
-  uint64_t refused_first = 0;
+  uint64_t first_refused_sequence = 0;
   uint64_t refused_count = 0;
   bool no_space = false;  // true if the reason is a full disk
 };
@@ -56,15 +56,15 @@ struct ForwardReply {
 struct KeepAlive {
   GroupId group;
   Term term;
-  Boot boot;
-  uint64_t id = 0;     // unique within the sender's boot
-  bool renews = true;  // false to only query the remaining time
+  BootNumber boot;
+  uint64_t id = 0;         // unique within the sender's boot
+  bool is_renewal = true;  // false to only query the remaining time
   std::vector<LeaseId> leases;
 };
 
 struct KeepAliveReply {
   GroupId group;
-  Boot boot;  // the requester's boot
+  BootNumber boot;  // the requester's boot
   uint64_t id = 0;
   bool ok = false;              // false if the sender could not confirm that it is the leader
   std::vector<int64_t> ttl_ms;  // the TTL or remaining time of each lease; zero if the lease does not exist
@@ -99,10 +99,10 @@ enum class ChangeRefusal : uint8_t {
   kOverloaded = 2,  // too many changes are queued
   kAlreadyMember = 3,
   kNotMember = 4,
-  kNotLearner = 5,    // the member to promote is already a voter
-  kNotCaughtUp = 6,   // the member to promote is too far behind
-  kLastVoter = 7,     // the change would remove the last voter
-  kTooFewActive = 8,  // the remaining reachable voters would not form a quorum
+  kNotLearner = 5,          // the member to promote is already a voter
+  kNotCaughtUp = 6,         // the member to promote is too far behind
+  kLastVoter = 7,           // the change would remove the last voter
+  kTooFewActiveVoters = 8,  // the remaining reachable voters would not form a quorum
   kTooManyMembers = 9,
   kTooManyLearners = 10,
   kChangePending = 11,  // another change was in progress until the deadline
@@ -114,14 +114,14 @@ enum class ChangeRefusal : uint8_t {
 struct ChangeRequest {
   GroupId group;
   Term term;
-  Boot boot;        // the sender's boot
+  BootNumber boot;  // the sender's boot
   uint64_t id = 0;  // increases within the sender's boot
   MemberChange change;
 };
 
 struct ChangeReply {
   GroupId group;
-  Boot boot;  // the requester's boot
+  BootNumber boot;  // the requester's boot
   uint64_t id = 0;
   ChangeRefusal refusal = ChangeRefusal::kNone;  // kNone if the leader has applied the change
 };
@@ -131,14 +131,14 @@ struct FeatureQuery {
   GroupId group;
   Term term;
 };
-struct Features {
+struct FeatureReply {
   GroupId group;
   Term term;           // copied from the query
   uint64_t level = 0;  // the highest level that the sender supports
 };
 
 // The leader's periodic announcement of its applied index (follower_lag.h).
-struct AppliedUpTo {
+struct LeaderAppliedIndex {
   GroupId group;
   Term term;
   LogIndex index;
@@ -152,8 +152,8 @@ struct LeaderEligibility {
   [[nodiscard]] bool is_willing_to_lead() const { return !disk_full && !shutting_down; }
 };
 
-using Frame = std::variant<Forward, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest, ChangeReply,
-                           FeatureQuery, Features, AppliedUpTo, LeaderEligibility>;
+using Frame = std::variant<ForwardRequest, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest,
+                           ChangeReply, FeatureQuery, FeatureReply, LeaderAppliedIndex, LeaderEligibility>;
 
 // Limits per frame.
 inline constexpr size_t kForwardCommandsMax = 1024;

@@ -31,7 +31,7 @@ void HistoryCompactor::compact_if_due(Instant now) {
   if (!driver_.is_leader() || now < last_check_at_ + kHistoryCheckInterval) return;
   last_check_at_ = now;
   if (state_.applied_term() != term || state_.keyspace().is_busy()) return;
-  const std::optional<Revision> revision = budget_.due(now, state_.keyspace());
+  const std::optional<Revision> revision = budget_.revision_to_compact(now, state_.keyspace());
   if (!revision) return;
   REACHED(history_compacted);
   std::string body;

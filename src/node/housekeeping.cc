@@ -20,8 +20,8 @@ constexpr size_t kOpenSendersMax = 4;
 
 // Jobs and task steps alternate, so that neither starves.
 Status Housekeeping::work(std::vector<StorageResult>& results) {
-  const bool takes_task = !tasks_.empty() && (task_is_next_ || jobs_.empty());
-  task_is_next_ = !takes_task;
+  const bool takes_task = !tasks_.empty() && (run_task_before_next_job_ || jobs_.empty());
+  run_task_before_next_job_ = !takes_task;
   if (takes_task) {
     Task task = std::move(tasks_.front());
     tasks_.pop_front();
@@ -39,7 +39,7 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 
 // Deletes the older snapshot, which is only a fallback in case the newest is corrupt. That risk is smaller than the
 // risk that a server can never catch up, or never trim its log, for lack of space.
-Status Housekeeping::make_room(GroupId group) {
+Status Housekeeping::free_disk_space(GroupId group) {
   space_gauge_.set_snapshot_out_of_space(true);
   const auto marked = logged_snapshot_index_.find(group);
   if (marked == logged_snapshot_index_.end()) return {};
@@ -47,9 +47,9 @@ Status Housekeeping::make_room(GroupId group) {
   return pruned || pruned.error().code == ErrorCode::kNotFound ? Status() : std::unexpected(pruned.error());
 }
 
-Status Housekeeping::no_space_for_snapshot(GroupId group, std::vector<StorageResult>& results) {
+Status Housekeeping::handle_snapshot_out_of_space(GroupId group, std::vector<StorageResult>& results) {
   REACHED(storage_snapshot_without_space);
-  RETURN_IF_ERROR(make_room(group));
+  RETURN_IF_ERROR(free_disk_space(group));
   const auto found = snapshots_in_progress_.find(group);
   if (found != snapshots_in_progress_.end()) {
     if (found->second.writer != nullptr) RETURN_IF_ERROR(found->second.writer->abandon());
@@ -64,7 +64,7 @@ Status Housekeeping::run(const SnapshotBeginJob& job, std::vector<StorageResult>
   const wal::SnapshotHeader header{.cluster = options_.owner.cluster, .group = job.group, .metadata = job.metadata};
   auto writer = wal::SnapshotWriter::begin(disk_, header, options_.compress_snapshots);
   if (!writer) {
-    if (writer.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
+    if (writer.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
     return std::unexpected(writer.error());
   }
   snapshots_in_progress_[job.group] = {.metadata = job.metadata, .writer = std::move(*writer)};
@@ -76,13 +76,13 @@ Status Housekeeping::run(const SnapshotContentJob& job, std::vector<StorageResul
   if (found == snapshots_in_progress_.end()) return {};  // the snapshot was abandoned because the disk is full
   wal::SnapshotWriter& writer = *found->second.writer;
   if (const Status appended = writer.append(job.content); !appended) {
-    if (appended.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
+    if (appended.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
     return appended;
   }
   results.emplace_back(SnapshotContentWritten{.group = job.group, .bytes = job.content.size()});
   if (!job.last) return {};
   if (const auto name = writer.finish(); !name) {
-    if (name.error().code == ErrorCode::kNoSpace) return no_space_for_snapshot(job.group, results);
+    if (name.error().code == ErrorCode::kNoSpace) return handle_snapshot_out_of_space(job.group, results);
     return std::unexpected(name.error());
   }
   space_gauge_.set_snapshot_out_of_space(false);
@@ -149,7 +149,7 @@ Result<bool> Housekeeping::step(ReadChunkTask& task, std::vector<StorageResult>&
 }
 
 // Returns true if a task is still processing an earlier chunk of this snapshot. That task will reply to the sender.
-bool Housekeeping::is_in_flight(GroupId group, const SnapshotMetadata& metadata) const {
+bool Housekeeping::has_task_for_snapshot(GroupId group, const SnapshotMetadata& metadata) const {
   return std::ranges::any_of(tasks_, [&](const Task& task) {
     if (const auto* resume = std::get_if<ResumeTransferTask>(&task)) {
       return resume->job.group == group && resume->job.metadata.last == metadata.last;
@@ -160,13 +160,14 @@ bool Housekeeping::is_in_flight(GroupId group, const SnapshotMetadata& metadata)
 }
 
 Status Housekeeping::run(const ChunkStoreJob& job, std::vector<StorageResult>& results) {
-  if (is_in_flight(job.group, job.metadata)) return {};
+  if (has_task_for_snapshot(job.group, job.metadata)) return {};
   IncomingSnapshot& receiving = incoming_snapshots_[job.group];
   if (receiving.receiver == nullptr || receiving.metadata.last != job.metadata.last) {
     if (receiving.receiver != nullptr) RETURN_IF_ERROR(receiving.receiver->abandon());
     receiving.receiver.reset();
     auto receiver = wal::SnapshotReceiver::begin(disk_, options_.owner.cluster, name_of(job.group, job.metadata));
-    if (!receiver && receiver.error().code == ErrorCode::kNoSpace) return make_room(job.group);  // the sender retries
+    if (!receiver && receiver.error().code == ErrorCode::kNoSpace)
+      return free_disk_space(job.group);  // the sender retries
     if (!receiver) return std::unexpected(receiver.error());
     receiving = {.metadata = job.metadata, .receiver = std::move(*receiver)};
   }
@@ -182,7 +183,7 @@ Result<bool> Housekeeping::step(ResumeTransferTask& task, std::vector<StorageRes
   if (receiving.receiver == nullptr || receiving.metadata.last != task.job.metadata.last) return true;
   const Result<bool> ready = receiving.receiver->resume();
   if (!ready && ready.error().code == ErrorCode::kNoSpace) {
-    RETURN_IF_ERROR(make_room(task.job.group));
+    RETURN_IF_ERROR(free_disk_space(task.job.group));
     return true;
   }
   if (!ready || !*ready) return ready;
@@ -197,7 +198,7 @@ Status Housekeeping::store_chunk(const ChunkStoreJob& job, std::vector<StorageRe
     if (const Status appended = receiver.append(job.offset, job.bytes); !appended) {
       if (appended.error().code == ErrorCode::kNoSpace) {
         REACHED(storage_transfer_without_space);
-        return make_room(job.group);
+        return free_disk_space(job.group);
       }
       return appended;
     }
@@ -233,7 +234,7 @@ Result<bool> Housekeeping::step(VerifySnapshotTask& task, std::vector<StorageRes
   if (!over) {
     const ErrorCode code = over.error().code;
     if (code == ErrorCode::kNoSpace) {  // the sender retries
-      RETURN_IF_ERROR(make_room(task.group));
+      RETURN_IF_ERROR(free_disk_space(task.group));
       return true;
     }
     if (code != ErrorCode::kMalformed && code != ErrorCode::kForeign && code != ErrorCode::kVersion &&

@@ -86,7 +86,7 @@ class Housekeeping {
   Status run(const SnapshotLoggedJob& job, std::vector<StorageResult>& results);
   // These jobs belong to the Journal and never arrive here.
   Status run(const PersistJob&, std::vector<StorageResult>&) { return {}; }
-  Status run(const UseReserveJob&, std::vector<StorageResult>&) { return {}; }
+  Status run(const UseReservedSpaceJob&, std::vector<StorageResult>&) { return {}; }
   Status run(const SegmentCreatedJob&, std::vector<StorageResult>&) { return {}; }
   // Each overload runs one step of a task and returns true if the task is finished.
   [[nodiscard]] Result<bool> step(LoadTask& task, std::vector<StorageResult>& results);
@@ -94,14 +94,14 @@ class Housekeeping {
   [[nodiscard]] Result<bool> step(ResumeTransferTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(VerifySnapshotTask& task, std::vector<StorageResult>& results);
   [[nodiscard]] Result<bool> step(CreateSegmentTask& task, std::vector<StorageResult>& results);
-  [[nodiscard]] bool is_in_flight(GroupId group, const SnapshotMetadata& metadata) const;
+  [[nodiscard]] bool has_task_for_snapshot(GroupId group, const SnapshotMetadata& metadata) const;
   [[nodiscard]] Result<OutgoingSnapshot*> open_for_sending(GroupId group, const SnapshotMetadata& metadata);
   // Returns true once the chunk has been read or the read has failed.
   [[nodiscard]] bool read_chunk(const ChunkReadJob& job, std::vector<StorageResult>& results);
   Status store_chunk(const ChunkStoreJob& job, std::vector<StorageResult>& results);
-  Status no_space_for_snapshot(GroupId group, std::vector<StorageResult>& results);
+  Status handle_snapshot_out_of_space(GroupId group, std::vector<StorageResult>& results);
   // Frees disk space after a snapshot did not fit, so that the retry can succeed.
-  Status make_room(GroupId group);
+  Status free_disk_space(GroupId group);
 
   env::Disk& disk_;
   StorageOptions options_;
@@ -110,7 +110,7 @@ class Housekeeping {
   std::vector<StorageJob> outgoing_jobs_;
   std::deque<StorageJob> jobs_;
   std::deque<Task> tasks_;
-  bool task_is_next_ = false;
+  bool run_task_before_next_job_ = false;
   std::map<GroupId, LogIndex> logged_snapshot_index_;  // the newest snapshot recorded in each group's log
   std::map<GroupId, SnapshotInProgress> snapshots_in_progress_;
   std::deque<OutgoingSnapshot> outgoing_snapshots_;  // at most kOpenSendersMax, the newest last

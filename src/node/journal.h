@@ -25,12 +25,12 @@ class Journal {
   void add(StorageJob job);
   // Writes all queued batches and appends the results. After kNoSpace some batches stay queued; call again later.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
-  [[nodiscard]] bool has_work() const { return !queue_.empty() || log_->full() != reported_full_; }
+  [[nodiscard]] bool has_work() const { return !batch_queue_.empty() || log_->full() != reported_disk_full_; }
   // Requests a spare segment if one is needed. Call it after work(), because do_idle_work() may never run under load.
   void request_spare_segment();
   // Does idle-time work: manages spare segments, and writes an idle mark if the log has been `quiet` for 20 ms.
   [[nodiscard]] Status do_idle_work(bool quiet, std::vector<StorageResult>& results);
-  [[nodiscard]] bool wants_idle_mark() const { return log_->wants_idle_mark(); }
+  [[nodiscard]] bool needs_idle_mark() const { return log_->needs_idle_mark(); }
   // While the disk is full, returns the delay after which do_idle_work() must check for space again, since no write may
   // arrive to trigger a check. The delay grows, because under a quota each check may write most of a segment.
   [[nodiscard]] std::optional<Duration> space_retry_delay() const {
@@ -48,17 +48,17 @@ class Journal {
 
  private:
   void request_spare_if_needed();
-  void report_snapshot_mark(GroupId group);
+  void report_logged_snapshot(GroupId group);
 
   std::unique_ptr<wal::Log> log_;
   env::Clock& clock_;
   wal::SpaceGauge& space_gauge_;
   wal::WriteGauge write_gauge_;
-  wal::Queue queue_;
+  wal::Queue batch_queue_;
   std::vector<wal::BatchId> completed_batches_;
   std::vector<StorageJob> outgoing_jobs_;
   std::map<GroupId, LogIndex> reported_snapshot_indexes_;
-  bool reported_full_ = false;
+  bool reported_disk_full_ = false;
   Duration space_retry_delay_{};  // set by do_idle_work()
 };
 

@@ -17,11 +17,12 @@ Instant LagMonitor::next_deadline() const {
 void LagMonitor::announce_if_due(Instant now) {
   if (!state_.is_ready_to_lead() || now < announced_at_ + kAppliedAnnounceInterval) return;
   announced_at_ = now;
-  driver_.broadcast(env::Lane::kConsensus,
-                    encode(AppliedUpTo{.group = options_.raft.group, .term = raft_.term(), .index = state_.applied()}));
+  driver_.broadcast(
+      env::Lane::kConsensus,
+      encode(LeaderAppliedIndex{.group = options_.raft.group, .term = raft_.term(), .index = state_.applied()}));
 }
 
-void LagMonitor::on(Instant now, NodeId from, const AppliedUpTo& frame) {
+void LagMonitor::on(Instant now, NodeId from, const LeaderAppliedIndex& frame) {
   if (frame.term != raft_.term() || from != raft_.leader()) return;
   lag_.record_announcement(now, frame.term, frame.index);
 }

@@ -16,7 +16,7 @@ class LagMonitor {
   [[nodiscard]] Instant next_deadline() const;
   // Broadcasts the leader's applied index. It uses the consensus lane so that it overtakes queued bulk data.
   void announce_if_due(Instant now);
-  void on(Instant now, NodeId from, const AppliedUpTo& frame);
+  void on(Instant now, NodeId from, const LeaderAppliedIndex& frame);
 
  private:
   RaftDriver& driver_;

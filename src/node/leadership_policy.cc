@@ -15,8 +15,8 @@ constexpr Duration kAnnounceInterval = std::chrono::seconds(2);
 constexpr Duration kSuccessorCheckInterval = std::chrono::milliseconds(20);
 // The delay between transfer attempts, in election timeouts. It is short if a peer is known to be willing. Otherwise
 // the peers' disks may be full too, so the delay is longer and doubles with each attempt.
-constexpr int kTransferRetryTimeouts = 2;
-constexpr int kTransferBackoffTimeouts = 10;
+constexpr int kTransferRetryElectionTimeouts = 2;
+constexpr int kTransferBackoffElectionTimeouts = 10;
 constexpr int kBackoffDoublingsMax = 7;
 
 }  // namespace
@@ -50,7 +50,7 @@ void LeadershipPolicy::on(Instant now, const SpaceChanged& result) {
   if (!result.full) transfer_attempts_ = 0;
   if (!result.full || !driver_.is_leader()) return;
   REACHED(leader_disk_full);
-  host_.store(UseReserveJob{.group = options_.raft.group});
+  host_.store(UseReservedSpaceJob{.group = options_.raft.group});
   schedule_transfer(now);
   last_transfer_target_ = options_.raft.self;
   driver_.step(now, raft::Transfer{});
@@ -73,7 +73,7 @@ void LeadershipPolicy::on_link_broken(Instant now, NodeId peer) {
 
 void LeadershipPolicy::on_role_changed(Instant now) {
   if (!driver_.is_leader() || eligibility_.is_willing_to_lead()) return;
-  if (driver_.disk_full()) host_.store(UseReserveJob{.group = options_.raft.group});
+  if (driver_.disk_full()) host_.store(UseReservedSpaceJob{.group = options_.raft.group});
   schedule_transfer(now);
   if (has_willing_peer()) transfer_at_ = now;
   last_transfer_target_ = options_.raft.self;
@@ -123,9 +123,9 @@ bool LeadershipPolicy::has_willing_peer() const {
 }
 
 void LeadershipPolicy::schedule_transfer(Instant now) {
-  const int timeouts = has_willing_peer()
-                           ? kTransferRetryTimeouts
-                           : kTransferBackoffTimeouts * (1 << std::min(transfer_attempts_, kBackoffDoublingsMax));
+  const int timeouts =
+      has_willing_peer() ? kTransferRetryElectionTimeouts
+                         : kTransferBackoffElectionTimeouts * (1 << std::min(transfer_attempts_, kBackoffDoublingsMax));
   transfer_at_ = now + timeouts * options_.raft.election_timeout;
   ++transfer_attempts_;
 }

@@ -38,7 +38,7 @@ std::optional<LeaseId> lease_of_checkpoint_key(ByteView key) {
 
 void LeaseCheckpoints::start(LeaseId lease, int64_t ttl_ms, Instant now) {
   if (ttl_ms <= kCheckpointTtlThresholdMs) return;
-  State& state = leases_[lease];
+  CheckpointTimer& state = leases_[lease];
   due_schedule_.erase({state.due_at, lease});
   state = {.ttl_ms = ttl_ms, .due_at = now + std::chrono::milliseconds(ttl_ms / kCheckpointsPerTtl)};
   due_schedule_.insert({state.due_at, lease});

@@ -48,11 +48,11 @@ class LeaseCheckpoints {
   [[nodiscard]] bool is_in_flight(LeaseId lease) const { return proposals_in_flight_.contains(lease); }
 
  private:
-  struct State {
+  struct CheckpointTimer {
     int64_t ttl_ms = 0;
     Instant due_at{};
   };
-  std::map<LeaseId, State> leases_;
+  std::map<LeaseId, CheckpointTimer> leases_;
   std::set<std::pair<Instant, LeaseId>> due_schedule_;
   std::map<LeaseId, uint32_t> proposals_in_flight_;
 };

@@ -75,13 +75,13 @@ void LeaseClock::sift_down(size_t heap_index, HeapEntry due) {
   place_in_heap(heap_index, due);
 }
 
-void LeaseClock::push(State& state) {
+void LeaseClock::push(LeaseTimer& state) {
   const HeapEntry due{.at = state.deadline, .state = &state};
   heap_.push_back(due);
   sift_up(heap_.size() - 1, due);
 }
 
-void LeaseClock::remove(State& state) {
+void LeaseClock::remove(LeaseTimer& state) {
   const size_t heap_index = std::exchange(state.heap_index, kNotInHeap);
   if (heap_index == kNotInHeap) return;
   const HeapEntry last = heap_.back();
@@ -105,20 +105,20 @@ Instant LeaseClock::deadline_with_drift_margin(int64_t ttl_ms, Instant from) {
 
 void LeaseClock::start_leading(Instant now) {
   stop();
-  leading_ = true;
+  is_leading_ = true;
   expiry_tokens_ = {.per_second = options_.expiries_per_second, .refilled_at = now};
   inherited_expiry_tokens_ = {.per_second = options_.inherited_expiries_per_second, .refilled_at = now};
 }
 
 void LeaseClock::stop() {
-  leading_ = false;
+  is_leading_ = false;
   heap_.clear();
   leases_.clear();
 }
 
 void LeaseClock::start(LeaseId id, int64_t remaining_ms, Instant now, bool inherited) {
-  if (!leading_) return;
-  State& state = leases_[id];
+  if (!is_leading_) return;
+  LeaseTimer& state = leases_[id];
   remove(state);
   state = {.id = id,
            .deadline = deadline_with_drift_margin(std::max<int64_t>(remaining_ms, 0), now),
@@ -135,8 +135,8 @@ void LeaseClock::end(LeaseId id) {
 
 bool LeaseClock::renew(LeaseId id, int64_t ttl_ms, Instant now) {
   const auto found = leases_.find(id);
-  if (!leading_ || found == leases_.end()) return false;
-  State& state = found->second;
+  if (!is_leading_ || found == leases_.end()) return false;
+  LeaseTimer& state = found->second;
   if (state.heap_index == kNotInHeap) {
     REACHED(keep_alive_after_expiry_proposed);
     return false;
@@ -148,11 +148,11 @@ bool LeaseClock::renew(LeaseId id, int64_t ttl_ms, Instant now) {
 }
 
 void LeaseClock::take_due(Instant now, size_t count_max, std::vector<LeaseId>& due) {
-  if (!leading_) return;
+  if (!is_leading_) return;
   expiry_tokens_.refill(now);
   inherited_expiry_tokens_.refill(now);
   while (!heap_.empty() && heap_.front().at <= now && due.size() < count_max) {
-    State& state = *heap_.front().state;
+    LeaseTimer& state = *heap_.front().state;
     if (state.deadline > heap_.front().at) {
       sift_down(0, {.at = state.deadline, .state = &state});
       continue;
@@ -179,7 +179,7 @@ void LeaseClock::requeue(const std::vector<LeaseId>& leases) {
 }
 
 Instant LeaseClock::next_deadline() const {
-  if (!leading_ || heap_.empty()) return kNever;
+  if (!is_leading_ || heap_.empty()) return kNever;
   const HeapEntry& first = heap_.front();
   const Instant at = expiry_tokens_.next_token_at(first.at);
   return first.state->inherited ? std::max(at, inherited_expiry_tokens_.next_token_at(first.at)) : at;

@@ -31,7 +31,7 @@ class LeaseClock {
   void start_leading(Instant now);
   // Forgets all deadlines. Called when this server loses leadership.
   void stop();
-  [[nodiscard]] bool is_leading() const { return leading_; }
+  [[nodiscard]] bool is_leading() const { return is_leading_; }
 
   // Sets the deadline of a newly granted lease, or restarts its timer.
   void start(LeaseId id, int64_t remaining_ms, Instant now) { start(id, remaining_ms, now, false); }
@@ -57,7 +57,7 @@ class LeaseClock {
   [[nodiscard]] std::optional<int64_t> remaining_ms(LeaseId id, Instant now) const;
 
  private:
-  struct State {
+  struct LeaseTimer {
     LeaseId id;
     Instant deadline;
     uint32_t heap_index = kNotInHeap;  // index in heap_; kNotInHeap once the expiry is proposed
@@ -65,7 +65,7 @@ class LeaseClock {
   };
   struct HeapEntry {
     Instant at;  // may be earlier than the real deadline, because renewals update the heap lazily
-    State* state;
+    LeaseTimer* state;
   };
   // A token bucket for expiries. Its burst is a tenth of a second's worth, so that expiries are batched.
   struct TokenBucket {
@@ -83,16 +83,16 @@ class LeaseClock {
   [[nodiscard]] static Instant deadline_with_drift_margin(int64_t ttl_ms, Instant from);
   [[nodiscard]] static bool is_before(const HeapEntry& a, const HeapEntry& b);
   void start(LeaseId id, int64_t remaining_ms, Instant now, bool inherited);
-  void push(State& state);
-  void remove(State& state);
+  void push(LeaseTimer& state);
+  void remove(LeaseTimer& state);
   void place_in_heap(size_t heap_index, HeapEntry due);
   void sift_up(size_t heap_index, HeapEntry due);
   void sift_down(size_t heap_index, HeapEntry due);
 
   Options options_;
-  bool leading_ = false;
+  bool is_leading_ = false;
   // The map is never iterated. Its elements have stable addresses, so the heap can point to them.
-  std::unordered_map<LeaseId, State> leases_;
+  std::unordered_map<LeaseId, LeaseTimer> leases_;
   // A min-heap with one element per lease that is not being expired. Ties are broken by id for determinism.
   std::vector<HeapEntry> heap_;
   TokenBucket expiry_tokens_;

@@ -22,7 +22,7 @@ constexpr Duration kLockDelayExpiryRetryDelay = std::chrono::milliseconds(1);
 // The limit on lease checkpoints proposed per turn.
 constexpr size_t kCheckpointsPerTurn = 64;
 // A new leader loads this many leases per turn.
-constexpr size_t kLeasesPerStep = 4096;
+constexpr size_t kLeasesLoadedPerBatch = 4096;
 
 }  // namespace
 
@@ -32,34 +32,34 @@ LeaseManager::LeaseManager(ReplicaContext& context, RaftDriver& driver, AppliedS
       state_(state),
       options_(context.options),
       raft_(driver.raft()),
-      clock_(options_.leases) {}
+      lease_clock_(options_.leases) {}
 
 Instant LeaseManager::next_deadline() const {
   if (!is_active()) return kNever;
-  const Instant due = expiry_armed_ ? Instant::min() : clock_.next_deadline();
+  const Instant due = expires_next_turn_ ? Instant::min() : lease_clock_.next_deadline();
   return std::min(std::max(due, expiry_not_before_), checkpoints_.next_deadline());
 }
 
 void LeaseManager::start_leading(Instant now) {
-  clock_.start_leading(now);
+  lease_clock_.start_leading(now);
   load_cursor_ = LeaseId(INT64_MIN);
 }
 
 void LeaseManager::load_next_batch(Instant now) {
   // During a large command the keyspace shows the old state, which would revive leases that the command ended.
   if (state_.keyspace().is_busy()) return;
-  const std::vector<keyspace::LeaseInfo> leases = state_.keyspace().leases(*load_cursor_, kLeasesPerStep);
+  const std::vector<keyspace::LeaseInfo> leases = state_.keyspace().leases(*load_cursor_, kLeasesLoadedPerBatch);
   for (const keyspace::LeaseInfo& lease : leases) {
     int64_t remaining_ms = lease.ttl_ms;
     if (lease.ttl_ms > kCheckpointTtlThresholdMs) {
-      const keyspace::Record* record = state_.keyspace().record(checkpoint_key(lease.id));
+      const keyspace::Record* record = state_.keyspace().system_record(checkpoint_key(lease.id));
       const auto kept = record == nullptr ? std::nullopt : decode_lease_checkpoint(record->value);
       if (kept) remaining_ms = std::min(remaining_ms, *kept);
     }
-    clock_.inherit(lease.id, remaining_ms, now);
+    lease_clock_.inherit(lease.id, remaining_ms, now);
     checkpoints_.start(lease.id, lease.ttl_ms, now);
   }
-  if (leases.size() == kLeasesPerStep) {
+  if (leases.size() == kLeasesLoadedPerBatch) {
     load_cursor_ = leases.back().id;
   } else {
     load_cursor_.reset();
@@ -67,16 +67,16 @@ void LeaseManager::load_next_batch(Instant now) {
 }
 
 void LeaseManager::stop_leading() {
-  clock_.stop();
+  lease_clock_.stop();
   checkpoints_.stop();
   load_cursor_.reset();
-  expiry_armed_ = false;
+  expires_next_turn_ = false;
 }
 
 void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
-  if (!clock_.is_leading()) return;
+  if (!lease_clock_.is_leading()) return;
   for (const LeaseId id : effects.leases_ended) {
-    clock_.end(id);
+    lease_clock_.end(id);
     checkpoints_.end(id);
   }
   for (const keyspace::RecordChange& change : effects.records) {
@@ -85,45 +85,45 @@ void LeaseManager::on_applied(Instant now, const keyspace::Effects& effects) {
   for (const LeaseId id : effects.leases_started) {
     const auto lease = state_.keyspace().lease(id);
     if (!lease) continue;
-    clock_.start(id, lease->ttl_ms, now);
+    lease_clock_.start(id, lease->ttl_ms, now);
     checkpoints_.start(id, lease->ttl_ms, now);
   }
   const keyspace::Reply& reply = state_.keyspace().reply();
   if (reply.error == keyspace::ErrorId::kGuardFailed && reply.header.lease.is_set()) {
     REACHED(lingering_end_again);
-    clock_.requeue({reply.header.lease});
+    lease_clock_.requeue({reply.header.lease});
   }
 }
 
-int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool renews) {
+int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal) {
   const auto info = state_.keyspace().lease(lease);
   if (!info) return 0;
-  if (renews) {
-    if (!clock_.renew(lease, info->ttl_ms, now)) return 0;
+  if (is_renewal) {
+    if (!lease_clock_.renew(lease, info->ttl_ms, now)) return 0;
     if (info->ttl_ms <= kCheckpointTtlThresholdMs) return info->ttl_ms;
     checkpoints_.start(lease, info->ttl_ms, now);
-    const bool has_checkpoint = state_.keyspace().record(checkpoint_key(lease)) != nullptr;
+    const bool has_checkpoint = state_.keyspace().system_record(checkpoint_key(lease)) != nullptr;
     if (!has_checkpoint && !checkpoints_.is_in_flight(lease)) return info->ttl_ms;
     REACHED(long_lease_renewed);
     // Erase the checkpoint even if it is not applied yet, because an in-flight proposal may write it.
     (void)propose_checkpoint(now, lease, std::nullopt);
     return kRenewalPending;
   }
-  const auto left = clock_.remaining_ms(lease, now);
+  const auto left = lease_clock_.remaining_ms(lease, now);
   // An overdue lease still exists until it is expired, and the drift margin can push the time above the TTL.
   return left ? std::clamp<int64_t>(*left, 1, info->ttl_ms) : 0;
 }
 
-void LeaseManager::expire_due(Instant now) {
-  if (!is_active() || std::max(clock_.next_deadline(), expiry_not_before_) > now) return;
-  if (!expiry_armed_) {
+void LeaseManager::expire_due_leases(Instant now) {
+  if (!is_active() || std::max(lease_clock_.next_deadline(), expiry_not_before_) > now) return;
+  if (!expires_next_turn_) {
     // Process one more turn of input first, which may contain a keep-alive (docs/internals/safety.md, rule 2).
-    expiry_armed_ = true;
+    expires_next_turn_ = true;
     return;
   }
-  expiry_armed_ = false;
+  expires_next_turn_ = false;
   due_leases_.clear();
-  clock_.take_due(now, keyspace::kExpireLeasesMax, due_leases_);
+  lease_clock_.take_due(now, keyspace::kExpireLeasesMax, due_leases_);
   expire_sessions_with_lock_delay(now, due_leases_);
   if (due_leases_.empty()) return;
   std::string body;
@@ -131,15 +131,15 @@ void LeaseManager::expire_due(Instant now) {
   if (propose_expiry(now, {.kind = keyspace::CommandKind::kLeaseExpire, .term = raft_.term()}, body)) {
     context_.counters.leases_expired += due_leases_.size();
   } else {
-    clock_.requeue(due_leases_);
+    lease_clock_.requeue(due_leases_);
   }
 }
 
-void LeaseManager::checkpoint_due(Instant now) {
+void LeaseManager::checkpoint_due_leases(Instant now) {
   if (!is_active() || checkpoints_.next_deadline() > now) return;
   for (const LeaseId lease : checkpoints_.take_due(now, kCheckpointsPerTurn)) {
     // A lease without remaining time is about to expire and needs no checkpoint.
-    const auto remaining_ms = clock_.remaining_ms(lease, now);
+    const auto remaining_ms = lease_clock_.remaining_ms(lease, now);
     if (remaining_ms) (void)propose_checkpoint(now, lease, remaining_ms);
   }
 }
@@ -178,14 +178,14 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
     return true;
   });
   if (later.empty()) return;
-  clock_.requeue(later);
+  lease_clock_.requeue(later);
   expiry_not_before_ = std::max(expiry_not_before_, now + kLockDelayExpiryRetryDelay);
 }
 
 bool LeaseManager::propose_checkpoint(Instant now, LeaseId lease, std::optional<int64_t> remaining_ms) {
   layers::CommandBuilder command;
   const std::string key = checkpoint_key(lease);
-  command.if_lease(lease);
+  command.if_lease_exists(lease);
   if (remaining_ms) {
     command.put_record(key, encode_lease_checkpoint(*remaining_ms), lease);
   } else {

@@ -21,11 +21,11 @@ class LeaseManager {
  public:
   LeaseManager(ReplicaContext& context, RaftDriver& driver, AppliedState& state);
 
-  [[nodiscard]] const LeaseClock& clock() const { return clock_; }
+  [[nodiscard]] const LeaseClock& clock() const { return lease_clock_; }
   // Returns true while a new leader is still loading the existing leases.
   [[nodiscard]] bool is_loading() const { return load_cursor_.has_value(); }
   // Returns true if this server is the leader and has loaded all leases, so that it may renew and expire them.
-  [[nodiscard]] bool is_active() const { return clock_.is_leading() && !is_loading(); }
+  [[nodiscard]] bool is_active() const { return lease_clock_.is_leading() && !is_loading(); }
   [[nodiscard]] Instant next_deadline() const;
 
   void start_leading(Instant now);
@@ -36,10 +36,10 @@ class LeaseManager {
   void on_applied(Instant now, const keyspace::Effects& effects);
   // Renews the lease and returns its TTL, or only returns its remaining time. Returns zero if the lease is gone or its
   // expiry has been proposed. Returns kRenewalPending if the lease's checkpoint must be erased first.
-  int64_t renew_or_query(Instant now, LeaseId lease, bool renews);
-  void expire_due(Instant now);
+  int64_t renew_or_query(Instant now, LeaseId lease, bool is_renewal);
+  void expire_due_leases(Instant now);
   // Replicates the remaining time of long leases for the benefit of the next leader.
-  void checkpoint_due(Instant now);
+  void checkpoint_due_leases(Instant now);
 
  private:
   bool propose_expiry(Instant now, const keyspace::CommandHeader& header, ByteView body);
@@ -55,12 +55,12 @@ class LeaseManager {
   const ReplicaOptions& options_;
   const raft::Raft& raft_;
 
-  LeaseClock clock_;
+  LeaseClock lease_clock_;
   LeaseCheckpoints checkpoints_;
   std::optional<LeaseId> load_cursor_;  // the last lease loaded so far
-  bool expiry_armed_ = false;           // leases are due and expire after one more turn of input
+  bool expires_next_turn_ = false;      // leases are due and expire after one more turn of input
   Instant expiry_not_before_{};
-  std::vector<LeaseId> due_leases_;  // scratch space for expire_due()
+  std::vector<LeaseId> due_leases_;  // scratch space for expire_due_leases()
 };
 
 }  // namespace conclave::node

@@ -120,7 +120,7 @@ TEST(ReplicaTest, ALongLeaseKeepsWhatIsLeftOfItOverANewLeader) {
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "alive");
   EXPECT_EQ(group.answers[alive].number, ttl_ms);
-  EXPECT_EQ(group.member(second).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
+  EXPECT_EQ(group.member(second).keyspace().system_record(checkpoint_key(LeaseId(5))), nullptr);
   const uint64_t third = fail_over();
   EXPECT_GT(left_at(third, 5), ttl_ms - 10'000);
 }
@@ -133,14 +133,14 @@ TEST(ReplicaTest, ARenewalIsNotAcknowledgedWhileWhatWasLeftIsBeingWritten) {
   group.advance(seconds(49));
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
   group.advance(seconds(2));  // the checkpoint is proposed but not durable
-  ASSERT_EQ(group.member(leader).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
+  ASSERT_EQ(group.member(leader).keyspace().system_record(checkpoint_key(LeaseId(5))), nullptr);
   const RequestId alive = group.keep_alive(leader, 5);
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "none");
   for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
   group.advance(seconds(1));
   EXPECT_EQ(group.kind(alive), "alive");
-  EXPECT_EQ(group.member(leader).keyspace().record(checkpoint_key(LeaseId(5))), nullptr);
+  EXPECT_EQ(group.member(leader).keyspace().system_record(checkpoint_key(LeaseId(5))), nullptr);
 }
 
 TEST(LeaseCheckpoints, RecordsRoundTripAndOthersAreRejected) {

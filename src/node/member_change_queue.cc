@@ -83,11 +83,11 @@ void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame)
     ++context_.counters.frames_refused;
     return;
   }
-  if (sources_term_ != term) {
-    sources_.clear();
-    sources_term_ = term;
+  if (forwarded_changes_term_ != term) {
+    last_change_by_follower_.clear();
+    forwarded_changes_term_ = term;
   }
-  ChangeSource& source = sources_[from];
+  ForwardedChange& source = last_change_by_follower_[from];
   if (frame.boot < source.boot) return;
   if (frame.boot > source.boot) source = {.boot = frame.boot};
   if (frame.id <= source.id) {
@@ -181,7 +181,8 @@ ChangeRefusal MemberChangeQueue::propose_change(Instant now, PendingChange& chan
   // Wait until the change in progress has finished.
   if (raft_.membership().is_joint()) return ChangeRefusal::kNone;
   Membership target;
-  if (const ChangeRefusal refusal = compute_target(now, change.change, target); refusal != ChangeRefusal::kNone) {
+  if (const ChangeRefusal refusal = compute_target_membership(now, change.change, target);
+      refusal != ChangeRefusal::kNone) {
     return refusal;
   }
   driver_.step(now, raft::ProposeMembership{.target = target});
@@ -201,7 +202,8 @@ ChangeRefusal MemberChangeQueue::propose_change(Instant now, PendingChange& chan
   }
 }
 
-ChangeRefusal MemberChangeQueue::compute_target(Instant now, const MemberChange& change, Membership& target) const {
+ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const MemberChange& change,
+                                                           Membership& target) const {
   target = raft_.membership();
   const Member* known = target.find(change.id);
   switch (change.kind) {
@@ -238,7 +240,7 @@ ChangeRefusal MemberChangeQueue::compute_target(Instant now, const MemberChange&
   const bool has_voter =
       std::ranges::any_of(target.members(), [](const Member& member) { return member.role == MemberRole::kVoter; });
   if (!has_voter) return ChangeRefusal::kLastVoter;
-  return has_active_quorum(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActive;
+  return has_active_quorum(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActiveVoters;
 }
 
 bool MemberChangeQueue::has_active_quorum(Instant now, const Membership& target) const {
@@ -266,8 +268,9 @@ void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refus
   }
   std::string reply =
       encode(ChangeReply{.group = options_.raft.group, .boot = change.boot, .id = change.id, .refusal = refusal});
-  const auto source = sources_.find(change.from);
-  if (source != sources_.end() && source->second.boot == change.boot && source->second.id == change.id) {
+  const auto source = last_change_by_follower_.find(change.from);
+  if (source != last_change_by_follower_.end() && source->second.boot == change.boot &&
+      source->second.id == change.id) {
     source->second.reply = reply;
   }
   host_.send(change.from, env::Lane::kForward, std::move(reply));

@@ -44,15 +44,15 @@ class MemberChangeQueue {
     // A local request has `request_id`. A request from a peer has `from`, `boot` and `id` instead.
     RequestId request_id = 0;
     NodeId from;
-    Boot boot;
+    BootNumber boot;
     uint64_t id = 0;
     Term term;
     LogIndex index;
     Instant retry_at = kNever;
   };
   // The latest change that a follower forwarded to this leader, and the reply to it.
-  struct ChangeSource {
-    Boot boot;
+  struct ForwardedChange {
+    BootNumber boot;
     uint64_t id = 0;
     std::string reply;
   };
@@ -61,7 +61,8 @@ class MemberChangeQueue {
   void send_change(Instant now, PendingChange& change);
   // Returns kNone if the change was proposed or has to keep waiting.
   ChangeRefusal propose_change(Instant now, PendingChange& change);
-  [[nodiscard]] ChangeRefusal compute_target(Instant now, const MemberChange& change, Membership& target) const;
+  [[nodiscard]] ChangeRefusal compute_target_membership(Instant now, const MemberChange& change,
+                                                        Membership& target) const;
   // Returns true if a majority of the voters in `target` have responded recently.
   [[nodiscard]] bool has_active_quorum(Instant now, const Membership& target) const;
   void respond(const PendingChange& change, ChangeRefusal refusal);
@@ -76,8 +77,8 @@ class MemberChangeQueue {
 
   std::list<PendingChange> changes_;  // in order of arrival
   uint64_t last_change_id_ = 0;
-  std::map<NodeId, ChangeSource> sources_;  // valid while leading sources_term_
-  Term sources_term_;
+  std::map<NodeId, ForwardedChange> last_change_by_follower_;  // valid while leading forwarded_changes_term_
+  Term forwarded_changes_term_;
 };
 
 }  // namespace conclave::node

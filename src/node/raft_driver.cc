@@ -20,13 +20,13 @@ constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
 
 }  // namespace
 
-RaftDriver::RaftDriver(ReplicaContext& context, Recovered&& recovered, Listener& listener)
+RaftDriver::RaftDriver(ReplicaContext& context, RecoveredState&& recovered, Listener& listener)
     : context_(context),
       options_(context.options),
       host_(context.host),
       listener_(listener),
       raft_(options_.raft, std::move(recovered)),
-      commit_written_(raft_.commit()) {}
+      last_written_commit_index_(raft_.commit()) {}
 
 Instant RaftDriver::next_deadline() const {
   const Instant commit_due =
@@ -65,7 +65,7 @@ raft::Refusal RaftDriver::transfer(Instant now, NodeId to) {
 
 void RaftDriver::persist_commit_index(Instant now) {
   const LogIndex commit = raft_.commit();
-  if (commit <= commit_written_) return;
+  if (commit <= last_written_commit_index_) return;
   if (commit_unwritten_since_ == kNever) commit_unwritten_since_ = now;
   if (now < commit_unwritten_since_ + kCommitWriteDelayMax) return;
   REACHED(commit_marked_alone);
@@ -111,7 +111,7 @@ void RaftDriver::process_output(Instant now) {
         .group = options_.raft.group, .sequence = output_.write->sequence, .batch = make_batch(*output_.write, now)});
   }
   if (output_.install || output_.chunk) listener_.on_snapshot_received(output_);
-  for (const raft::Outgoing& outgoing : output_.messages) {
+  for (const raft::OutgoingMessage& outgoing : output_.messages) {
     if (std::holds_alternative<raft::SnapshotChunk>(outgoing.message.body)) {
       listener_.on_chunk_needed(outgoing.message);
       continue;
@@ -142,7 +142,7 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
     batch.append(group, write.entries[i]);
     has_configuration |= write.entries[i].type == EntryType::kConfiguration;
   }
-  for (size_t i = 0; i < write.fills.size(); ++i) batch.fill(group, write.fills[i]);
+  for (size_t i = 0; i < write.repaired_entries.size(); ++i) batch.fill(group, write.repaired_entries[i]);
   if (write.snapshot) {
     if (write.discard_log) {
       batch.install(group, *write.snapshot);
@@ -154,17 +154,17 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
   if (write.vote) batch.vote(group, *write.vote);
   // A configuration is always written with the commit index, so that a restart applies the members' addresses.
   const bool mark_now = write.snapshot || has_configuration;
-  if (write.commit > commit_written_ && (now >= commit_written_at_ + kCommitPiggybackInterval || mark_now)) {
-    std::vector<DurableWatermark> watermarks = raft_.watermarks();
-    if (watermarks.size() > wal::kWatermarksMax) watermarks.resize(wal::kWatermarksMax);
-    batch.commit(group, write.commit, watermarks);
-    commit_written_ = write.commit;
+  if (write.commit > last_written_commit_index_ && (now >= commit_written_at_ + kCommitPiggybackInterval || mark_now)) {
+    std::vector<DurableWatermark> durable_watermarks = raft_.durable_watermarks();
+    if (durable_watermarks.size() > wal::kWatermarksMax) durable_watermarks.resize(wal::kWatermarksMax);
+    batch.commit(group, write.commit, durable_watermarks);
+    last_written_commit_index_ = write.commit;
     commit_written_at_ = now;
     commit_unwritten_since_ = kNever;
   }
   // Writes without entries may use the reserved disk space. So may a leader with a full disk, because it accepts only
   // commands that free space.
-  if ((write.entries.empty() && write.fills.empty()) || (disk_full_ && is_leader())) {
+  if ((write.entries.empty() && write.repaired_entries.empty()) || (disk_full_ && is_leader())) {
     batch.set_urgency(wal::Urgency::kUrgent);
   }
   return batch;

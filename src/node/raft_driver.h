@@ -28,7 +28,7 @@ class RaftDriver {
     virtual void on_role_changed(Instant now) = 0;
   };
 
-  RaftDriver(ReplicaContext& context, Recovered&& recovered, Listener& listener);
+  RaftDriver(ReplicaContext& context, RecoveredState&& recovered, Listener& listener);
 
   [[nodiscard]] const raft::Raft& raft() const { return raft_; }
   // Returns the output of the latest step.
@@ -81,7 +81,7 @@ class RaftDriver {
   Backlog backlog_;
   bool disk_full_ = false;  // the disk has no space for another log segment
 
-  LogIndex commit_written_;
+  LogIndex last_written_commit_index_;
   Instant commit_written_at_{};
   Instant commit_unwritten_since_ = kNever;  // since when the commit index has been ahead of the one on disk
 };

@@ -23,7 +23,7 @@ ReadQueue::ReadQueue(ReplicaContext& context, RaftDriver& driver, const AppliedS
       driver_(driver),
       state_(state),
       settings_(settings),
-      leases_(leases),
+      lease_manager_(leases),
       options_(context.options),
       host_(context.host),
       raft_(driver.raft()),
@@ -46,31 +46,37 @@ void ReadQueue::read_local(Instant now, RequestId request_id) {
 
 void ReadQueue::read_at_least(Instant now, RequestId request_id, Revision revision) {
   if (!admit_read(request_id)) return;
-  revision_reads_.emplace(revision, WaitingRead{.request_id = request_id, .deadline = now + options_.request_timeout});
+  reads_awaiting_revision_.emplace(revision,
+                                   WaitingRead{.request_id = request_id, .deadline = now + options_.request_timeout});
 }
 
-void ReadQueue::add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool renews) {
+void ReadQueue::add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool is_renewal) {
   if (state_.is_removed()) {
     context_.clients->on_keep_alive_refused(request_id, RequestRefusal::kNoLeader);
     return;
   }
-  if (leases.size() > kKeepAliveLeasesMax || keep_alives_pending_ + leases.size() > options_.keep_alives_pending_max) {
+  if (leases.size() > kKeepAliveLeasesMax ||
+      pending_keep_alive_count_ + leases.size() > options_.keep_alives_pending_max) {
     context_.clients->on_keep_alive_refused(request_id, RequestRefusal::kOverloaded);
     return;
   }
-  keep_alives_pending_ += leases.size();
+  pending_keep_alive_count_ += leases.size();
   context_.needs_flush = true;
   new_keep_alives_.push_back({.request_id = request_id,
                               .deadline = now + options_.request_timeout,
-                              .renews = renews,
+                              .is_renewal = is_renewal,
                               .leases = std::move(leases)});
 }
 
 void ReadQueue::on(Instant now, NodeId from, const KeepAlive& frame) {
-  LeaseRequest request{
-      .from = from, .boot = frame.boot, .id = frame.id, .renews = frame.renews, .leases = frame.leases, .ttl_ms = {}};
-  const bool is_for_here = driver_.is_leader() && frame.term == raft_.term() && leases_.is_active();
-  if (is_for_here && raft_.membership().contains(from) && process_leases(now, request)) {
+  LeaseRequest request{.from = from,
+                       .boot = frame.boot,
+                       .id = frame.id,
+                       .is_renewal = frame.is_renewal,
+                       .leases = frame.leases,
+                       .ttl_ms = {}};
+  const bool is_for_here = driver_.is_leader() && frame.term == raft_.term() && lease_manager_.is_active();
+  if (is_for_here && raft_.membership().contains(from) && renew_or_query_leases(now, request)) {
     new_keep_alives_.push_back(std::move(request));
   } else {
     retry_later(now, std::move(request));
@@ -96,7 +102,7 @@ void ReadQueue::on(Instant now, NodeId, const KeepAliveReply& frame) {
 void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
   auto node = rounds_.extract(result.context);
   if (node.empty()) return;
-  Round& round = node.mapped();
+  ReadIndexRound& round = node.mapped();
   if (result.refusal != raft::Refusal::kNone) {
     // The leader changed or did not respond. Retry in a new round.
     for (LeaseRequest& request : round.keep_alives) retry_later(now, std::move(request));
@@ -113,7 +119,7 @@ void ReadQueue::on_read_result(Instant now, const raft::ReadResult& result) {
       respond(request, request.ttl_ms);
     }
   }
-  if (!unknown.keep_alives.empty()) unknown_leases_.emplace(result.index, std::move(unknown));
+  if (!unknown.keep_alives.empty()) unknown_lease_requests_.emplace(result.index, std::move(unknown));
 }
 
 void ReadQueue::on_role_changed(Instant now) {
@@ -126,11 +132,11 @@ void ReadQueue::flush(Instant now) {
   if (new_reads_.empty() && new_keep_alives_.empty()) return;
   const bool leading = driver_.is_leader();
   const bool reachable = leading || raft_.leader().is_set();
-  Round round;
-  if (leases_.is_active()) {
+  ReadIndexRound round;
+  if (lease_manager_.is_active()) {
     for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) {
       // Keep-alives from peers were processed on arrival.
-      if (request.from.is_set() || process_leases(now, request)) {
+      if (request.from.is_set() || renew_or_query_leases(now, request)) {
         round.keep_alives.push_back(std::move(request));
       } else {
         retry_later(now, std::move(request));
@@ -150,25 +156,25 @@ void ReadQueue::flush(Instant now) {
   if (settings_.clock_lease_reads() && !round.reads.empty()) {
     // Reads may use the leader's clock lease, but keep-alives always need a round (docs/internals/safety.md, rule 1).
     REACHED(reads_apart_from_keep_alives);
-    const uint64_t context = ++last_round_;
-    rounds_.emplace(context, Round{.reads = std::exchange(round.reads, {})});
+    const uint64_t context = ++last_round_id_;
+    rounds_.emplace(context, ReadIndexRound{.reads = std::exchange(round.reads, {})});
     driver_.step(now, raft::Read{.context = context});
   }
   if (round.reads.empty() && round.keep_alives.empty()) return;
-  const uint64_t context = ++last_round_;
+  const uint64_t context = ++last_round_id_;
   rounds_.emplace(context, std::move(round));
   driver_.step(now, raft::Read{.context = context, .require_heartbeat_round = true});
 }
 
 void ReadQueue::recheck_unknown_leases(Instant now) {
-  while (!unknown_leases_.empty() && unknown_leases_.begin()->first <= state_.applied()) {
-    UnknownLeaseRequest unknown = std::move(unknown_leases_.begin()->second);
-    unknown_leases_.erase(unknown_leases_.begin());
-    const bool may_respond = leases_.is_active() && raft_.term() == unknown.term;
+  while (!unknown_lease_requests_.empty() && unknown_lease_requests_.begin()->first <= state_.applied()) {
+    UnknownLeaseRequest unknown = std::move(unknown_lease_requests_.begin()->second);
+    unknown_lease_requests_.erase(unknown_lease_requests_.begin());
+    const bool may_respond = lease_manager_.is_active() && raft_.term() == unknown.term;
     for (LeaseRequest& request : unknown.keep_alives) {
       for (size_t i = 0; may_respond && i < request.leases.size(); ++i) {
         if (request.ttl_ms[i] != 0) continue;
-        request.ttl_ms[i] = leases_.renew_or_query(now, request.leases[i], request.renews);
+        request.ttl_ms[i] = lease_manager_.renew_or_query(now, request.leases[i], request.is_renewal);
         if (request.ttl_ms[i] > 0) REACHED(keep_alive_overtook_its_grant);
       }
       if (may_respond && std::ranges::find(request.ttl_ms, kRenewalPending) == request.ttl_ms.end()) {
@@ -185,7 +191,7 @@ void ReadQueue::serve_ready_reads() {
   uint32_t count = 0;
   if (!confirmed_reads_.empty() && confirmed_reads_.begin()->first <= state_.applied()) has_caught_up_ = true;
   serve_up_to(confirmed_reads_, state_.applied(), count);
-  serve_up_to(revision_reads_, state_.keyspace().revision(), count);
+  serve_up_to(reads_awaiting_revision_, state_.keyspace().revision(), count);
 }
 
 void ReadQueue::expire(Instant now) {
@@ -214,11 +220,12 @@ void ReadQueue::expire(Instant now) {
   take_late(failed_reads_, late_reads, std::identity{});
   const auto second = [](const auto& waiting) -> const WaitingRead& { return waiting.second; };
   take_late(confirmed_reads_, late_reads, second);
-  take_late(revision_reads_, late_reads, second);
+  take_late(reads_awaiting_revision_, late_reads, second);
   take_late(new_keep_alives_, late_keep_alives, std::identity{});
   take_late(failed_keep_alives_, late_keep_alives, std::identity{});
-  for (auto& [index, unknown] : unknown_leases_) take_late(unknown.keep_alives, late_keep_alives, std::identity{});
-  keep_alives_pending_ -= lease_count(late_keep_alives);
+  for (auto& [index, unknown] : unknown_lease_requests_)
+    take_late(unknown.keep_alives, late_keep_alives, std::identity{});
+  pending_keep_alive_count_ -= lease_count(late_keep_alives);
   time_out_reads(now, late_reads);
   for (const LeaseRequest& late : late_keep_alives) {
     context_.clients->on_keep_alive_refused(late.request_id, RequestRefusal::kTimedOut);
@@ -230,12 +237,12 @@ bool ReadQueue::admit_read(RequestId request_id) {
     context_.clients->on_read_refused(request_id, RequestRefusal::kNoLeader);
     return false;
   }
-  if (reads_pending_ >= options_.reads_pending_max) {
+  if (pending_read_count_ >= options_.reads_pending_max) {
     REACHED(read_queue_full);
     context_.clients->on_read_refused(request_id, RequestRefusal::kOverloaded);
     return false;
   }
-  ++reads_pending_;
+  ++pending_read_count_;
   context_.needs_flush = true;
   return true;
 }
@@ -249,7 +256,7 @@ void ReadQueue::serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reache
     }
     const RequestId request_id = waiting.begin()->second.request_id;
     waiting.erase(waiting.begin());
-    --reads_pending_;
+    --pending_read_count_;
     context_.clients->on_read_ready(request_id);
   }
 }
@@ -263,7 +270,7 @@ void ReadQueue::time_out_reads(Instant now, const std::vector<WaitingRead>& late
                                WaitingRead{.request_id = read.request_id, .deadline = now + options_.request_timeout});
       continue;
     }
-    --reads_pending_;
+    --pending_read_count_;
     context_.clients->on_read_refused(read.request_id, RequestRefusal::kTimedOut);
   }
 }
@@ -284,10 +291,10 @@ void ReadQueue::forward_keep_alives(Instant now) {
                     .term = status.term,
                     .boot = options_.raft.boot,
                     .id = ++last_frame_id_,
-                    .renews = at->renews};
+                    .is_renewal = at->is_renewal};
     ForwardedKeepAlives waiting{
         .keep_alives = {}, .term = status.term, .deadline = now + options_.forward_retry_interval};
-    for (; at != all.end() && at->renews == frame.renews; ++at) {
+    for (; at != all.end() && at->is_renewal == frame.is_renewal; ++at) {
       if (frame.leases.size() + at->leases.size() > kKeepAliveLeasesMax) break;
       if (at->from.is_set()) {
         retry_later(now, std::move(*at));  // the sender mistook this server for the leader
@@ -302,11 +309,11 @@ void ReadQueue::forward_keep_alives(Instant now) {
   }
 }
 
-bool ReadQueue::process_leases(Instant now, LeaseRequest& request) {
+bool ReadQueue::renew_or_query_leases(Instant now, LeaseRequest& request) {
   request.ttl_ms.clear();
   request.ttl_ms.reserve(request.leases.size());
   for (const LeaseId lease : request.leases) {
-    request.ttl_ms.push_back(leases_.renew_or_query(now, lease, request.renews));
+    request.ttl_ms.push_back(lease_manager_.renew_or_query(now, lease, request.is_renewal));
   }
   return std::ranges::find(request.ttl_ms, kRenewalPending) == request.ttl_ms.end();
 }
@@ -321,8 +328,8 @@ void ReadQueue::respond(const LeaseRequest& request, std::span<const int64_t> tt
                                      .ttl_ms = {ttl_ms.begin(), ttl_ms.end()}}));
     return;
   }
-  keep_alives_pending_ -= request.leases.size();
-  context_.clients->on_kept_alive(request.request_id, ttl_ms);
+  pending_keep_alive_count_ -= request.leases.size();
+  context_.clients->on_keep_alive_done(request.request_id, ttl_ms);
 }
 
 void ReadQueue::retry_later(Instant now, LeaseRequest request) {

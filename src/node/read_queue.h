@@ -22,7 +22,7 @@ class ReadQueue {
   ReadQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state, const ClusterSettings& settings,
             LeaseManager& leases);
 
-  [[nodiscard]] bool empty() const { return reads_pending_ + keep_alives_pending_ == 0; }
+  [[nodiscard]] bool empty() const { return pending_read_count_ + pending_keep_alive_count_ == 0; }
   [[nodiscard]] bool has_caught_up() const { return has_caught_up_; }
   [[nodiscard]] Instant next_deadline() const { return retry_at_; }
 
@@ -31,7 +31,7 @@ class ReadQueue {
   void read(Instant now, RequestId request_id);
   void read_local(Instant now, RequestId request_id);
   void read_at_least(Instant now, RequestId request_id, Revision revision);
-  void add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool renews);
+  void add_lease_request(Instant now, RequestId request_id, std::vector<LeaseId> leases, bool is_renewal);
 
   void on(Instant now, NodeId from, const KeepAlive& frame);
   void on(Instant now, NodeId from, const KeepAliveReply& frame);
@@ -61,15 +61,15 @@ class ReadQueue {
     RequestId request_id = 0;
     Instant deadline = kNever;
     NodeId from;
-    Boot boot;
+    BootNumber boot;
     uint64_t id = 0;
 
-    bool renews = true;  // false to only query the remaining time
+    bool is_renewal = true;  // false to only query the remaining time
     std::vector<LeaseId> leases;
     std::vector<int64_t> ttl_ms;  // the result for each lease, filled in by the leader
   };
   // The requests that one read-index round confirms.
-  struct Round {
+  struct ReadIndexRound {
     std::vector<WaitingRead> reads;
     std::vector<LeaseRequest> keep_alives;
   };
@@ -93,7 +93,7 @@ class ReadQueue {
   // Forwards the new keep-alives to the leader in as few frames as possible.
   void forward_keep_alives(Instant now);
   // Renews or queries each lease and stores the results. Returns false if a renewal cannot be acknowledged yet.
-  bool process_leases(Instant now, LeaseRequest& request);
+  bool renew_or_query_leases(Instant now, LeaseRequest& request);
   void respond(const LeaseRequest& request, std::span<const int64_t> ttl_ms);
   // Queues a local request for a retry. A peer's request is rejected, and the peer retries it.
   void retry_later(Instant now, LeaseRequest request);
@@ -103,7 +103,7 @@ class ReadQueue {
   RaftDriver& driver_;
   const AppliedState& state_;
   const ClusterSettings& settings_;
-  LeaseManager& leases_;
+  LeaseManager& lease_manager_;
   const ReplicaOptions& options_;
   ReplicaHost& host_;
   const raft::Raft& raft_;
@@ -112,8 +112,8 @@ class ReadQueue {
   Instant catch_up_deadline_{};
   bool has_caught_up_ = false;
 
-  size_t reads_pending_ = 0;
-  size_t keep_alives_pending_ = 0;
+  size_t pending_read_count_ = 0;
+  size_t pending_keep_alive_count_ = 0;
   std::vector<WaitingRead> new_reads_;
   std::vector<LeaseRequest> new_keep_alives_;
   // Requests that failed for lack of a leader. They are kept apart so that they do not delay new requests.
@@ -121,11 +121,11 @@ class ReadQueue {
   std::vector<LeaseRequest> failed_keep_alives_;
   Instant retry_at_ = kNever;
 
-  std::map<uint64_t, Round> rounds_;  // keyed by raft::Read::context
-  uint64_t last_round_ = 0;
-  std::multimap<LogIndex, WaitingRead> confirmed_reads_;  // waiting for an index to be applied
-  std::multimap<Revision, WaitingRead> revision_reads_;   // waiting for a revision to be applied
-  std::multimap<LogIndex, UnknownLeaseRequest> unknown_leases_;
+  std::map<uint64_t, ReadIndexRound> rounds_;  // keyed by raft::Read::context
+  uint64_t last_round_id_ = 0;
+  std::multimap<LogIndex, WaitingRead> confirmed_reads_;          // waiting for an index to be applied
+  std::multimap<Revision, WaitingRead> reads_awaiting_revision_;  // waiting for a revision to be applied
+  std::multimap<LogIndex, UnknownLeaseRequest> unknown_lease_requests_;
   std::map<uint64_t, ForwardedKeepAlives> forwarded_keep_alives_;
   uint64_t last_frame_id_ = 0;
 };

@@ -18,8 +18,8 @@ class ReadsAfterAStart : public ::testing::Test {
     for (int i = 0; i < 50; ++i) group_.put(leader, "key");
     const RequestId read = group_.read(follower_);
     group_.advance(milliseconds(20));
-    answered_ = group_.answers.at(read).number;
-    EXPECT_EQ(answered_, 51);
+    served_revision_ = group_.answers.at(read).number;
+    EXPECT_EQ(served_revision_, 51);
   }
   void crash_all() {
     for (uint64_t id = 1; id <= 3; ++id) group_.crash(id);
@@ -31,7 +31,7 @@ class ReadsAfterAStart : public ::testing::Test {
   static constexpr RequestId kRequestId = 1'000'000;
   Group group_{3};
   uint64_t follower_ = 0;
-  int64_t answered_ = 0;
+  int64_t served_revision_ = 0;
 };
 
 TEST_F(ReadsAfterAStart, WaitForTheLeadersCommitIndex) {
@@ -42,7 +42,7 @@ TEST_F(ReadsAfterAStart, WaitForTheLeadersCommitIndex) {
   EXPECT_EQ(group_.kind(read), "none");
   group_.advance(seconds(1));
   ASSERT_EQ(group_.kind(read), "ready");
-  EXPECT_GE(group_.answers[read].number, answered_);
+  EXPECT_GE(group_.answers[read].number, served_revision_);
   EXPECT_TRUE(group_.replica(follower_).has_caught_up());
 }
 
@@ -56,12 +56,12 @@ TEST_F(ReadsAfterAStart, FallBackToThePersistedCommitIndexWithoutALeader) {
   EXPECT_EQ(group_.kind(read), "none");
   group_.advance(milliseconds(300));
   ASSERT_EQ(group_.kind(read), "ready");
-  EXPECT_EQ(group_.answers[read].number, answered_);
+  EXPECT_EQ(group_.answers[read].number, served_revision_);
 }
 
 TEST_F(ReadsAfterAStart, TheCommitIndexIsPersistedOnlyOnce) {
   group_.advance(milliseconds(300));
-  const raft::Durable& durable = group_.member(follower_).durable;
+  const raft::DurableState& durable = group_.member(follower_).durable;
   EXPECT_EQ(durable.commit, group_.replica(follower_).raft().status().commit);
   group_.member(follower_).disk_stopped = true;
   group_.advance(seconds(1));

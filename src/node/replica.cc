@@ -24,27 +24,27 @@ bool is_from_leader(ByteView frame) {
   return std::holds_alternative<raft::AppendRequest>(body);
 }
 
-Replica::Replica(const ReplicaOptions& options, Recovered&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
-                 ReplicaHost& host)
+Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
+                 std::unique_ptr<keyspace::Keyspace> keyspace, ReplicaHost& host)
     : context_{.options = options, .host = host},
       driver_(context_, std::move(recovered), *this),
       state_(context_, driver_, std::move(keyspace)),
       settings_(context_, driver_, state_),
       write_queue_(context_, driver_, state_),
       forward_receiver_(context_, driver_),
-      leases_(context_, driver_, state_),
-      reads_(context_, driver_, state_, settings_, leases_),
+      lease_manager_(context_, driver_, state_),
+      read_queue_(context_, driver_, state_, settings_, lease_manager_),
       member_changes_(context_, driver_),
       snapshotter_(context_, driver_, state_),
-      leadership_(context_, driver_),
+      leadership_policy_(context_, driver_),
       compactor_(context_, driver_, state_),
       digest_exchange_(context_, driver_, state_),
       lag_monitor_(context_, driver_, state_),
-      applier_(context_, driver_, state_, settings_, write_queue_, leases_, member_changes_, snapshotter_,
+      applier_(context_, driver_, state_, settings_, write_queue_, lease_manager_, member_changes_, snapshotter_,
                digest_exchange_) {}
 
 void Replica::start(Instant now) {
-  reads_.start(now);
+  read_queue_.start(now);
   driver_.step(now, raft::Start{});
   settings_.reload(now);
 }
@@ -60,28 +60,28 @@ void Replica::on_frame(Instant now, NodeId from, ByteView frame) {
     return;
   }
   std::visit(Overloaded{
-                 [&](const Forward& body) { forward_receiver_.on(now, from, body); },
+                 [&](const ForwardRequest& body) { forward_receiver_.on(now, from, body); },
                  [&](const ForwardReply& body) { write_queue_.on(now, from, body); },
-                 [&](const KeepAlive& body) { reads_.on(now, from, body); },
-                 [&](const KeepAliveReply& body) { reads_.on(now, from, body); },
+                 [&](const KeepAlive& body) { read_queue_.on(now, from, body); },
+                 [&](const KeepAliveReply& body) { read_queue_.on(now, from, body); },
                  [&](const ChangeRequest& body) { member_changes_.on(now, from, body); },
                  [&](const ChangeReply& body) { member_changes_.on(now, from, body); },
                  [&](const FeatureQuery& body) { settings_.on(now, from, body); },
-                 [&](const Features& body) { settings_.on(now, from, body); },
+                 [&](const FeatureReply& body) { settings_.on(now, from, body); },
                  [&](const StateDigest& body) { digest_exchange_.on(now, from, body); },
-                 [&](const AppliedUpTo& body) { lag_monitor_.on(now, from, body); },
-                 [&](const LeaderEligibility& body) { leadership_.on(now, from, body); },
+                 [&](const LeaderAppliedIndex& body) { lag_monitor_.on(now, from, body); },
+                 [&](const LeaderEligibility& body) { leadership_policy_.on(now, from, body); },
              },
              *decoded);
 }
 
 void Replica::on_link_up(Instant now, NodeId peer) {
-  leadership_.on_link_up(peer);
+  leadership_policy_.on_link_up(peer);
   driver_.step(now, raft::LinkUp{.peer = peer});
 }
 
 void Replica::on_link_broken(Instant now, NodeId peer) {
-  leadership_.on_link_broken(now, peer);
+  leadership_policy_.on_link_broken(now, peer);
   driver_.step(now, raft::LinkBroken{.peer = peer});
 }
 
@@ -93,7 +93,7 @@ void Replica::on_storage(Instant now, StorageResult result) {
                  [&](ChunkRead& body) { snapshotter_.on(now, body); },
                  [&](const ChunkStored& body) { snapshotter_.on(now, body); },
                  [&](StateLoaded& body) { applier_.on(now, body); },
-                 [&](const SpaceChanged& body) { leadership_.on(now, body); },
+                 [&](const SpaceChanged& body) { leadership_policy_.on(now, body); },
                  [&](const WritePersisted& body) {
                    driver_.on(now, body);
                    snapshotter_.on_persisted(body);
@@ -110,63 +110,64 @@ void Replica::flush(Instant now) {
   context_.needs_flush = false;
   expire_requests(now);
   applier_.apply_committed(now);
-  if (leases_.is_loading()) {
-    leases_.load_next_batch(now);
-    if (!leases_.is_loading()) reads_.schedule_retry(now);
+  if (lease_manager_.is_loading()) {
+    lease_manager_.load_next_batch(now);
+    if (!lease_manager_.is_loading()) read_queue_.schedule_retry(now);
   }
   // Work is done in priority order: membership, leases, reads, writes, background tasks.
   member_changes_.flush(now);
-  leases_.expire_due(now);
-  leases_.checkpoint_due(now);
-  reads_.flush(now);
+  lease_manager_.expire_due_leases(now);
+  lease_manager_.checkpoint_due_leases(now);
+  read_queue_.flush(now);
   write_queue_.flush(now);
   compactor_.compact_if_due(now);
   settings_.raise_feature_level(now);
   lag_monitor_.announce_if_due(now);
-  leadership_.announce_if_due(now);
-  leadership_.transfer_if_due(now);
+  leadership_policy_.announce_if_due(now);
+  leadership_policy_.transfer_if_due(now);
   // Apply again in case the steps above committed entries, as can happen in a single-server cluster.
   applier_.apply_committed(now);
-  reads_.recheck_unknown_leases(now);
-  reads_.serve_ready_reads();
+  read_queue_.recheck_unknown_leases(now);
+  read_queue_.serve_ready_reads();
   snapshotter_.start_if_due(now);
   snapshotter_.write_next_slice();
   driver_.persist_commit_index(now);
 }
 
 Instant Replica::next_deadline() const {
-  Instant deadline = std::min({driver_.next_deadline(), write_queue_.next_deadline(), reads_.next_deadline(),
-                               leases_.next_deadline(), member_changes_.next_deadline(), settings_.next_deadline(),
-                               leadership_.next_deadline(), compactor_.next_deadline(), lag_monitor_.next_deadline()});
-  if (write_queue_.size() > 0 || !reads_.empty()) {
-    deadline = std::min(deadline, requests_checked_at_ + kTimeoutCheckInterval);
+  Instant deadline =
+      std::min({driver_.next_deadline(), write_queue_.next_deadline(), read_queue_.next_deadline(),
+                lease_manager_.next_deadline(), member_changes_.next_deadline(), settings_.next_deadline(),
+                leadership_policy_.next_deadline(), compactor_.next_deadline(), lag_monitor_.next_deadline()});
+  if (write_queue_.size() > 0 || !read_queue_.empty()) {
+    deadline = std::min(deadline, timeouts_checked_at_ + kTimeoutCheckInterval);
   }
   return deadline;
 }
 
 bool Replica::has_work() const {
-  return context_.needs_flush || leases_.is_loading() || snapshotter_.has_work() || applier_.has_work();
+  return context_.needs_flush || lease_manager_.is_loading() || snapshotter_.has_work() || applier_.has_work();
 }
 
 void Replica::on_role_changed(Instant now) {
-  if (!driver_.is_leader()) leases_.stop_leading();
-  leadership_.on_role_changed(now);
-  reads_.on_role_changed(now);
+  if (!driver_.is_leader()) lease_manager_.stop_leading();
+  leadership_policy_.on_role_changed(now);
+  read_queue_.on_role_changed(now);
   context_.clients->on_role_changed(driver_.raft().status());
 }
 
 void Replica::expire_requests(Instant now) {
   if (state_.is_removed()) {
-    requests_checked_at_ = now;
+    timeouts_checked_at_ = now;
     // A removed server receives no more entries, so its pending requests can never complete.
     write_queue_.expire(kNever);
-    reads_.expire(kNever);
+    read_queue_.expire(kNever);
     return;
   }
-  if (now < requests_checked_at_ + kTimeoutCheckInterval) return;
-  requests_checked_at_ = now;
+  if (now < timeouts_checked_at_ + kTimeoutCheckInterval) return;
+  timeouts_checked_at_ = now;
   write_queue_.expire(now);
-  reads_.expire(now);
+  read_queue_.expire(now);
 }
 
 }  // namespace conclave::node

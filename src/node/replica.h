@@ -42,7 +42,7 @@ namespace conclave::node {
 class Replica final : private RaftDriver::Listener {
  public:
   // `keyspace` holds the state of recovered.snapshot (empty if there is none).
-  Replica(const ReplicaOptions& options, Recovered&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
+  Replica(const ReplicaOptions& options, RecoveredState&& recovered, std::unique_ptr<keyspace::Keyspace> keyspace,
           ReplicaHost& host);
   // Must be called before any input. `clients` must outlive the replica.
   void set_clients(ReplicaClients& clients) { context_.clients = &clients; }
@@ -69,30 +69,30 @@ class Replica final : private RaftDriver::Listener {
   void write(Instant now, RequestId request_id, keyspace::CommandHeader header, ByteView body) {
     write_queue_.write(now, request_id, header, body);
   }
-  void read(Instant now, RequestId request_id) { reads_.read(now, request_id); }
+  void read(Instant now, RequestId request_id) { read_queue_.read(now, request_id); }
   // Starts a local read after a restart. The read waits until the state includes everything that this server served
   // before the restart. If no leader confirms that within two seconds, the read uses the commit index on disk, which
   // lags by at most 100 ms. Once has_caught_up() is true, callers read the keyspace directly.
-  void read_local(Instant now, RequestId request_id) { reads_.read_local(now, request_id); }
-  [[nodiscard]] bool has_caught_up() const { return reads_.has_caught_up(); }
+  void read_local(Instant now, RequestId request_id) { read_queue_.read_local(now, request_id); }
+  [[nodiscard]] bool has_caught_up() const { return read_queue_.has_caught_up(); }
   // Waits until the local state includes `revision`. The read is not linearizable.
   void read_at_least(Instant now, RequestId request_id, Revision revision) {
-    reads_.read_at_least(now, request_id, revision);
+    read_queue_.read_at_least(now, request_id, revision);
   }
   // Renews the leases as one batch with one response.
   void keep_alive(Instant now, RequestId request_id, std::vector<LeaseId> leases) {
-    reads_.add_lease_request(now, request_id, std::move(leases), true);
+    read_queue_.add_lease_request(now, request_id, std::move(leases), true);
   }
   // Requests the lease's remaining time from the leader. It shares its callbacks and limits with keep_alive().
   void lease_time_to_live(Instant now, RequestId request_id, LeaseId lease) {
-    reads_.add_lease_request(now, request_id, {lease}, false);
+    read_queue_.add_lease_request(now, request_id, {lease}, false);
   }
 
   // ---- Operators ----
   // Starts a leadership transfer. Returns kNone on success.
   [[nodiscard]] raft::Refusal transfer(Instant now, NodeId to) { return driver_.transfer(now, to); }
   // Prepares for shutdown: transfers leadership and announces that this server no longer wants to lead.
-  void prepare_shutdown(Instant now) { leadership_.prepare_shutdown(now); }
+  void prepare_shutdown(Instant now) { leadership_policy_.prepare_shutdown(now); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer_leadership() const { return driver_.raft().can_transfer(); }
   // Requests a membership change, on any server. The result arrives through ReplicaClients.
@@ -101,12 +101,12 @@ class Replica final : private RaftDriver::Listener {
   }
 
   [[nodiscard]] const raft::Raft& raft() const { return driver_.raft(); }
-  // The reference is valid until ReplicaClients::on_state_replaced().
+  // The reference is valid until ReplicaClients::before_state_replaced().
   [[nodiscard]] keyspace::Keyspace& keyspace() { return state_.keyspace(); }
   [[nodiscard]] const keyspace::Keyspace& keyspace() const { return state_.keyspace(); }
   [[nodiscard]] LogIndex applied() const { return state_.applied(); }
   [[nodiscard]] Term applied_term() const { return state_.applied_term(); }
-  [[nodiscard]] const LeaseClock& lease_clock() const { return leases_.clock(); }
+  [[nodiscard]] const LeaseClock& lease_clock() const { return lease_manager_.clock(); }
   [[nodiscard]] const ReplicaCounters& counters() const { return context_.counters; }
   [[nodiscard]] uint64_t feature_level() const { return settings_.feature_level(); }
   [[nodiscard]] size_t writes_pending() const { return write_queue_.size(); }
@@ -118,9 +118,9 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] bool is_installing() const { return snapshotter_.is_installing(); }
 
  private:
-  void on_snapshot_received(const raft::Output& output) override { snapshotter_.on_received(output); }
+  void on_snapshot_received(const raft::Output& output) override { snapshotter_.on_snapshot_data_received(output); }
   void on_chunk_needed(const raft::Message& message) override { snapshotter_.send_chunk(message); }
-  void on_read_result(Instant now, const raft::ReadResult& result) override { reads_.on_read_result(now, result); }
+  void on_read_result(Instant now, const raft::ReadResult& result) override { read_queue_.on_read_result(now, result); }
   void on_role_changed(Instant now) override;
 
   void expire_requests(Instant now);
@@ -132,16 +132,16 @@ class Replica final : private RaftDriver::Listener {
   ClusterSettings settings_;
   WriteQueue write_queue_;
   ForwardReceiver forward_receiver_;
-  LeaseManager leases_;
-  ReadQueue reads_;
+  LeaseManager lease_manager_;
+  ReadQueue read_queue_;
   MemberChangeQueue member_changes_;
   Snapshotter snapshotter_;
-  LeadershipPolicy leadership_;
+  LeadershipPolicy leadership_policy_;
   HistoryCompactor compactor_;
   DigestExchange digest_exchange_;
   LagMonitor lag_monitor_;
   Applier applier_;
-  Instant requests_checked_at_{};
+  Instant timeouts_checked_at_{};
 };
 
 }  // namespace conclave::node

@@ -20,10 +20,10 @@ std::string_view to_string(RequestRefusal refusal) {
   return "unknown";
 }
 
-WriteLane lane_of(keyspace::CommandKind kind, ByteView body) {
+WriteLane write_lane_of(keyspace::CommandKind kind, ByteView body) {
   switch (kind) {
     case keyspace::CommandKind::kInternal:
-      return keyspace::adds_nothing(body) ? WriteLane::kRelease : WriteLane::kWrite;
+      return keyspace::has_no_puts_or_grants(body) ? WriteLane::kRelease : WriteLane::kWrite;
     case keyspace::CommandKind::kDeleteRange:
     case keyspace::CommandKind::kCompact:
     case keyspace::CommandKind::kLeaseRevoke:

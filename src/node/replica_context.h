@@ -38,7 +38,7 @@ enum class WriteLane : uint8_t {
   kWrite = 1,
 };
 inline constexpr size_t kWriteLaneCount = 2;
-[[nodiscard]] WriteLane lane_of(keyspace::CommandKind kind, ByteView body);
+[[nodiscard]] WriteLane write_lane_of(keyspace::CommandKind kind, ByteView body);
 
 // The services that the host provides to a replica. Implementations must not call back into the replica.
 class ReplicaHost {
@@ -68,7 +68,7 @@ class ReplicaClients {
   virtual void on_read_refused(RequestId request_id, RequestRefusal refusal) = 0;
   // `ttl_ms` has one value per requested lease: the full TTL for keep_alive(), the remaining time for
   // lease_time_to_live(), or zero if the lease does not exist.
-  virtual void on_kept_alive(RequestId request_id, std::span<const int64_t> ttl_ms) = 0;
+  virtual void on_keep_alive_done(RequestId request_id, std::span<const int64_t> ttl_ms) = 0;
   virtual void on_keep_alive_refused(RequestId request_id, RequestRefusal refusal) = 0;
   // The leader has applied the final, non-joint configuration of the change.
   virtual void on_change_done(RequestId request_id) = 0;
@@ -78,7 +78,7 @@ class ReplicaClients {
   virtual void on_applied(const keyspace::Effects& effects) = 0;
   // Called before the keyspace is destroyed and replaced by a snapshot. Everything that refers to the keyspace, such as
   // watch streams and running reads, must end during this call.
-  virtual void on_state_replaced() = 0;
+  virtual void before_state_replaced() = 0;
   // Called once the new keyspace is in place. State derived from the old keyspace must be rebuilt.
   virtual void on_state_loaded() = 0;
   virtual void on_role_changed(const raft::Status& status) = 0;
@@ -112,7 +112,7 @@ struct ReplicaOptions {
   keyspace::HistoryBudget::Options history;
   // A snapshot is taken when the log since the last snapshot exceeds both this size and a quarter of the state's size.
   // This keeps the log proportional to the state, and the cost of snapshots proportional to the writes.
-  uint64_t snapshot_log_bytes = uint64_t{64} << 20;
+  uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
   // The limit on snapshot bytes that are queued for the disk.
   size_t snapshot_bytes_pending_max = size_t{1} << 20;
   // Replicas compare digests of their states at this interval.

@@ -126,8 +126,8 @@ TEST(ReplicaTest, TheLeaderHasOldHistoryCompacted) {
   }
   for (uint64_t id = 1; id <= 3; ++id) {
     // About four of the nine revisions are still within the retention time.
-    EXPECT_GE(group.member(id).keyspace().compacted(), 4) << id;
-    EXPECT_LE(group.member(id).keyspace().compacted(), 7) << id;
+    EXPECT_GE(group.member(id).keyspace().compacted_revision(), 4) << id;
+    EXPECT_LE(group.member(id).keyspace().compacted_revision(), 7) << id;
     EXPECT_EQ(group.count(id, "a"), 1);
   }
 }
@@ -176,27 +176,34 @@ TEST(FrameTest, RoundTripsAndRejectsMalformedFrames) {
   Random random(5);
   const std::vector<std::string> texts{"one", "", std::string(300, 'x')};
   const std::vector<Frame> frames{
-      Forward{
-          .group = kGroup, .term = Term(3), .boot = Boot(2), .first = 9, .commands = {texts[0], texts[1], texts[2]}},
-      ForwardReply{
-          .group = kGroup, .term = Term(3), .boot = Boot(2), .next = 7, .refused_first = 5, .refused_count = 2},
-      KeepAlive{.group = kGroup, .term = Term(3), .boot = Boot(2), .id = 4, .leases = {LeaseId(1), LeaseId(-1)}},
-      KeepAliveReply{.group = kGroup, .boot = Boot(2), .id = 4, .ok = true, .ttl_ms = {0, 5'000}},
+      ForwardRequest{.group = kGroup,
+                     .term = Term(3),
+                     .boot = BootNumber(2),
+                     .first = 9,
+                     .commands = {texts[0], texts[1], texts[2]}},
+      ForwardReply{.group = kGroup,
+                   .term = Term(3),
+                   .boot = BootNumber(2),
+                   .next = 7,
+                   .first_refused_sequence = 5,
+                   .refused_count = 2},
+      KeepAlive{.group = kGroup, .term = Term(3), .boot = BootNumber(2), .id = 4, .leases = {LeaseId(1), LeaseId(-1)}},
+      KeepAliveReply{.group = kGroup, .boot = BootNumber(2), .id = 4, .ok = true, .ttl_ms = {0, 5'000}},
       StateDigest{.group = kGroup, .index = LogIndex(4096), .digest = 0x1234},
       ChangeRequest{.group = kGroup,
                     .term = Term(3),
-                    .boot = Boot(2),
+                    .boot = BootNumber(2),
                     .id = 4,
                     .change = {.kind = MemberChangeKind::kReplace, .id = NodeId(9), .replaced = NodeId(1)}},
       ChangeRequest{.group = kGroup,
                     .term = Term(3),
-                    .boot = Boot(2),
+                    .boot = BootNumber(2),
                     .id = 5,
                     .change = {.kind = MemberChangeKind::kRemove, .id = NodeId(9)}},
-      ChangeReply{.group = kGroup, .boot = Boot(2), .id = 4, .refusal = ChangeRefusal::kChangePending},
+      ChangeReply{.group = kGroup, .boot = BootNumber(2), .id = 4, .refusal = ChangeRefusal::kChangePending},
       FeatureQuery{.group = kGroup, .term = Term(3)},
-      Features{.group = kGroup, .term = Term(3), .level = 2},
-      AppliedUpTo{.group = kGroup, .term = Term(3), .index = LogIndex(4096)}};
+      FeatureReply{.group = kGroup, .term = Term(3), .level = 2},
+      LeaderAppliedIndex{.group = kGroup, .term = Term(3), .index = LogIndex(4096)}};
   for (const Frame& frame : frames) {
     const std::string bytes = encode(frame);
     const Result<Frame> decoded = decode_frame(bytes);
@@ -335,7 +342,7 @@ TEST(ReplicaLag, WithoutALeaderNobodyLags) {
   const uint64_t other = slow % 3 + 1;
   const Term term = group.replica(leader).raft().status().term;
   const auto announce_to_other = [&](uint64_t from, Term of) {
-    const AppliedUpTo far{.group = kGroup, .term = of, .index = LogIndex(1'000'000)};
+    const LeaderAppliedIndex far{.group = kGroup, .term = of, .index = LogIndex(1'000'000)};
     group.replica(other).on_frame(group.now, NodeId(from), encode(far));
     return group.replica(other).is_lagging(group.now + seconds(1));
   };

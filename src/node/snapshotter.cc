@@ -28,14 +28,14 @@ Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedSta
 
 void Snapshotter::start_if_due(Instant now) {
   if (snapshot_in_progress_ || pending_install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
-  if (!retake_snapshot_ && applied_bytes_ < threshold_bytes()) return;
+  if (!must_retake_snapshot_ && bytes_applied_since_snapshot_ < threshold_bytes()) return;
   // A snapshot must record the membership, which a newly joined server does not know yet.
   const Membership& membership = raft_.membership_at(state_.applied());
   if (membership.empty()) return;
   const SnapshotMetadata metadata{.last = {.term = state_.applied_term(), .index = state_.applied()},
                                   .membership = membership};
-  applied_bytes_ = 0;
-  retake_snapshot_ = false;
+  bytes_applied_since_snapshot_ = 0;
+  must_retake_snapshot_ = false;
   snapshot_in_progress_.emplace(
       LocalSnapshot{.metadata = metadata, .reader = std::make_unique<keyspace::SnapshotReader>(state_.keyspace())});
   host_.store(SnapshotBeginJob{.group = options_.raft.group, .metadata = metadata});
@@ -67,7 +67,7 @@ void Snapshotter::on(Instant now, const SnapshotNotStored&) {
   snapshot_in_progress_.reset();
   snapshot_not_before_ = now + kSnapshotRetryDelay;
   // Make the snapshot due as soon as the retry delay ends.
-  applied_bytes_ = threshold_bytes();
+  bytes_applied_since_snapshot_ = threshold_bytes();
 }
 
 void Snapshotter::send_chunk(const raft::Message& message) {
@@ -84,7 +84,7 @@ void Snapshotter::on(Instant now, ChunkRead& result) {
     if (result.metadata.last == raft_.snapshot().last && now >= last_retake_at_ + kSnapshotRetryDelay) {
       // The newest snapshot file is damaged or missing, so take a new snapshot.
       REACHED(snapshot_taken_again);
-      retake_snapshot_ = true;
+      must_retake_snapshot_ = true;
       last_retake_at_ = now;
     }
     driver_.step(now, raft::SnapshotUnreadable{.metadata = result.metadata});
@@ -100,7 +100,7 @@ void Snapshotter::on(Instant now, ChunkRead& result) {
   host_.send(message.header.to, env::Lane::kBulk, std::move(frame));
 }
 
-void Snapshotter::on_received(const raft::Output& output) {
+void Snapshotter::on_snapshot_data_received(const raft::Output& output) {
   if (output.install) pending_install_ = {.metadata = *output.install, .after = output.write->sequence};
   if (output.chunk) store_chunk(*output.chunk);
 }
@@ -128,12 +128,13 @@ bool Snapshotter::finish_install(const SnapshotMetadata& metadata) {
     host_.store(SnapshotAbandonJob{.group = options_.raft.group});
     snapshot_in_progress_.reset();
   }
-  applied_bytes_ = 0;
+  bytes_applied_since_snapshot_ = 0;
   return true;
 }
 
 uint64_t Snapshotter::threshold_bytes() const {
-  const uint64_t due = std::max<uint64_t>(options_.snapshot_log_bytes, state_.keyspace().store().used_bytes() / 4);
+  const uint64_t due =
+      std::max<uint64_t>(options_.snapshot_threshold_bytes, state_.keyspace().store().used_bytes() / 4);
   if (context_.counters.snapshots_taken > 0) return due;
   const auto members = raft_.membership().members();
   const auto self = std::ranges::find(members, options_.raft.self, &Member::id);

@@ -25,7 +25,7 @@ class Snapshotter {
   }
   [[nodiscard]] bool is_installing() const { return pending_install_.has_value(); }
 
-  void record_applied(size_t bytes) { applied_bytes_ += bytes; }
+  void record_applied(size_t bytes) { bytes_applied_since_snapshot_ += bytes; }
   void start_if_due(Instant now);
   // Passes the next slice of the snapshot to the disk, unless the disk is behind.
   void write_next_slice();
@@ -37,7 +37,7 @@ class Snapshotter {
   void send_chunk(const raft::Message& message);
   void on(Instant now, ChunkRead& result);
 
-  void on_received(const raft::Output& output);
+  void on_snapshot_data_received(const raft::Output& output);
   void on(Instant now, const ChunkStored& result);
   // Starts loading a received snapshot once the log has durably recorded it.
   void on_persisted(const WritePersisted& result);
@@ -71,9 +71,9 @@ class Snapshotter {
   const raft::Raft& raft_;
 
   std::optional<LocalSnapshot> snapshot_in_progress_;
-  uint64_t applied_bytes_ = 0;  // since the last snapshot was started
+  uint64_t bytes_applied_since_snapshot_ = 0;  // since the last snapshot was started
   Instant snapshot_not_before_{};
-  bool retake_snapshot_ = false;  // the newest snapshot file is unreadable
+  bool must_retake_snapshot_ = false;  // the newest snapshot file is unreadable
   Instant last_retake_at_{};
 
   std::optional<PendingInstall> pending_install_;

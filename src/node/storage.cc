@@ -32,8 +32,8 @@ Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group,
 
 // Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, this is
 // the older snapshot.
-Result<RecoveredReplica> restore(env::Disk& disk, ClusterId cluster, Recovered&& recovered, const wal::GroupState& log,
-                                 const wal::SnapshotSurvey& survey) {
+Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, RecoveredState&& recovered,
+                                         const wal::GroupState& log, const wal::SnapshotSurvey& survey) {
   const GroupId group = recovered.group;
   const LogIndex first = recovered.entries.empty() ? recovered.last.index.next() : recovered.entries.front().index;
   const auto fits = [&](const wal::SnapshotHeader& header) {
@@ -86,14 +86,14 @@ Result<Storage::Opened> Storage::open(env::Disk& disk, env::Clock& clock, const 
   RETURN_IF_ERROR(wal::Log::discard(disk));
   opened = try_open(disk, clock, options, true);
   if (opened) {
-    opened->discarded = true;
+    opened->data_discarded = true;
     opened->discard_reason = reason;
   }
   return opened;
 }
 
 Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options,
-                                          bool discarded) {
+                                          bool data_discarded) {
   RETURN_IF_ERROR(wal::remove_unfinished_snapshots(disk));
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
   RETURN_IF_ERROR(wal::remove_abandoned_transfers(disk, survey));
@@ -102,17 +102,17 @@ Result<Storage::Opened> Storage::try_open(env::Disk& disk, env::Clock& clock, co
                               .write_path = options.write_path,
                               .clock = &clock,
                               .snapshots = intact_snapshots(survey, options.owner.cluster),
-                              .replaces_lost_log = discarded};
+                              .replaces_lost_log = data_discarded};
   ASSIGN_OR_RETURN(wal::Log::Opened log, wal::Log::open(disk, log_options));
   Opened opened;
   opened.storage.reset(new Storage(disk, clock, options, std::move(log.log)));
   opened.recovery = std::move(log.recovery);
-  for (Recovered& recovered : std::exchange(opened.recovery.groups, {})) {
+  for (RecoveredState& recovered : std::exchange(opened.recovery.groups, {})) {
     const GroupId group = recovered.group;
     const wal::GroupState* state = opened.storage->journal_.state(group);
     ASSERT(state != nullptr);
     ASSIGN_OR_RETURN(RecoveredReplica found,
-                     restore(disk, options.owner.cluster, std::move(recovered), *state, survey));
+                     restore_replica(disk, options.owner.cluster, std::move(recovered), *state, survey));
     opened.replicas.emplace(group, std::move(found));
     opened.storage->housekeeping_.add(SnapshotLoggedJob{.group = group, .last = state->snapshot_last.index});
   }
@@ -123,12 +123,13 @@ Result<Storage::Inspection> Storage::inspect(env::Disk& disk, ClusterId cluster)
   ASSIGN_OR_RETURN(const wal::SnapshotSurvey survey, wal::survey_snapshots(disk));
   Inspection seen;
   ASSIGN_OR_RETURN(seen.log, wal::read_log(disk, intact_snapshots(survey, cluster)));
-  for (Recovered& recovered : std::exchange(seen.log.groups, {})) {
+  for (RecoveredState& recovered : std::exchange(seen.log.groups, {})) {
     const GroupId group = recovered.group;
     const auto inspected = std::ranges::find(seen.log.inspection.groups, group,
                                              [](const wal::InspectedGroup& each) { return each.state.group; });
     ASSERT(inspected != seen.log.inspection.groups.end());
-    ASSIGN_OR_RETURN(RecoveredReplica found, restore(disk, cluster, std::move(recovered), inspected->state, survey));
+    ASSIGN_OR_RETURN(RecoveredReplica found,
+                     restore_replica(disk, cluster, std::move(recovered), inspected->state, survey));
     seen.replicas.emplace(group, std::move(found));
   }
   return seen;
@@ -136,10 +137,10 @@ Result<Storage::Inspection> Storage::inspect(env::Disk& disk, ClusterId cluster)
 
 // ---- A new cluster ----
 
-Recovered Storage::bootstrap_state(GroupId group, NodeId self, const Membership& membership) {
+RecoveredState Storage::bootstrap_state(GroupId group, NodeId self, const Membership& membership) {
   std::string payload;
   membership.encode(payload);
-  Recovered state{.group = group, .certainty = Certainty::kCertain};
+  RecoveredState state{.group = group, .certainty = StateCertainty::kCertain};
   state.vote = {.term = Term(1), .incarnation = membership.incarnation_of(self)};
   state.entries.push_back({.index = LogIndex(1),
                            .term = Term(1),
@@ -151,7 +152,7 @@ Recovered Storage::bootstrap_state(GroupId group, NodeId self, const Membership&
 }
 
 wal::Batch Storage::bootstrap_batch(GroupId group, NodeId self, const Membership& membership) {
-  const Recovered state = bootstrap_state(group, self, membership);
+  const RecoveredState state = bootstrap_state(group, self, membership);
   wal::Batch batch;
   batch.append(group, state.entries.front());
   batch.vote(group, state.vote);
@@ -184,7 +185,7 @@ Status Storage::work(std::vector<StorageResult>& results) {
   return written;
 }
 
-Result<bool> Storage::idle(bool quiet, std::vector<StorageResult>& results) {
+Result<bool> Storage::run_idle_work(bool quiet, std::vector<StorageResult>& results) {
   RETURN_IF_ERROR(journal_.do_idle_work(quiet, results));
   exchange_jobs();
   RETURN_IF_ERROR(housekeeping_.work(results));

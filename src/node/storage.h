@@ -26,7 +26,7 @@ namespace conclave::node {
 
 // The state of a replica as recovered from disk.
 struct RecoveredReplica {
-  Recovered recovered;
+  RecoveredState recovered;
   std::unique_ptr<keyspace::Keyspace> keyspace;  // loaded from recovered.snapshot
 };
 
@@ -36,7 +36,7 @@ class Storage {
     std::unique_ptr<Storage> storage;
     wal::Recovery recovery;  // recovery.groups has been moved into `replicas`
     std::map<GroupId, RecoveredReplica> replicas;
-    bool discarded = false;  // the data was damaged beyond repair and was deleted, so the server starts empty
+    bool data_discarded = false;  // the data was damaged beyond repair and was deleted, so the server starts empty
     std::string discard_reason;
   };
   // Recovers the log and loads each replica's newest intact snapshot. Fails with kLocked, kForeign, kVersion, kIo or
@@ -55,7 +55,7 @@ class Storage {
   // identity. The entry is the same on all members, so they need no agreement to start.
   [[nodiscard]] static wal::Batch bootstrap_batch(GroupId group, NodeId self, const Membership& membership);
   // Returns the state that recovery would find after bootstrap_batch() was written.
-  [[nodiscard]] static Recovered bootstrap_state(GroupId group, NodeId self, const Membership& membership);
+  [[nodiscard]] static RecoveredState bootstrap_state(GroupId group, NodeId self, const Membership& membership);
 
   // ---- Single-threaded use ----
 
@@ -64,9 +64,9 @@ class Storage {
   // After any other error the process must exit.
   [[nodiscard]] Status work(std::vector<StorageResult>& results);
   [[nodiscard]] bool has_work() const { return journal_.has_work() || housekeeping_.has_work(); }
-  // Does idle-time work (see Journal::upkeep). Returns true if there is more to do immediately.
-  [[nodiscard]] Result<bool> idle(bool quiet, std::vector<StorageResult>& results);
-  [[nodiscard]] bool wants_idle_mark() const { return journal_.wants_idle_mark(); }
+  // Does idle-time work (see Journal::do_idle_work). Returns true if there is more to do immediately.
+  [[nodiscard]] Result<bool> run_idle_work(bool quiet, std::vector<StorageResult>& results);
+  [[nodiscard]] bool needs_idle_mark() const { return journal_.needs_idle_mark(); }
   [[nodiscard]] std::optional<Duration> space_retry_delay() const { return journal_.space_retry_delay(); }
   [[nodiscard]] wal::Space space() const { return journal_.space(); }
 
@@ -82,8 +82,9 @@ class Storage {
  private:
   Storage(env::Disk& disk, env::Clock& clock, const StorageOptions& options, std::unique_ptr<wal::Log> log);
 
-  // `discarded` is true if the directory's previous log has just been deleted.
-  static Result<Opened> try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options, bool discarded);
+  // `data_discarded` is true if the directory's previous log has just been deleted.
+  static Result<Opened> try_open(env::Disk& disk, env::Clock& clock, const StorageOptions& options,
+                                 bool data_discarded);
   void exchange_jobs();
 
   wal::SpaceGauge space_gauge_;

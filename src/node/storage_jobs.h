@@ -22,7 +22,7 @@ struct PersistJob {
   WriteSequence sequence;
   wal::Batch batch;
 };
-// Starts writing a local snapshot, whose content follows in SnapshotContentJobs. A group writes one at a time.
+// Starts writing a local snapshot, whose content follows in SnapshotContentJob parts. A group writes one at a time.
 struct SnapshotBeginJob {
   GroupId group;
   SnapshotMetadata metadata;
@@ -58,7 +58,7 @@ struct LoadSnapshotJob {
   SnapshotMetadata metadata;
 };
 // Lets the group's writes that are waiting for disk space use the log's reserve.
-struct UseReserveJob {
+struct UseReservedSpaceJob {
   GroupId group;
 };
 
@@ -79,7 +79,7 @@ struct SnapshotLoggedJob {
 
 using StorageJob =
     std::variant<PersistJob, SnapshotBeginJob, SnapshotContentJob, SnapshotAbandonJob, ChunkReadJob, ChunkStoreJob,
-                 LoadSnapshotJob, UseReserveJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
+                 LoadSnapshotJob, UseReservedSpaceJob, CreateSegmentJob, SegmentCreatedJob, SnapshotLoggedJob>;
 // Returns true if Journal runs the job, and false if Housekeeping does.
 [[nodiscard]] bool is_for_journal(const StorageJob& job);
 

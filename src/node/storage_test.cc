@@ -55,7 +55,7 @@ class Server {
     ASSERT_TRUE(opened) << opened.error().message;
     storage = std::move(opened->storage);
     recovery = std::move(opened->recovery);
-    discarded = opened->discarded;
+    data_discarded = opened->data_discarded;
     const auto at = opened->replicas.find(kGroup);
     if (at != opened->replicas.end()) found = std::move(at->second);
   }
@@ -126,7 +126,7 @@ class Server {
   std::unique_ptr<Storage> storage;
   std::optional<RecoveredReplica> found;
   wal::Recovery recovery;
-  bool discarded = false;
+  bool data_discarded = false;
   WriteSequence sequence;
   uint64_t segment_bytes = uint64_t{256} << 10;
 
@@ -175,7 +175,7 @@ TEST(Storage, ASnapshotReceivedAndNotInstalledIsNoPastOfAnotherLog) {
   transfer(leader, follower, metadata);
   follower.start();
   ASSERT_TRUE(follower.found);
-  const Recovered& recovered = follower.found->recovered;
+  const RecoveredState& recovered = follower.found->recovered;
   EXPECT_EQ(recovered.snapshot.last, Position());
   EXPECT_EQ(recovered.commit, LogIndex(1));
   EXPECT_EQ(recovered.last, (Position{.term = Term(2), .index = LogIndex(10)}));
@@ -217,7 +217,7 @@ TEST(Storage, AnOlderSnapshotServesWhereTheNewerCannotBeLoaded) {
   server.finish(SnapshotContentJob{.group = kGroup, .content = "no state", .last = true});
   server.start();
   ASSERT_TRUE(server.found);
-  EXPECT_FALSE(server.discarded);
+  EXPECT_FALSE(server.data_discarded);
   EXPECT_EQ(server.found->recovered.snapshot.last, older.last);
   EXPECT_EQ(server.found->recovered.last.index, LogIndex(20));
   EXPECT_EQ(server.found->keyspace->applied(), LogIndex(9));
@@ -245,7 +245,7 @@ TEST(Storage, AHoleBelowASnapshotThatTheLogDoesNotReachStaysAHole) {
     follower.storage.reset();
     damage(follower.file("wal/segment-00000001"), std::string(command(4, 2).payload.view()));
     follower.start();
-    EXPECT_FALSE(follower.discarded) << index;
+    EXPECT_FALSE(follower.data_discarded) << index;
     ASSERT_TRUE(follower.found) << index;
     EXPECT_EQ(follower.found->recovered.entries.size(), 10U) << index;
     ASSERT_EQ(follower.recovery.holes.size(), 1U) << index;
@@ -415,7 +415,7 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   Server server(1);
   server.bootstrap();
   std::vector<StorageResult> results;
-  while (server.storage->idle(true, results).value()) {
+  while (server.storage->run_idle_work(true, results).value()) {
   }
   EXPECT_TRUE(results.empty());
   server.disk->full = true;
@@ -443,19 +443,19 @@ TEST(Storage, AFullDiskIsReportedAndUrgentWritesUseTheReserve) {
   EXPECT_EQ(server.storage->space().spare_segments, 2U) << "the reserve";
   ASSERT_TRUE(server.storage->has_work()) << "waits for space";
   EXPECT_TRUE(server.work().empty()) << "and is told once";
-  server.storage->add(UseReserveJob{.group = GroupId(9)});
+  server.storage->add(UseReservedSpaceJob{.group = GroupId(9)});
   EXPECT_TRUE(server.work().empty()) << "another group's";
-  server.storage->add(UseReserveJob{.group = kGroup});
+  server.storage->add(UseReservedSpaceJob{.group = kGroup});
   results = server.work();
   ASSERT_EQ(results.size(), 1U);
   EXPECT_EQ(std::get<WritePersisted>(results[0]).sequence, server.sequence);
-  ASSERT_TRUE(server.storage->idle(true, results));
+  ASSERT_TRUE(server.storage->run_idle_work(true, results));
   EXPECT_EQ(server.storage->space_retry_delay(), std::chrono::milliseconds(100));
-  ASSERT_TRUE(server.storage->idle(true, results));
+  ASSERT_TRUE(server.storage->run_idle_work(true, results));
   EXPECT_EQ(server.storage->space_retry_delay(), std::chrono::milliseconds(200)) << "ever more rarely";
   server.disk->full = false;
   results.clear();
-  while (server.storage->idle(true, results).value()) {
+  while (server.storage->run_idle_work(true, results).value()) {
   }
   EXPECT_EQ(full_in(results), false);
   EXPECT_FALSE(server.storage->space_gauge().full());

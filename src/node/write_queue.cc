@@ -11,7 +11,7 @@ namespace conclave::node {
 namespace {
 
 // The target size of a frame of forwarded commands. Larger frames do not improve throughput.
-constexpr size_t kForwardFrameBytes = size_t{1} << 20;
+constexpr size_t kForwardFrameBytesMax = size_t{1} << 20;
 
 size_t lane_index(WriteLane lane) {
   return static_cast<size_t>(lane);
@@ -40,26 +40,26 @@ void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeade
   }
   header.origin = options_.raft.self;
   header.boot = options_.raft.boot;
-  header.request = last_request_ + 1;
+  header.request = last_request_number_ + 1;
   SharedBytes command = keyspace::encode_command(header, body);
   if (command.size() > kEntryBytesMax) {
     context_.clients->on_write_refused(request_id, RequestRefusal::kTooLarge);
     return;
   }
-  const WriteLane lane = lane_of(header.kind, body);
+  const WriteLane lane = write_lane_of(header.kind, body);
   if (writes_.size() >= lane_limit(options_.writes_pending_max, lane) ||
       pending_bytes_ + command.size() > lane_limit(options_.write_bytes_pending_max, lane)) {
     REACHED(write_queue_full);
     context_.clients->on_write_refused(request_id, RequestRefusal::kOverloaded);
     return;
   }
-  ++last_request_;
+  ++last_request_number_;
   pending_bytes_ += command.size();
-  writes_.add(last_request_, {.request_id = request_id,
-                              .command = std::move(command),
-                              .deadline = now + options_.request_timeout,
-                              .lane = lane});
-  unsent_requests_[lane_index(lane)].push_back(last_request_);
+  writes_.add(last_request_number_, {.request_id = request_id,
+                                     .command = std::move(command),
+                                     .deadline = now + options_.request_timeout,
+                                     .lane = lane});
+  unsent_requests_[lane_index(lane)].push_back(last_request_number_);
   context_.needs_flush = true;
 }
 
@@ -92,8 +92,8 @@ void WriteQueue::flush(Instant now) {
 void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   if (frame.boot != options_.raft.boot || frame.term != forward_term_) return;
   constexpr uint64_t kNone = SequenceMap<uint64_t>::kNone;
-  for (uint64_t at = forwarded_requests_.next(frame.refused_first);
-       at != kNone && at - frame.refused_first < frame.refused_count; at = forwarded_requests_.next(at + 1)) {
+  for (uint64_t at = forwarded_requests_.next(frame.first_refused_sequence);
+       at != kNone && at - frame.first_refused_sequence < frame.refused_count; at = forwarded_requests_.next(at + 1)) {
     const uint64_t request = forwarded_requests_.at(at);
     const RequestId request_id = writes_.at(request).request_id;
     erase(request);
@@ -124,7 +124,7 @@ void WriteQueue::on_applied(const keyspace::Reply& reply) {
   if (request_id != 0) context_.clients->on_write_applied(request_id, reply);
 }
 
-void WriteQueue::requeue_before_term(Term term) {
+void WriteQueue::requeue_writes_from_earlier_terms(Term term) {
   std::array<std::vector<uint64_t>, kWriteLaneCount> again;
   for (uint64_t at = writes_.next(0); at != SequenceMap<PendingWrite>::kNone; at = writes_.next(at + 1)) {
     PendingWrite& write = writes_.at(at);
@@ -276,7 +276,7 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
     const PendingWrite& write = writes_.at(forwarded_requests_.at(at));
     const ByteView command = write.command.view();
     const bool follows = !commands.empty() && at == first + commands.size() && write.lane == lane;
-    if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardFrameBytes) {
+    if (!follows || commands.size() >= kForwardCommandsMax || bytes + command.size() > kForwardFrameBytesMax) {
       send();
       first = at;
       lane = write.lane;
@@ -290,11 +290,11 @@ void WriteQueue::send_forwarded(Instant now, uint64_t from) {
 
 void WriteQueue::send_frame(uint64_t first, const std::vector<ByteView>& commands) {
   host_.send(raft_.leader(), env::Lane::kForward,
-             encode(Forward{.group = options_.raft.group,
-                            .term = forward_term_,
-                            .boot = options_.raft.boot,
-                            .first = first,
-                            .commands = commands}));
+             encode(ForwardRequest{.group = options_.raft.group,
+                                   .term = forward_term_,
+                                   .boot = options_.raft.boot,
+                                   .first = first,
+                                   .commands = commands}));
 }
 
 void WriteQueue::start_retry_timer(Instant now) {

@@ -30,7 +30,7 @@ class WriteQueue {
   void on_applied(const keyspace::Reply& reply);
   // Called when the first entry of `term` is applied. Pending writes from earlier terms can no longer appear in the
   // log, so they are safe to propose again (docs/internals/safety.md, rule 4).
-  void requeue_before_term(Term term);
+  void requeue_writes_from_earlier_terms(Term term);
   void expire(Instant now);
   // Detaches the proposed and forwarded writes from their clients and returns their request ids. The writes stay
   // queued, because the leader accepts sequence numbers only in order.
@@ -69,7 +69,7 @@ class WriteQueue {
   const raft::Raft& raft_;
 
   SequenceMap<PendingWrite> writes_;  // by request number, which is the order of arrival
-  uint64_t last_request_ = 0;
+  uint64_t last_request_number_ = 0;
   size_t pending_bytes_ = 0;
   std::array<std::deque<uint64_t>, kWriteLaneCount> unsent_requests_;  // sorted request numbers, per lane
 

@@ -103,7 +103,7 @@ TEST(ReplicaTest, ALeaderWithAFullDiskTakesReleasesOnly) {
   group.settle();
   EXPECT_EQ(group.kind(before), "applied");
   group.replica(1).on_storage(group.now, SpaceChanged{.full = true});
-  EXPECT_EQ(group.member(1).reserves_used, 1);
+  EXPECT_EQ(group.member(1).reserve_job_count, 1);
   const RequestId put = group.put(1, "b");
   const RequestId release = group.erase(1, "a");
   const RequestId read = group.read(1);
@@ -203,7 +203,7 @@ TEST(ReplicaTest, WhatIsOnItsWayToTheLeaderIsSentOnce) {
   const uint64_t follower = leader == 1 ? 2 : 1;
   size_t sent = 0;
   group.should_drop = [&](uint64_t, uint64_t, const std::string& frame) {
-    if (is_forward(frame)) sent += std::get<Forward>(decode_frame(frame).value()).commands.size();
+    if (is_forward(frame)) sent += std::get<ForwardRequest>(decode_frame(frame).value()).commands.size();
     return false;
   };
   // Each message takes one round to arrive, so a write is always in flight.

@@ -11,12 +11,13 @@ namespace {
 
 class Chaos {
  public:
-  explicit Chaos(uint64_t seed) : random_(seed), size_(random_.between(1, 5)), cluster_(size_, options(random_)) {
+  explicit Chaos(uint64_t seed)
+      : random_(seed), server_count_(random_.between(1, 5)), cluster_(server_count_, options(random_)) {
     if (random_.chance(1, 3)) clock_lease_ = true;
     faulty_disks_ = random_.coin();
     changes_membership_ = !faulty_disks_;
-    for (uint64_t id = 1; id <= size_; ++id) {
-      if (clock_lease_) cluster_.step(id, ClockLease{.enabled = true});
+    for (uint64_t id = 1; id <= server_count_; ++id) {
+      if (clock_lease_) cluster_.step(id, ClockLeaseSetting{.enabled = true});
     }
   }
 
@@ -39,7 +40,7 @@ class Chaos {
     return options;
   }
 
-  uint64_t random_server() { return random_.between(1, size_); }
+  uint64_t random_server() { return random_.between(1, server_count_); }
 
   void random_action() {
     const uint64_t id = random_server();
@@ -50,12 +51,12 @@ class Chaos {
       size_t seen = 0;
       cluster_.deliver_one([&](const Message&) { return seen++ == skip; });
     } else if (kind < 55) {
-      if (cluster_.up(id)) cluster_.propose(id, std::to_string(++commands_));
+      if (cluster_.up(id)) cluster_.propose(id, std::to_string(++command_count_));
     } else if (kind < 70) {
       // Advance the clock of all servers.
       cluster_.advance(random_.between(Duration::zero(), std::chrono::milliseconds(30)));
     } else if (kind < 73) {
-      if (cluster_.up(id)) cluster_.read(id, ++reads_);
+      if (cluster_.up(id)) cluster_.read(id, ++read_count_);
     } else if (kind < 76) {
       cluster_.drop([&](const Message&) { return random_.chance(1, 3); });
     } else if (kind < 79) {
@@ -96,7 +97,7 @@ class Chaos {
     if (faulty_disks_ && id == 1) {
       for (const auto& [index, entry] : cluster_.server(id).durable.entries) {
         bool elsewhere = false;
-        for (uint64_t other = 2; other <= size_; ++other) {
+        for (uint64_t other = 2; other <= server_count_; ++other) {
           const auto& entries = cluster_.server(other).durable.entries;
           const auto found = entries.find(index);
           elsewhere = elsewhere || (found != entries.end() && found->second == entry);
@@ -110,8 +111,8 @@ class Chaos {
   void change_membership(uint64_t id) {
     Membership target = cluster_.raft(id).membership();
     if (target.is_joint()) return;
-    const uint64_t other = random_.between(1, size_ + 2);
-    if (other > size_ && target.members().size() < 6) {
+    const uint64_t other = random_.between(1, server_count_ + 2);
+    if (other > server_count_ && target.members().size() < 6) {
       // Add a learner that does not exist and therefore never catches up.
       target.set({.id = NodeId(other), .role = random_.coin() ? MemberRole::kLearner : MemberRole::kPromotable});
     } else if (const Member* member = target.find(NodeId(other))) {
@@ -132,7 +133,7 @@ class Chaos {
   // Removes all faults, after which the cluster must make progress.
   void heal() {
     cluster_.heal_all();
-    for (uint64_t id = 1; id <= size_; ++id) {
+    for (uint64_t id = 1; id <= server_count_; ++id) {
       cluster_.start_disk(id);
       if (!cluster_.up(id)) cluster_.restart(id);
     }
@@ -147,13 +148,13 @@ class Chaos {
   }
 
   Random random_;
-  uint64_t size_;
+  uint64_t server_count_;
   Cluster cluster_;
   bool clock_lease_ = false;
   bool faulty_disks_ = false;
   bool changes_membership_ = false;
-  uint64_t commands_ = 0;
-  uint64_t reads_ = 0;
+  uint64_t command_count_ = 0;
+  uint64_t read_count_ = 0;
 
  public:
   bool healed_ = true;

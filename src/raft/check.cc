@@ -19,10 +19,10 @@ bool in_bounds(const DurableWatermark& watermark) {
 }
 
 Refusal require_valid_numbers(bool good) {
-  return good ? Refusal::kNone : Refusal::kBadNumber;
+  return good ? Refusal::kNone : Refusal::kNumberOutOfRange;
 }
 Refusal require_expected(bool good) {
-  return good ? Refusal::kNone : Refusal::kUnexpected;
+  return good ? Refusal::kNone : Refusal::kUnexpectedResponse;
 }
 
 // Replies and TimeoutNow are valid for only one boot of the receiver. Requests are valid for any boot.
@@ -53,13 +53,13 @@ class MessageChecker {
     if (header_.to != raft_.options().self) return Refusal::kWrongReceiver;
     if (header_.from == raft_.options().self) return Refusal::kFromSelf;
     if (!header_.from.is_set()) return Refusal::kUnknownSender;
-    if (!in_bounds(header_.term, header_.boot, header_.to_boot, header_.incarnation) || header_.boot.value() == 0 ||
-        header_.incarnation.value() == 0) {
-      return Refusal::kBadNumber;
+    if (!in_bounds(header_.term, header_.boot, header_.receiver_boot, header_.incarnation) ||
+        header_.boot.value() == 0 || header_.incarnation.value() == 0) {
+      return Refusal::kNumberOutOfRange;
     }
     const Peer* peer = raft_.peers_.find_peer(header_.from);
     if (peer != nullptr && header_.boot < peer->boot) return Refusal::kStaleBoot;
-    if (header_.to_boot.value() != 0 && header_.to_boot != raft_.options().boot &&
+    if (header_.receiver_boot.value() != 0 && header_.receiver_boot != raft_.options().boot &&
         std::visit(RequiresMatchingBoot{}, body)) {
       return Refusal::kStaleBoot;
     }
@@ -67,7 +67,7 @@ class MessageChecker {
   }
 
   Refusal operator()(const Hello& hello) const {
-    if (!is_valid_position(hello.last) || !in_bounds(hello.watermark)) return Refusal::kBadNumber;
+    if (!is_valid_position(hello.last) || !in_bounds(hello.watermark)) return Refusal::kNumberOutOfRange;
     return require_expected(!hello.answer || sender() != nullptr);
   }
   Refusal operator()(const VoteRequest& request) const {
@@ -82,42 +82,43 @@ class MessageChecker {
   Refusal operator()(const AppendRequest& request) const {
     if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
     if (!is_valid_position(request.prev) || !in_bounds(request.commit, request.round) ||
-        request.promise < Duration::zero() || request.watermarks.size > kMembersMax) {
-      return Refusal::kBadNumber;
+        request.promise_duration < Duration::zero() || request.durable_watermarks.size > kMembersMax) {
+      return Refusal::kNumberOutOfRange;
     }
-    for (const DurableWatermark& watermark : request.watermarks.view()) {
-      if (!in_bounds(watermark)) return Refusal::kBadNumber;
+    for (const DurableWatermark& watermark : request.durable_watermarks.view()) {
+      if (!in_bounds(watermark)) return Refusal::kNumberOutOfRange;
     }
     if (const Refusal refusal = check_entries(request.prev, request.entries); refusal != Refusal::kNone) return refusal;
     return check_consistency(request);
   }
   Refusal operator()(const AppendReply& reply) const {
-    if (!in_bounds(reply.round, reply.match, reply.rejected) || !is_valid_position(reply.hint)) {
-      return Refusal::kBadNumber;
+    if (!in_bounds(reply.round, reply.match, reply.rejected_prev_index) || !is_valid_position(reply.match_hint)) {
+      return Refusal::kNumberOutOfRange;
     }
     if (raft_.role() != Role::kLeader || header_.term != raft_.vote().term) return Refusal::kNone;
     if (sender() == nullptr) return Refusal::kUnknownSender;
     // Reject acknowledgements of entries or rounds that this leader never sent.
     const LogIndex last = raft_.log().last_index();
-    const bool beyond = reply.round > raft_.replicator_.round() || reply.match > last || reply.rejected > last;
-    return beyond ? Refusal::kBeyondLog : Refusal::kNone;
+    const bool beyond =
+        reply.round > raft_.replicator_.round() || reply.match > last || reply.rejected_prev_index > last;
+    return beyond ? Refusal::kAcknowledgesUnsentEntries : Refusal::kNone;
   }
   Refusal operator()(const SnapshotChunk& chunk) const {
     if (chunk.fetch_id == 0) {
       if (const Refusal refusal = check_leader(); refusal != Refusal::kNone) return refusal;
     } else if (!matches_fetch(chunk.fetch_id) || chunk.metadata.last.index <= raft_.commit()) {
-      return Refusal::kUnexpected;
+      return Refusal::kUnexpectedResponse;
     }
     if (!chunk.metadata.membership.invalid_reason().empty()) return Refusal::kBadMembershipEntry;
     const bool good = is_valid_position(chunk.metadata.last) && in_bounds(chunk.commit) &&
                       chunk.metadata.last.index.value() > 0 && chunk.metadata.last.term.value() > 0 &&
                       chunk.metadata.last.index <= chunk.commit && chunk.offset <= chunk.total &&
                       chunk.bytes.size() <= chunk.total - chunk.offset;
-    if (!good) return Refusal::kBadNumber;
+    if (!good) return Refusal::kNumberOutOfRange;
     return conflicts(chunk.metadata.last) ? Refusal::kConflictsWithCommitted : Refusal::kNone;
   }
   Refusal operator()(const SnapshotReply& reply) const {
-    if (!is_valid_position(reply.last)) return Refusal::kBadNumber;
+    if (!is_valid_position(reply.last)) return Refusal::kNumberOutOfRange;
     if (reply.fetch_id != 0 || header_.term > raft_.vote().term) return Refusal::kNone;
     const Peer* peer = sender();
     return require_expected(raft_.role() == Role::kLeader && header_.term == raft_.vote().term && peer != nullptr &&
@@ -125,29 +126,31 @@ class MessageChecker {
   }
   Refusal operator()(const ReadRequest& request) const { return require_valid_numbers(in_bounds(request.id)); }
   Refusal operator()(const ReadReply& reply) const {
-    if (!in_bounds(reply.id, reply.index)) return Refusal::kBadNumber;
+    if (!in_bounds(reply.id, reply.index)) return Refusal::kNumberOutOfRange;
     return require_expected(std::ranges::any_of(raft_.read_index_.forwarded_reads(),
                                                 [&](const auto& read) { return read.id == reply.id; }));
   }
   Refusal operator()(const TimeoutNow&) const {
-    return header_.term < raft_.vote().term ? Refusal::kUnexpected : check_leader();
+    return header_.term < raft_.vote().term ? Refusal::kUnexpectedResponse : check_leader();
   }
   Refusal operator()(const FetchRequest& request) const {
-    return require_valid_numbers(is_valid_position(request.prev) && is_valid_position(request.proof));
+    return require_valid_numbers(is_valid_position(request.prev) && is_valid_position(request.position_after_gap));
   }
   Refusal operator()(const FetchReply& reply) const {
-    if (!is_valid_position(reply.prev) || !is_valid_position(reply.last)) return Refusal::kBadNumber;
+    if (!is_valid_position(reply.prev) || !is_valid_position(reply.last)) return Refusal::kNumberOutOfRange;
     if (const Refusal refusal = check_entries(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
     const LogFetch& fetch = raft_.fetcher_.fetch();
-    if (!matches_fetch(reply.id) || (reply.ok && reply.prev != fetch.prev)) return Refusal::kUnexpected;
+    if (!matches_fetch(reply.id) || (reply.ok && reply.prev != fetch.prev)) return Refusal::kUnexpectedResponse;
     const bool repair = fetch.kind == LogFetch::Kind::kRepair;
     for (size_t i = 0; repair && i < reply.entries.size(); ++i) {
       // Entries that repair a hole cannot exceed the index or the term of the position after the hole.
       const Entry& entry = reply.entries[i];
-      if (entry.index > fetch.proof.index || entry.term > fetch.proof.term) return Refusal::kBadEntries;
+      if (entry.index > fetch.position_after_gap.index || entry.term > fetch.position_after_gap.term)
+        return Refusal::kBadEntries;
     }
-    return conflicts(reply.entries, repair ? fetch.proof.index : raft_.commit()) ? Refusal::kConflictsWithCommitted
-                                                                                 : Refusal::kNone;
+    return conflicts(reply.entries, repair ? fetch.position_after_gap.index : raft_.commit())
+               ? Refusal::kConflictsWithCommitted
+               : Refusal::kNone;
   }
 
  private:
@@ -162,7 +165,7 @@ class MessageChecker {
   }
   // Validates the sender of a message that only leaders send. A term has at most one leader, and term zero has none.
   [[nodiscard]] Refusal check_leader() const {
-    if (header_.term.value() == 0) return Refusal::kBadNumber;
+    if (header_.term.value() == 0) return Refusal::kNumberOutOfRange;
     const bool second = header_.term == raft_.vote().term &&
                         (raft_.role() == Role::kLeader || (raft_.leader().is_set() && raft_.leader() != header_.from));
     return second ? Refusal::kSecondLeader : Refusal::kNone;
@@ -210,7 +213,7 @@ class MessageChecker {
   [[nodiscard]] bool conflicts(Position snapshot) const {
     const Log& log = raft_.log();
     const LogIndex through =
-        from_same_leader() ? std::max(raft_.commit(), raft_.follower_.verified_index()) : raft_.commit();
+        from_same_leader() ? std::max(raft_.commit(), raft_.follower_.leader_match_index()) : raft_.commit();
     if (snapshot.index < log.start().index || snapshot.index > std::min(through, log.last_index())) return false;
     const Term here = log.term_at(snapshot.index);
     return here.value() != 0 && here != snapshot.term;
@@ -224,7 +227,8 @@ class MessageChecker {
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
     if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
     // A leader must not overwrite entries that it sent in this term either (Leader Append-Only, dissertation 3.5).
-    return conflicts(request.entries, from_same_leader() ? std::max(known, raft_.follower_.verified_index()) : known)
+    return conflicts(request.entries,
+                     from_same_leader() ? std::max(known, raft_.follower_.leader_match_index()) : known)
                ? Refusal::kConflictsWithCommitted
                : Refusal::kNone;
   }

@@ -29,7 +29,7 @@ class Encoder {
     writer_.varint(value.value());
   }
   template <class Tag, class Rep>
-  void put(Identity<Tag, Rep> value) {
+  void put(StrongId<Tag, Rep> value) {
     writer_.varint(value.value());
   }
   void put(bool value) { writer_.fixed<uint8_t>(value ? 1 : 0); }
@@ -76,18 +76,18 @@ class Encoder {
     put(body.prev);
     put(body.commit);
     put(body.round);
-    put(static_cast<uint64_t>(body.promise.count()));
-    put(uint64_t{body.watermarks.size});
-    for (const DurableWatermark& watermark : body.watermarks.view()) put(watermark);
+    put(static_cast<uint64_t>(body.promise_duration.count()));
+    put(uint64_t{body.durable_watermarks.size});
+    for (const DurableWatermark& watermark : body.durable_watermarks.view()) put(watermark);
     put(body.entries);
   }
   void operator()(const AppendReply& body) {
     put(body.ok);
-    put(body.promised);
+    put(body.promised_not_to_vote);
     put(body.round);
     put(body.match);
-    put(body.rejected);
-    put(body.hint);
+    put(body.rejected_prev_index);
+    put(body.match_hint);
   }
   void operator()(const SnapshotChunk& body) {
     put(body.fetch_id);
@@ -116,7 +116,7 @@ class Encoder {
   void operator()(const FetchRequest& body) {
     put(body.id);
     put(body.prev);
-    put(body.proof);
+    put(body.position_after_gap);
   }
   void operator()(const FetchReply& body) {
     put(body.id);
@@ -138,8 +138,8 @@ class Decoder {
     value = Ordinal<Tag, Rep>(reader_.varint());
   }
   template <class Tag, class Rep>
-  void get(Identity<Tag, Rep>& value) {
-    value = Identity<Tag, Rep>(reader_.varint());
+  void get(StrongId<Tag, Rep>& value) {
+    value = StrongId<Tag, Rep>(reader_.varint());
   }
   void get(bool& value) {
     const auto byte = reader_.fixed<uint8_t>();
@@ -194,7 +194,7 @@ class Decoder {
     get(body.campaign_term);
     get(body.granted);
     const auto refusal = reader_.fixed<uint8_t>();
-    if (refusal > static_cast<uint8_t>(VoteRefusal::kMayNotVote)) reader_.reject();
+    if (refusal > static_cast<uint8_t>(VoteRefusal::kIdentityUnproven)) reader_.reject();
     body.refusal = static_cast<VoteRefusal>(refusal);
     get(body.last);
   }
@@ -202,30 +202,30 @@ class Decoder {
     get(body.prev);
     get(body.commit);
     get(body.round);
-    uint64_t promise = 0;
-    get(promise);
-    if (promise > static_cast<uint64_t>(INT64_MAX)) {
+    uint64_t promise_duration = 0;
+    get(promise_duration);
+    if (promise_duration > static_cast<uint64_t>(INT64_MAX)) {
       reader_.reject();
       return;
     }
-    body.promise = Duration(static_cast<int64_t>(promise));
-    uint64_t watermarks = 0;
-    get(watermarks);
-    if (watermarks > kMembersMax) {
+    body.promise_duration = Duration(static_cast<int64_t>(promise_duration));
+    uint64_t durable_watermarks = 0;
+    get(durable_watermarks);
+    if (durable_watermarks > kMembersMax) {
       reader_.reject();
       return;
     }
-    body.watermarks.size = static_cast<uint32_t>(watermarks);
-    for (uint64_t i = 0; i < watermarks; ++i) get(body.watermarks.items[i]);
+    body.durable_watermarks.size = static_cast<uint32_t>(durable_watermarks);
+    for (uint64_t i = 0; i < durable_watermarks; ++i) get(body.durable_watermarks.items[i]);
     get_entries(body.prev.index);
   }
   void operator()(AppendReply& body) {
     get(body.ok);
-    get(body.promised);
+    get(body.promised_not_to_vote);
     get(body.round);
     get(body.match);
-    get(body.rejected);
-    get(body.hint);
+    get(body.rejected_prev_index);
+    get(body.match_hint);
   }
   void operator()(SnapshotChunk& body) {
     get(body.fetch_id);
@@ -257,7 +257,7 @@ class Decoder {
   void operator()(FetchRequest& body) {
     get(body.id);
     get(body.prev);
-    get(body.proof);
+    get(body.position_after_gap);
   }
   void operator()(FetchReply& body) {
     get(body.id);
@@ -293,7 +293,7 @@ void encode(const Message& message, std::string& out) {
   encoder.put(message.header.to);
   encoder.put(message.header.term);
   encoder.put(message.header.boot);
-  encoder.put(message.header.to_boot);
+  encoder.put(message.header.receiver_boot);
   encoder.put(message.header.incarnation);
   encoder.put(message.header.identity_proven);
   std::visit(encoder, message.body);
@@ -312,7 +312,7 @@ Result<OwnedMessage> OwnedMessage::decode(ByteView bytes) {
   decoder.get(header.to);
   decoder.get(header.term);
   decoder.get(header.boot);
-  decoder.get(header.to_boot);
+  decoder.get(header.receiver_boot);
   decoder.get(header.incarnation);
   decoder.get(header.identity_proven);
   if (!decoder.reader().ok()) return fail(ErrorCode::kMalformed, "peer message: bad header");

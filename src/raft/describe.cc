@@ -47,14 +47,14 @@ struct BodyDescriber {
   std::string operator()(const AppendRequest& body) const {
     std::string text = fmt::format("append prev {} commit {} round {}", describe(body.prev), body.commit, body.round);
     if (!body.entries.empty()) text += " " + describe(body.entries);
-    if (body.promise > Duration::zero()) text += " wants-promise";
+    if (body.promise_duration > Duration::zero()) text += " wants-promise";
     return text;
   }
   std::string operator()(const AppendReply& body) const {
     std::string text = body.ok ? fmt::format("append-reply match {} round {}", body.match, body.round)
-                               : fmt::format("append-reply rejected {} hint {} round {}", body.rejected,
-                                             describe(body.hint), body.round);
-    if (body.promised) text += " promised";
+                               : fmt::format("append-reply rejected {} hint {} round {}", body.rejected_prev_index,
+                                             describe(body.match_hint), body.round);
+    if (body.promised_not_to_vote) text += " promised";
     return text;
   }
   std::string operator()(const SnapshotChunk& body) const {
@@ -74,7 +74,8 @@ struct BodyDescriber {
   std::string operator()(const TimeoutNow&) const { return "timeout-now"; }
   std::string operator()(const FetchRequest& body) const {
     return fmt::format("pull {} after {}", body.id, describe(body.prev)) +
-           (body.proof.index.value() > 0 ? fmt::format(" proof {}", describe(body.proof)) : "");
+           (body.position_after_gap.index.value() > 0 ? fmt::format(" proof {}", describe(body.position_after_gap))
+                                                      : "");
   }
   std::string operator()(const FetchReply& body) const {
     return fmt::format("pull-reply {} {} {} last {} {}", body.id, body.ok ? "after" : "disagrees, at or before",
@@ -96,7 +97,7 @@ std::string describe(const Write& write) {
     if (write.vote->incarnation != Incarnation(1)) text += fmt::format(" incarnation {}", write.vote->incarnation);
   }
   if (!write.entries.empty()) text += " " + describe(write.entries);
-  if (!write.fills.empty()) text += " fills " + describe(write.fills);
+  if (!write.repaired_entries.empty()) text += " fills " + describe(write.repaired_entries);
   if (write.snapshot) text += fmt::format(" snapshot {} keep {}", describe(write.snapshot->last), write.keep_from);
   if (write.discard_log) text += " discarding the log";
   return text;

@@ -40,7 +40,7 @@ class DissertationTest : public testing::Test {
                                              .to = NodeId(to),
                                              .term = Term(message_term),
                                              .boot = cluster.server(from).boot,
-                                             .to_boot = cluster.server(to).boot,
+                                             .receiver_boot = cluster.server(to).boot,
                                              .incarnation = Incarnation(1),
                                              .identity_proven = true},
                                   .body = body});
@@ -81,7 +81,7 @@ TEST_F(DissertationTest, S34_AtMostOneVotePerTermAlsoAcrossARestart) {
   cluster.crash(1);
   cluster.advance(milliseconds(1));
   cluster.step(2, LinkBroken{.peer = NodeId(1)});
-  cluster.server(1).boot = Boot(1);
+  cluster.server(1).boot = BootNumber(1);
   const Position position = last(2);
   cluster.isolate(2);
   const OwnedMessage first = message(3, 2, 7, VoteRequest{.campaign_term = Term(7), .last = position});
@@ -166,7 +166,7 @@ TEST_F(DissertationTest, S35_ConsistencyCheckRefusesAGap) {
   const Message reply =
       answer(1, 2, 1, AppendRequest{.prev = {.term = Term(1), .index = LogIndex(9)}, .round = ReadId(50)});
   EXPECT_FALSE(std::get<AppendReply>(reply.body).ok);
-  EXPECT_EQ(std::get<AppendReply>(reply.body).hint, last(2));
+  EXPECT_EQ(std::get<AppendReply>(reply.body).match_hint, last(2));
 }
 
 TEST_F(DissertationTest, S35_AConflictingSuffixIsReplacedByTheLeaders) {
@@ -403,27 +403,28 @@ TEST_F(DissertationTest, S64_ReadsThatArriveDuringARoundShareTheNext) {
 }
 
 TEST_F(DissertationTest, S641_AClockLeaseIsGivenUpBeforeLeadershipIsHandedOver) {
-  for (uint64_t id = 1; id <= 3; ++id) cluster.step(id, ClockLease{.enabled = true});
+  for (uint64_t id = 1; id <= 3; ++id) cluster.step(id, ClockLeaseSetting{.enabled = true});
   cluster.advance(milliseconds(300));
-  EXPECT_GT(cluster.raft(1).lease_until(), cluster.now());
+  EXPECT_GT(cluster.raft(1).clock_lease_expiry(), cluster.now());
   cluster.set_filter([](const Message& message) { return std::holds_alternative<TimeoutNow>(message.body); });
   cluster.step(1, Transfer{.to = NodeId(2)});
   cluster.advance(milliseconds(200));
   EXPECT_EQ(role(1), Role::kLeader);
-  EXPECT_LT(cluster.raft(1).lease_until(), cluster.now());
+  EXPECT_LT(cluster.raft(1).clock_lease_expiry(), cluster.now());
   cluster.advance(seconds(2));
-  EXPECT_LT(cluster.raft(1).lease_until(), cluster.now()) << "never again in this term: the message may still arrive";
+  EXPECT_LT(cluster.raft(1).clock_lease_expiry(), cluster.now())
+      << "never again in this term: the message may still arrive";
 }
 
 TEST_F(DissertationTest, S641_ARestartedServerKeepsThePromisesItForgot) {
-  for (uint64_t id = 1; id <= 3; ++id) cluster.step(id, ClockLease{.enabled = true});
+  for (uint64_t id = 1; id <= 3; ++id) cluster.step(id, ClockLeaseSetting{.enabled = true});
   cluster.advance(milliseconds(300));
   cluster.isolate(2);
   cluster.crash(2);
   cluster.restart(2);
   const Message reply = answer(3, 2, 1, VoteRequest{.pre_vote = true, .campaign_term = Term(2), .last = last(2)});
   EXPECT_FALSE(std::get<VoteReply>(reply.body).granted);
-  EXPECT_EQ(std::get<VoteReply>(reply.body).refusal, VoteRefusal::kPromised);
+  EXPECT_EQ(std::get<VoteReply>(reply.body).refusal, VoteRefusal::kPromisedNotToVote);
 }
 
 // ---- Section 9.6: pre-vote ----

@@ -36,17 +36,18 @@ bool Election::has_live_leader() const {
 
 bool Election::can_campaign() const {
   return role_ != Role::kLeader && identity_.identity_proven() && state_.is_voter() && !log_.has_gap() &&
-         context_.now >= no_vote_until_ && context_.now >= promised_until_ && !fetcher_.is_catching_up();
+         context_.now >= no_vote_after_restart_until_ && context_.now >= promised_not_to_vote_until_ &&
+         !fetcher_.is_catching_up();
 }
 
 void Election::start() {
   // The disk records that this server made promises not to vote, but not when they end. Assume the longest.
-  if (vote_.promises) no_vote_until_ = context_.now + options_.election_timeout;
-  deadline_ = context_.now + context_.random.between(Duration::zero(), options_.start_delay_max);
+  if (vote_.has_promised_not_to_vote) no_vote_after_restart_until_ = context_.now + options_.election_timeout;
+  election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.startup_campaign_delay_max);
 }
 
 void Election::tick() {
-  if (deadline_ > context_.now) return;
+  if (election_deadline_ > context_.now) return;
   if (role_ == Role::kPreCandidate && is_blocked_by_stale_log()) {
     fetcher_.start_catch_up();
   } else if (can_campaign()) {
@@ -71,9 +72,10 @@ void Election::on_link_broken(const LinkBroken& input) {
   if (can_campaign()) {
     REACHED(campaign_on_broken_link);
     // An unwilling server waits long enough for a willing server to finish two rounds of messages.
-    const Instant soon = context_.now + context_.random.between(Duration::zero(), options_.link_broken_delay_max) +
-                         extra_campaign_delay(3 * options_.link_broken_delay_max);
-    deadline_ = std::min(deadline_, std::max(soon, promised_until_));
+    const Instant soon = context_.now +
+                         context_.random.between(Duration::zero(), options_.link_broken_campaign_delay_max) +
+                         extra_campaign_delay(3 * options_.link_broken_campaign_delay_max);
+    election_deadline_ = std::min(election_deadline_, std::max(soon, promised_not_to_vote_until_));
   }
 }
 
@@ -87,7 +89,9 @@ void Election::on_peer_restarted(const Header& header) {
 
 void Election::on_identity_proven() {
   if (role_ == Role::kFollower && !has_live_leader()) {
-    deadline_ = std::min(deadline_, context_.now + context_.random.between(Duration::zero(), options_.start_delay_max));
+    election_deadline_ =
+        std::min(election_deadline_,
+                 context_.now + context_.random.between(Duration::zero(), options_.startup_campaign_delay_max));
   }
 }
 
@@ -122,16 +126,16 @@ void Election::handle(const Header& header, const VoteRequest& request) {
     refuse_with(VoteRefusal::kLeaderAlive);
     return;
   }
-  if (context_.now < no_vote_until_ ||
-      (context_.now < promised_until_ && !(is_transfer && promised_term_ == vote_.term))) {
+  if (context_.now < no_vote_after_restart_until_ ||
+      (context_.now < promised_not_to_vote_until_ && !(is_transfer && promised_term_ == vote_.term))) {
     // A promise not to vote holds even if the link to the leader is broken.
     REACHED(vote_refused_by_promise);
-    refuse_with(VoteRefusal::kPromised);
+    refuse_with(VoteRefusal::kPromisedNotToVote);
     return;
   }
   if (!request.pre_vote && request.campaign_term > vote_.term) become_follower(request.campaign_term, NodeId());
   if (!identity_.identity_proven()) {
-    refuse_with(VoteRefusal::kMayNotVote);
+    refuse_with(VoteRefusal::kIdentityUnproven);
     return;
   }
   if (!request.pre_vote && vote_.candidate.is_set() && vote_.candidate != header.from) {
@@ -245,7 +249,7 @@ void Election::count_votes() {
     // Fetch the missing entries from a peer, but first wait for votes that may still arrive. The longer log may have
     // holes that cannot be fetched, and its server's vote may not be needed.
     if (possible) {
-      deadline_ = std::min(deadline_, context_.now + 2 * options_.heartbeat_interval);
+      election_deadline_ = std::min(election_deadline_, context_.now + 2 * options_.heartbeat_interval);
     } else {
       fetcher_.start_catch_up();
     }
@@ -266,20 +270,20 @@ void Election::abandon_campaign() {
 }
 
 void Election::promise_not_to_vote(Duration duration) {
-  state_.record_promise();
-  promised_until_ = std::max(promised_until_, context_.now + duration);
+  state_.record_promise_not_to_vote();
+  promised_not_to_vote_until_ = std::max(promised_not_to_vote_until_, context_.now + duration);
   promised_term_ = vote_.term;
 }
 
 void Election::reset_deadline() {
-  deadline_ = context_.now + options_.election_timeout +
-              context_.random.between(Duration::zero(), options_.election_timeout - Duration(1)) +
-              extra_campaign_delay(options_.election_timeout);
+  election_deadline_ = context_.now + options_.election_timeout +
+                       context_.random.between(Duration::zero(), options_.election_timeout - Duration(1)) +
+                       extra_campaign_delay(options_.election_timeout);
 }
 
 void Election::retry_election_soon() {
-  deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
-              extra_campaign_delay(options_.election_timeout / 4);
+  election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
+                       extra_campaign_delay(options_.election_timeout / 4);
 }
 
 void Election::campaign(bool transfer) {
@@ -305,7 +309,7 @@ void Election::become_leader() {
   ASSERT(!log_.has_gap());
   role_ = Role::kLeader;
   leader_ = options_.self;
-  deadline_ = kNever;
+  election_deadline_ = kNever;
   fetcher_.stop();
   transfer_.start_term(campaign_is_transfer_);
   read_index_.start_term();

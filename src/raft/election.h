@@ -23,7 +23,7 @@ class Election {
 
   [[nodiscard]] Role role() const { return role_; }
   [[nodiscard]] NodeId leader() const { return leader_; }
-  [[nodiscard]] Instant deadline() const { return deadline_; }
+  [[nodiscard]] Instant deadline() const { return election_deadline_; }
   // Returns true if this server leads, or heard from the leader within an election timeout on a link that is still up.
   [[nodiscard]] bool has_live_leader() const;
   [[nodiscard]] bool can_campaign() const;
@@ -81,12 +81,12 @@ class Election {
   Role role_ = Role::kFollower;
   NodeId leader_;
   bool willing_to_lead_ = true;
-  Instant deadline_ = kNever;
+  Instant election_deadline_ = kNever;
   Instant last_leader_contact_{};
   bool leader_link_broken_ = false;
 
-  Instant no_vote_until_ = Instant::min();  // covers promises made before a restart
-  Instant promised_until_ = Instant::min();
+  Instant no_vote_after_restart_until_ = Instant::min();  // covers promises made before a restart
+  Instant promised_not_to_vote_until_ = Instant::min();
   Term promised_term_;
 
   Term campaign_term_;

@@ -22,44 +22,46 @@ Follower::Follower(const StepContext& context, PersistentState& state, PeerSet& 
       vote_(state.vote()) {}
 
 void Follower::reset() {
-  verified_index_ = LogIndex();
+  leader_match_index_ = LogIndex();
   last_acknowledged_round_ = ReadId();
 }
 
 void Follower::on_hole_found() {
   // Entries after the hole must not be acknowledged until the hole is repaired.
-  verified_index_ = std::min(verified_index_, std::max(log_.last_contiguous_index(), state_.snapshot().last.index));
+  leader_match_index_ =
+      std::min(leader_match_index_, std::max(log_.last_contiguous_index(), state_.snapshot().last.index));
 }
 
 void Follower::handle(const Header& header, const AppendRequest& request) {
   if (header.term < vote_.term) {
     // The newer term in the reply makes the stale leader step down.
-    peers_.send(header.from,
-                AppendReply{.ok = false, .round = request.round, .rejected = request.prev.index, .hint = {}});
+    peers_.send(
+        header.from,
+        AppendReply{.ok = false, .round = request.round, .rejected_prev_index = request.prev.index, .match_hint = {}});
     return;
   }
   election_.on_leader_message(header);
-  peers_.merge_watermarks(request.watermarks);
+  peers_.merge_watermarks(request.durable_watermarks);
 
   AppendReply reply{.round = request.round};
-  if (request.promise > Duration::zero() && request.promise <= options_.election_timeout) {
-    election_.promise_not_to_vote(request.promise);
-    reply.promised = true;
+  if (request.promise_duration > Duration::zero() && request.promise_duration <= options_.election_timeout) {
+    election_.promise_not_to_vote(request.promise_duration);
+    reply.promised_not_to_vote = true;
   }
 
   // Compacted entries need no comparison: they are committed, so the leader has them (Leader Completeness).
   if (!log_.matches(request.prev) && request.prev.index >= log_.start().index) {
-    reply.rejected = request.prev.index;
-    reply.hint = request.prev.index > log_.last_contiguous_index()
-                     ? log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))
-                     : log_.last_at_or_before(request.prev.index, request.prev.term);
+    reply.rejected_prev_index = request.prev.index;
+    reply.match_hint = request.prev.index > log_.last_contiguous_index()
+                           ? log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))
+                           : log_.last_at_or_before(request.prev.index, request.prev.term);
     peers_.send(header.from, reply);
     return;
   }
   merge(request.entries);
   const LogIndex end = request.prev.index + request.entries.size();
-  verified_index_ = std::max(verified_index_, std::min(end, log_.last_contiguous_index()));
-  const LogIndex commit = std::min(request.commit, verified_index_);
+  leader_match_index_ = std::max(leader_match_index_, std::min(end, log_.last_contiguous_index()));
+  const LogIndex commit = std::min(request.commit, leader_match_index_);
   if (commit > state_.commit()) {
     state_.set_commit(commit);
     membership_changer_.on_configuration_committed();
@@ -69,11 +71,11 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
     // Report only entries that are already durable, so that a slow disk does not delay the heartbeat reply.
     if (request.round <= last_acknowledged_round_) return;  // a commit index update needs no reply
     last_acknowledged_round_ = request.round;
-    reply.match = std::min(verified_index_, state_.durable_index());
+    reply.match = std::min(leader_match_index_, state_.durable_index());
     peers_.send(header.from, reply);
   } else {
     last_acknowledged_round_ = std::max(last_acknowledged_round_, request.round);
-    reply.match = verified_index_;
+    reply.match = leader_match_index_;
     peers_.send(header.from, reply, state_.pending_log_write());
   }
 }
@@ -128,7 +130,7 @@ void Follower::install_snapshot(const SnapshotMetadata& metadata) {
   if (index <= state_.commit() || election_.role() == Role::kLeader) return;
   REACHED(snapshot_installed);
   const bool kept_suffix = state_.install_snapshot(metadata);
-  verified_index_ = kept_suffix ? std::max(verified_index_, index) : index;
+  leader_match_index_ = kept_suffix ? std::max(leader_match_index_, index) : index;
   membership_changer_.sync_peers();
   context_.output->install = metadata;
 }

@@ -17,7 +17,7 @@ class Follower {
   Follower(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
            MembershipChanger& changer, LogFetcher& fetcher);
 
-  [[nodiscard]] LogIndex verified_index() const { return verified_index_; }
+  [[nodiscard]] LogIndex leader_match_index() const { return leader_match_index_; }
 
   // Forgets the progress made with the previous leader.
   void reset();
@@ -38,7 +38,7 @@ class Follower {
   const Log& log_;
   const Vote& vote_;
 
-  LogIndex verified_index_;  // the log matches the current leader's up to this index
+  LogIndex leader_match_index_;  // the log matches the current leader's up to this index
   ReadId last_acknowledged_round_;
 };
 

@@ -32,8 +32,8 @@ class HostileTest : public testing::Test {
                        .from = NodeId(1),
                        .to = NodeId(2),
                        .term = Term(1),
-                       .boot = Boot(1),
-                       .to_boot = Boot(1),
+                       .boot = BootNumber(1),
+                       .receiver_boot = BootNumber(1),
                        .incarnation = Incarnation(1),
                        .identity_proven = true},
             .body = body};
@@ -63,12 +63,12 @@ TEST_F(HostileTest, RejectsInvalidHeaders) {
   expect_refused(message, Refusal::kUnknownSender);
   message = from_leader(AppendRequest{.prev = last()});
   message.header.term = Term(UINT64_MAX);
-  expect_refused(message, Refusal::kBadNumber);
+  expect_refused(message, Refusal::kNumberOutOfRange);
   message = from_leader(AppendRequest{.prev = last()});
-  message.header.boot = Boot();
-  expect_refused(message, Refusal::kBadNumber);
+  message.header.boot = BootNumber();
+  expect_refused(message, Refusal::kNumberOutOfRange);
   message = from_leader(AppendReply{.ok = true});
-  message.header.to_boot = Boot(9);
+  message.header.receiver_boot = BootNumber(9);
   expect_refused(message, Refusal::kStaleBoot);
 }
 
@@ -126,14 +126,16 @@ TEST_F(HostileTest, AcknowledgementsOfWhatWasNeverSent) {
     message.header.to = NodeId(1);
     return message;
   };
-  expect_refused(to_leader(AppendReply{.ok = true, .match = LogIndex(1000)}), Refusal::kBeyondLog);
-  expect_refused(to_leader(AppendReply{.ok = true, .round = ReadId(1000), .match = LogIndex(1)}), Refusal::kBeyondLog);
+  expect_refused(to_leader(AppendReply{.ok = true, .match = LogIndex(1000)}), Refusal::kAcknowledgesUnsentEntries);
+  expect_refused(to_leader(AppendReply{.ok = true, .round = ReadId(1000), .match = LogIndex(1)}),
+                 Refusal::kAcknowledgesUnsentEntries);
   Message stranger = to_leader(AppendReply{.ok = true});
   stranger.header.from = NodeId(9);
   expect_refused(stranger, Refusal::kUnknownSender);
-  expect_refused(to_leader(FetchReply{.id = 5}), Refusal::kUnexpected);
-  expect_refused(to_leader(SnapshotReply{.last = {.term = Term(1), .index = LogIndex(2)}}), Refusal::kUnexpected);
-  expect_refused(to_leader(ReadReply{.id = ReadId(3), .ok = true}), Refusal::kUnexpected);
+  expect_refused(to_leader(FetchReply{.id = 5}), Refusal::kUnexpectedResponse);
+  expect_refused(to_leader(SnapshotReply{.last = {.term = Term(1), .index = LogIndex(2)}}),
+                 Refusal::kUnexpectedResponse);
+  expect_refused(to_leader(ReadReply{.id = ReadId(3), .ok = true}), Refusal::kUnexpectedResponse);
 }
 
 TEST_F(HostileTest, RejectsInvalidSnapshots) {
@@ -145,16 +147,16 @@ TEST_F(HostileTest, RejectsInvalidSnapshots) {
       .bytes = "abcd"};
   SnapshotChunk bad = chunk;
   bad.offset = 2;
-  expect_refused(from_leader(bad), Refusal::kBadNumber);
+  expect_refused(from_leader(bad), Refusal::kNumberOutOfRange);
   bad = chunk;
   bad.commit = LogIndex(8);
-  expect_refused(from_leader(bad), Refusal::kBadNumber);
+  expect_refused(from_leader(bad), Refusal::kNumberOutOfRange);
   bad = chunk;
   bad.metadata.membership = Membership();
   expect_refused(from_leader(bad), Refusal::kBadMembershipEntry);
   bad = chunk;
   bad.fetch_id = 77;
-  expect_refused(from_leader(bad), Refusal::kUnexpected);
+  expect_refused(from_leader(bad), Refusal::kUnexpectedResponse);
 }
 
 // Compacted entries cannot be compared, but the log's start position can. A batch that differs there is rejected.
@@ -185,7 +187,7 @@ TEST_F(HostileTest, ASnapshotThatContradictsItsLeadersEntries) {
                       .total = 4,
                       .bytes = "abcd"};
   chunk.metadata.last.term = Term(0);
-  expect_refused(from_leader(chunk), Refusal::kBadNumber);
+  expect_refused(from_leader(chunk), Refusal::kNumberOutOfRange);
   // The leader of term 2 appends an entry, which stays uncommitted.
   cluster.elect(3);
   cluster.set_filter([](const Message& message) { return message.header.to == NodeId(3); });
@@ -208,8 +210,8 @@ TEST_F(HostileTest, ADelayedMessageDoesNotRestoreAnOldIncarnation) {
                               .from = NodeId(3),
                               .to = NodeId(1),
                               .term = Term(1),
-                              .boot = Boot(5),
-                              .to_boot = Boot(1),
+                              .boot = BootNumber(5),
+                              .receiver_boot = BootNumber(1),
                               .incarnation = Incarnation(incarnation),
                               .identity_proven = incarnation == 5},
                    .body = Hello{}};
@@ -300,11 +302,11 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           break;
         case 5:
           body = AppendReply{.ok = random.coin(),
-                             .promised = random.coin(),
+                             .promised_not_to_vote = random.coin(),
                              .round = ReadId(number()),
                              .match = LogIndex(number()),
-                             .rejected = LogIndex(number()),
-                             .hint = position()};
+                             .rejected_prev_index = LogIndex(number()),
+                             .match_hint = position()};
           break;
         case 6:
           body = SnapshotChunk{.fetch_id = random.below(2),
@@ -325,22 +327,23 @@ TEST(HostileFuzz, RandomBelievableMessages) {
           body = TimeoutNow{};
           break;
         case 10:
-          body = FetchRequest{.id = number(), .prev = position(), .proof = position()};
+          body = FetchRequest{.id = number(), .prev = position(), .position_after_gap = position()};
           break;
         default:
           body = FetchReply{
               .id = number(), .ok = random.coin(), .prev = prev, .last = position(), .entries = EntrySlices(entries)};
       }
       const uint64_t claimed = random.chance(1, 10) ? random.below(12) : (to % 3) + 1;
-      const Message message{.header = {.group = GroupId(7),
-                                       .from = NodeId(claimed),
-                                       .to = NodeId(to),
-                                       .term = Term(number()),
-                                       .boot = Boot(random.chance(1, 10) ? number() : random.between(uint64_t{1}, 2)),
-                                       .to_boot = Boot(random.below(3)),
-                                       .incarnation = Incarnation(random.below(3)),
-                                       .identity_proven = random.coin()},
-                            .body = body};
+      const Message message{
+          .header = {.group = GroupId(7),
+                     .from = NodeId(claimed),
+                     .to = NodeId(to),
+                     .term = Term(number()),
+                     .boot = BootNumber(random.chance(1, 10) ? number() : random.between(uint64_t{1}, 2)),
+                     .receiver_boot = BootNumber(random.below(3)),
+                     .incarnation = Incarnation(random.below(3)),
+                     .identity_proven = random.coin()},
+          .body = body};
       const std::string before = fingerprint(cluster, to);
       const Output& output = cluster.step(to, Receive{.message = message});
       if (output.refused != Refusal::kNone) {

@@ -7,7 +7,7 @@
 namespace conclave::raft {
 
 IdentityVerifier::IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers,
-                                   Election& election, Replicator& replicator, const Recovered& recovered)
+                                   Election& election, Replicator& replicator, const RecoveredState& recovered)
     : context_(context),
       state_(state),
       peers_(peers),
@@ -19,11 +19,11 @@ IdentityVerifier::IdentityVerifier(const StepContext& context, PersistentState& 
       certainty_(recovered.certainty),
       recovered_incarnation_(recovered.vote.incarnation),
       recovered_term_(recovered.vote.term),
-      recovered_last_(recovered.last) {}
+      recovered_last_position_(recovered.last) {}
 
-void IdentityVerifier::replace_if_uncertain() {
-  if (certainty_ != Certainty::kCertain || vote_.incarnation.value() == 0) {
-    take_new_identity(certainty_ == Certainty::kCertain ? Certainty::kEmpty : certainty_);
+void IdentityVerifier::replace_identity_if_uncertain() {
+  if (certainty_ != StateCertainty::kCertain || vote_.incarnation.value() == 0) {
+    take_new_identity(certainty_ == StateCertainty::kCertain ? StateCertainty::kEmpty : certainty_);
   }
 }
 
@@ -43,23 +43,23 @@ void IdentityVerifier::handle(const Header& header, const Hello& hello) {
     Hello answer{.last = log_.last(), .answer = true};
     // Report the watermark from the sender's earlier boots.
     if (peer != nullptr)
-      answer.watermark = peer->watermark.boot < header.boot ? peer->watermark : peer->earlier_watermark;
+      answer.watermark = peer->watermark.boot < header.boot ? peer->watermark : peer->earlier_boot_watermark;
     peers_.send(header.from, answer);
     if (election_.role() == Role::kLeader && peer != nullptr) replicator_.send_appends(*peer);
     return;
   }
   // A peer that lost all its data does not know this server's boot, and its reply proves nothing.
-  if (header.to_boot != options_.boot) return;
+  if (header.receiver_boot != options_.boot) return;
   const DurableWatermark& watermark = hello.watermark;
   if (watermark.node == options_.self && vote_.incarnation == recovered_incarnation_) {
-    const bool behind =
-        watermark.incarnation > recovered_incarnation_ ||
-        (watermark.incarnation == recovered_incarnation_ &&
-         (watermark.term > recovered_term_ || (watermark.term == recovered_term_ && recovered_last_ < watermark.last)));
+    const bool behind = watermark.incarnation > recovered_incarnation_ ||
+                        (watermark.incarnation == recovered_incarnation_ &&
+                         (watermark.term > recovered_term_ ||
+                          (watermark.term == recovered_term_ && recovered_last_position_ < watermark.last)));
     if (behind) {
       // The data directory is older than data that this server has acknowledged (docs/internals/faults.md, D13).
       REACHED(rolled_back_detected);
-      take_new_identity(Certainty::kRolledBack);
+      take_new_identity(StateCertainty::kRolledBack);
       return;
     }
   }
@@ -86,7 +86,7 @@ void IdentityVerifier::on_peers_changed() {
   if (!identity_proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;
 }
 
-void IdentityVerifier::take_new_identity(Certainty certainty) {
+void IdentityVerifier::take_new_identity(StateCertainty certainty) {
   REACHED(new_identity);
   certainty_ = certainty;
   state_.set_incarnation(Incarnation(options_.boot.value()));

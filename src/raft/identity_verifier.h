@@ -15,14 +15,14 @@ class Replicator;
 class IdentityVerifier {
  public:
   IdentityVerifier(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
-                   Replicator& replicator, const Recovered& recovered);
+                   Replicator& replicator, const RecoveredState& recovered);
 
   [[nodiscard]] bool identity_proven() const { return identity_proven_; }
-  [[nodiscard]] Certainty certainty() const { return certainty_; }
+  [[nodiscard]] StateCertainty certainty() const { return certainty_; }
   [[nodiscard]] Instant hello_deadline() const { return hello_deadline_; }
 
   // Takes a new identity if recovery found the stored state missing or damaged.
-  void replace_if_uncertain();
+  void replace_identity_if_uncertain();
   void send_hellos();
   void handle(const Header& header, const Hello& hello);
   // Marks the identity as proven if it is new or if a quorum has replied to Hello.
@@ -33,7 +33,7 @@ class IdentityVerifier {
   // Continues under a new incarnation, because this server may have forgotten votes or entries. The new incarnation is
   // the boot number, which the driver must never reuse, even after losing the disk. It counts toward no quorum until it
   // has caught up and the leader has swapped it for the old incarnation by a membership change.
-  void take_new_identity(Certainty certainty);
+  void take_new_identity(StateCertainty certainty);
 
   const StepContext& context_;
   PersistentState& state_;
@@ -44,11 +44,11 @@ class IdentityVerifier {
   const Log& log_;
   const Vote& vote_;
 
-  Certainty certainty_;
+  StateCertainty certainty_;
   // The state found on disk at startup, which is compared with the watermarks that peers report.
   Incarnation recovered_incarnation_;
   Term recovered_term_;
-  Position recovered_last_;
+  Position recovered_last_position_;
   bool identity_proven_ = false;
   Instant hello_deadline_ = kNever;
 };

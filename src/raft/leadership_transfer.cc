@@ -62,7 +62,8 @@ void LeadershipTransfer::on(const Transfer& input) {
 void LeadershipTransfer::start_if_disk_stalled() {
   if (state_.pending_writes().empty() || target_.is_set() || context_.now < stall_transfer_not_before_) return;
   const PendingWrite& oldest = state_.pending_writes().front();
-  if (oldest.last < replicator_.term_first_index() || oldest.started_at + options_.disk_stall_min > context_.now) {
+  if (oldest.last < replicator_.first_index_of_term() ||
+      oldest.started_at + options_.disk_stall_threshold > context_.now) {
     return;
   }
   const bool others = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
@@ -88,7 +89,7 @@ void LeadershipTransfer::finish_if_caught_up() {
   }
   if (target->match != log_.last_index()) return;
   // The target may become leader at any later time, so the clock lease is unsafe for the rest of this term.
-  read_index_.forfeit_lease();
+  read_index_.forfeit_clock_lease();
   timeout_now_sent_ = true;
   peers_.send(target->id, TimeoutNow{});
 }

@@ -12,9 +12,9 @@ constexpr size_t kEntriesFreedPerStep = 256;
 
 }  // namespace
 
-Log::Log(Recovered&& recovered) {
+Log::Log(RecoveredState&& recovered) {
   const Position snapshot = recovered.snapshot.last;
-  start_ = snapshot;
+  start_position_ = snapshot;
   std::vector<Entry>& entries = recovered.entries;
   size_t begin = 0;
   if (!entries.empty()) {
@@ -28,7 +28,7 @@ Log::Log(Recovered&& recovered) {
     while (begin < entries.size() && hole_below && entries[begin].index <= snapshot.index) ++begin;
     if (begin == 0 && entries.front().index <= snapshot.index) {
       // The term before the first entry is unknown, so the first entry becomes the start position.
-      start_ = {.term = entries.front().term, .index = entries.front().index};
+      start_position_ = {.term = entries.front().term, .index = entries.front().index};
       begin = 1;
     }
   }
@@ -45,7 +45,7 @@ Log::Log(Recovered&& recovered) {
     }
     entries_.push_back(std::move(entry));
   }
-  ASSERT_CMP(last_index(), ==, std::max(recovered.last.index, start_.index));
+  ASSERT_CMP(last_index(), ==, std::max(recovered.last.index, start_position_.index));
   // Terms never decrease, so a hole between two entries of the same term has that term too.
   Term next;
   for (size_t i = entries_.size(); i-- > 0;) {
@@ -55,35 +55,35 @@ Log::Log(Recovered&& recovered) {
     }
     size_t before = i;
     while (before > 0 && entries_[before - 1].term.value() == 0) --before;
-    const Term known = before == 0 ? start_.term : entries_[before - 1].term;
+    const Term known = before == 0 ? start_position_.term : entries_[before - 1].term;
     if (known == next) entries_[i].term = known;
   }
 }
 
 Position Log::last() const {
-  return size() == 0 ? start_ : Position{.term = entries_.back().term, .index = entries_.back().index};
+  return size() == 0 ? start_position_ : Position{.term = entries_.back().term, .index = entries_.back().index};
 }
 
 Term Log::term_at(LogIndex index) const {
-  if (index == start_.index) return start_.term;
+  if (index == start_position_.index) return start_position_.term;
   return entry(index).term;
 }
 
 const Entry& Log::entry(LogIndex index) const {
-  ASSERT_CMP(index, >, start_.index);
+  ASSERT_CMP(index, >, start_position_.index);
   ASSERT_CMP(index, <=, last_index());
-  return entries_[slot(index)];
+  return entries_[deque_offset_of(index)];
 }
 
 bool Log::matches(Position position) const {
-  return position.index >= start_.index && position.index <= last_contiguous_index() &&
+  return position.index >= start_position_.index && position.index <= last_contiguous_index() &&
          term_at(position.index) == position.term;
 }
 
 Position Log::last_at_or_before(LogIndex at, Term term) const {
   // Terms never decrease, so the part before the first gap can be binary searched.
-  uint64_t low = start_.index.value();
-  uint64_t high = std::max(std::min(at, last_contiguous_index()), start_.index).value();
+  uint64_t low = start_position_.index.value();
+  uint64_t high = std::max(std::min(at, last_contiguous_index()), start_position_.index).value();
   while (low < high) {
     const uint64_t middle = low + (high - low + 1) / 2;
     if (term_at(LogIndex(middle)) <= term) {
@@ -97,12 +97,12 @@ Position Log::last_at_or_before(LogIndex at, Term term) const {
 
 EntrySlices Log::slices(LogIndex from, size_t count) const {
   if (count == 0) return {};
-  ASSERT_CMP(from, >, start_.index);
-  ASSERT_CMP(slot(from) + count, <=, entries_.size());
-  return {entries_, slot(from), count};
+  ASSERT_CMP(from, >, start_position_.index);
+  ASSERT_CMP(deque_offset_of(from) + count, <=, entries_.size());
+  return {entries_, deque_offset_of(from), count};
 }
 
-size_t Log::count_within(LogIndex from, size_t entries_max, size_t bytes_max) const {
+size_t Log::count_entries_within_limits(LogIndex from, size_t entries_max, size_t bytes_max) const {
   size_t count = 0;
   size_t bytes = 0;
   const LogIndex end = last_contiguous_index();
@@ -129,7 +129,7 @@ void Log::append(Entry entry) {
 }
 
 void Log::truncate_from(LogIndex index) {
-  ASSERT_CMP(index, >, start_.index);
+  ASSERT_CMP(index, >, start_position_.index);
   while (last_index() >= index) entries_.pop_back();
   // Remove or shorten the gaps in the truncated range.
   while (!gaps_.empty() && gaps_.back().from >= index) gaps_.pop_back();
@@ -142,7 +142,7 @@ void Log::fill_first_gap(Entry entry) {
   ASSERT_CMP(gap.from, <=, gap.to);
   ASSERT_CMP(gap.from, ==, entry.index);
   ASSERT(entry.type != EntryType::kHole);
-  entries_[slot(entry.index)] = std::move(entry);
+  entries_[deque_offset_of(entry.index)] = std::move(entry);
   ++gap.from;
   // If no entries follow the filled gap, there is no suffix to prove.
   if (gap.from > last_index()) gaps_.erase(gaps_.begin());
@@ -156,7 +156,7 @@ void Log::close_first_gap() {
 
 void Log::mark_all_unproven() {
   if (size() == 0 || (has_gap() && gaps_.front().from == first_index())) return;
-  gaps_.insert(gaps_.begin(), {.from = first_index(), .to = start_.index});
+  gaps_.insert(gaps_.begin(), {.from = first_index(), .to = start_position_.index});
 }
 
 void Log::mark_hole(LogIndex from, LogIndex to) {
@@ -164,7 +164,7 @@ void Log::mark_hole(LogIndex from, LogIndex to) {
   to = std::min(to, last_index());
   if (from > to) return;
   for (LogIndex at = from; at <= to; ++at) {
-    Entry& entry = entries_[slot(at)];
+    Entry& entry = entries_[deque_offset_of(at)];
     entry.type = EntryType::kHole;
     entry.payload = {};
   }
@@ -181,10 +181,10 @@ void Log::mark_hole(LogIndex from, LogIndex to) {
   gaps_ = std::move(merged);
 }
 
-void Log::start_after(Position position) {
-  if (position.index <= start_.index) return;
-  dropped_entry_count_ += std::min<size_t>(size(), position.index - start_.index);
-  start_ = position;
+void Log::drop_through(Position position) {
+  if (position.index <= start_position_.index) return;
+  dropped_entry_count_ += std::min<size_t>(size(), position.index - start_position_.index);
+  start_position_ = position;
   while (!gaps_.empty() && gaps_.front().to <= position.index && gaps_.front().from <= position.index) {
     gaps_.erase(gaps_.begin());
   }

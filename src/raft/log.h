@@ -33,14 +33,14 @@ class Log {
  public:
   Log() = default;
   // Takes the entries from `recovered` that are still needed, and asserts that they are in order.
-  explicit Log(Recovered&& recovered);
+  explicit Log(RecoveredState&& recovered);
 
   // Returns the position just before the first entry.
-  [[nodiscard]] Position start() const { return start_; }
-  [[nodiscard]] LogIndex first_index() const { return start_.index.next(); }
+  [[nodiscard]] Position start() const { return start_position_; }
+  [[nodiscard]] LogIndex first_index() const { return start_position_.index.next(); }
   // Returns the last position, including gaps. Elections compare logs by this position.
   [[nodiscard]] Position last() const;
-  [[nodiscard]] LogIndex last_index() const { return start_.index + size(); }
+  [[nodiscard]] LogIndex last_index() const { return start_position_.index + size(); }
   // The last index before the first gap.
   [[nodiscard]] LogIndex last_contiguous_index() const {
     return gaps_.empty() ? last_index() : gaps_.front().from.prev();
@@ -59,7 +59,7 @@ class Log {
   [[nodiscard]] Position last_at_or_before(LogIndex at, Term term) const;
   [[nodiscard]] EntrySlices slices(LogIndex from, size_t count) const;
   // Returns how many entries starting at `from` fit both limits, stopping at a gap. The first entry always fits.
-  [[nodiscard]] size_t count_within(LogIndex from, size_t entries_max, size_t bytes_max) const;
+  [[nodiscard]] size_t count_entries_within_limits(LogIndex from, size_t entries_max, size_t bytes_max) const;
 
   // Returns the first position in or after the first gap whose term is known. Any log that contains it has the same
   // prefix (Log Matching). It always exists, because the term of the last entry is known.
@@ -80,17 +80,17 @@ class Log {
 
   // Drops the entries up to and including `position`. If `position` is past the end, the log becomes empty and starts
   // there. Freeing that many entries can take tens of milliseconds, so free_dropped_entries() does it incrementally.
-  void start_after(Position position);
+  void drop_through(Position position);
   // Frees some of the dropped entries. Called once per step.
   void free_dropped_entries();
 
  private:
   [[nodiscard]] size_t size() const { return entries_.size() - dropped_entry_count_; }
-  [[nodiscard]] size_t slot(LogIndex index) const {
+  [[nodiscard]] size_t deque_offset_of(LogIndex index) const {
     return dropped_entry_count_ + static_cast<size_t>(index - first_index());
   }
 
-  Position start_;
+  Position start_position_;
   std::deque<Entry> entries_;       // a deque, so that growing never moves entries
   size_t dropped_entry_count_ = 0;  // entries at the front that are dropped but not yet freed
   std::vector<Gap> gaps_;           // sorted and never adjacent

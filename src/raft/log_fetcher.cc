@@ -47,13 +47,13 @@ void LogFetcher::on_write_done() {
 void LogFetcher::handle(const Header& header, const FetchRequest& request) {
   FetchReply reply{.id = request.id,
                    .last = log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))};
-  const bool repair = request.proof.index.value() != 0;
+  const bool repair = request.position_after_gap.index.value() != 0;
   if (request.prev.index < log_.start().index) {
     // The entries are compacted, so send the snapshot. It holds only committed entries and needs no proof.
     snapshots_.send_requested_chunk(header, request.id, state_.snapshot(), 0);
     return;
   }
-  if (repair && !log_.matches(request.proof)) {
+  if (repair && !log_.matches(request.position_after_gap)) {
     // This log may have a different prefix, so it cannot repair the hole.
     reply.prev = Position();
     peers_.send(header.from, reply);
@@ -66,10 +66,10 @@ void LogFetcher::handle(const Header& header, const FetchRequest& request) {
   }
   reply.ok = true;
   reply.prev = request.prev;
-  size_t count =
-      log_.count_within(request.prev.index.next(), options_.entries_per_message_max, options_.bytes_per_message_max);
-  if (repair && request.proof.index > request.prev.index) {
-    count = std::min(count, static_cast<size_t>(request.proof.index - request.prev.index));
+  size_t count = log_.count_entries_within_limits(request.prev.index.next(), options_.entries_per_message_max,
+                                                  options_.bytes_per_message_max);
+  if (repair && request.position_after_gap.index > request.prev.index) {
+    count = std::min(count, static_cast<size_t>(request.position_after_gap.index - request.prev.index));
   }
   reply.entries = log_.slices(request.prev.index.next(), count);
   peers_.send(header.from, reply);
@@ -130,7 +130,7 @@ void LogFetcher::start_repair() {
   if (!log_.has_gap() || peers_.empty()) return;
   fetch_.kind = LogFetch::Kind::kRepair;
   fetch_.prev = log_.position_at(log_.last_contiguous_index());
-  fetch_.proof = log_.known_position_after_gap();
+  fetch_.position_after_gap = log_.known_position_after_gap();
   fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
   send_request();
 }
@@ -164,7 +164,7 @@ void LogFetcher::start_catch_up() {
   election_.abandon_campaign();
   fetch_.kind = LogFetch::Kind::kCatchUp;
   fetch_.prev = log_.last();
-  fetch_.proof = Position();
+  fetch_.position_after_gap = Position();
   fetch_.attempts = 0;
   send_request();
 }
@@ -197,7 +197,8 @@ void LogFetcher::stop() {
 void LogFetcher::send_request() {
   fetch_.id = ++last_request_id_;
   fetch_.retry_at = context_.now + 2 * options_.heartbeat_interval;
-  peers_.send(fetch_.peer, FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .proof = fetch_.proof});
+  peers_.send(fetch_.peer,
+              FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .position_after_gap = fetch_.position_after_gap});
 }
 
 }  // namespace conclave::raft

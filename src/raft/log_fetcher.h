@@ -23,7 +23,7 @@ struct LogFetch {
   NodeId peer;
   Position target;  // for kCatchUp: the last log position that the peer reported
   Position prev;
-  Position proof;  // for kRepair: the first known position after the hole
+  Position position_after_gap;  // for kRepair: the first known position after the hole
   Instant retry_at = kNever;
   uint32_t attempts = 0;
 };

@@ -24,7 +24,7 @@ TEST(Log, AgreesWithADequeWhileItIsFreedInPieces) {
       case 0:
         if (!model.empty()) {
           const size_t dropped = 1 + random.below(model.size());
-          log.start_after(log.position_at(model[dropped - 1].index));
+          log.drop_through(log.position_at(model[dropped - 1].index));
           model.erase(model.begin(), model.begin() + static_cast<ptrdiff_t>(dropped));
         }
         break;

@@ -75,7 +75,7 @@ void MembershipChanger::propose_change(const Membership& wanted) {
   replicator_.broadcast_appends();
 }
 
-void MembershipChanger::admit_caught_up() {
+void MembershipChanger::admit_caught_up_member() {
   if (election_.role() != Role::kLeader || transfer_.in_progress() || !may_change_membership()) return;
   const Membership& current = state_.membership();
   for (const Member& member : current.members()) {
@@ -139,11 +139,11 @@ void MembershipChanger::on_configuration_committed() {
     REACHED(leader_removed_itself);
     for (Peer& peer : peers_) {
       replicator_.send_appends(peer);
-      if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit()) {
+      if (peer.mode == Peer::ReplicationMode::kReplicate && peer.last_sent_commit_index < state_.commit()) {
         replicator_.send_append(peer, 0);
       }
     }
-    read_index_.forfeit_lease();
+    read_index_.forfeit_clock_lease();
     if (const Peer* next = transfer_.best_transferee()) peers_.send(next->id, TimeoutNow{});
     election_.become_follower(vote_.term, NodeId());
   }
@@ -156,7 +156,7 @@ void MembershipChanger::sync_peers() {
 
 bool MembershipChanger::may_change_membership() const {
   const Configuration& newest = state_.configurations().back();
-  return state_.commit() >= replicator_.term_first_index() && newest.index <= state_.commit() &&
+  return state_.commit() >= replicator_.first_index_of_term() && newest.index <= state_.commit() &&
          !newest.membership.is_joint();
 }
 

@@ -23,7 +23,7 @@ class MembershipChanger {
 
   void propose_change(const Membership& wanted);
   // Promotes one caught-up promotable learner, or readmits one caught-up voter that has a new incarnation.
-  void admit_caught_up();
+  void admit_caught_up_member();
   // Puts a configuration entry into effect as soon as it is in the log, even if uncommitted (dissertation 4.1).
   void adopt_configuration(const Entry& entry);
   void on_configuration_committed();

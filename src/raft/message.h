@@ -20,10 +20,10 @@ struct Header {
   GroupId group;
   NodeId from;
   NodeId to;
-  Term term;  // the sender's current term
-  Boot boot;  // the sender's current boot
+  Term term;        // the sender's current term
+  BootNumber boot;  // the sender's current boot
   // The receiver's boot as known to the sender, or zero. A response addressed to an earlier boot is rejected.
-  Boot to_boot;
+  BootNumber receiver_boot;
   // The identity under which the sender votes and acknowledges. It counts only if the configuration lists it.
   Incarnation incarnation;
   // True once a quorum has confirmed, in this boot, that the sender lost no acknowledged data. Until then the sender
@@ -95,12 +95,12 @@ struct VoteRequest {
 
 enum class VoteRefusal : uint8_t {
   kNone = 0,
-  kStaleTerm = 1,     // the receiver has seen a later term
-  kLeaderAlive = 2,   // the receiver is in contact with a leader
-  kPromised = 3,      // the receiver promised a leader not to vote for a while
-  kAlreadyVoted = 4,  // the receiver voted for another candidate in this term
-  kLogBehind = 5,     // the candidate's log is behind the receiver's
-  kMayNotVote = 6,    // the receiver has not yet confirmed that its stored state is intact
+  kStaleTerm = 1,          // the receiver has seen a later term
+  kLeaderAlive = 2,        // the receiver is in contact with a leader
+  kPromisedNotToVote = 3,  // the receiver promised a leader not to vote for a while
+  kAlreadyVoted = 4,       // the receiver voted for another candidate in this term
+  kLogBehind = 5,          // the candidate's log is behind the receiver's
+  kIdentityUnproven = 6,   // the receiver has not yet confirmed that its stored state is intact
 };
 [[nodiscard]] std::string_view to_string(VoteRefusal refusal);
 
@@ -119,19 +119,19 @@ struct AppendRequest {
   LogIndex commit;
   ReadId round;  // echoed in the reply to confirm leadership for reads (dissertation 6.4)
   // If nonzero, the follower should promise not to vote for this long, which gives the leader a clock lease.
-  Duration promise{};
+  Duration promise_duration{};
   EntrySlices entries;
-  WatermarkList watermarks;
+  WatermarkList durable_watermarks;
   friend bool operator==(const AppendRequest&, const AppendRequest&) = default;
 };
 
 struct AppendReply {
   bool ok = false;
-  bool promised = false;  // the follower promises not to vote, starting when it sends this reply
+  bool promised_not_to_vote = false;  // the follower promises not to vote, starting when it sends this reply
   ReadId round;
-  LogIndex match;     // on success: the last durable entry that matches the leader's log
-  LogIndex rejected;  // on failure: the prev.index of the rejected request
-  Position hint;      // on failure: the last position at which the logs may match
+  LogIndex match;                // on success: the last durable entry that matches the leader's log
+  LogIndex rejected_prev_index;  // on failure: the prev.index of the rejected request
+  Position match_hint;           // on failure: the last position at which the logs may match
   friend bool operator==(const AppendReply&, const AppendReply&) = default;
 };
 
@@ -174,12 +174,12 @@ struct TimeoutNow {
 };
 
 // Requests entries from any member, which sends a snapshot if it has compacted them. A server fetches entries either to
-// repair a hole or to catch up before an election. For a repair, `proof` is the first known position after the hole:
-// any log that contains this position has the same prefix.
+// repair a hole or to catch up before an election. For a repair, `position_after_gap` is the first known position after
+// the hole: any log that contains this position has the same prefix.
 struct FetchRequest {
-  uint64_t id = 0;  // unique within the sender's boot
-  Position prev;    // the position before the first requested entry
-  Position proof;   // zero when catching up
+  uint64_t id = 0;              // unique within the sender's boot
+  Position prev;                // the position before the first requested entry
+  Position position_after_gap;  // zero when catching up
   friend bool operator==(const FetchRequest&, const FetchRequest&) = default;
 };
 

@@ -13,7 +13,7 @@ struct Options {
   GroupId group;
   NodeId self;
   // Increases with every start of the process. Messages from an earlier boot are ignored.
-  Boot boot;
+  BootNumber boot;
   // Seeds the randomized timeouts. It must differ between servers to avoid split votes.
   uint64_t seed = 0;
 
@@ -23,10 +23,10 @@ struct Options {
   Duration election_timeout = std::chrono::milliseconds(1000);
   // A starting server that knows no leader campaigns within this time. That cannot disrupt an existing leader, whose
   // followers reject the pre-vote.
-  Duration start_delay_max = std::chrono::milliseconds(100);
+  Duration startup_campaign_delay_max = std::chrono::milliseconds(100);
   // A follower campaigns within this time after its link to the leader breaks. The value is large enough that two
   // followers rarely collide (an election takes a few milliseconds) and small enough for a failover within 150 ms.
-  Duration link_broken_delay_max = std::chrono::milliseconds(40);
+  Duration link_broken_campaign_delay_max = std::chrono::milliseconds(40);
   // The largest tolerated error of a clock's rate, in parts per million.
   uint32_t clock_drift_ppm_max = 10000;
 
@@ -41,7 +41,7 @@ struct Options {
   size_t reads_pending_max = 1024;
 
   // A leader transfers leadership if its own write takes this long while a quorum of peers has stored the entries.
-  Duration disk_stall_min = std::chrono::milliseconds(500);
+  Duration disk_stall_threshold = std::chrono::milliseconds(500);
   // The minimum time between transfers caused by a stalled disk. The new leader observes it too, so leadership does not
   // rotate among replicas that share one slow disk.
   Duration disk_stall_transfer_interval = std::chrono::seconds(10);

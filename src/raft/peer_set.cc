@@ -16,12 +16,12 @@ void merge_watermark(Peer& peer, const DurableWatermark& watermark) {
   };
   if (watermark.term.value() == 0) return;
   if (watermark.boot > peer.watermark.boot) {
-    if (peer.watermark.term.value() > 0) raise(peer.earlier_watermark, peer.watermark);
+    if (peer.watermark.term.value() > 0) raise(peer.earlier_boot_watermark, peer.watermark);
     peer.watermark = watermark;
   } else if (watermark.boot == peer.watermark.boot) {
     raise(peer.watermark, watermark);
   } else {
-    raise(peer.earlier_watermark, watermark);
+    raise(peer.earlier_boot_watermark, watermark);
   }
 }
 
@@ -70,8 +70,8 @@ bool PeerSet::record_sender(const Header& header) {
     peer->mode = Peer::ReplicationMode::kProbe;
     peer->probe_sent = false;
     peer->next = log_.last_index().next();
-    peer->inflight.clear();
-    peer->promised = false;
+    peer->inflight_last_indexes.clear();
+    peer->promised_not_to_vote = false;
     peer->chunk_in_flight = false;
     peer->round = ReadId();
   }
@@ -90,48 +90,49 @@ bool PeerSet::record_sender(const Header& header) {
 
 void PeerSet::send(NodeId to, const Body& body, WriteSequence after) {
   // The term and the identity in the header must be durable before the message is sent.
-  if (!state_.is_vote_durable()) after = std::max(after, state_.vote_write());
+  if (!state_.is_vote_durable()) after = std::max(after, state_.last_vote_write());
   const Peer* peer = find_peer(to);
-  context_.output->messages.push_back({.message = {.header = {.group = options_.group,
-                                                              .from = options_.self,
-                                                              .to = to,
-                                                              .term = vote_.term,
-                                                              .boot = options_.boot,
-                                                              .to_boot = peer == nullptr ? Boot() : peer->boot,
-                                                              .incarnation = vote_.incarnation,
-                                                              .identity_proven = identity_.identity_proven()},
-                                                   .body = body},
-                                       .after = after});
+  context_.output->messages.push_back(
+      {.message = {.header = {.group = options_.group,
+                              .from = options_.self,
+                              .to = to,
+                              .term = vote_.term,
+                              .boot = options_.boot,
+                              .receiver_boot = peer == nullptr ? BootNumber() : peer->boot,
+                              .incarnation = vote_.incarnation,
+                              .identity_proven = identity_.identity_proven()},
+                   .body = body},
+       .after = after});
 }
 
-std::vector<DurableWatermark> PeerSet::watermarks() const {
-  std::vector<DurableWatermark> watermarks;
+std::vector<DurableWatermark> PeerSet::durable_watermarks() const {
+  std::vector<DurableWatermark> durable_watermarks;
   for (const Peer& peer : peers_) {
-    if (peer.watermark.term.value() > 0) watermarks.push_back(peer.watermark);
-    if (peer.earlier_watermark.term.value() > 0) watermarks.push_back(peer.earlier_watermark);
+    if (peer.watermark.term.value() > 0) durable_watermarks.push_back(peer.watermark);
+    if (peer.earlier_boot_watermark.term.value() > 0) durable_watermarks.push_back(peer.earlier_boot_watermark);
   }
-  return watermarks;
+  return durable_watermarks;
 }
 
 WatermarkList PeerSet::watermarks_to_send() const {
-  WatermarkList watermarks;
+  WatermarkList durable_watermarks;
   for (const Peer& peer : peers_) {
-    if (peer.watermark.term.value() > 0 && watermarks.size < kMembersMax)
-      watermarks.items[watermarks.size++] = peer.watermark;
+    if (peer.watermark.term.value() > 0 && durable_watermarks.size < kMembersMax)
+      durable_watermarks.items[durable_watermarks.size++] = peer.watermark;
   }
-  if (watermarks.size < kMembersMax) {
-    watermarks.items[watermarks.size++] = {
+  if (durable_watermarks.size < kMembersMax) {
+    durable_watermarks.items[durable_watermarks.size++] = {
         .node = options_.self,
         .boot = options_.boot,
         .incarnation = vote_.incarnation,
         .term = vote_.term,
         .last = state_.durable_index() >= log_.start().index ? log_.position_at(state_.durable_index()) : Position()};
   }
-  return watermarks;
+  return durable_watermarks;
 }
 
-void PeerSet::merge_watermarks(const WatermarkList& watermarks) {
-  for (const DurableWatermark& watermark : watermarks.view()) {
+void PeerSet::merge_watermarks(const WatermarkList& durable_watermarks) {
+  for (const DurableWatermark& watermark : durable_watermarks.view()) {
     if (Peer* peer = find_peer(watermark.node)) merge_watermark(*peer, watermark);
   }
 }

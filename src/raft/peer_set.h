@@ -17,7 +17,7 @@ class IdentityVerifier;
 struct Peer {
   NodeId id;
   // The peer's newest known boot, and the identity in its latest message header.
-  Boot boot;
+  BootNumber boot;
   Incarnation incarnation;
   bool identity_proven = false;
   // True if the link to the peer broke and no message has arrived since. Elections do not wait for such a peer.
@@ -26,7 +26,7 @@ struct Peer {
   // The peer's durable watermarks from its newest boot and from earlier boots. They are separate because a restarted
   // server must be compared with the state that it had before the restart.
   DurableWatermark watermark;
-  DurableWatermark earlier_watermark;
+  DurableWatermark earlier_boot_watermark;
   enum class VoteResponse : uint8_t { kNoResponse, kGranted, kRefused, kRefusedLogBehind };
   VoteResponse vote_response = VoteResponse::kNoResponse;
   bool willing_to_lead = true;
@@ -39,18 +39,18 @@ struct Peer {
   };
   ReplicationMode mode = ReplicationMode::kProbe;
   bool probe_sent = false;
-  LogIndex match;           // the last entry that the peer has stored durably and that matches this log
-  LogIndex next;            // the next entry to send
-  Ring<LogIndex> inflight;  // the last index of each unacknowledged append message
+  LogIndex match;                        // the last entry that the peer has stored durably and that matches this log
+  LogIndex next;                         // the next entry to send
+  Ring<LogIndex> inflight_last_indexes;  // the last index of each unacknowledged append message
   // The limit on in-flight messages, which shrinks after message loss. Zero means Options::inflight_messages_max.
   size_t window = 0;
-  size_t acks_in_window = 0;   // messages acknowledged since the window last grew
-  Instant last_response_at{};  // time of the last response in this term
-  bool has_responded = false;  // whether the peer has responded in this term
-  ReadId round;                // the newest heartbeat round that the peer acknowledged
-  Instant promised_from{};     // start of the newest round in which the peer promised not to vote
-  bool promised = false;
-  LogIndex commit_sent;
+  size_t acks_in_window = 0;           // messages acknowledged since the window last grew
+  Instant last_response_at{};          // time of the last response in this term
+  bool has_responded = false;          // whether the peer has responded in this term
+  ReadId round;                        // the newest heartbeat round that the peer acknowledged
+  Instant promise_round_started_at{};  // start of the newest round in which the peer promised not to vote
+  bool promised_not_to_vote = false;
+  LogIndex last_sent_commit_index;
   uint64_t snapshot_offset = 0;  // bytes of `snapshot` that the peer has stored
   SnapshotMetadata snapshot;
   Instant snapshot_sent_at{};
@@ -78,9 +78,9 @@ bool has_quorum(const Membership& membership, Counts&& counts) {
       ++voters;
       yes += counts(member.id, member.incarnation) ? 1 : 0;
     }
-    if (membership.is_joint() && member.role_before == MemberRole::kVoter) {
+    if (membership.is_joint() && member.old_role == MemberRole::kVoter) {
       ++voters_before;
-      yes_before += counts(member.id, member.incarnation_before) ? 1 : 0;
+      yes_before += counts(member.id, member.old_incarnation) ? 1 : 0;
     }
   }
   return voters > 0 && yes > voters / 2 && (!membership.is_joint() || yes_before > voters_before / 2);
@@ -112,10 +112,10 @@ class PeerSet {
   void send(NodeId to, const Body& body, WriteSequence after = WriteSequence());
 
   // Returns the watermarks of all peers, for persisting.
-  [[nodiscard]] std::vector<DurableWatermark> watermarks() const;
+  [[nodiscard]] std::vector<DurableWatermark> durable_watermarks() const;
   // Returns the newest watermark of every member, including this server, for sending to followers.
   [[nodiscard]] WatermarkList watermarks_to_send() const;
-  void merge_watermarks(const WatermarkList& watermarks);
+  void merge_watermarks(const WatermarkList& durable_watermarks);
 
  private:
   const StepContext& context_;

@@ -10,7 +10,7 @@ namespace conclave::raft {
 
 PersistentState::PersistentState(const StepContext& context) : context_(context), options_(context.options) {}
 
-void PersistentState::restore(Recovered&& recovered) {
+void PersistentState::restore(RecoveredState&& recovered) {
   vote_ = recovered.vote;
   snapshot_ = recovered.snapshot;
   commit_ = std::max(recovered.commit, recovered.snapshot.last.index);
@@ -22,17 +22,18 @@ void PersistentState::restore(Recovered&& recovered) {
 
 void PersistentState::begin_step() {
   log_.free_dropped_entries();
-  first_appended_ = first_repaired_index_ = last_repaired_index_ = LogIndex();
+  first_appended_index_ = first_repaired_index_ = last_repaired_index_ = LogIndex();
 }
 
 void PersistentState::finish_step() {
   if (context_.output->write) {
     Write& out = *context_.output->write;
-    if (first_appended_.value() > 0 && first_appended_ <= log_.last_index()) {
-      out.entries = log_.slices(first_appended_, static_cast<size_t>(log_.last_index() - first_appended_) + 1);
+    if (first_appended_index_.value() > 0 && first_appended_index_ <= log_.last_index()) {
+      out.entries =
+          log_.slices(first_appended_index_, static_cast<size_t>(log_.last_index() - first_appended_index_) + 1);
     }
     if (first_repaired_index_.value() > 0) {
-      out.fills =
+      out.repaired_entries =
           log_.slices(first_repaired_index_, static_cast<size_t>(last_repaired_index_ - first_repaired_index_) + 1);
     }
     out.commit = commit_;
@@ -46,7 +47,7 @@ void PersistentState::on(const WriteDone& input) {
     // Durability is tracked by write sequence, not by index and term. Otherwise a completed write of entries that were
     // since truncated could make their replacements look durable. etcd-io/raft documents the same problem.
     durable_index_ = pending_writes_.front().last;
-    completed_write_ = pending_writes_.front().sequence;
+    last_completed_write_ = pending_writes_.front().sequence;
     pending_writes_.pop_front();
   }
 }
@@ -74,10 +75,10 @@ void PersistentState::set_incarnation(Incarnation incarnation) {
   write_vote();
 }
 
-void PersistentState::record_promise() {
-  if (!vote_.promises) {
+void PersistentState::record_promise_not_to_vote() {
+  if (!vote_.has_promised_not_to_vote) {
     // A restarted server must remember that it made promises. PeerSet::send() holds the reply until this is durable.
-    vote_.promises = true;
+    vote_.has_promised_not_to_vote = true;
     write_vote();
   }
 }
@@ -90,7 +91,8 @@ void PersistentState::set_commit(LogIndex index) {
 
 void PersistentState::append(Entry entry) {
   ensure_write();
-  first_appended_ = first_appended_.value() == 0 ? entry.index : std::min(first_appended_, entry.index);
+  first_appended_index_ =
+      first_appended_index_.value() == 0 ? entry.index : std::min(first_appended_index_, entry.index);
   log_.append(std::move(entry));
 }
 
@@ -130,9 +132,9 @@ void PersistentState::on(const Compact& input) {
   if (log_.has_gap() && log_.last_contiguous_index() < input.metadata.last.index)
     keep_from = input.metadata.last.index.next();
   if (keep_from == input.metadata.last.index.next()) {
-    log_.start_after(input.metadata.last);
+    log_.drop_through(input.metadata.last);
   } else {
-    log_.start_after(log_.position_at(keep_from.prev()));
+    log_.drop_through(log_.position_at(keep_from.prev()));
   }
   // The newest configuration covered by the snapshot becomes the oldest one retained.
   while (configurations_.size() > 1 && configurations_[1].index <= snapshot_.last.index) {
@@ -154,7 +156,7 @@ bool PersistentState::install_snapshot(const SnapshotMetadata& metadata) {
   const bool keep = inside && (here == metadata.last.term || here.value() == 0);
   Write& out = ensure_write();
   if (keep) {
-    log_.start_after(metadata.last);
+    log_.drop_through(metadata.last);
     if (here.value() == 0) {
       REACHED(snapshot_ends_in_hole);
       log_.mark_all_unproven();
@@ -169,7 +171,7 @@ bool PersistentState::install_snapshot(const SnapshotMetadata& metadata) {
   } else {
     forget_durable_from(log_.first_index());
     if (log_.last_index() > log_.start().index) log_.truncate_from(log_.first_index());
-    log_.start_after(metadata.last);
+    log_.drop_through(metadata.last);
     configurations_.clear();
     configurations_.push_back({.index = index, .membership = metadata.membership});
     out.discard_log = true;
@@ -192,7 +194,7 @@ Write& PersistentState::ensure_write() {
 
 void PersistentState::write_vote() {
   ensure_write().vote = vote_;
-  vote_write_ = last_write_;
+  last_vote_write_ = last_write_;
 }
 
 void PersistentState::forget_durable_from(LogIndex index) {

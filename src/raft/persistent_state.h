@@ -26,7 +26,7 @@ class PersistentState {
  public:
   explicit PersistentState(const StepContext& context);
 
-  void restore(Recovered&& recovered);
+  void restore(RecoveredState&& recovered);
   void begin_step();
   // Adds the entries that this step appended or repaired to the disk write in the step's output. It must run last,
   // because the write refers to the log instead of copying it.
@@ -45,15 +45,15 @@ class PersistentState {
 
   [[nodiscard]] LogIndex durable_index() const { return durable_index_; }
   [[nodiscard]] WriteSequence last_write() const { return last_write_; }
-  [[nodiscard]] WriteSequence vote_write() const { return vote_write_; }
+  [[nodiscard]] WriteSequence last_vote_write() const { return last_vote_write_; }
   [[nodiscard]] const Ring<PendingWrite>& pending_writes() const { return pending_writes_; }
-  [[nodiscard]] bool is_vote_durable() const { return completed_write_ >= vote_write_; }
+  [[nodiscard]] bool is_vote_durable() const { return last_completed_write_ >= last_vote_write_; }
   // Returns the write after which the whole log is durable, or zero if it already is.
   [[nodiscard]] WriteSequence pending_log_write() const;
 
   void set_vote(Term term, NodeId candidate);
   void set_incarnation(Incarnation incarnation);
-  void record_promise();
+  void record_promise_not_to_vote();
   void set_commit(LogIndex index);
 
   void append(Entry entry);
@@ -86,13 +86,13 @@ class PersistentState {
   LogIndex commit_;
 
   WriteSequence last_write_;
-  WriteSequence completed_write_;
-  WriteSequence vote_write_;  // the newest write that contains the vote
+  WriteSequence last_completed_write_;
+  WriteSequence last_vote_write_;  // the newest write that contains the vote
   Ring<PendingWrite> pending_writes_;
   LogIndex durable_index_;  // the log is on disk up to this index, except for gaps
 
   // The entries that the current step appended and repaired. Zero means none.
-  LogIndex first_appended_;
+  LogIndex first_appended_index_;
   LogIndex first_repaired_index_;
   LogIndex last_repaired_index_;
 };

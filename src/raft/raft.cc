@@ -13,7 +13,7 @@ namespace {
 
 // Points the outgoing messages at their entries, once the log can no longer change in this step.
 void attach_entries(const Log& log, Output& output) {
-  for (Outgoing& outgoing : output.messages) {
+  for (OutgoingMessage& outgoing : output.messages) {
     if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
       // Replicator::send_append() chose the number of entries.
       append->entries = log.slices(append->prev.index.next(), append->entries.size());
@@ -25,7 +25,7 @@ void attach_entries(const Log& log, Output& output) {
 
 }  // namespace
 
-Raft::Raft(const Options& options, Recovered&& recovered)
+Raft::Raft(const Options& options, RecoveredState&& recovered)
     : context_{.options = options, .random = Random(options.seed)},
       state_(context_),
       peers_(context_, state_, identity_),
@@ -41,7 +41,7 @@ Raft::Raft(const Options& options, Recovered&& recovered)
   ASSERT(context_.options.self.is_set());
   ASSERT(context_.options.group.is_set());
   ASSERT(context_.options.boot.value() > 0);
-  std::vector<DurableWatermark> watermarks = std::move(recovered.watermarks);
+  std::vector<DurableWatermark> durable_watermarks = std::move(recovered.durable_watermarks);
   state_.restore(std::move(recovered));
   for (LogIndex at = state_.log().first_index(); at <= state_.log().last_index(); ++at) {
     const Entry& entry = state_.log().entry(at);
@@ -51,7 +51,7 @@ Raft::Raft(const Options& options, Recovered&& recovered)
     }
   }
   peers_.sync_with_membership();
-  for (const DurableWatermark& watermark : watermarks) {
+  for (const DurableWatermark& watermark : durable_watermarks) {
     if (Peer* peer = peers_.find_peer(watermark.node)) merge_watermark(*peer, watermark);
   }
 }
@@ -109,7 +109,7 @@ void Raft::dispatch(const Input& input) {
   std::visit(Overloaded{
                  [this](const Propose& in) { replicator_.on(in); },
                  [this](const Read& in) { read_index_.on(in); },
-                 [this](const ClockLease& in) { read_index_.on(in); },
+                 [this](const ClockLeaseSetting& in) { read_index_.on(in); },
                  [this](const Transfer& in) { transfer_.on(in); },
                  [this](const WillingToLead& in) { election_.on(in); },
                  [this](const Compact& in) { state_.on(in); },
@@ -123,7 +123,7 @@ void Raft::dispatch(const Input& input) {
 
 void Raft::on(const Start&) {
   started_ = true;
-  identity_.replace_if_uncertain();
+  identity_.replace_identity_if_uncertain();
   election_.start();
   identity_.check_identity_proven();
   identity_.send_hellos();

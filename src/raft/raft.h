@@ -32,7 +32,7 @@ struct Status {
   Incarnation incarnation;
   bool voter = false;  // whether the newest configuration lists this incarnation as a voter
   // The reason why this server took a new identity at startup, or kCertain if it kept the old identity.
-  Certainty certainty = Certainty::kCertain;
+  StateCertainty certainty = StateCertainty::kCertain;
   bool identity_proven = false;  // a quorum confirmed that this server has lost no acknowledged data
   bool has_gap = false;
   bool transferring = false;
@@ -43,7 +43,7 @@ struct Status {
 class Raft {
  public:
   // `recovered` is the state read from the write-ahead log. The first input must be Start.
-  Raft(const Options& options, Recovered&& recovered);
+  Raft(const Options& options, RecoveredState&& recovered);
   Raft(const Raft&) = delete;
   Raft& operator=(const Raft&) = delete;
 
@@ -68,13 +68,13 @@ class Raft {
   [[nodiscard]] const std::vector<Peer>& peers() const { return peers_.all(); }
   [[nodiscard]] const Options& options() const { return context_.options; }
   // Returns the durable watermarks of all other members. The driver persists them along with the commit index.
-  [[nodiscard]] std::vector<DurableWatermark> watermarks() const { return peers_.watermarks(); }
+  [[nodiscard]] std::vector<DurableWatermark> durable_watermarks() const { return peers_.durable_watermarks(); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer() const {
     return election_.role() == Role::kLeader && transfer_.best_transferee() != nullptr;
   }
   // Returns the time until which the leader may serve reads on its clock lease, or Instant::min() without a lease.
-  [[nodiscard]] Instant lease_until() const { return read_index_.lease_until(); }
+  [[nodiscard]] Instant clock_lease_expiry() const { return read_index_.clock_lease_expiry(); }
 
  private:
   friend class Invariants;

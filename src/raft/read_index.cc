@@ -19,8 +19,8 @@ ReadIndex::ReadIndex(const StepContext& context, const PersistentState& state, P
 
 void ReadIndex::on(const Read& input) {
   if (election_.role() == Role::kLeader) {
-    if (!input.require_heartbeat_round && context_.now < lease_until() &&
-        state_.commit() >= replicator_.term_first_index()) {
+    if (!input.require_heartbeat_round && context_.now < clock_lease_expiry() &&
+        state_.commit() >= replicator_.first_index_of_term()) {
       REACHED(read_on_clock_lease);
       context_.output->reads.push_back({.context = input.context, .index = state_.commit()});
       return;
@@ -49,7 +49,7 @@ void ReadIndex::handle(const Header& header, const ReadRequest& request) {
     peers_.send(header.from, ReadReply{.id = request.id, .ok = false});
     return;
   }
-  if (context_.now < lease_until() && state_.commit() >= replicator_.term_first_index()) {
+  if (context_.now < clock_lease_expiry() && state_.commit() >= replicator_.first_index_of_term()) {
     peers_.send(header.from, ReadReply{.id = request.id, .ok = true, .index = state_.commit()});
     return;
   }
@@ -122,23 +122,25 @@ void ReadIndex::expire_forwarded_reads() {
   });
 }
 
-void ReadIndex::on(const ClockLease& input) {
-  lease_enabled_ = input.enabled;
+void ReadIndex::on(const ClockLeaseSetting& input) {
+  clock_lease_enabled_ = input.enabled;
 }
 
-Instant ReadIndex::lease_until() const {
-  if (election_.role() != Role::kLeader || !lease_enabled_ || lease_forfeited_) return Instant::min();
+Instant ReadIndex::clock_lease_expiry() const {
+  if (election_.role() != Role::kLeader || !clock_lease_enabled_ || clock_lease_forfeited_) return Instant::min();
   auto held_at = [&](Instant from) {
     return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
       if (id == options_.self) return vote_.incarnation == incarnation;
       const Peer* peer = peers_.find_peer(id);
-      return counts_as_voter(*peer, incarnation) && peer->promised && peer->promised_from >= from;
+      return counts_as_voter(*peer, incarnation) && peer->promised_not_to_vote &&
+             peer->promise_round_started_at >= from;
     });
   };
   Instant from = Instant::min();
   if (held_at(context_.now)) from = context_.now;  // this server is the only voter
   for (const Peer& peer : peers_) {
-    if (peer.promised && peer.promised_from > from && held_at(peer.promised_from)) from = peer.promised_from;
+    if (peer.promised_not_to_vote && peer.promise_round_started_at > from && held_at(peer.promise_round_started_at))
+      from = peer.promise_round_started_at;
   }
   if (from == Instant::min()) return from;
   const int64_t timeout = options_.election_timeout.count();
@@ -162,7 +164,7 @@ void ReadIndex::add_read(PendingRead read) {
 
 void ReadIndex::start_read_round() {
   // A leader does not know the true commit index until it has committed an entry in its term.
-  if (state_.commit() < replicator_.term_first_index()) return;
+  if (state_.commit() < replicator_.first_index_of_term()) return;
   replicator_.broadcast_heartbeat();
   for (size_t i = 0; i < pending_reads_.size(); ++i) {
     if (pending_reads_[i].round.value() != 0) continue;

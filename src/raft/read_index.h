@@ -21,7 +21,7 @@ class ReadIndex {
   struct PendingRead {
     NodeId peer;           // the requesting follower, or zero for a local read
     uint64_t context = 0;  // the driver's context, or the follower's ReadId
-    Boot boot;             // the follower's boot
+    BootNumber boot;       // the follower's boot
     ReadId round;          // zero until a heartbeat round has started for this read
     LogIndex index;
   };
@@ -52,15 +52,15 @@ class ReadIndex {
   void fail_forwarded_reads();
   void expire_forwarded_reads();
 
-  void on(const ClockLease& input);
-  void start_term() { lease_forfeited_ = false; }
+  void on(const ClockLeaseSetting& input);
+  void start_term() { clock_lease_forfeited_ = false; }
   // Gives up the clock lease for the rest of the term.
-  void forfeit_lease() { lease_forfeited_ = true; }
-  [[nodiscard]] bool uses_lease() const { return lease_enabled_ && !lease_forfeited_; }
+  void forfeit_clock_lease() { clock_lease_forfeited_ = true; }
+  [[nodiscard]] bool uses_clock_lease() const { return clock_lease_enabled_ && !clock_lease_forfeited_; }
   // Returns the end of the clock lease (dissertation 6.4.1), or Instant::min() if there is none. A quorum has promised
   // not to vote for one election timeout. The lease counts from the start of the heartbeat round, which precedes the
   // promises, and is shortened to allow for both clocks drifting in opposite directions.
-  [[nodiscard]] Instant lease_until() const;
+  [[nodiscard]] Instant clock_lease_expiry() const;
 
  private:
   void add_read(PendingRead read);
@@ -78,8 +78,8 @@ class ReadIndex {
   Ring<PendingRead> pending_reads_;  // empty unless this server is the leader
   std::vector<ForwardedRead> forwarded_reads_;
   ReadId last_read_id_;
-  bool lease_enabled_ = false;
-  bool lease_forfeited_ = false;
+  bool clock_lease_enabled_ = false;
+  bool clock_lease_forfeited_ = false;
 };
 
 }  // namespace conclave::raft

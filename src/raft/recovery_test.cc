@@ -23,7 +23,7 @@ class RecoveryTest : public testing::Test {
  protected:
   void start(std::vector<Entry> entries, uint64_t term) {
     cluster.crash(2);
-    Recovered recovered{.group = GroupId(7), .certainty = Certainty::kCertain};
+    RecoveredState recovered{.group = GroupId(7), .certainty = StateCertainty::kCertain};
     recovered.vote = {.term = Term(term), .incarnation = Incarnation(1)};
     recovered.snapshot = cluster.server(2).durable.snapshot;
     recovered.last = {.term = entries.back().term, .index = entries.back().index};
@@ -39,7 +39,7 @@ class RecoveryTest : public testing::Test {
                                                                    .to = NodeId(2),
                                                                    .term = Term(term),
                                                                    .boot = cluster.server(from).boot,
-                                                                   .to_boot = cluster.server(2).boot,
+                                                                   .receiver_boot = cluster.server(2).boot,
                                                                    .incarnation = Incarnation(1),
                                                                    .identity_proven = true},
                                                         .body = body});
@@ -47,7 +47,7 @@ class RecoveryTest : public testing::Test {
   }
   template <class T>
   static const T* sent(const Output& output) {
-    for (const Outgoing& outgoing : output.messages) {
+    for (const OutgoingMessage& outgoing : output.messages) {
       if (const T* body = std::get_if<T>(&outgoing.message.body)) return body;
     }
     return nullptr;
@@ -81,7 +81,7 @@ TEST_F(RecoveryTest, TheSuffixBehindAFilledHoleIsNotTrustedUntilProven) {
       sent<AppendReply>(deliver(3, 4, AppendRequest{.prev = position(2, 3), .round = ReadId(1)}));
   ASSERT_NE(probe, nullptr);
   EXPECT_FALSE(probe->ok);
-  EXPECT_EQ(probe->hint, position(1, 2));
+  EXPECT_EQ(probe->match_hint, position(1, 2));
 }
 
 TEST_F(RecoveryTest, ALeadersEntryBehindTheHoleProvesTheSuffix) {
@@ -117,18 +117,18 @@ TEST_F(RecoveryTest, NothingAtOrBehindAHoleIsAcknowledged) {
       sent<AppendReply>(deliver(1, 1, AppendRequest{.prev = position(1, 3), .round = ReadId(1)}));
   ASSERT_NE(reply, nullptr);
   EXPECT_FALSE(reply->ok);
-  EXPECT_EQ(reply->hint, position(1, 1));
+  EXPECT_EQ(reply->match_hint, position(1, 1));
 }
 
 TEST_F(RecoveryTest, OnlyALogThatHasTheProofServesARepair) {
   start({entry(1, 1), entry(2, 1), entry(3, 2)}, 2);
-  const FetchReply* identity_proven =
-      sent<FetchReply>(deliver(1, 2, FetchRequest{.id = 5, .prev = position(1, 1), .proof = position(2, 3)}));
+  const FetchReply* identity_proven = sent<FetchReply>(
+      deliver(1, 2, FetchRequest{.id = 5, .prev = position(1, 1), .position_after_gap = position(2, 3)}));
   ASSERT_NE(identity_proven, nullptr);
   EXPECT_TRUE(identity_proven->ok);
   EXPECT_EQ(identity_proven->entries.size(), 2U);
-  const FetchReply* unproven =
-      sent<FetchReply>(deliver(1, 2, FetchRequest{.id = 6, .prev = position(1, 1), .proof = position(1, 3)}));
+  const FetchReply* unproven = sent<FetchReply>(
+      deliver(1, 2, FetchRequest{.id = 6, .prev = position(1, 1), .position_after_gap = position(1, 3)}));
   ASSERT_NE(unproven, nullptr);
   EXPECT_FALSE(unproven->ok);
   EXPECT_TRUE(unproven->entries.empty());
@@ -140,7 +140,8 @@ TEST_F(RecoveryTest, CatchesUpOnlyFromALogThatEndsLater) {
   cluster.drop([](const Message&) { return true; });
   const Term campaign = cluster.raft(2).status().term.next();
   // A longer log with a lower last term must never be fetched, whatever the reason for the rejected vote.
-  for (const VoteRefusal refusal : {VoteRefusal::kLogBehind, VoteRefusal::kLeaderAlive, VoteRefusal::kMayNotVote}) {
+  for (const VoteRefusal refusal :
+       {VoteRefusal::kLogBehind, VoteRefusal::kLeaderAlive, VoteRefusal::kIdentityUnproven}) {
     for (uint64_t from : {1, 3}) {
       const Output& output = deliver(
           from, 3, VoteReply{.pre_vote = true, .campaign_term = campaign, .refusal = refusal, .last = position(2, 9)});

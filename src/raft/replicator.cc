@@ -35,20 +35,20 @@ void Replicator::start_term() {
     peer.probe_sent = false;
     peer.match = LogIndex();
     peer.next = log_.last_index().next();
-    peer.inflight.clear();
+    peer.inflight_last_indexes.clear();
     peer.window = 0;
     peer.last_response_at = context_.now;
     peer.has_responded = false;
     peer.round = ReadId();
-    peer.promised = false;
-    peer.commit_sent = LogIndex();
+    peer.promised_not_to_vote = false;
+    peer.last_sent_commit_index = LogIndex();
     peer.chunk_in_flight = false;
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
-  round_ = ReadId();
+  heartbeat_round_ = ReadId();
   uncommitted_bytes_ = 0;
   // Entries from earlier terms can only be committed together with an entry of this term (dissertation 3.6.2).
-  term_first_index_ = append_as_leader(EntryType::kNoop, {});
+  first_index_of_term_ = append_as_leader(EntryType::kNoop, {});
   broadcast_heartbeat();
 }
 
@@ -67,7 +67,7 @@ void Replicator::tick() {
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
   transfer_.start_if_disk_stalled();
-  membership_changer_.admit_caught_up();
+  membership_changer_.admit_caught_up_member();
   broadcast_heartbeat();
 }
 
@@ -108,7 +108,7 @@ void Replicator::on_link_broken(const LinkBroken& input) {
       peer->mode = Peer::ReplicationMode::kProbe;
       peer->probe_sent = false;
       peer->next = peer->match.next();
-      peer->inflight.clear();
+      peer->inflight_last_indexes.clear();
     }
   }
 }
@@ -123,10 +123,11 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
   peer->last_response_at = context_.now;
   peer->has_responded = true;
   if (reply.round > peer->round) peer->round = reply.round;
-  if (reply.promised && round_ - reply.round < round_start_times_.size()) {
+  if (reply.promised_not_to_vote && heartbeat_round_ - reply.round < round_start_times_.size()) {
     const Instant started_at = round_start_times_[reply.round.value() % round_start_times_.size()];
-    if (!peer->promised || started_at > peer->promised_from) peer->promised_from = started_at;
-    peer->promised = true;
+    if (!peer->promised_not_to_vote || started_at > peer->promise_round_started_at)
+      peer->promise_round_started_at = started_at;
+    peer->promised_not_to_vote = true;
   }
   if (reply.ok) {
     if (reply.match > peer->match) {
@@ -140,12 +141,12 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
     if (peer->mode != Peer::ReplicationMode::kReplicate &&
         (peer->mode != Peer::ReplicationMode::kSnapshot || peer->match >= log_.start().index)) {
       peer->mode = Peer::ReplicationMode::kReplicate;
-      peer->inflight.clear();
+      peer->inflight_last_indexes.clear();
       peer->next = std::max(peer->next, log_.first_index());
     }
     peer->next = std::max(peer->next, peer->match.next());
-    while (!peer->inflight.empty() && peer->inflight.front() <= peer->match) {
-      peer->inflight.pop_front();
+    while (!peer->inflight_last_indexes.empty() && peer->inflight_last_indexes.front() <= peer->match) {
+      peer->inflight_last_indexes.pop_front();
       ++peer->acks_in_window;
     }
     grow_window(*peer);
@@ -155,30 +156,32 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
     read_index_.finish_reads();
     if (peer = peers_.find_peer(header.from); peer == nullptr) return;
     send_appends(*peer);
-    if (peer->mode == Peer::ReplicationMode::kReplicate && peer->commit_sent < state_.commit()) send_append(*peer, 0);
+    if (peer->mode == Peer::ReplicationMode::kReplicate && peer->last_sent_commit_index < state_.commit())
+      send_append(*peer, 0);
     transfer_.finish_if_caught_up();
-    membership_changer_.admit_caught_up();
+    membership_changer_.admit_caught_up_member();
     return;
   }
   read_index_.finish_reads();
   if (peer->mode == Peer::ReplicationMode::kSnapshot) return;
   if (peer->mode == Peer::ReplicationMode::kReplicate) {
     // A rejection at or below the acknowledged index is stale.
-    if (reply.rejected <= peer->match) return;
+    if (reply.rejected_prev_index <= peer->match) return;
     // A message was lost, perhaps because a queue overflowed. Each loss delays the peer by a heartbeat or two, so halve
     // the window. It grows again as messages are acknowledged.
     REACHED(window_narrowed);
     peer->window = std::max<size_t>(window_size(*peer) / 2, 1);
     peer->acks_in_window = 0;
     peer->mode = Peer::ReplicationMode::kProbe;
-    peer->inflight.clear();
-  } else if (reply.rejected != peer->next.prev()) {
+    peer->inflight_last_indexes.clear();
+  } else if (reply.rejected_prev_index != peer->next.prev()) {
     return;  // a reply to an earlier probe
   }
   // Back up to the follower's hint, but never past the entries that are known to match.
-  const Position agree = log_.last_at_or_before(std::min(reply.hint.index, log_.last_index()), reply.hint.term);
+  const Position agree =
+      log_.last_at_or_before(std::min(reply.match_hint.index, log_.last_index()), reply.match_hint.term);
   LogIndex next = std::max(agree.index.next(), peer->match.next());
-  if (reply.hint.index < log_.start().index) next = std::max(reply.hint.index.next(), peer->match.next());
+  if (reply.match_hint.index < log_.start().index) next = std::max(reply.match_hint.index.next(), peer->match.next());
   peer->next = std::min(next, std::max(peer->next.prev(), peer->match.next()));
   peer->probe_sent = false;
   send_appends(*peer);
@@ -197,14 +200,15 @@ void Replicator::send_append(Peer& peer, size_t count) {
   AppendRequest request{
       .prev = log_.position_at(peer.next.prev()),
       .commit = state_.commit(),
-      .round = round_,
-      .promise = read_index_.uses_lease() ? options_.election_timeout : Duration::zero(),
+      .round = heartbeat_round_,
+      .promise_duration = read_index_.uses_clock_lease() ? options_.election_timeout : Duration::zero(),
       // Only the count matters here. The slice is taken again at the end of the step, when the log is final.
       .entries = log_.slices(peer.next, count),
   };
   // Watermarks are piggybacked on heartbeats and on commit index updates.
-  if (peer.commit_sent < state_.commit() || count == 0) request.watermarks = peers_.watermarks_to_send();
-  peer.commit_sent = state_.commit();
+  if (peer.last_sent_commit_index < state_.commit() || count == 0)
+    request.durable_watermarks = peers_.watermarks_to_send();
+  peer.last_sent_commit_index = state_.commit();
   peers_.send(peer.id, request);
 }
 
@@ -222,16 +226,17 @@ void Replicator::send_appends(Peer& peer) {
     case Peer::ReplicationMode::kProbe: {
       if (peer.probe_sent) return;
       peer.probe_sent = true;
-      send_append(peer, log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max));
+      send_append(peer, log_.count_entries_within_limits(peer.next, options_.entries_per_message_max,
+                                                         options_.bytes_per_message_max));
       break;
     }
     case Peer::ReplicationMode::kReplicate:
-      while (peer.next <= log_.last_index() && peer.inflight.size() < window_size(peer)) {
-        const size_t count =
-            log_.count_within(peer.next, options_.entries_per_message_max, options_.bytes_per_message_max);
+      while (peer.next <= log_.last_index() && peer.inflight_last_indexes.size() < window_size(peer)) {
+        const size_t count = log_.count_entries_within_limits(peer.next, options_.entries_per_message_max,
+                                                              options_.bytes_per_message_max);
         send_append(peer, count);
         peer.next = peer.next + count;
-        peer.inflight.push_back(peer.next.prev());
+        peer.inflight_last_indexes.push_back(peer.next.prev());
       }
       break;
   }
@@ -242,8 +247,8 @@ void Replicator::broadcast_appends() {
 }
 
 void Replicator::broadcast_heartbeat() {
-  ++round_;
-  round_start_times_[round_.value() % round_start_times_.size()] = context_.now;
+  ++heartbeat_round_;
+  round_start_times_[heartbeat_round_.value() % round_start_times_.size()] = context_.now;
   for (Peer& peer : peers_) {
     const size_t before = context_.output->messages.size();
     if (peer.mode == Peer::ReplicationMode::kProbe) peer.probe_sent = false;
@@ -276,9 +281,9 @@ void Replicator::advance_commit() {
     std::array<LogIndex, kMembersMax> matches{};
     size_t voters = 0;
     for (const Member& member : members.members()) {
-      const MemberRole role = before ? member.role_before : member.role;
+      const MemberRole role = before ? member.old_role : member.role;
       if (role != MemberRole::kVoter) continue;
-      const Incarnation incarnation = before ? member.incarnation_before : member.incarnation;
+      const Incarnation incarnation = before ? member.old_incarnation : member.incarnation;
       if (member.id == options_.self) {
         matches[voters++] = incarnation == vote_.incarnation ? state_.durable_index() : LogIndex();
       } else {
@@ -294,7 +299,7 @@ void Replicator::advance_commit() {
   if (members.is_joint()) index = std::min(index, majority_of(true));
   // Only entries of the current term are committed by counting replicas (dissertation 3.6.2).
   if (index <= state_.commit() || log_.term_at(index) != vote_.term) return;
-  for (LogIndex at = std::max(state_.commit().next(), term_first_index_); at <= index; ++at) {
+  for (LogIndex at = std::max(state_.commit().next(), first_index_of_term_); at <= index; ++at) {
     uncommitted_bytes_ -= log_.entry(at).payload.size();
   }
   state_.set_commit(index);
@@ -303,7 +308,8 @@ void Replicator::advance_commit() {
   for (Peer& peer : peers_) {
     send_appends(peer);
     // Followers serve clients too, so send them the commit index now instead of with the next entry.
-    if (peer.mode == Peer::ReplicationMode::kReplicate && peer.commit_sent < state_.commit()) send_append(peer, 0);
+    if (peer.mode == Peer::ReplicationMode::kReplicate && peer.last_sent_commit_index < state_.commit())
+      send_append(peer, 0);
   }
   read_index_.on_commit();
   transfer_.finish_if_caught_up();

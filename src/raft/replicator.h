@@ -23,9 +23,9 @@ class Replicator {
              ReadIndex& read_index, LeadershipTransfer& transfer, MembershipChanger& changer,
              SnapshotTransfer& snapshots);
 
-  [[nodiscard]] LogIndex term_first_index() const { return term_first_index_; }
+  [[nodiscard]] LogIndex first_index_of_term() const { return first_index_of_term_; }
   [[nodiscard]] Instant heartbeat_deadline() const { return heartbeat_deadline_; }
-  [[nodiscard]] ReadId round() const { return round_; }
+  [[nodiscard]] ReadId round() const { return heartbeat_round_; }
   [[nodiscard]] size_t uncommitted_bytes() const { return uncommitted_bytes_; }
 
   void start_term();
@@ -63,9 +63,9 @@ class Replicator {
   const Log& log_;
   const Vote& vote_;
 
-  LogIndex term_first_index_;
+  LogIndex first_index_of_term_;
   Instant heartbeat_deadline_ = kNever;
-  ReadId round_;                                 // the newest heartbeat round
+  ReadId heartbeat_round_;                       // the newest heartbeat round
   std::array<Instant, 64> round_start_times_{};  // indexed by round modulo 64
   size_t uncommitted_bytes_ = 0;
 };

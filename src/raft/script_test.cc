@@ -106,7 +106,7 @@ class Script {
       c.step(id, LinkUp{.peer = NodeId(number(words[2]))});
     } else if (command == "clock-lease") {
       for (uint64_t each = 1; c.has(each); ++each) {
-        if (c.up(each)) c.step(each, ClockLease{.enabled = words[1] == "on"});
+        if (c.up(each)) c.step(each, ClockLeaseSetting{.enabled = words[1] == "on"});
       }
     } else if (command == "unwilling" || command == "willing") {
       // Notify every running server.
@@ -126,16 +126,16 @@ class Script {
       for (const std::string& hole : split(option(words, "holes"), ',')) holes.emplace_back(number(hole));
       c.restart(id, holes, option(words, "terms", "lost") == "known");
     } else if (command == "restart-empty") {
-      c.server(id).durable = Durable{.group = GroupId(7)};
+      c.server(id).durable = DurableState{.group = GroupId(7)};
       c.restart(id);
     } else if (command == "restart-uncertain") {
-      Recovered recovered = c.server(id).durable.recover();
-      recovered.certainty = Certainty::kLastUncertain;
+      RecoveredState recovered = c.server(id).durable.recover();
+      recovered.certainty = StateCertainty::kLastBatchUncertain;
       c.restart_with(id, std::move(recovered));
     } else if (command == "save-disk") {
-      saved_[id] = c.server(id).durable;
+      saved_disks_[id] = c.server(id).durable;
     } else if (command == "roll-back-disk") {
-      c.server(id).durable = saved_.at(id);
+      c.server(id).durable = saved_disks_.at(id);
     } else if (command == "add-server") {
       c.add_server(id);
     } else if (command == "stop-disk") {
@@ -262,7 +262,7 @@ class Script {
   }
 
   std::unique_ptr<Cluster> cluster_;
-  std::map<uint64_t, Durable> saved_;
+  std::map<uint64_t, DurableState> saved_disks_;
   std::string trace_;
   bool quiet_ = false;
 };

@@ -26,13 +26,13 @@ std::string_view to_string(VoteRefusal refusal) {
       return "stale term";
     case VoteRefusal::kLeaderAlive:
       return "leader alive";
-    case VoteRefusal::kPromised:
+    case VoteRefusal::kPromisedNotToVote:
       return "promised";
     case VoteRefusal::kAlreadyVoted:
       return "already voted";
     case VoteRefusal::kLogBehind:
       return "log behind";
-    case VoteRefusal::kMayNotVote:
+    case VoteRefusal::kIdentityUnproven:
       return "may not vote";
   }
   return "unknown";
@@ -72,7 +72,7 @@ std::string_view to_string(Refusal refusal) {
       return "unknown sender";
     case Refusal::kStaleBoot:
       return "stale boot";
-    case Refusal::kBadNumber:
+    case Refusal::kNumberOutOfRange:
       return "bad number";
     case Refusal::kBadEntries:
       return "bad entries";
@@ -82,9 +82,9 @@ std::string_view to_string(Refusal refusal) {
       return "second leader";
     case Refusal::kConflictsWithCommitted:
       return "conflicts with committed";
-    case Refusal::kBeyondLog:
+    case Refusal::kAcknowledgesUnsentEntries:
       return "beyond log";
-    case Refusal::kUnexpected:
+    case Refusal::kUnexpectedResponse:
       return "unexpected";
   }
   return "unknown";

@@ -74,7 +74,7 @@ struct LinkUp {
   NodeId peer;
 };
 
-// Reports that the driver has a durable snapshot at `metadata`, so entries before `keep_from` can be discarded. The
+// Reports that the snapshot described by `metadata` is durable, so entries before `keep_from` can be discarded. The
 // driver keeps two snapshots, and the log reaches back to the older one.
 struct Compact {
   SnapshotMetadata metadata;
@@ -102,7 +102,7 @@ struct HoleFound {
 };
 
 // Reports the cluster setting that allows reads on the leader's clock lease (docs/internals/safety.md, rule 1).
-struct ClockLease {
+struct ClockLeaseSetting {
   bool enabled = false;
 };
 
@@ -113,8 +113,9 @@ struct WillingToLead {
   bool willing_to_lead = true;
 };
 
-using Input = std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken,
-                           LinkUp, Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLease, WillingToLead>;
+using Input =
+    std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken, LinkUp,
+                 Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLeaseSetting, WillingToLead>;
 
 // ---- Outputs ----
 
@@ -135,15 +136,15 @@ enum class Refusal : uint8_t {
   kWrongGroup,
   kWrongReceiver,
   kFromSelf,
-  kUnknownSender,           // the sender is unset or is not a member
-  kStaleBoot,               // sent by or addressed to an earlier boot
-  kBadNumber,               // a term, index or boot is out of range
-  kBadEntries,              // entries are out of order, from a future term, too many, too large or holes
-  kBadMembershipEntry,      // a configuration is invalid
-  kSecondLeader,            // the term already has a different leader
-  kConflictsWithCommitted,  // contradicts committed entries
-  kBeyondLog,               // acknowledges entries that were never sent
-  kUnexpected,              // a response without a matching request
+  kUnknownSender,              // the sender is unset or is not a member
+  kStaleBoot,                  // sent by or addressed to an earlier boot
+  kNumberOutOfRange,           // a term, index or boot is out of range
+  kBadEntries,                 // entries are out of order, from a future term, too many, too large or holes
+  kBadMembershipEntry,         // a configuration is invalid
+  kSecondLeader,               // the term already has a different leader
+  kConflictsWithCommitted,     // contradicts committed entries
+  kAcknowledgesUnsentEntries,  // acknowledges entries that were never sent
+  kUnexpectedResponse,         // a response without a matching request
 };
 [[nodiscard]] std::string_view to_string(Refusal refusal);
 
@@ -154,7 +155,7 @@ struct Write {
   // These entries replace everything in the log from entries[0].index on.
   EntrySlices entries;
   // Entries that repair holes or equal the stored entries. Later entries are kept.
-  EntrySlices fills;
+  EntrySlices repaired_entries;
   // The log now starts after this snapshot. Entries after the snapshot are kept unless `discard_log` is set.
   std::optional<SnapshotMetadata> snapshot;
   bool discard_log = false;
@@ -163,7 +164,7 @@ struct Write {
   LogIndex commit;
 };
 
-struct Outgoing {
+struct OutgoingMessage {
   Message message;
   WriteSequence after;  // the write that must be durable before sending, or zero
 };
@@ -195,7 +196,7 @@ enum class Role : uint8_t { kFollower, kPreCandidate, kCandidate, kLeader };
 // The result of one step. The driver reuses one Output so that the vectors keep their capacity.
 struct Output {
   std::optional<Write> write;
-  std::vector<Outgoing> messages;
+  std::vector<OutgoingMessage> messages;
   std::optional<ProposalResult> proposal;  // set if the input was Propose or ProposeMembership
   std::vector<ReadResult> reads;
   std::optional<ChunkToStore> chunk;

@@ -32,7 +32,7 @@ BackgroundThread::~BackgroundThread() {
     const std::lock_guard lock(mutex_);
     is_stopping_ = true;
   }
-  wake_.notify_one();
+  work_available_.notify_one();
   thread_.join();
 }
 
@@ -40,16 +40,16 @@ void BackgroundThread::run(std::function<void()> work, std::function<void()> don
   completions_->push_back(std::move(done));
   {
     const std::lock_guard lock(mutex_);
-    work_.push_back(std::move(work));
+    pending_work_.push_back(std::move(work));
   }
   if (!thread_.joinable()) thread_ = std::thread([this] { run_worker_loop(); });
-  wake_.notify_one();
+  work_available_.notify_one();
 }
 
 std::function<void()> BackgroundThread::wait_for_work() {
   std::unique_lock lock(mutex_);
-  wake_.wait(lock, [this] { return is_stopping_ || !work_.empty(); });
-  return is_stopping_ ? nullptr : take_first(work_);
+  work_available_.wait(lock, [this] { return is_stopping_ || !pending_work_.empty(); });
+  return is_stopping_ ? nullptr : take_first(pending_work_);
 }
 
 void BackgroundThread::run_worker_loop() noexcept {

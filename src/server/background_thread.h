@@ -36,9 +36,9 @@ class BackgroundThread {
   // destroyed.
   const std::shared_ptr<CallbackQueue> completions_ = std::make_shared<CallbackQueue>();
   std::mutex mutex_;
-  std::condition_variable wake_;
-  CallbackQueue work_;        // guarded by mutex_
-  bool is_stopping_ = false;  // guarded by mutex_
+  std::condition_variable work_available_;
+  CallbackQueue pending_work_;  // guarded by mutex_
+  bool is_stopping_ = false;    // guarded by mutex_
   std::thread thread_;
 };
 

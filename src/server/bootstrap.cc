@@ -23,17 +23,17 @@ void Bootstrap::send(NodeId to, Kind kind, uint64_t nonce, BootstrapState state)
 
 void Bootstrap::init(Instant now, Instant deadline, std::function<void(const Outcome&)> done) {
   if (callbacks_.state() == BootstrapState::kElectionSeen) {
-    done({.already = true});
+    done({.was_already_initialized = true});
     return;
   }
-  waiters_.push_back(std::move(done));
-  if (waiters_.size() > 1) return;
+  init_callbacks_.push_back(std::move(done));
+  if (init_callbacks_.size() > 1) return;
   ++nonce_;
   peer_states_.clear();
   for (const auto& [peer, name] : peers_) refusals_at_start_[peer] = link_problem_of(peer).refusals;
-  initializing_ = false;
+  has_told_peers_to_initialize_ = false;
   deadline_ = std::min(now + kInitTimeout, deadline);
-  next_retry_ = now + kRetryInterval;
+  next_retry_at_ = now + kRetryInterval;
   send_requests();
   advance();
 }
@@ -44,29 +44,29 @@ void Bootstrap::send_requests() {
     const auto answer = peer_states_.find(peer);
     if (answer == peer_states_.end()) {
       send(peer, Kind::kQuery, nonce_);
-    } else if (initializing_ && answer->second == BootstrapState::kEmpty) {
+    } else if (has_told_peers_to_initialize_ && answer->second == BootstrapState::kEmpty) {
       send(peer, Kind::kBegin, nonce_);
     }
   }
 }
 
 void Bootstrap::advance() {
-  if (waiters_.empty() || peer_states_.size() < peers_.size()) return;
+  if (init_callbacks_.empty() || peer_states_.size() < peers_.size()) return;
   bool all_begun = callbacks_.state() != BootstrapState::kEmpty;
   for (const auto& [peer, name] : peers_) {
     const BootstrapState state = peer_states_[peer];
-    if (state == BootstrapState::kElectionSeen && !initializing_) {
-      finish({.already = true, .reported_by = name});
+    if (state == BootstrapState::kElectionSeen && !has_told_peers_to_initialize_) {
+      finish({.was_already_initialized = true, .reported_by = name});
       return;
     }
     all_begun = all_begun && state != BootstrapState::kEmpty;
   }
   if (all_begun) {
-    finish({.already = !initializing_});
+    finish({.was_already_initialized = !has_told_peers_to_initialize_});
     return;
   }
-  if (initializing_) return;
-  initializing_ = true;
+  if (has_told_peers_to_initialize_) return;
+  has_told_peers_to_initialize_ = true;
   if (callbacks_.state() == BootstrapState::kEmpty) callbacks_.begin(NodeId());
   send_requests();
 }
@@ -100,7 +100,7 @@ void Bootstrap::on_frame(NodeId from, ByteView frame) {
       }
       return;
     case Kind::kState:
-      if (nonce != nonce_ || waiters_.empty()) return;
+      if (nonce != nonce_ || init_callbacks_.empty()) return;
       peer_states_[from] = static_cast<BootstrapState>(state);
       advance();
       return;
@@ -108,8 +108,8 @@ void Bootstrap::on_frame(NodeId from, ByteView frame) {
 }
 
 void Bootstrap::tick(Instant now) {
-  if (waiters_.empty() || now < next_retry_) return;
-  next_retry_ = now + kRetryInterval;
+  if (init_callbacks_.empty() || now < next_retry_at_) return;
+  next_retry_at_ = now + kRetryInterval;
   const bool is_refused = std::ranges::any_of(peers_, [this](const auto& peer) {
     return !peer_states_.contains(peer.first) && link_problem_of(peer.first).refusals > refusals_at_start_[peer.first];
   });
@@ -124,7 +124,8 @@ void Bootstrap::fail_init(bool is_final) {
   std::string silent;
   for (const auto& [peer, name] : peers_) {
     const auto answer = peer_states_.find(peer);
-    const bool waits = answer == peer_states_.end() || (initializing_ && answer->second == BootstrapState::kEmpty);
+    const bool waits =
+        answer == peer_states_.end() || (has_told_peers_to_initialize_ && answer->second == BootstrapState::kEmpty);
     if (!waits) continue;
     const std::string why = link_problem_of(peer).why;
     silent += fmt::format("{}{}{}", silent.empty() ? "" : "; ", name, why.empty() ? "" : " (" + why + ")");
@@ -136,8 +137,8 @@ void Bootstrap::fail_init(bool is_final) {
 }
 
 void Bootstrap::finish(const Outcome& outcome) {
-  next_retry_ = kNever;
-  for (auto& done : std::exchange(waiters_, {})) done(outcome);
+  next_retry_at_ = kNever;
+  for (auto& done : std::exchange(init_callbacks_, {})) done(outcome);
 }
 
 }  // namespace conclave::server

@@ -32,7 +32,7 @@ enum class BootstrapState : uint8_t {
 class Bootstrap {
  public:
   struct Outcome {
-    bool already = false;
+    bool was_already_initialized = false;
     std::string reported_by;   // the server that reported an existing cluster; empty for this server
     std::string error;         // empty on success
     bool unreachable = false;  // The error is that a server did not respond, so a retry may succeed.
@@ -61,7 +61,7 @@ class Bootstrap {
   // Called once the first entry is durable on this server.
   void on_initialized();
   void tick(Instant now);
-  [[nodiscard]] Instant next_deadline() const { return waiters_.empty() ? kNever : next_retry_; }
+  [[nodiscard]] Instant next_deadline() const { return init_callbacks_.empty() ? kNever : next_retry_at_; }
 
  private:
   enum class Kind : uint8_t { kQuery = 1, kState = 2, kBegin = 3 };
@@ -79,11 +79,11 @@ class Bootstrap {
   const std::vector<std::pair<NodeId, std::string>> peers_;  // ids and names
   uint64_t nonce_;  // identifies this server's queries; never reused after a restart
   Callbacks callbacks_;
-  std::vector<std::function<void(const Outcome&)>> waiters_;  // the callbacks of pending init() calls
+  std::vector<std::function<void(const Outcome&)>> init_callbacks_;  // the callbacks of pending init() calls
   std::map<NodeId, BootstrapState> peer_states_;
   std::map<NodeId, uint64_t> refusals_at_start_;  // each peer's refusal count when init() was called
-  bool initializing_ = false;  // All peers have responded, and the empty ones were told to initialize.
-  Instant next_retry_ = kNever;
+  bool has_told_peers_to_initialize_ = false;  // All peers have responded, and the empty ones were told to initialize.
+  Instant next_retry_at_ = kNever;
   Instant deadline_ = kNever;
   // The sender and nonce of the last query that this server answered while empty. Only that sender may tell it to
   // initialize.

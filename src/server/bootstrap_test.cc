@@ -50,8 +50,8 @@ struct Cluster {
   void deliver_all() {
     while (true) {
       for (auto& [id, member] : members) {
-        if (member.up && member.clusters_created > told_[id]) {
-          told_[id] = member.clusters_created;
+        if (member.up && member.clusters_created > acknowledged_creations_[id]) {
+          acknowledged_creations_[id] = member.clusters_created;
           member.bootstrap->on_initialized();
         }
       }
@@ -75,16 +75,16 @@ struct Cluster {
 
  private:
   uint64_t boot_count_ = 0;
-  std::map<uint64_t, int> told_;
+  std::map<uint64_t, int> acknowledged_creations_;
 };
 
 TEST(BootstrapTest, AllBeginOnce) {
   Cluster cluster(3);
   const Bootstrap::Outcome outcome = cluster.init(2);
   EXPECT_EQ(outcome.error, "");
-  EXPECT_FALSE(outcome.already);
+  EXPECT_FALSE(outcome.was_already_initialized);
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 1) << id;
-  EXPECT_TRUE(cluster.init(1).already);
+  EXPECT_TRUE(cluster.init(1).was_already_initialized);
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 1) << id;
 }
 
@@ -134,7 +134,7 @@ TEST(BootstrapTest, NoServerInitializesAfterAnElection) {
   cluster.members[1].state = BootstrapState::kElectionSeen;
   for (const uint64_t at : {1, 2, 3}) {
     const Bootstrap::Outcome outcome = cluster.init(at);
-    EXPECT_TRUE(outcome.already) << at;
+    EXPECT_TRUE(outcome.was_already_initialized) << at;
     EXPECT_EQ(outcome.reported_by, at == 1 ? "" : "n1");
   }
   for (auto& [id, member] : cluster.members) EXPECT_EQ(member.clusters_created, 0) << id;

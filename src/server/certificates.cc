@@ -10,14 +10,14 @@
 
 namespace conclave::server {
 
-void Certificates::set(std::string_view port, const net::TlsContext& context) {
+void CertificateMonitor::set(std::string_view port, const net::TlsContext& context) {
   std::erase_if(certificates_, [port](const api::CertificateMetrics& each) { return each.port == port; });
   for (const net::CertificateExpiry& end : context.ends()) {
     certificates_.push_back({.port = std::string(port), .file = end.file, .ends = end.ends});
   }
 }
 
-void Certificates::log_expiry(int64_t wall_seconds, bool only_expiring) const {
+void CertificateMonitor::log_expiry(int64_t wall_seconds, bool only_expiring) const {
   for (const api::CertificateMetrics& each : certificates_) {
     const LogFields fields = {{"port", each.port},
                               {"file", each.file},
@@ -33,9 +33,10 @@ void Certificates::log_expiry(int64_t wall_seconds, bool only_expiring) const {
   }
 }
 
-void Certificates::log_tls_refusal(Instant now, std::string_view port, std::string_view why, const std::string& from) {
+void CertificateMonitor::log_tls_refusal(Instant now, std::string_view port, std::string_view why,
+                                         const std::string& from) {
   std::erase_if(refusal_logged_at_, [now](const auto& each) { return now - each.second >= kRefusalLogInterval; });
-  if (refusal_logged_at_.size() >= kReasonsMax ||
+  if (refusal_logged_at_.size() >= kRefusalReasonsMax ||
       !refusal_logged_at_.emplace(fmt::format("{} {}", port, why), now).second)
     return;
   log_warning("tls_refused", "a connection was refused because TLS negotiation failed",

@@ -14,10 +14,10 @@
 
 namespace conclave::server {
 
-class Certificates {
+class CertificateMonitor {
  public:
   static constexpr Duration kRefusalLogInterval = std::chrono::minutes(1);
-  static constexpr size_t kReasonsMax = 100;
+  static constexpr size_t kRefusalReasonsMax = 100;
 
   // Replaces the certificates recorded for `port`, which is "client" or "peer".
   void set(std::string_view port, const net::TlsContext& context);

@@ -35,7 +35,7 @@ Status ClientPorts::listen(net::Loop& loop, net::Service& service, std::shared_p
                                                 {.address = options_.client_listen.host,
                                                  .port = options_.client_listen.port,
                                                  .is_member_name = std::move(is_member_name),
-                                                 .connections_max = connections_max_of(descriptors_max_),
+                                                 .connections_max = connection_limit_for(descriptors_max_),
                                                  .keep_alive = options_.keep_alive,
                                                  .browser_hosts = browser_hosts(),
                                                  .tls = std::move(tls),

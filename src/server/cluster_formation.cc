@@ -33,14 +33,14 @@ ClusterFormation::ClusterFormation(Dependencies dependencies, const GenerationRe
       storage_(dependencies.storage),
       peers_(dependencies.peers),
       start_replica_(std::move(dependencies.start_replica)),
-      recovered_(storage_.take_recovered()),
-      recovered_with_peers_(recovered_ && membership_of(recovered_->recovered).members().size() > 1),
-      is_added_(identity_.node != node_id_of(options_.name)),
-      data_lost_(data_lost),
-      is_empty_(!recovered_),
+      recovered_replica_(storage_.take_recovered()),
+      recovered_with_peers_(recovered_replica_ && membership_of(recovered_replica_->recovered).members().size() > 1),
+      was_added_to_cluster_(identity_.node != node_id_of(options_.name)),
+      has_lost_data_(data_lost),
+      has_no_state_(!recovered_replica_),
       bootstrap_(make_bootstrap()),
       generation_(make_generation(generation)) {
-  if (is_added_ || data_lost_) peers_.directory().expect_added_members();
+  if (was_added_to_cluster_ || has_lost_data_) peers_.directory().expect_added_members();
 }
 
 Bootstrap ClusterFormation::make_bootstrap() {
@@ -62,7 +62,7 @@ Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
     for (const net::PeerLinkState& link : peers_.links().states()) peers.push_back(link.id);
     return peers;
   };
-  return Generation({.number = recovered_ ? on_disk.number : 0, .has_data = on_disk.has_data},
+  return Generation({.number = recovered_replica_ ? on_disk.number : 0, .has_data = on_disk.has_data},
                     {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
                      .peers = peer_ids,
                      .state = [this] { return replica_ == nullptr ? BootstrapState::kEmpty : bootstrap_state(); },
@@ -70,21 +70,21 @@ Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
 }
 
 void ClusterFormation::start() {
-  if (recovered_) {
+  if (recovered_replica_) {
     generation_.mark_has_data();
-    start_replica(*std::exchange(recovered_, std::nullopt));
+    start_replica(*std::exchange(recovered_replica_, std::nullopt));
     if (is_standalone_despite_join()) {
       log_warning(
           "alone_beside_join",
           "this server is a cluster of its own, which was created without --join, so the other servers in --join are "
           "not members. Add them with `conclave member add`, or start this server with an empty directory");
     }
-  } else if (is_added_) {
+  } else if (was_added_to_cluster_) {
     log_info("waits_to_join", "waiting for the leader; this server must have been added with `conclave member add`",
              {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
-  } else if (options_.join.empty() && !data_lost_) {
+  } else if (options_.join.empty() && !has_lost_data_) {
     create_cluster(NodeId());
-  } else if (data_lost_) {
+  } else if (has_lost_data_) {
     log_info("waits_for_readmission", "waiting for a leader to re-admit this server");
   } else {
     log_info("waits_for_init", "waiting for `conclave init`; run it once against any server");
@@ -92,12 +92,12 @@ void ClusterFormation::start() {
 }
 
 void ClusterFormation::start_replica(node::RecoveredReplica state) {
-  is_empty_ = false;
+  has_no_state_ = false;
   replica_ = &start_replica_(std::move(state));
 }
 
 void ClusterFormation::create_cluster(NodeId coordinator) {
-  if (!is_empty_ || is_creating_cluster_) return;
+  if (!has_no_state_ || is_creating_cluster_) return;
   is_creating_cluster_ = true;
   // The generation is persisted before the first entry, so a server with data always knows its generation.
   generation_.begin(coordinator, random_.next());
@@ -121,14 +121,14 @@ void ClusterFormation::on_storage_result(const node::StorageResult& result) {
 void ClusterFormation::on_leader_contact(NodeId leader) {
   if (is_joining_cluster_ || is_creating_cluster_) return;
   is_joining_cluster_ = true;
-  loop_.call_at(is_added_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
+  loop_.call_at(was_added_to_cluster_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
     if (replica_ != nullptr || is_creating_cluster_) return;
-    if (is_added_) {
+    if (was_added_to_cluster_) {
       log_info("joined", "contacted by the leader; joining the cluster");
     } else {
       log_warning("disk_lost",
                   "the leader knows this server as a member, but its directory is empty; requesting re-admission");
-      data_lost_ = true;
+      has_lost_data_ = true;
     }
     peers_.directory().expect_added_members();
     generation_.adopt_from_leader(leader);
@@ -138,14 +138,14 @@ void ClusterFormation::on_leader_contact(NodeId leader) {
   });
 }
 
-WaitsFor ClusterFormation::waits_for() const {
-  if (replica_ != nullptr) return WaitsFor::kNothing;
-  if (is_added_) return WaitsFor::kAddition;
-  return data_lost_ ? WaitsFor::kReadmission : WaitsFor::kInit;
+StartupWait ClusterFormation::waits_for() const {
+  if (replica_ != nullptr) return StartupWait::kNothing;
+  if (was_added_to_cluster_) return StartupWait::kAddition;
+  return has_lost_data_ ? StartupWait::kReadmission : StartupWait::kInit;
 }
 
 BootstrapState ClusterFormation::bootstrap_state() const {
-  if (data_lost_ || is_added_) return BootstrapState::kElectionSeen;
+  if (has_lost_data_ || was_added_to_cluster_) return BootstrapState::kElectionSeen;
   if (replica_ == nullptr) return BootstrapState::kEmpty;
   return replica_->raft().status().term > Term(1) ? BootstrapState::kElectionSeen : BootstrapState::kInitialized;
 }
@@ -153,12 +153,12 @@ BootstrapState ClusterFormation::bootstrap_state() const {
 bool ClusterFormation::is_complete() const {
   if (replica_ == nullptr || !replica_->raft().status().leader.is_set()) return false;
   return std::ranges::all_of(replica_->raft().membership().members(), [this](const Member& member) {
-    return replica_->keyspace().record(api::member_record_key(member.id)) != nullptr;
+    return replica_->keyspace().system_record(api::member_record_key(member.id)) != nullptr;
   });
 }
 
 bool ClusterFormation::is_standalone_despite_join() const {
-  return replica_ != nullptr && !is_added_ && plan_.servers.size() > 1 &&
+  return replica_ != nullptr && !was_added_to_cluster_ && plan_.servers.size() > 1 &&
          replica_->raft().membership().members().size() == 1 && identity_.cluster != cluster_id_of(plan_.servers);
 }
 
@@ -172,7 +172,8 @@ std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outco
   // The server that reported an existing cluster may only have lost its data. If that cluster were running, its leader
   // would have contacted this server by now.
   if (replica_ == nullptr && !is_joining_cluster_) {
-    if (is_added_) return "this server waits for the leader of a running cluster: add it with `conclave member add`";
+    if (was_added_to_cluster_)
+      return "this server waits for the leader of a running cluster: add it with `conclave member add`";
     return fmt::format(
         "no cluster has begun, and none can be created: {} has or has lost the data of an earlier cluster, and there "
         "is no leader. `conclave recover plan` shows what its directory holds. If that data is not needed, start it "

@@ -44,10 +44,10 @@ class ClusterFormation {
   [[nodiscard]] Generation& generation() { return generation_; }
   [[nodiscard]] ClusterId cluster_id() const { return identity_.cluster; }
   // Returns whether the data directory shows that the cluster has other members. Safe to call from any thread.
-  [[nodiscard]] bool has_recorded_peers() const { return is_added_ || recovered_with_peers_; }
+  [[nodiscard]] bool has_recorded_peers() const { return was_added_to_cluster_ || recovered_with_peers_; }
   // Returns whether the replica cannot start without `conclave init` or a leader.
-  [[nodiscard]] bool is_waiting() const { return is_empty_ && (is_added_ || !options_.join.empty()); }
-  [[nodiscard]] WaitsFor waits_for() const;
+  [[nodiscard]] bool is_waiting() const { return has_no_state_ && (was_added_to_cluster_ || !options_.join.empty()); }
+  [[nodiscard]] StartupWait waits_for() const;
 
   // Runs `conclave init`; see Bootstrap::init().
   void init(Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
@@ -74,11 +74,11 @@ class ClusterFormation {
   const std::function<const node::Replica&(node::RecoveredReplica)> start_replica_;
   const Identity& identity_ = storage_.identity();
 
-  std::optional<node::RecoveredReplica> recovered_;  // consumed by start()
+  std::optional<node::RecoveredReplica> recovered_replica_;  // consumed by start()
   const bool recovered_with_peers_;
-  const bool is_added_;  // The server was added to a running cluster, so it never creates one.
-  bool data_lost_;       // A server that lost its data never takes part in creating a cluster.
-  bool is_empty_;
+  const bool was_added_to_cluster_;  // The server was added to a running cluster, so it never creates one.
+  bool has_lost_data_;               // A server that lost its data never takes part in creating a cluster.
+  bool has_no_state_;
   bool is_creating_cluster_ = false;
   bool is_joining_cluster_ = false;
   const node::Replica* replica_ = nullptr;

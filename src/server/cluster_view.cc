@@ -36,7 +36,7 @@ class ViewBuilder {
               .has_leader = leader.is_set(),
               .wall_seconds = inputs_.wall_seconds,
               .alarms = inputs_.alarms,
-              .held_feature_level = held_level},
+              .pinned_feature_level = held_level},
              view_);
     return std::move(view_);
   }
@@ -50,10 +50,10 @@ class ViewBuilder {
       *server.mutable_condition() = inputs_.own;
       return server;
     }
-    const v1::ServerCondition* const condition = inputs_.conditions.condition_of(id);
+    const v1::ServerCondition* const condition = inputs_.status_exchange.condition_of(id);
     if (condition != nullptr) *server.mutable_condition() = *condition;
     const auto link = std::ranges::find(inputs_.links, id, &net::PeerLinkState::id);
-    const auto last_contact_with = inputs_.conditions.last_contact_with(id);
+    const auto last_contact_with = inputs_.status_exchange.last_contact_with(id);
     if (last_contact_with)
       server.set_heard_ms(
           static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(inputs_.now - *last_contact_with), UINT32_MAX)));

@@ -25,10 +25,10 @@ struct ViewInputs {
   int64_t wall_seconds = 0;
   const Identity& identity;
   const node::Replica* replica = nullptr;  // null until the replica has started
-  WaitsFor waits_for = WaitsFor::kNothing;
+  StartupWait waits_for = StartupWait::kNothing;
   const PeerDirectory& peers;
   std::span<const net::PeerLinkState> links;
-  const StatusExchange& conditions;
+  const StatusExchange& status_exchange;
   const Generation& generation;
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;

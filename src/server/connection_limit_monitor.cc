@@ -7,7 +7,8 @@
 namespace conclave::server {
 namespace {
 
-void add(std::string_view port, const net::PortCounts& before, const net::PortCounts& counts, std::string& line) {
+void append_port_counts(std::string_view port, const net::PortCounts& before, const net::PortCounts& counts,
+                        std::string& line) {
   const uint64_t refused = counts.refused - before.refused;
   const uint64_t evicted = counts.evicted - before.evicted;
   const uint64_t failures = counts.failures - before.failures;
@@ -23,8 +24,8 @@ std::optional<std::string> ConnectionLimitMonitor::poll(Instant now, const net::
                                                         const net::PortCounts& peer) {
   if (last_logged_at_ && now < *last_logged_at_ + kLogInterval) return std::nullopt;
   std::string line;
-  add("client", last_client_counts_, client, line);
-  add("peer", last_peer_counts_, peer, line);
+  append_port_counts("client", last_client_counts_, client, line);
+  append_port_counts("peer", last_peer_counts_, peer, line);
   if (line.empty()) return std::nullopt;
   last_client_counts_ = client;
   last_peer_counts_ = peer;

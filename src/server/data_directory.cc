@@ -19,22 +19,22 @@ Status make_directory(const std::string& path) {
 }
 
 // Returns whether the directory has neither a snapshot nor a log record.
-Result<bool> is_blank(env::Disk& disk) {
+Result<bool> is_log_blank(env::Disk& disk) {
   const auto snapshots = disk.list(wal::kSnapshotDirectory);
   if (!snapshots && snapshots.error().code != ErrorCode::kNotFound) return std::unexpected(snapshots.error());
   if (snapshots && !snapshots->empty()) return false;
-  return wal::is_blank(disk);
+  return wal::is_log_blank(disk);
 }
 
 // Determines the server's identity, except for the new boot number. It writes nothing.
-Result<Identity> load_or_create_identity(env::Disk& disk, const RequestedIdentity& claim, bool is_blank) {
+Result<Identity> load_or_create_identity(env::Disk& disk, const RequestedIdentity& claim, bool is_log_blank) {
   const Result<Identity> found = read_identity(disk);
   if (!found) {
     if (found.error().code != ErrorCode::kNotFound) return std::unexpected(found.error());
     return claim.identity;
   }
   const bool is_out = found->removed || found->diverged_at.value() != 0;
-  if (!is_blank || is_out) {
+  if (!is_log_blank || is_out) {
     RETURN_IF_ERROR(check_identity(*found, claim.identity.name, claim.cluster));
     return *found;
   }
@@ -60,7 +60,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
                 path);
   }
   ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
-  ASSIGN_OR_RETURN(const bool has_nothing, is_blank(disk));
+  ASSIGN_OR_RETURN(const bool has_nothing, is_log_blank(disk));
   const bool was_blank = has_nothing && !directory.generation.has_data;
   ASSIGN_OR_RETURN(directory.identity, load_or_create_identity(disk, claim, was_blank));
   directory.identity.boot = next_boot(directory.identity.boot, clock.wall_milliseconds());
@@ -76,7 +76,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   }
   if (!opened) return std::unexpected(opened.error());
   directory.opened = std::move(*opened);
-  directory.is_lost = directory.opened.replicas.empty() && !was_blank;
+  directory.has_lost_data = directory.opened.replicas.empty() && !was_blank;
   return directory;
 }
 

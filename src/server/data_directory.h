@@ -18,7 +18,7 @@
 // leader has re-admitted it under a new incarnation.
 //
 // A log does not count as blank if its records are unreadable, or if the file `generation` shows that it once had one.
-// See `is_lost`.
+// See `has_lost_data`.
 #pragma once
 
 #include <memory>
@@ -44,7 +44,7 @@ struct DataDirectory {
   GenerationRecord generation;  // as read from disk
   node::Storage::Opened opened;
   // True if the directory once held data that is now lost. Such a server must never take part in creating a cluster.
-  bool is_lost = false;
+  bool has_lost_data = false;
 };
 
 // Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of

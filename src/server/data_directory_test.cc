@@ -50,7 +50,7 @@ class DataDirectoryTest : public testing::Test {
 };
 
 TEST_F(DataDirectoryTest, WithoutARecordTheNewestCommandLineHolds) {
-  Boot last;
+  BootNumber last;
   // Start with a mistyped --join, then with the right one, then twice under another name.
   for (const RequestedIdentity& each : {claim("n1", 7), claim("n1", 8), claim("n2", 8), claim("n2", 8)}) {
     const auto data = open(each);
@@ -59,7 +59,7 @@ TEST_F(DataDirectoryTest, WithoutARecordTheNewestCommandLineHolds) {
     EXPECT_EQ(data->identity.name, each.identity.name);
     EXPECT_GT(data->identity.boot, last);
     EXPECT_TRUE(data->opened.replicas.empty());
-    EXPECT_FALSE(data->is_lost);
+    EXPECT_FALSE(data->has_lost_data);
     last = data->identity.boot;
   }
 }
@@ -74,7 +74,7 @@ TEST_F(DataDirectoryTest, TheStoredIdentityWinsOnceThereIsARecord) {
   ASSERT_TRUE(again) << again.error().message;
   EXPECT_EQ(again->identity.cluster, ClusterId(7));
   EXPECT_EQ(again->opened.replicas.size(), 1U);
-  EXPECT_FALSE(again->is_lost);
+  EXPECT_FALSE(again->has_lost_data);
 }
 
 TEST_F(DataDirectoryTest, AForeignOneIsLeftAsItIs) {
@@ -101,12 +101,12 @@ TEST_F(DataDirectoryTest, AnInterruptedStartCountsAsEmpty) {
   ASSERT_TRUE(open(claim("n1", 7)));
   // Only the identity file exists.
   std::filesystem::remove_all(path("wal"));
-  EXPECT_FALSE(open(claim("n1", 8))->is_lost);
+  EXPECT_FALSE(open(claim("n1", 8))->has_lost_data);
   // The first log segment exists, but the manifest does not.
   std::filesystem::remove(path("wal/manifest-a"));
   std::filesystem::remove(path("wal/manifest-b"));
   const auto unlisted = open(claim("n1", 9));
-  EXPECT_FALSE(unlisted->is_lost);
+  EXPECT_FALSE(unlisted->has_lost_data);
   EXPECT_EQ(unlisted->identity.cluster, ClusterId(9));
 }
 
@@ -128,7 +128,7 @@ TEST_F(DataDirectoryTest, ATornFirstRecordCountsAsEmpty) {
   const auto again = open(claim("n1", 8));
   ASSERT_TRUE(again) << again.error().message;
   EXPECT_TRUE(again->opened.replicas.empty());
-  EXPECT_FALSE(again->is_lost);
+  EXPECT_FALSE(again->has_lost_data);
   EXPECT_EQ(again->identity.cluster, ClusterId(8));
 }
 
@@ -143,8 +143,8 @@ TEST_F(DataDirectoryTest, LostDataDoesNotCountAsEmpty) {
   for (int start = 0; start < 3; ++start) {
     const auto data = open(claim("n1", 8));
     ASSERT_TRUE(data) << data.error().message;
-    EXPECT_TRUE(data->is_lost) << start;
-    EXPECT_EQ(data->opened.discarded, start == 0);
+    EXPECT_TRUE(data->has_lost_data) << start;
+    EXPECT_EQ(data->opened.data_discarded, start == 0);
     EXPECT_EQ(data->identity.cluster, ClusterId(7)) << "it is re-admitted as who it was";
   }
   {
@@ -152,15 +152,15 @@ TEST_F(DataDirectoryTest, LostDataDoesNotCountAsEmpty) {
     record(*data);
   }
   const auto after = open(claim("n1", 7));
-  EXPECT_FALSE(after->is_lost);
-  EXPECT_EQ(after->opened.replicas.at(kGroup).recovered.certainty, Certainty::kCertain);
+  EXPECT_FALSE(after->has_lost_data);
+  EXPECT_EQ(after->opened.replicas.at(kGroup).recovered.certainty, StateCertainty::kCertain);
 }
 
 TEST_F(DataDirectoryTest, ASnapshotWithoutItsLogIsALoss) {
   ASSERT_TRUE(open(claim("n1", 7)));
   std::filesystem::create_directory(path("snapshots"));
   std::ofstream(path("snapshots/0000000000000001-0000000000000010-0000000000000002")) << "x";
-  EXPECT_TRUE(open(claim("n1", 7))->is_lost);
+  EXPECT_TRUE(open(claim("n1", 7))->has_lost_data);
 }
 
 // --cluster is needed only at the first start, even if no leader made contact before the second.

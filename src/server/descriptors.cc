@@ -21,16 +21,16 @@ constexpr size_t kListedConnectionsMax = 1'000;
 
 }  // namespace
 
-uint64_t DescriptorCount::count(size_t connections) {
-  if (connections <= kListedConnectionsMax || non_connection_count_ == 0) {
+uint64_t DescriptorCounter::count(size_t connections) {
+  if (connections <= kListedConnectionsMax || other_descriptor_count_ == 0) {
     std::error_code error;
     const std::filesystem::directory_iterator listed("/proc/self/fd", error);
     if (error) return connections;
     // Subtract the descriptor that the listing itself uses.
     const auto open = static_cast<uint64_t>(std::distance(begin(listed), end(listed))) - 1;
-    non_connection_count_ = open - std::min<uint64_t>(open, connections);
+    other_descriptor_count_ = open - std::min<uint64_t>(open, connections);
   }
-  return non_connection_count_ + connections;
+  return other_descriptor_count_ + connections;
 }
 
 uint64_t raise_descriptor_limit() {
@@ -41,7 +41,7 @@ uint64_t raise_descriptor_limit() {
   return ::setrlimit(RLIMIT_NOFILE, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur;
 }
 
-size_t connections_max_of(uint64_t descriptors) {
+size_t connection_limit_for(uint64_t descriptors) {
   // With a very low limit, reserve only half, so that the server can still accept some clients.
   const uint64_t reserved = std::min(kReservedDescriptors, descriptors / 2);
   return std::clamp<uint64_t>(descriptors - reserved, 1, kConnectionsMax);

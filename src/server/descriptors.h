@@ -10,17 +10,17 @@ namespace conclave::server {
 // Raises the soft limit to the hard limit, which needs no privileges, and returns the new limit.
 [[nodiscard]] uint64_t raise_descriptor_limit();
 
-[[nodiscard]] size_t connections_max_of(uint64_t descriptors);
+[[nodiscard]] size_t connection_limit_for(uint64_t descriptors);
 
 // Counts the open descriptors. Listing them blocks the event loop for a few hundred nanoseconds each. With many
 // connections, the count is therefore estimated as the connections plus the other descriptors of the last listing.
-class DescriptorCount {
+class DescriptorCounter {
  public:
   // `connections` is the current number of client connections.
   [[nodiscard]] uint64_t count(size_t connections);
 
  private:
-  uint64_t non_connection_count_ = 0;
+  uint64_t other_descriptor_count_ = 0;
 };
 
 }  // namespace conclave::server

@@ -11,13 +11,13 @@ namespace conclave::server {
 namespace {
 
 TEST(Descriptors, SomeAreKeptForAllThatIsNoClient) {
-  EXPECT_EQ(connections_max_of(20'000), 19'744U);
-  EXPECT_EQ(connections_max_of(1024), 768U);
-  EXPECT_EQ(connections_max_of(512), 256U);
-  EXPECT_EQ(connections_max_of(100), 50U) << "of few, half";
-  EXPECT_EQ(connections_max_of(0), 1U);
-  EXPECT_EQ(connections_max_of(uint64_t{1} << 20), 100'000U) << "memory is the limit then";
-  EXPECT_EQ(connections_max_of(RLIM_INFINITY), 100'000U);
+  EXPECT_EQ(connection_limit_for(20'000), 19'744U);
+  EXPECT_EQ(connection_limit_for(1024), 768U);
+  EXPECT_EQ(connection_limit_for(512), 256U);
+  EXPECT_EQ(connection_limit_for(100), 50U) << "of few, half";
+  EXPECT_EQ(connection_limit_for(0), 1U);
+  EXPECT_EQ(connection_limit_for(uint64_t{1} << 20), 100'000U) << "memory is the limit then";
+  EXPECT_EQ(connection_limit_for(RLIM_INFINITY), 100'000U);
 }
 
 TEST(Descriptors, TheSoftLimitIsRaisedToTheHardOne) {
@@ -35,7 +35,7 @@ TEST(Descriptors, TheSoftLimitIsRaisedToTheHardOne) {
 }
 
 TEST(DescriptorsTest, ThoseOpenAreCounted) {
-  DescriptorCount count;
+  DescriptorCounter count;
   const uint64_t before = count.count(0);
   EXPECT_GE(before, 3U);
   std::array<int, 2> ends{};

@@ -29,7 +29,7 @@ class Diagnosis {
   Diagnosis(const DiagnosisInputs& inputs, v1::StatusResponse& view) : inputs_(inputs), view_(view) {}
 
   void run() {
-    if (inputs_.waits_for != WaitsFor::kNothing) {
+    if (inputs_.waits_for != StartupWait::kNothing) {
       check_startup();
     } else {
       check_quorum();
@@ -46,10 +46,10 @@ class Diagnosis {
     }
     check_alarms();
     check_builds();
-    if (inputs_.held_feature_level) {
+    if (inputs_.pinned_feature_level) {
       add_finding(kNote, "feature_level_held",
                   fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
-                              *inputs_.held_feature_level),
+                              *inputs_.pinned_feature_level),
                   "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
     }
     for (const std::string_view severity : {kCritical, kWarning, kNote}) {
@@ -69,11 +69,11 @@ class Diagnosis {
   }
 
   void check_startup() {
-    if (inputs_.waits_for == WaitsFor::kReadmission) {
+    if (inputs_.waits_for == StartupWait::kReadmission) {
       add_finding(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
                   "A majority of its cluster re-admits it automatically. For a single server, use `conclave snapshot "
                   "restore`.");
-    } else if (inputs_.waits_for == WaitsFor::kAddition) {
+    } else if (inputs_.waits_for == StartupWait::kAddition) {
       add_finding(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
                   "Add it with `conclave member add`, if that was not done yet.");
     } else {
@@ -117,7 +117,7 @@ class Diagnosis {
                                   : std::string("was not heard yet");
     const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
     add_finding(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
-                inputs_.waits_for == WaitsFor::kNothing
+                inputs_.waits_for == StartupWait::kNothing
                     ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
                     : "Start it, with the same --join as the others.");
   }
@@ -128,7 +128,7 @@ class Diagnosis {
       add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
                   "Free some space, and it resumes automatically. The other servers continue meanwhile.");
     }
-    if (condition.disk_us() >= kSlowDiskUs && !server.is_down()) {
+    if (condition.disk_us() >= kSlowDiskMicroseconds && !server.is_down()) {
       add_finding(kWarning, "disk_slow",
                   fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
                   "Every write waits for a majority of the disks. Check what else uses this disk.");

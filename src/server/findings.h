@@ -14,12 +14,12 @@ namespace conclave::server {
 // A certificate that expires within this time produces a finding.
 inline constexpr int64_t kCertificateWarningSeconds = int64_t{30} * 24 * 3600;
 // A log write that takes longer than this produces a finding.
-inline constexpr uint32_t kSlowDiskUs = 500'000;
+inline constexpr uint32_t kSlowDiskMicroseconds = 500'000;
 // A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
 inline constexpr uint64_t kFarBehindEntries = 10'000;
 
 // The event that a server without a state waits for.
-enum class WaitsFor : uint8_t {
+enum class StartupWait : uint8_t {
   kNothing,
   kInit,         // `conclave init`, which creates the cluster
   kAddition,     // first contact from the leader, after the server was added
@@ -27,12 +27,12 @@ enum class WaitsFor : uint8_t {
 };
 
 struct DiagnosisInputs {
-  WaitsFor waits_for = WaitsFor::kNothing;
+  StartupWait waits_for = StartupWait::kNothing;
   bool has_leader = false;
   int64_t wall_seconds = 0;
   std::span<const api::Alarm> alarms;
   // Set if an operator has pinned the feature level (node/settings.h).
-  std::optional<uint64_t> held_feature_level;
+  std::optional<uint64_t> pinned_feature_level;
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

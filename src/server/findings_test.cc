@@ -71,7 +71,7 @@ TEST(FindingsTest, ALearnerCountsForNothing) {
 
 TEST(FindingsTest, BeforeInitAndDuringAnElection) {
   v1::StatusResponse waits = cluster_of(3, 1);
-  EXPECT_EQ(findings_text(waits, {.waits_for = WaitsFor::kInit, .wall_seconds = kNow}),
+  EXPECT_EQ(findings_text(waits, {.waits_for = StartupWait::kInit, .wall_seconds = kNow}),
             "critical not_begun: no cluster has begun: the servers wait for `conclave init`\n"
             "warning server_down: n3 was not heard yet\n");
   v1::StatusResponse elects = cluster_of(3);
@@ -83,9 +83,9 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
   v1::StatusResponse lost;
   lost.set_seen_by("n1");
   v1::StatusResponse added = lost;
-  EXPECT_EQ(findings_text(lost, {.waits_for = WaitsFor::kReadmission}),
+  EXPECT_EQ(findings_text(lost, {.waits_for = StartupWait::kReadmission}),
             "critical data_lost: n1 lost its data and waits to be re-admitted\n");
-  EXPECT_EQ(findings_text(added, {.waits_for = WaitsFor::kAddition}),
+  EXPECT_EQ(findings_text(added, {.waits_for = StartupWait::kAddition}),
             "critical not_added: n1 waits for a leader to reach it\n");
 }
 
@@ -115,7 +115,7 @@ TEST(FindingsTest, ReportsEachServersHealth) {
 TEST(FindingsTest, AHeldFeatureLevel) {
   v1::StatusResponse view = cluster_of(3);
   EXPECT_EQ(
-      findings_text(view, {.has_leader = true, .wall_seconds = kNow, .held_feature_level = 1}),
+      findings_text(view, {.has_leader = true, .wall_seconds = kNow, .pinned_feature_level = 1}),
       "note feature_level_held: the feature level is held at 1: nothing is written that the build before does not "
       "know\n");
 }

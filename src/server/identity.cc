@@ -67,7 +67,7 @@ Result<Identity> decode(std::string_view whole) {
   return Identity{.cluster = ClusterId(cluster_number),
                   .node = NodeId(node_number),
                   .name = std::string(name),
-                  .boot = Boot(boot_number),
+                  .boot = BootNumber(boot_number),
                   .removed = is_removed,
                   .diverged_at = LogIndex(diverged_number)};
 }
@@ -116,7 +116,7 @@ Result<std::vector<JoinEntry>> parse_join(std::string_view text) {
   return entries;
 }
 
-NodeId address_id_of(const JoinEntry& server) {
+NodeId node_id_from_address(const JoinEntry& server) {
   return node_id_of(server.address().text());
 }
 
@@ -162,8 +162,8 @@ Status check_identity(const Identity& identity, const std::string& name, std::op
   return {};
 }
 
-Boot next_boot(Boot last, int64_t wall_milliseconds) {
-  return Boot(std::max(last.value() + 1, static_cast<uint64_t>(std::max<int64_t>(wall_milliseconds, 0))));
+BootNumber next_boot(BootNumber last, int64_t wall_milliseconds) {
+  return BootNumber(std::max(last.value() + 1, static_cast<uint64_t>(std::max<int64_t>(wall_milliseconds, 0))));
 }
 
 }  // namespace conclave::server

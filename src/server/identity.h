@@ -23,7 +23,7 @@ struct Identity {
   std::string name;
   // Distinguishes this run's messages from those of earlier runs, so it must never repeat. It is at least the wall
   // clock in milliseconds, which keeps it growing even if the directory is lost or restored.
-  Boot boot;
+  BootNumber boot;
   // True if the server was removed from the cluster. The directory can never be used again.
   bool removed = false;
   // The entry after which this server's state differed from the majority's, or zero. A local snapshot may contain the
@@ -44,7 +44,7 @@ struct JoinEntry {
 [[nodiscard]] Result<std::vector<JoinEntry>> parse_join(std::string_view text);
 
 // Returns the id of a server that was added to a running cluster at this address.
-[[nodiscard]] NodeId address_id_of(const JoinEntry& server);
+[[nodiscard]] NodeId node_id_from_address(const JoinEntry& server);
 // Derives the id of a new cluster from its servers. The second form is for a cluster that starts with the state of
 // cluster `from` at position `last`.
 [[nodiscard]] ClusterId cluster_id_of(const std::vector<JoinEntry>& servers);
@@ -59,6 +59,6 @@ struct JoinEntry {
 // belongs to another server, another cluster or a removed server, and with kUnreadable if its state has diverged.
 [[nodiscard]] Status check_identity(const Identity& identity, const std::string& name,
                                     std::optional<ClusterId> cluster);
-[[nodiscard]] Boot next_boot(Boot last, int64_t wall_milliseconds);
+[[nodiscard]] BootNumber next_boot(BootNumber last, int64_t wall_milliseconds);
 
 }  // namespace conclave::server

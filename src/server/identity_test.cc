@@ -27,11 +27,11 @@ class IdentityTest : public testing::Test {
 };
 
 TEST(BootTest, GrowsWithEachStart) {
-  EXPECT_EQ(next_boot(Boot(), 1000), Boot(1000));
+  EXPECT_EQ(next_boot(BootNumber(), 1000), BootNumber(1000));
   // The wall clock stood still, or went back.
-  EXPECT_EQ(next_boot(Boot(1000), 1000), Boot(1001));
-  EXPECT_EQ(next_boot(Boot(1001), 10), Boot(1002));
-  EXPECT_EQ(next_boot(Boot(1002), 5000), Boot(5000));
+  EXPECT_EQ(next_boot(BootNumber(1000), 1000), BootNumber(1001));
+  EXPECT_EQ(next_boot(BootNumber(1001), 10), BootNumber(1002));
+  EXPECT_EQ(next_boot(BootNumber(1002), 5000), BootNumber(5000));
 }
 
 TEST_F(IdentityTest, AnotherServersOrClustersIsRefused) {

@@ -14,13 +14,13 @@ void log_recovery(const node::Storage::Opened& opened) {
            {{"segments", fmt::to_string(opened.recovery.segments)},
             {"records", fmt::to_string(opened.recovery.records)},
             {"writes_by", fmt::format("{}", opened.recovery.write_path)}});
-  for (const wal::Finding& finding : opened.recovery.findings) {
+  for (const wal::DamageFinding& finding : opened.recovery.findings) {
     log_warning("log_finding", fmt::format("{}", finding.what),
                 {{"segment", fmt::to_string(finding.sequence)},
                  {"slot", fmt::to_string(finding.slot)},
                  {"sectors", fmt::format("{}-{}", finding.from_sector, finding.to_sector)}});
   }
-  if (opened.discarded) {
+  if (opened.data_discarded) {
     log_error("data_discarded", "the data is unusable; starting empty and requesting re-admission",
               {{"reason", opened.discard_reason}});
   }
@@ -92,7 +92,7 @@ void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
 }
 
 api::DiskMetrics LocalStorage::metrics(Instant now) const {
-  static_assert(api::DiskMetrics::kBounds == wal::WriteGauge::kBucketCount);
+  static_assert(api::DiskMetrics::kBucketBoundCount == wal::WriteGauge::kBucketCount);
   const auto seconds = [](Duration duration) { return std::chrono::duration<double>(duration).count(); };
   const wal::WriteGauge& writes = threads_.gauge();
   const wal::SpaceGauge& space = threads_.space();

@@ -14,7 +14,7 @@ namespace conclave::server {
 namespace {
 
 // The queue holds a few seconds of output from a very busy server.
-constexpr size_t kLinesMax = 8192;
+constexpr size_t kQueuedLinesMax = 8192;
 // At exit, the process waits this long for a blocked log output.
 constexpr std::chrono::milliseconds kFlushTimeout{500};
 
@@ -22,7 +22,8 @@ constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%eZ %l %v";
 constexpr const char* kJsonPattern = R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})";
 
 struct Sink {
-  std::shared_ptr<spdlog::details::thread_pool> pool = std::make_shared<spdlog::details::thread_pool>(kLinesMax, 1);
+  std::shared_ptr<spdlog::details::thread_pool> pool =
+      std::make_shared<spdlog::details::thread_pool>(kQueuedLinesMax, 1);
   std::shared_ptr<spdlog::async_logger> logger =
       std::make_shared<spdlog::async_logger>("conclave", std::make_shared<spdlog::sinks::stderr_sink_mt>(), pool,
                                              spdlog::async_overflow_policy::overrun_oldest);

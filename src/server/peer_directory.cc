@@ -29,15 +29,15 @@ std::string PeerDirectory::name_of(NodeId id) const {
 }
 
 bool PeerDirectory::has_name(std::string_view name) const {
-  return name == name_ || std::ranges::count(peers_to_link(), name, &net::PeerAddress::name) > 0;
+  return name == self_name_ || std::ranges::count(peers_to_link(), name, &net::PeerAddress::name) > 0;
 }
 
 const JoinEntry* PeerDirectory::join_entry_of(NodeId id) const {
   const std::string name = name_of(id);
-  const auto found = std::ranges::find_if(servers_, [&](const JoinEntry& entry) {
-    return node_id_of(entry.name) == id || address_id_of(entry) == id || entry.name == name;
+  const auto found = std::ranges::find_if(join_list_, [&](const JoinEntry& entry) {
+    return node_id_of(entry.name) == id || node_id_from_address(entry) == id || entry.name == name;
   });
-  return found == servers_.end() ? nullptr : &*found;
+  return found == join_list_.end() ? nullptr : &*found;
 }
 
 // The published address is preferred while the cluster works. At startup, --join is preferred: the servers may all have
@@ -80,10 +80,10 @@ std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
   if (is_member_with_leader()) return peers;
   // The leader may be a server that this one does not know yet, so also link to the --join list. Address-based ids are
   // tried only for an existing cluster.
-  for (const JoinEntry& entry : servers_) {
-    if (entry.name == name_) continue;
+  for (const JoinEntry& entry : join_list_) {
+    if (entry.name == self_name_) continue;
     const NodeId by_name = node_id_of(entry.name);
-    const NodeId by_address = address_id_of(entry);
+    const NodeId by_address = node_id_from_address(entry);
     const bool is_there = std::ranges::any_of(peers, [&](const net::PeerAddress& peer) {
       return peer.id == by_name || peer.id == by_address || peer.name == entry.name;
     });
@@ -104,8 +104,8 @@ bool PeerDirectory::is_known(NodeId id) const {
   }
   if (is_member_with_leader()) return false;
   return std::ranges::find(announced_members_, id, &net::PeerAddress::id) != announced_members_.end() ||
-         std::ranges::any_of(servers_, [id](const JoinEntry& entry) {
-           return node_id_of(entry.name) == id || address_id_of(entry) == id;
+         std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
+           return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
          });
 }
 

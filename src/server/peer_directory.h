@@ -16,7 +16,7 @@ class PeerDirectory {
  public:
   // `servers` is the --join list, and `self` is this server's name in it.
   PeerDirectory(std::vector<JoinEntry> servers, std::string self)
-      : servers_(std::move(servers)), name_(std::move(self)) {}
+      : join_list_(std::move(servers)), self_name_(std::move(self)) {}
 
   void set_self(NodeId self) { self_ = self; }
   // Called when the replica starts. The replica must outlive all later calls.
@@ -47,8 +47,8 @@ class PeerDirectory {
   [[nodiscard]] const JoinEntry* join_entry_of(NodeId id) const;
   [[nodiscard]] std::optional<net::PeerAddress> address_of(NodeId id) const;
 
-  const std::vector<JoinEntry> servers_;  // sorted by name
-  const std::string name_;
+  const std::vector<JoinEntry> join_list_;  // sorted by name
+  const std::string self_name_;
   NodeId self_;
   const node::Replica* replica_ = nullptr;
   bool expects_added_members_ = false;

@@ -160,18 +160,18 @@ bool PeerNetwork::is_refused_by_majority() const {
 
 void PeerNetwork::log_incompatible_peer() {
   for (const net::PeerLinkState& link : links_->states()) {
-    if (logged_incompatibility_ || link.refusals == 0 || link.refusal != net::PeerVerdict::kFeatures) continue;
-    logged_incompatibility_ = true;
+    if (has_logged_incompatibility_ || link.refusals == 0 || link.refusal != net::PeerVerdict::kFeatures) continue;
+    has_logged_incompatibility_ = true;
     log_error("builds_apart", "this build and a peer's build have no feature level in common",
               {{"member", fmt::format("{:x}", link.id.value())}});
   }
 }
 
 void PeerNetwork::log_refusal_as_non_member() {
-  if (directory_.is_member_with_leader() || logged_refusal_) return;
+  if (directory_.is_member_with_leader() || has_logged_refusal_) return;
   for (const net::PeerLinkState& link : links_->states()) {
     if (link.refusals == 0 || link.refusal != net::PeerVerdict::kUnknownMember) continue;
-    logged_refusal_ = true;
+    has_logged_refusal_ = true;
     log_warning("unknown_to_others",
                 "other servers do not know this one as a member: it was removed while it was away, or is not added yet "
                 "(`conclave member add`)");

@@ -69,10 +69,10 @@ class PeerNetwork {
   LinkInputs link_inputs_;
   UnreachablePeerTracker unreachable_peers_;
   LostPeerTracker lost_peers_;
-  bool logged_refusal_ = false;
-  bool logged_incompatibility_ = false;
+  bool has_logged_refusal_ = false;
+  bool has_logged_incompatibility_ = false;
   std::unique_ptr<net::PeerLinks> links_;
-  RoundTrips round_trips_;
+  RoundTripMonitor round_trips_;
 };
 
 }  // namespace conclave::server

@@ -43,7 +43,7 @@ Result<Address> parse_address(std::string_view text) {
   return listens;
 }
 
-Result<StartupPlan> plan_start(const ServerOptions& options) {
+Result<StartupPlan> make_startup_plan(const ServerOptions& options) {
   if (options.name.empty() || options.name.find_first_of(" \n,=") != std::string::npos) {
     return fail(ErrorCode::kInvalidArgument,
                 "'{}' cannot be a server's name: it must be one word without a comma or '='", options.name);

@@ -21,6 +21,6 @@ struct StartupPlan {
 };
 
 // Fails with kInvalidArgument.
-[[nodiscard]] Result<StartupPlan> plan_start(const ServerOptions& options);
+[[nodiscard]] Result<StartupPlan> make_startup_plan(const ServerOptions& options);
 
 }  // namespace conclave::server

@@ -7,10 +7,10 @@ namespace {
 
 TEST(PlanTest, WhereAServerListensAndWhereOthersReachItAreTwoThings) {
   ServerOptions options{.name = "n1", .join = "n1=192.0.2.7:2380,n2=n2.example:2380", .insecure_plaintext = true};
-  StartupPlan plan = plan_start(options).value();
+  StartupPlan plan = make_startup_plan(options).value();
   EXPECT_EQ(plan.peer_listen.text(), "192.0.2.7:2380");
   options.peer_listen = Address{.host = "0.0.0.0", .port = 12380};
-  plan = plan_start(options).value();
+  plan = make_startup_plan(options).value();
   EXPECT_EQ(plan.peer_listen.text(), "0.0.0.0:12380");
   EXPECT_EQ(plan.self.address().text(), "192.0.2.7:2380");
   EXPECT_EQ(plan.servers.size(), 2U);
@@ -19,18 +19,18 @@ TEST(PlanTest, WhereAServerListensAndWhereOthersReachItAreTwoThings) {
 
 TEST(PlanTest, ASingleServerDefaultsToLoopback) {
   ServerOptions options{.name = "n1"};
-  EXPECT_EQ(plan_start(options)->peer_listen.text(), "127.0.0.1:2380");
-  EXPECT_EQ(plan_start(options)->self.address().text(), "127.0.0.1:2380");
+  EXPECT_EQ(make_startup_plan(options)->peer_listen.text(), "127.0.0.1:2380");
+  EXPECT_EQ(make_startup_plan(options)->self.address().text(), "127.0.0.1:2380");
   options.insecure_plaintext = true;
   options.peer_listen = Address{.host = "::", .port = 1};
-  const StartupPlan plan = plan_start(options).value();
+  const StartupPlan plan = make_startup_plan(options).value();
   EXPECT_TRUE(plan.is_guessed);
   EXPECT_NE(plan.self.host, "::") << "nobody could dial that";
 }
 
 TEST(PlanTest, InvalidOptionsAreExplained) {
   const auto why = [](const ServerOptions& options) {
-    const auto plan = plan_start(options);
+    const auto plan = make_startup_plan(options);
     EXPECT_FALSE(plan);
     return plan ? std::string() : plan.error().message;
   };

@@ -12,7 +12,7 @@
 namespace conclave::server {
 namespace {
 
-constexpr GroupId kGroup{1};
+constexpr GroupId kRaftGroupId{1};
 
 Status make_empty_directory(const std::string& path) {
   std::error_code error;
@@ -38,10 +38,10 @@ Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keys
     while (opened.storage->has_work()) RETURN_IF_ERROR(opened.storage->work(results));
     return {};
   };
-  RETURN_IF_ERROR(work(node::SnapshotBeginJob{.group = kGroup, .metadata = metadata}));
+  RETURN_IF_ERROR(work(node::SnapshotBeginJob{.group = kRaftGroupId, .metadata = metadata}));
   keyspace::SnapshotReader reader(keyspace);
   for (bool last = false; !last;) {
-    node::SnapshotContentJob job{.group = kGroup};
+    node::SnapshotContentJob job{.group = kRaftGroupId};
     last = job.last = reader.read(job.content);
     RETURN_IF_ERROR(work(std::move(job)));
   }
@@ -50,10 +50,11 @@ Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keys
     return fail(ErrorCode::kNoSpace, "no space for the state");
   }
   wal::Batch batch;
-  batch.install(kGroup, metadata);
-  batch.vote(kGroup, {.term = metadata.last.term, .incarnation = metadata.membership.incarnation_of(identity.node)});
-  batch.commit(kGroup, metadata.last.index, {});
-  return work(node::PersistJob{.group = kGroup, .sequence = WriteSequence(1), .batch = std::move(batch)});
+  batch.install(kRaftGroupId, metadata);
+  batch.vote(kRaftGroupId,
+             {.term = metadata.last.term, .incarnation = metadata.membership.incarnation_of(identity.node)});
+  batch.commit(kRaftGroupId, metadata.last.index, {});
+  return work(node::PersistJob{.group = kRaftGroupId, .sequence = WriteSequence(1), .batch = std::move(batch)});
 }
 
 }  // namespace
@@ -63,7 +64,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
   keyspace.bump_revision(kRevisionGap);
   begun.revision = keyspace.revision().value();
-  while (keyspace.run_background()) {
+  while (keyspace.run_background_slice()) {
   }
   std::vector<NodeId> voters;
   voters.reserve(server.servers.size());

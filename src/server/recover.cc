@@ -11,7 +11,7 @@
 namespace conclave::server {
 namespace {
 
-constexpr GroupId kGroup{1};
+constexpr GroupId kRaftGroupId{1};
 
 // An open surviving data directory. It stays locked while this object exists.
 struct OpenSurvivor {
@@ -33,7 +33,7 @@ Result<OpenSurvivor> open_survivor(const std::string& directory) {
   }
   opened.lock = std::move(*lock);
   ASSIGN_OR_RETURN(node::Storage::Inspection seen, node::Storage::inspect(*opened.disk, opened.identity.cluster));
-  const auto replica = seen.replicas.find(kGroup);
+  const auto replica = seen.replicas.find(kRaftGroupId);
   if (replica == seen.replicas.end()) {
     return fail(ErrorCode::kNotFound, "{}: server '{}' holds nothing", directory, opened.identity.name);
   }
@@ -42,7 +42,7 @@ Result<OpenSurvivor> open_survivor(const std::string& directory) {
 }
 
 // Returns the index of the last entry before the first damaged one.
-LogIndex last_readable_index(const Recovered& recovered) {
+LogIndex last_readable_index(const RecoveredState& recovered) {
   LogIndex last_readable = recovered.snapshot.last.index;
   for (const Entry& entry : recovered.entries) {
     if (entry.index <= last_readable) continue;
@@ -73,7 +73,7 @@ Result<LogIndex> apply_all(node::RecoveredReplica& found) {
 
 }  // namespace
 
-Membership membership_of(const Recovered& recovered) {
+Membership membership_of(const RecoveredState& recovered) {
   Membership membership = recovered.snapshot.membership;
   for (const Entry& entry : recovered.entries) {
     if (entry.type != EntryType::kConfiguration) continue;
@@ -84,7 +84,7 @@ Membership membership_of(const Recovered& recovered) {
 
 Result<Survivor> inspect_survivor(const std::string& directory) {
   ASSIGN_OR_RETURN(const OpenSurvivor opened, open_survivor(directory));
-  const Recovered& recovered = opened.found.recovered;
+  const RecoveredState& recovered = opened.found.recovered;
   return Survivor{.directory = directory,
                   .identity = opened.identity,
                   .certainty = recovered.certainty,
@@ -95,7 +95,7 @@ Result<Survivor> inspect_survivor(const std::string& directory) {
                   .membership = membership_of(recovered)};
 }
 
-Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
+Result<RecoveryPlan> plan_recovery(std::vector<Survivor> survivors) {
   if (survivors.empty()) return fail(ErrorCode::kInvalidArgument, "no directory was given");
   for (const Survivor& survivor : survivors) {
     if (survivor.identity.cluster != survivors.front().identity.cluster) {
@@ -113,22 +113,22 @@ Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors) {
     if (a.last_readable != b.last_readable) return a.last_readable > b.last_readable;
     return a.directory < b.directory;
   });
-  RecoverPlan plan;
+  RecoveryPlan plan;
   const Survivor& best = survivors.front();
   for (const bool before : {false, true}) {
     if (before && !best.membership.is_joint()) break;
     size_t voters = 0;
     size_t surviving_voters = 0;
     for (const Member& member : best.membership.members()) {
-      if ((before ? member.role_before : member.role) != MemberRole::kVoter) continue;
+      if ((before ? member.old_role : member.role) != MemberRole::kVoter) continue;
       ++voters;
-      surviving_voters +=
-          std::ranges::any_of(survivors,
-                              [&](const Survivor& survivor) {
-                                return survivor.identity.node == member.id && survivor.certainty == Certainty::kCertain;
-                              })
-              ? 1
-              : 0;
+      surviving_voters += std::ranges::any_of(survivors,
+                                              [&](const Survivor& survivor) {
+                                                return survivor.identity.node == member.id &&
+                                                       survivor.certainty == StateCertainty::kCertain;
+                                              })
+                              ? 1
+                              : 0;
     }
     if (!before) {
       plan.members = voters;
@@ -152,7 +152,7 @@ Result<RebuiltCluster> recover(const RecoverOptions& options) {
   ASSIGN_OR_RETURN(OpenSurvivor opened, open_survivor(options.from));
   keyspace::Keyspace& keyspace = *opened.found.keyspace;
   ASSIGN_OR_RETURN(const LogIndex index, apply_all(opened.found));
-  const Recovered& recovered = opened.found.recovered;
+  const RecoveredState& recovered = opened.found.recovered;
   // Start in a term that no entry of the old cluster has.
   const Term term = std::max(recovered.vote.term, recovered.last.term).next();
   return rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers},

@@ -19,7 +19,7 @@ namespace conclave::server {
 struct Survivor {
   std::string directory;
   Identity identity;
-  Certainty certainty = Certainty::kEmpty;
+  StateCertainty certainty = StateCertainty::kEmpty;
   Term term;               // the highest term that the server has seen
   Position last;           // the last entry of the log
   LogIndex last_readable;  // the end of the readable prefix; below last.index if entries are damaged
@@ -33,18 +33,18 @@ struct Survivor {
 [[nodiscard]] Result<Survivor> inspect_survivor(const std::string& directory);
 
 // Returns the latest configuration in the log, whether or not it is committed.
-[[nodiscard]] Membership membership_of(const Recovered& recovered);
+[[nodiscard]] Membership membership_of(const RecoveredState& recovered);
 
-struct RecoverPlan {
+struct RecoveryPlan {
   std::vector<Survivor> survivors;  // the most advanced first
   size_t members = 0;               // the number of voters in the latest known configuration
   size_t surviving_voters = 0;      // how many of those voters have an intact directory
   // True if a quorum survived, so the most advanced directory has every acknowledged write. Otherwise, entries after
-  // `survivors.front().readable` may be lost.
+  // `survivors.front().last_readable` may be lost.
   bool complete = false;
 };
 // Fails with kInvalidArgument if the list is empty or mixes clusters.
-[[nodiscard]] Result<RecoverPlan> plan_recovery(std::vector<Survivor> survivors);
+[[nodiscard]] Result<RecoveryPlan> plan_recovery(std::vector<Survivor> survivors);
 
 struct RecoverOptions {
   std::string from;  // a survivor's directory

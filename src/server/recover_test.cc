@@ -44,7 +44,7 @@ class RecoverTest : public testing::Test {
     std::filesystem::create_directory(path);
     const auto disk = env::PosixDisk::open_directory(path).value();
     const NodeId id = node_id_of(name);
-    EXPECT_TRUE(write_identity(*disk, {.cluster = cluster, .node = id, .name = name, .boot = Boot(9)}));
+    EXPECT_TRUE(write_identity(*disk, {.cluster = cluster, .node = id, .name = name, .boot = BootNumber(9)}));
     env::PosixClock clock;
     auto opened = node::Storage::open(
                       *disk, clock, {.owner = {.cluster = cluster, .node = id}, .segment_bytes = wal::kSegmentBytesMin})
@@ -73,7 +73,7 @@ class RecoverTest : public testing::Test {
 
 TEST_F(RecoverTest, TheMostAdvancedComesFirstAndAQuorumMissesNothing) {
   std::vector<Survivor> survivors = {inspect_survivor(make("n1", 5)).value(), inspect_survivor(make("n2", 7)).value()};
-  const RecoverPlan plan = plan_recovery(survivors).value();
+  const RecoveryPlan plan = plan_recovery(survivors).value();
   EXPECT_EQ(plan.survivors.front().identity.name, "n2");
   EXPECT_EQ(plan.survivors.front().last_readable, LogIndex(8));
   EXPECT_EQ(plan.members, 3U);
@@ -84,7 +84,7 @@ TEST_F(RecoverTest, TheMostAdvancedComesFirstAndAQuorumMissesNothing) {
 }
 
 TEST_F(RecoverTest, ALaterTermIsMoreAdvancedThanALongerLog) {
-  const RecoverPlan plan =
+  const RecoveryPlan plan =
       plan_recovery({inspect_survivor(make("n1", 9, 3)).value(), inspect_survivor(make("n2", 2, 4)).value()}).value();
   EXPECT_EQ(plan.survivors.front().identity.name, "n2");
 }
@@ -126,14 +126,14 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
     env::PosixClock clock;
     auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a.cluster, .node = identity.node}}).value();
     node::RecoveredReplica& found = opened.replicas.at(kGroup);
-    EXPECT_EQ(found.recovered.certainty, Certainty::kCertain);
+    EXPECT_EQ(found.recovered.certainty, StateCertainty::kCertain);
     EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(6)}));
     EXPECT_EQ(found.recovered.commit, LogIndex(6));
     EXPECT_TRUE(found.recovered.snapshot.membership.is_voter(identity.node, found.recovered.vote.incarnation));
     EXPECT_EQ(found.recovered.snapshot.membership.members().size(), 2U);
     keyspace::Keyspace& keyspace = *found.keyspace;
     EXPECT_EQ(keyspace.revision().value(), a.revision);
-    EXPECT_EQ(keyspace.compacted(), a.revision);
+    EXPECT_EQ(keyspace.compacted_revision(), a.revision);
     EXPECT_EQ(keyspace::KeyspaceView(keyspace).get("key4")->value, "value4");
     digests.insert(keyspace.digest());
   }

@@ -17,7 +17,7 @@ namespace {
 
 constexpr size_t kReadBytes = size_t{1} << 20;
 // The offset and value of the magic number in etcd's own (bbolt) snapshot files.
-constexpr size_t kEtcdMagicAt = 16;
+constexpr size_t kEtcdMagicOffset = 16;
 constexpr std::string_view kEtcdMagic = "\xed\xda\x0c\xed";
 
 // Passes the file's content to `take` in pieces, the last of which is one block. Verifies and returns the trailing
@@ -44,7 +44,7 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
   while (left > 0) {
     const bool is_last = left == api::kSnapshotBlockBytes;
     RETURN_IF_ERROR(read(is_last ? left : std::min<uint64_t>(kReadBytes, left - api::kSnapshotBlockBytes)));
-    if (std::exchange(is_first, false) && ByteView(piece).substr(kEtcdMagicAt).starts_with(kEtcdMagic)) {
+    if (std::exchange(is_first, false) && ByteView(piece).substr(kEtcdMagicOffset).starts_with(kEtcdMagic)) {
       return fail(ErrorCode::kMalformed, "{} is a snapshot of etcd's own format, which only etcd can restore", path);
     }
     left -= piece.size();

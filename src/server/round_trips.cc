@@ -4,7 +4,7 @@
 
 namespace conclave::server {
 
-void RoundTrips::send_frame(NodeId to, Kind kind, uint64_t ping_number) {
+void RoundTripMonitor::send_frame(NodeId to, Kind kind, uint64_t ping_number) {
   std::string frame(1, kPingFrame);
   ByteWriter writer(frame);
   writer.fixed(static_cast<uint8_t>(kind));
@@ -12,17 +12,17 @@ void RoundTrips::send_frame(NodeId to, Kind kind, uint64_t ping_number) {
   send_(to, std::move(frame));
 }
 
-void RoundTrips::send_ping(Instant now, NodeId id, Peer& peer) {
+void RoundTripMonitor::send_ping(Instant now, NodeId id, Peer& peer) {
   peer.pinged_at = now;
   peer.ping_number = ++last_ping_number_;
   send_frame(id, Kind::kPing, peer.ping_number);
 }
 
-void RoundTrips::on_link_up(Instant now, NodeId peer) {
+void RoundTripMonitor::on_link_up(Instant now, NodeId peer) {
   send_ping(now, peer, peers_[peer]);
 }
 
-void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
+void RoundTripMonitor::on_frame(Instant now, NodeId from, ByteView frame) {
   ByteReader reader(frame);
   (void)reader.fixed<uint8_t>();
   const auto kind = static_cast<Kind>(reader.fixed<uint8_t>());
@@ -39,7 +39,7 @@ void RoundTrips::on_frame(Instant now, NodeId from, ByteView frame) {
   peer.histogram.count(now - *peer.pinged_at);
 }
 
-void RoundTrips::poll(Instant now, std::span<const net::PeerLinkState> links) {
+void RoundTripMonitor::poll(Instant now, std::span<const net::PeerLinkState> links) {
   std::erase_if(peers_, [&](const auto& entry) {
     return std::ranges::find(links, entry.first, &net::PeerLinkState::id) == links.end();
   });
@@ -50,7 +50,7 @@ void RoundTrips::poll(Instant now, std::span<const net::PeerLinkState> links) {
   }
 }
 
-std::vector<api::RoundTripMetrics> RoundTrips::metrics() const {
+std::vector<api::RoundTripMetrics> RoundTripMonitor::metrics() const {
   std::vector<api::RoundTripMetrics> all;
   for (const auto& [id, peer] : peers_) {
     all.push_back(peer.histogram);

@@ -1,5 +1,5 @@
-// RoundTrips measures the round-trip time to each peer, for metrics only. A ping takes the same path as a heartbeat and
-// its response, including both servers' event loops. The class does no IO and reads no clock.
+// RoundTripMonitor measures the round-trip time to each peer, for metrics only. A ping takes the same path as a
+// heartbeat and its response, including both servers' event loops. The class does no IO and reads no clock.
 #pragma once
 
 #include <array>
@@ -26,11 +26,11 @@ inline constexpr char kPingFrame = 0x42;
 // This is etcd's interval. A ping that is still unanswered when the next one is sent is not counted.
 inline constexpr Duration kPingInterval = std::chrono::seconds(5);
 
-class RoundTrips {
+class RoundTripMonitor {
  public:
   using Send = std::function<void(NodeId to, std::string frame)>;
   // `nonce` must differ from the ping numbers of earlier runs.
-  RoundTrips(uint64_t nonce, Send send) : last_ping_number_(nonce), send_(std::move(send)) {}
+  RoundTripMonitor(uint64_t nonce, Send send) : last_ping_number_(nonce), send_(std::move(send)) {}
 
   // Pings the peer immediately.
   void on_link_up(Instant now, NodeId peer);

@@ -16,14 +16,14 @@ constexpr NodeId kB{2};
 // Simulates two servers. The test delivers their frames.
 struct TwoServers {
   std::deque<std::pair<NodeId, std::string>> sent_frames;  // senders and frames
-  RoundTrips a{uint64_t{7} << 16, [this](NodeId to, std::string frame) {
-                 EXPECT_EQ(to, kB);
-                 sent_frames.emplace_back(kA, std::move(frame));
-               }};
-  RoundTrips b{uint64_t{9} << 16, [this](NodeId to, std::string frame) {
-                 EXPECT_EQ(to, kA);
-                 sent_frames.emplace_back(kB, std::move(frame));
-               }};
+  RoundTripMonitor a{uint64_t{7} << 16, [this](NodeId to, std::string frame) {
+                       EXPECT_EQ(to, kB);
+                       sent_frames.emplace_back(kA, std::move(frame));
+                     }};
+  RoundTripMonitor b{uint64_t{9} << 16, [this](NodeId to, std::string frame) {
+                       EXPECT_EQ(to, kA);
+                       sent_frames.emplace_back(kB, std::move(frame));
+                     }};
   Instant now{seconds(100)};
 
   // Advances the clock by `after` and delivers the next frame.

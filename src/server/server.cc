@@ -49,15 +49,15 @@ constexpr Duration kRefusalCheckInterval = std::chrono::seconds(2);
 constexpr Duration kCertificateCheckInterval = std::chrono::hours(24);
 
 // Exit codes from sysexits.h: EX_SOFTWARE and EX_UNAVAILABLE.
-constexpr int kDivergedExit = 70;
-constexpr int kOutdatedExit = 69;
+constexpr int kDivergedExitCode = 70;
+constexpr int kOutdatedExitCode = 69;
 
 RequestedIdentity requested_identity(const ServerOptions& options, const StartupPlan& plan, env::Random& random) {
   RequestedIdentity claim{.identity = {.node = node_id_of(options.name), .name = options.name},
                           .cluster = plan.cluster};
   if (plan.cluster) {
     claim.identity.cluster = *plan.cluster;
-    claim.identity.node = address_id_of(plan.self);
+    claim.identity.node = node_id_from_address(plan.self);
   } else {
     // A single server draws a random cluster id, so that two standalone servers never share one.
     claim.identity.cluster = options.join.empty() ? ClusterId(random.next() | 1) : cluster_id_of(plan.servers);
@@ -129,10 +129,10 @@ class ServerProcess final : public Server,
   const StartupPlan plan_;
   const int64_t started_at_ms_ = clock_.wall_milliseconds();
   ConnectionLimitMonitor connection_limits_;
-  Certificates certificates_;
-  StateChangeLogger changes_{
+  CertificateMonitor certificates_;
+  StateChangeLogger state_change_logger_{
       [this](NodeId id) { return id == identity().node ? options_.name : peers_->directory().name_of(id); }};
-  DescriptorCount descriptors_;
+  DescriptorCounter descriptors_;
   bool low_priority_work_posted_ = false;
   bool was_member_ = false;            // An applied configuration has included this server since it started.
   Instant removal_deadline_ = kNever;  // when a removed server shuts down
@@ -143,7 +143,7 @@ class ServerProcess final : public Server,
   std::unique_ptr<LocalStorage> storage_;
   std::unique_ptr<PeerNetwork> peers_;
   std::unique_ptr<ClusterFormation> formation_;
-  std::unique_ptr<StatusExchange> conditions_;
+  std::unique_ptr<StatusExchange> status_exchange_;
   const api::StatusProvider fetch_status_ = [this](auto answer) { fetch_status(std::move(answer)); };
   std::unique_ptr<node::Replica> replica_;
   std::unique_ptr<api::Service> service_;
@@ -164,7 +164,7 @@ Status ServerProcess::open() {
                 "NAME=HOST:PORT",
                 {{"host", plan_.self.host}});
   }
-  loop_.add_turn_end([this](Instant now) { end_turn(now); });
+  loop_.add_turn_end_callback([this](Instant now) { end_turn(now); });
   loop_.set_deadline([this] { return next_deadline(); });
   warn_of_open_ports(options_, plan_);
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
@@ -181,7 +181,7 @@ Status ServerProcess::open_data() {
   ASSIGN_OR_RETURN(DataDirectory data,
                    open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_)));
   const GenerationRecord generation = data.generation;
-  const bool data_lost = data.is_lost;
+  const bool data_lost = data.has_lost_data;
   storage_ =
       std::make_unique<LocalStorage>(std::move(data), loop_, std::bind_front(&ServerProcess::on_storage_result, this));
   peers_ = std::make_unique<PeerNetwork>(plan_, identity());
@@ -210,7 +210,7 @@ Status ServerProcess::listen(const TlsContexts& tls) {
   };
   RETURN_IF_ERROR(peers_->listen(loop_, *this, tls.peer, log_tls_refusal("peer")));
   RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, log_tls_refusal("client")));
-  conditions_ = std::make_unique<StatusExchange>(
+  status_exchange_ = std::make_unique<StatusExchange>(
       StatusExchange::Callbacks{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
                                 .own = [this] { return condition(); },
                                 .view = [this] { return view(); }});
@@ -232,7 +232,7 @@ const node::Replica& ServerProcess::start_replica(node::RecoveredReplica found) 
   options.raft.self = identity().node;
   options.raft.boot = identity().boot;
   options.raft.seed = random_.next();
-  options.snapshot_log_bytes = options_.snapshot_log_bytes;
+  options.snapshot_threshold_bytes = options_.snapshot_threshold_bytes;
   options.history = options_.history;
   log_info("started", "starts",
            {{"certainty", std::string(to_string(found.recovered.certainty))},
@@ -260,7 +260,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.client_urls = ports_.advertised_urls();
   api.peer_urls = {url(peers_->own_address())};
   for (const JoinEntry& server : plan_.servers) {
-    for (const NodeId id : {node_id_of(server.name), address_id_of(server)}) {
+    for (const NodeId id : {node_id_of(server.name), node_id_from_address(server)}) {
       api.peers.push_back({.id = id, .name = server.name, .peer_urls = {url(server.address())}});
     }
   }
@@ -278,7 +278,7 @@ api::ServiceOptions ServerProcess::service_options() {
   api.network = [this] { return network_metrics(); };
   api.process = [this] {
     api::ProcessMetrics metrics = process_metrics();
-    metrics.start_seconds = started_at_ms_ / 1000;
+    metrics.start_unix_seconds = started_at_ms_ / 1000;
     metrics.descriptors_max = ports_.descriptors_max();
     metrics.descriptors_open = descriptors_.count(ports_.client_port().connections());
     metrics.log_lines_dropped = log_lines_dropped();
@@ -330,7 +330,7 @@ void ServerProcess::poll_monitors() {
   }
   peers_->poll(loop_.now());
   formation_->generation().poll();
-  conditions_->poll(loop_.now(), peers_->links().states());
+  status_exchange_->poll(loop_.now(), peers_->links().states());
   loop_.call_at(loop_.now() + kMonitorInterval, [this] { poll_monitors(); });
 }
 
@@ -360,7 +360,7 @@ v1::StatusResponse ServerProcess::view() {
                              .waits_for = formation_->waits_for(),
                              .peers = peers_->directory(),
                              .links = links,
-                             .conditions = *conditions_,
+                             .status_exchange = *status_exchange_,
                              .generation = formation_->generation(),
                              .own = condition(),
                              .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>()});
@@ -369,15 +369,15 @@ v1::StatusResponse ServerProcess::view() {
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
   const NodeId leader = replica_ ? replica_->raft().status().leader : NodeId();
   if (!leader.is_set() || leader == identity().node) return answer(view());
-  conditions_->request_leader_view(loop_.now(), leader,
-                                   [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
-                                     answer(leaders ? *leaders : view());
-                                   });
+  status_exchange_->request_leader_view(loop_.now(), leader,
+                                        [this, answer = std::move(answer)](std::optional<v1::StatusResponse> leaders) {
+                                          answer(leaders ? *leaders : view());
+                                        });
 }
 
 api::NetworkMetrics ServerProcess::network_metrics() const {
   return {.connections = ports_.client_port().connections(),
-          .connections_max = connections_max_of(ports_.descriptors_max()),
+          .connections_max = connection_limit_for(ports_.descriptors_max()),
           .client = ports_.client_port().port_counts(),
           .peer = peers_->links().port_counts(),
           .tls = ports_.client_port().tls_counts(),
@@ -409,7 +409,7 @@ void ServerProcess::end_turn(Instant now) {
   storage_->submit();
   if (service_ != nullptr) {
     service_->turn_end(now);
-    changes_.poll(now, *replica_, service_->role(), service_->alarms().active());
+    state_change_logger_.poll(now, *replica_, service_->role(), service_->alarms().active());
     post_low_priority_work();
   }
   ports_.flush();
@@ -446,10 +446,10 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
   // Ignore peers of another generation, except for their bootstrap frames.
   if (formation_->generation().is_other_generation(from) && !frame.empty() && frame.front() != kBootstrapFrame) return;
   if (frame.starts_with(kConditionFrame)) {
-    conditions_->on_frame(loop_.now(), from, frame);
+    status_exchange_->on_frame(loop_.now(), from, frame);
     return;
   }
-  conditions_->record_contact(loop_.now(), from);
+  status_exchange_->record_contact(loop_.now(), from);
   if (frame.starts_with(kBootstrapFrame)) {
     formation_->bootstrap().on_frame(from, frame);
     return;
@@ -465,7 +465,7 @@ void ServerProcess::on_frame(NodeId from, ByteView frame) {
 void ServerProcess::on_link_up(NodeId peer) {
   formation_->generation().on_link_up(peer);
   peers_->on_link_up(loop_.now(), peer);
-  conditions_->on_link_up(peer);
+  status_exchange_->on_link_up(peer);
   if (replica_ != nullptr) replica_->on_link_up(loop_.now(), peer);
 }
 
@@ -481,7 +481,7 @@ void ServerProcess::on_diverged(LogIndex index) {
             {{"after_entry", fmt::format("{}", index)}});
   storage_->mark_diverged(index);
   log_flush();
-  std::_Exit(kDivergedExit);
+  std::_Exit(kDivergedExitCode);
 }
 
 // No data is lost by exiting. A newer build can continue from the same directory.
@@ -492,7 +492,7 @@ void ServerProcess::on_unsupported_feature_level(uint64_t level) {
             {{"level", level == 0 ? "unknown" : fmt::format("{}", level)},
              {"known", fmt::format("{}", node::kFeatureLevelMax)}});
   log_flush();
-  std::_Exit(kOutdatedExit);
+  std::_Exit(kOutdatedExitCode);
 }
 
 // ---- Clients ----
@@ -601,7 +601,7 @@ void ServerProcess::stop_when_disconnected(Instant deadline) {
 }  // namespace
 
 Result<std::unique_ptr<Server>> Server::start(const ServerOptions& options) {
-  ASSIGN_OR_RETURN(StartupPlan plan, plan_start(options));
+  ASSIGN_OR_RETURN(StartupPlan plan, make_startup_plan(options));
   auto server = std::make_unique<ServerProcess>(options, std::move(plan));
   const Status opened = server->open();
   // The lines logged so far may explain the failure.

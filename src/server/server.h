@@ -64,7 +64,7 @@ struct ServerOptions {
   // How often idle watches get etcd's progress notifications. It is zero to disable them, or at least
   // kWatchProgressIntervalMin.
   Duration watch_progress_interval = std::chrono::minutes(10);
-  uint64_t snapshot_log_bytes = uint64_t{64} << 20;
+  uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
   // Controls the automatic compaction of old revisions.
   keyspace::HistoryBudget::Options history;
 };

@@ -5,7 +5,7 @@
 namespace conclave::server {
 namespace {
 
-constexpr uint64_t kBytesMax = 4096;
+constexpr uint64_t kFileBytesMax = 4096;
 
 std::string temporary_name(std::string_view name) {
   return std::string(name) + ".new";
@@ -28,7 +28,7 @@ void create_spare_file(env::Disk& disk, std::string_view name, std::string_view 
 Result<std::string> read_small_file(env::Disk& disk, std::string_view name) {
   ASSIGN_OR_RETURN(const auto file, disk.open(name, {}));
   ASSIGN_OR_RETURN(const uint64_t size, file->size());
-  if (size > kBytesMax) return fail(ErrorCode::kMalformed, "the file {} is damaged: {} bytes", name, size);
+  if (size > kFileBytesMax) return fail(ErrorCode::kMalformed, "the file {} is damaged: {} bytes", name, size);
   std::string text(size, '\0');
   RETURN_IF_ERROR(file->read(0, text));
   return text;

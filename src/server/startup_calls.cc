@@ -68,7 +68,7 @@ class InitCall final : public net::CallHandler {
     }
     v1::InitResponse response;
     response.set_cluster_id(formation_.cluster_id().value());
-    response.set_already(outcome_.already);
+    response.set_already(outcome_.was_already_initialized);
     call_->send(response.SerializeAsString());
     call_->finish({});
   }
@@ -87,16 +87,17 @@ std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loo
   return std::make_unique<InitCall>(call, loop, formation);
 }
 
-std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, WaitsFor waits_for) {
+std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for) {
   // Clients recognize these texts by their first words (client/unary_caller.cc).
-  const std::string why =
-      waits_for == WaitsFor::kAddition ? "this server waits for a leader to reach it: add it with `conclave member add`"
-      : waits_for == WaitsFor::kReadmission ? "this server lost its data and waits to be re-admitted"
-                                            : "the cluster has not begun: run `conclave init` once";
+  const std::string why = waits_for == StartupWait::kAddition
+                              ? "this server waits for a leader to reach it: add it with `conclave member add`"
+                          : waits_for == StartupWait::kReadmission
+                              ? "this server lost its data and waits to be re-admitted"
+                              : "the cluster has not begun: run `conclave init` once";
   // The reason tells conclave.v1 clients that nothing was applied, so they retry.
   if (call.path().starts_with("/conclave.v1.")) {
     return std::make_unique<RejectedCall>(
-        call, api::status_of(api::session_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
+        call, api::status_of(api::native_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
   }
   return std::make_unique<RejectedCall>(call, net::GrpcStatus{.code = net::grpc_code::kUnavailable, .message = why});
 }

@@ -30,19 +30,19 @@ void StatusExchange::on_frame(Instant now, NodeId from, ByteView frame) {
   } else if (kind == Kind::kViewRequest) {
     send_frame(from, Kind::kViewResponse, number, callbacks_.view().SerializeAsString());
   } else if (kind == Kind::kViewResponse) {
-    const auto asked = pending_.find(number);
+    const auto asked = pending_view_requests_.find(number);
     v1::StatusResponse view;
-    if (asked == pending_.end() || asked->second.leader != from || !read(view)) return;
+    if (asked == pending_view_requests_.end() || asked->second.leader != from || !read(view)) return;
     const ViewCallback done = std::move(asked->second.done);
-    pending_.erase(asked);
+    pending_view_requests_.erase(asked);
     done(std::move(view));
   }
   record_contact(now, from);
 }
 
 void StatusExchange::poll(Instant now, std::span<const net::PeerLinkState> links) {
-  if (last_broadcast_ == Instant::min() || now - last_broadcast_ >= kConditionInterval) {
-    last_broadcast_ = now;
+  if (last_broadcast_at_ == Instant::min() || now - last_broadcast_at_ >= kConditionInterval) {
+    last_broadcast_at_ = now;
     for (const net::PeerLinkState& link : links) {
       if (link.connected) send_condition(link.id);
     }
@@ -50,20 +50,21 @@ void StatusExchange::poll(Instant now, std::span<const net::PeerLinkState> links
   const auto is_gone = [&](const auto& entry) {
     return std::ranges::find(links, entry.first, &net::PeerLinkState::id) == links.end();
   };
-  std::erase_if(last_contact_, is_gone);
+  std::erase_if(last_contact_at_, is_gone);
   std::erase_if(conditions_, is_gone);
-  while (!pending_.empty() && pending_.begin()->second.deadline <= now) {
-    const ViewCallback done = std::move(pending_.begin()->second.done);
-    pending_.erase(pending_.begin());
+  while (!pending_view_requests_.empty() && pending_view_requests_.begin()->second.deadline <= now) {
+    const ViewCallback done = std::move(pending_view_requests_.begin()->second.done);
+    pending_view_requests_.erase(pending_view_requests_.begin());
     done(std::nullopt);
   }
 }
 
 void StatusExchange::request_leader_view(Instant now, NodeId leader, ViewCallback done) {
-  if (pending_.size() >= kPendingViewRequestsMax) return done(std::nullopt);
+  if (pending_view_requests_.size() >= kPendingViewRequestsMax) return done(std::nullopt);
   send_frame(leader, Kind::kViewRequest, ++last_request_id_, {});
-  pending_.emplace(last_request_id_,
-                   PendingRequest{.leader = leader, .deadline = now + kLeaderViewTimeout, .done = std::move(done)});
+  pending_view_requests_.emplace(
+      last_request_id_,
+      PendingRequest{.leader = leader, .deadline = now + kLeaderViewTimeout, .done = std::move(done)});
 }
 
 const v1::ServerCondition* StatusExchange::condition_of(NodeId peer) const {
@@ -72,8 +73,8 @@ const v1::ServerCondition* StatusExchange::condition_of(NodeId peer) const {
 }
 
 std::optional<Instant> StatusExchange::last_contact_with(NodeId peer) const {
-  const auto found = last_contact_.find(peer);
-  return found == last_contact_.end() ? std::nullopt : std::optional(found->second);
+  const auto found = last_contact_at_.find(peer);
+  return found == last_contact_at_.end() ? std::nullopt : std::optional(found->second);
 }
 
 }  // namespace conclave::server

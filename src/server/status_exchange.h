@@ -40,7 +40,7 @@ class StatusExchange {
   void on_link_up(NodeId peer) { send_condition(peer); }
   void on_frame(Instant now, NodeId from, ByteView frame);
   // Records that a frame of any type has arrived from the peer.
-  void record_contact(Instant now, NodeId from) { last_contact_[from] = now; }
+  void record_contact(Instant now, NodeId from) { last_contact_at_[from] = now; }
   // Called periodically to broadcast this server's health, time out pending requests and forget removed peers.
   void poll(Instant now, std::span<const net::PeerLinkState> links);
 
@@ -61,10 +61,10 @@ class StatusExchange {
   void send_condition(NodeId peer) { send_frame(peer, Kind::kCondition, 0, callbacks_.own().SerializeAsString()); }
 
   Callbacks callbacks_;
-  Instant last_broadcast_ = Instant::min();
-  std::map<NodeId, Instant> last_contact_;
+  Instant last_broadcast_at_ = Instant::min();
+  std::map<NodeId, Instant> last_contact_at_;
   std::map<NodeId, v1::ServerCondition> conditions_;
-  std::map<uint64_t, PendingRequest> pending_;
+  std::map<uint64_t, PendingRequest> pending_view_requests_;
   uint64_t last_request_id_ = 0;
 };
 

@@ -39,16 +39,16 @@ void StorageThreads::Inbox::put(std::vector<node::StorageJob>& jobs) {
     }
   }
   jobs.clear();
-  if (was_empty) wake_.notify_one();
+  if (was_empty) jobs_available_.notify_one();
 }
 
 bool StorageThreads::Inbox::take(std::vector<node::StorageJob>& jobs, std::optional<Duration> at_most) {
   std::unique_lock lock(mutex_);
   const auto ready = [this] { return closed_ || !jobs_.empty(); };
   if (!at_most) {
-    wake_.wait(lock, ready);
+    jobs_available_.wait(lock, ready);
   } else if (*at_most > Duration(0)) {
-    wake_.wait_for(lock, *at_most, ready);
+    jobs_available_.wait_for(lock, *at_most, ready);
   }
   jobs.swap(jobs_);
   return !closed_;
@@ -59,14 +59,14 @@ void StorageThreads::Inbox::close() {
     const std::lock_guard lock(mutex_);
     closed_ = true;
   }
-  wake_.notify_one();
+  jobs_available_.notify_one();
 }
 
 // ---- On the loop's thread ----
 
 StorageThreads::StorageThreads(std::unique_ptr<node::Storage> storage, net::Loop& loop,
                                std::function<void(std::vector<node::StorageResult>)> deliver)
-    : storage_(std::move(storage)), loop_(loop), deliver_(std::move(deliver)) {
+    : storage_(std::move(storage)), loop_(loop), on_results_(std::move(deliver)) {
   journal_thread_ = std::thread([this] { run_journal(); });
   housekeeping_thread_ = std::thread([this] { run_housekeeping(); });
 }
@@ -144,7 +144,7 @@ void StorageThreads::post_results(std::vector<node::StorageResult>& results) {
   bool post = false;
   {
     const std::lock_guard lock(mutex_);
-    for (node::StorageResult& result : results) outbox_.push_back(std::move(result));
+    for (node::StorageResult& result : results) undelivered_results_.push_back(std::move(result));
     post = !std::exchange(delivery_posted_, true);
   }
   results.clear();
@@ -153,10 +153,10 @@ void StorageThreads::post_results(std::vector<node::StorageResult>& results) {
     std::vector<node::StorageResult> done;
     {
       const std::lock_guard lock(mutex_);
-      done.swap(outbox_);
+      done.swap(undelivered_results_);
       delivery_posted_ = false;
     }
-    deliver_(std::move(done));
+    on_results_(std::move(done));
   });
 }
 

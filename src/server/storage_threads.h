@@ -46,7 +46,7 @@ class StorageThreads {
 
    private:
     std::mutex mutex_;
-    std::condition_variable wake_;
+    std::condition_variable jobs_available_;
     std::vector<node::StorageJob> jobs_;
     bool closed_ = false;
   };
@@ -57,7 +57,7 @@ class StorageThreads {
 
   std::unique_ptr<node::Storage> storage_;
   net::Loop& loop_;
-  std::function<void(std::vector<node::StorageResult>)> deliver_;
+  std::function<void(std::vector<node::StorageResult>)> on_results_;
   // The jobs collected during the current turn of the loop.
   std::vector<node::StorageJob> journal_jobs_;
   std::vector<node::StorageJob> housekeeping_jobs_;
@@ -65,8 +65,8 @@ class StorageThreads {
   Inbox journal_inbox_;
   Inbox housekeeping_inbox_;
   std::mutex mutex_;
-  std::vector<node::StorageResult> outbox_;  // guarded by the mutex
-  bool delivery_posted_ = false;             // guarded by the mutex
+  std::vector<node::StorageResult> undelivered_results_;  // guarded by the mutex
+  bool delivery_posted_ = false;                          // guarded by the mutex
   std::thread journal_thread_;
   std::thread housekeeping_thread_;
 };

@@ -65,8 +65,8 @@ LostPeerTracker::Changes LostPeerTracker::poll(Instant now, const std::vector<ne
     return std::ranges::find(links, peer.first, &net::PeerLinkState::id) == links.end();
   });
   for (const net::PeerLinkState& link : links) {
-    // Skip peers that were never connected. `breaks` reveals a link that came and went between two polls.
-    if (!link.connected && link.breaks == 0 && !outages_.contains(link.id)) continue;
+    // Skip peers that were never connected. `break_count` reveals a link that came and went between two polls.
+    if (!link.connected && link.break_count == 0 && !outages_.contains(link.id)) continue;
     std::optional<Outage>& lost = outages_[link.id];
     if (link.connected) {
       if (lost && lost->is_reported) changes.reconnected.emplace_back(link.id, now - lost->started_at);

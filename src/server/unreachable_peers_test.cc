@@ -51,7 +51,7 @@ TEST(LostPeersTest, ReportsALossAndAReconnectOnce) {
 
 TEST(LostPeersTest, NoticesALinkThatBrokeBetweenPolls) {
   LostPeerTracker peers;
-  const std::vector<net::PeerLinkState> links{{.id = NodeId(2), .breaks = 1}};
+  const std::vector<net::PeerLinkState> links{{.id = NodeId(2), .break_count = 1}};
   EXPECT_TRUE(peers.poll(Instant{seconds(1)}, links).lost.empty());
   EXPECT_EQ(peers.poll(Instant{seconds(2)}, links).lost, (std::vector{NodeId(2)}));
 }

@@ -7,10 +7,10 @@
 
 namespace conclave::wal {
 
-void encode_watermarks(std::span<const DurableWatermark> watermarks, std::string& out) {
+void encode_watermarks(std::span<const DurableWatermark> durable_watermarks, std::string& out) {
   ByteWriter writer(out);
-  writer.varint(watermarks.size());
-  for (const DurableWatermark& watermark : watermarks) {
+  writer.varint(durable_watermarks.size());
+  for (const DurableWatermark& watermark : durable_watermarks) {
     writer.varint(watermark.node.value());
     writer.varint(watermark.boot.value());
     writer.varint(watermark.incarnation.value());
@@ -24,19 +24,19 @@ Result<std::vector<DurableWatermark>> decode_watermarks(ByteView bytes) {
   ByteReader reader(bytes);
   const uint64_t count = reader.varint();
   if (!reader.ok() || count > kWatermarksMax) return fail(ErrorCode::kMalformed, "too many watermarks: {}", count);
-  std::vector<DurableWatermark> watermarks;
+  std::vector<DurableWatermark> durable_watermarks;
   for (uint64_t i = 0; i < count && reader.ok(); ++i) {
     DurableWatermark watermark;
     watermark.node = NodeId(reader.varint());
-    watermark.boot = Boot(reader.varint());
+    watermark.boot = BootNumber(reader.varint());
     watermark.incarnation = Incarnation(reader.varint());
     watermark.term = Term(reader.varint());
     watermark.last.term = Term(reader.varint());
     watermark.last.index = LogIndex(reader.varint());
-    watermarks.push_back(watermark);
+    durable_watermarks.push_back(watermark);
   }
   if (!reader.finished()) return fail(ErrorCode::kMalformed, "watermarks: truncated or followed by extra bytes");
-  return watermarks;
+  return durable_watermarks;
 }
 
 Operation& Batch::add(ChangeKind kind, GroupId group) {
@@ -75,7 +75,7 @@ void Batch::vote(GroupId group, const Vote& vote) {
   operation.term = vote.term;
   operation.candidate = vote.candidate.value();
   operation.incarnation = vote.incarnation.value();
-  operation.promises = vote.promises;
+  operation.has_promised_not_to_vote = vote.has_promised_not_to_vote;
 }
 
 void Batch::snapshot(GroupId group, const SnapshotMetadata& metadata) {
@@ -97,13 +97,13 @@ void Batch::release(GroupId group, LogIndex through) {
   add(ChangeKind::kRelease, group).index = through;
 }
 
-void Batch::commit(GroupId group, LogIndex index, std::span<const DurableWatermark> watermarks) {
-  ASSERT_CMP(watermarks.size(), <=, kWatermarksMax);
+void Batch::commit(GroupId group, LogIndex index, std::span<const DurableWatermark> durable_watermarks) {
+  ASSERT_CMP(durable_watermarks.size(), <=, kWatermarksMax);
   Operation& operation = add(ChangeKind::kCommit, group);
   operation.index = index;
-  if (watermarks.empty()) return;
+  if (durable_watermarks.empty()) return;
   std::string encoded;
-  encode_watermarks(watermarks, encoded);
+  encode_watermarks(durable_watermarks, encoded);
   operation.payload = SharedBytes::copy_of(encoded);
   bytes_ += 2 * encoded.size();
 }

@@ -29,7 +29,7 @@ enum class ChangeKind : uint8_t {
 // The limit on watermarks per group. Each member can have one for its current boot and one for earlier boots.
 inline constexpr size_t kWatermarksMax = 2 * kMembersMax;
 
-void encode_watermarks(std::span<const DurableWatermark> watermarks, std::string& out);
+void encode_watermarks(std::span<const DurableWatermark> durable_watermarks, std::string& out);
 [[nodiscard]] Result<std::vector<DurableWatermark>> decode_watermarks(ByteView bytes);
 
 // An urgent batch may use the reserved disk space. Votes, truncations, releases, commit indexes and entries that free
@@ -43,10 +43,10 @@ struct Operation {
   GroupId group;
   LogIndex index;
   Term term;
-  uint64_t candidate = 0;    // for kVote
-  uint64_t incarnation = 0;  // for kVote
-  bool promises = false;     // for kVote
-  SharedBytes payload;       // an entry's payload, a snapshot's encoded membership, or a commit's encoded watermarks
+  uint64_t candidate = 0;                 // for kVote
+  uint64_t incarnation = 0;               // for kVote
+  bool has_promised_not_to_vote = false;  // for kVote
+  SharedBytes payload;  // an entry's payload, a snapshot's encoded membership, or a commit's encoded watermarks
 };
 
 // The operations of a group keep their order. Log::write() rejects a batch that is larger than a segment.
@@ -66,7 +66,7 @@ class Batch {
   // Allows the entries up to `through` to be discarded. The older retained snapshot must cover them.
   void release(GroupId group, LogIndex through);
   // Records the commit index and up to kWatermarksMax watermarks. An empty list keeps the previous watermarks.
-  void commit(GroupId group, LogIndex index, std::span<const DurableWatermark> watermarks);
+  void commit(GroupId group, LogIndex index, std::span<const DurableWatermark> durable_watermarks);
 
   void set_urgency(Urgency urgency) { urgency_ = urgency; }
   [[nodiscard]] Urgency urgency() const { return urgency_; }

@@ -35,7 +35,7 @@ void changes_of(std::span<const Operation> operations, std::vector<Change>& chan
     change.count = is_record(operation) ? 1 : 0;
     change.candidate = NodeId(operation.candidate);
     change.incarnation = Incarnation(operation.incarnation);
-    change.promises = operation.promises;
+    change.has_promised_not_to_vote = operation.has_promised_not_to_vote;
     if (!is_record(operation)) {
       change.bytes = operation.payload.view();
     } else if (operation.type == EntryType::kConfiguration) {
@@ -48,7 +48,7 @@ void changes_of(std::span<const Operation> operations, std::vector<Change>& chan
   }
 }
 
-Result<size_t> BatchEncoder::measure(Head& head, std::span<const GroupState* const> directory,
+Result<size_t> BatchEncoder::measure(BatchHead& head, std::span<const GroupState* const> directory,
                                      std::span<const Operation> operations, uint32_t seed) {
   size_t body = 0;
   uint32_t records = 0;
@@ -66,21 +66,21 @@ Result<size_t> BatchEncoder::measure(Head& head, std::span<const GroupState* con
   head.body_bytes = static_cast<uint32_t>(body);
   head.records = records;
   head.sectors = 0;
-  head_.clear();
-  encode_head(head, directory, seed, head_);
-  if (head_.size() > kHeadBytesMax)
-    return fail(ErrorCode::kInvalidArgument, "batch with a head of {} bytes", head_.size());
-  const size_t front = (head_.size() + body + kSectorPayloadBytes - 1) / kSectorPayloadBytes;
-  const size_t sectors = front + tail_sectors(head_.size());
+  encoded_head_.clear();
+  encode_head(head, directory, seed, encoded_head_);
+  if (encoded_head_.size() > kHeadBytesMax)
+    return fail(ErrorCode::kInvalidArgument, "batch with a head of {} bytes", encoded_head_.size());
+  const size_t front = (encoded_head_.size() + body + kSectorPayloadBytes - 1) / kSectorPayloadBytes;
+  const size_t sectors = front + head_copy_sector_count(encoded_head_.size());
   head.sectors = static_cast<uint32_t>((sectors + kSectorsPerBlock - 1) / kSectorsPerBlock * kSectorsPerBlock);
-  set_head_sectors(head.sectors, seed, head_);
+  set_head_sectors(head.sectors, seed, encoded_head_);
   return size_t{head.sectors} * kSectorBytes;
 }
 
-void BatchEncoder::put(ByteView bytes) {
-  size_t within = offset_ % kSectorPayloadBytes;
-  char* to = buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within;
-  offset_ += bytes.size();
+void BatchEncoder::append_payload(ByteView bytes) {
+  size_t within = payload_offset_ % kSectorPayloadBytes;
+  char* to = buffer_.data() + payload_offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within;
+  payload_offset_ += bytes.size();
   while (!bytes.empty()) {
     const size_t part = std::min(bytes.size(), kSectorPayloadBytes - within);
     std::memcpy(to, bytes.data(), part);
@@ -90,39 +90,40 @@ void BatchEncoder::put(ByteView bytes) {
   }
 }
 
-void BatchEncoder::put_zeros(size_t bytes) {
+void BatchEncoder::append_zeros(size_t bytes) {
   while (bytes > 0) {
-    const size_t within = offset_ % kSectorPayloadBytes;
+    const size_t within = payload_offset_ % kSectorPayloadBytes;
     const size_t part = std::min(bytes, kSectorPayloadBytes - within);
-    std::memset(buffer_.data() + offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within, 0, part);
-    offset_ += part;
+    std::memset(buffer_.data() + payload_offset_ / kSectorPayloadBytes * kSectorBytes + kPayloadOffset + within, 0,
+                part);
+    payload_offset_ += part;
     bytes -= part;
   }
 }
 
 void BatchEncoder::mark_record_start() {
-  uint16_t& first = first_record_offsets_[offset_ / kSectorPayloadBytes];
-  if (first == kNoRecord) first = static_cast<uint16_t>(offset_ % kSectorPayloadBytes);
+  uint16_t& first = first_record_offsets_[payload_offset_ / kSectorPayloadBytes];
+  if (first == kNoRecord) first = static_cast<uint16_t>(payload_offset_ % kSectorPayloadBytes);
 }
 
-ByteView BatchEncoder::encode(const Head& head, std::span<const Operation> operations, uint32_t seed) {
+ByteView BatchEncoder::encode(const BatchHead& head, std::span<const Operation> operations, uint32_t seed) {
   const size_t bytes = size_t{head.sectors} * kSectorBytes;
   buffer_.reserve(bytes);
   first_record_offsets_.assign(head.sectors, kNoRecord);
-  offset_ = 0;
+  payload_offset_ = 0;
   char trailer[kTrailerBytes];
-  store_le(trailer, static_cast<uint32_t>(head_.size()));
+  store_le(trailer, static_cast<uint32_t>(encoded_head_.size()));
   store_le(trailer + 4, kTrailerMagic);
 
-  if (head.idle && head_.size() + kTrailerBytes <= kSectorPayloadBytes) {
+  if (head.is_idle_mark && encoded_head_.size() + kTrailerBytes <= kSectorPayloadBytes) {
     // An idle mark has no body, so repeat its head in every sector for redundancy.
     for (uint32_t i = 0; i < head.sectors; ++i) {
-      put(head_);
-      put_zeros(kSectorPayloadBytes - head_.size() - kTrailerBytes);
-      put(ByteView(trailer, kTrailerBytes));
+      append_payload(encoded_head_);
+      append_zeros(kSectorPayloadBytes - encoded_head_.size() - kTrailerBytes);
+      append_payload(ByteView(trailer, kTrailerBytes));
     }
   } else {
-    put(head_);
+    append_payload(encoded_head_);
     uint32_t ordinal = 0;
     for (const Operation& operation : operations) {
       if (!is_record(operation)) continue;
@@ -138,18 +139,18 @@ ByteView BatchEncoder::encode(const Head& head, std::span<const Operation> opera
       char raw[kRecordHeaderBytes];
       encode_record_header(header, raw);
       mark_record_start();
-      put(ByteView(raw, sizeof(raw)));
-      put(payload);
+      append_payload(ByteView(raw, sizeof(raw)));
+      append_payload(payload);
     }
-    ASSERT_CMP(offset_, ==, head_.size() + head.body_bytes);
-    const size_t tail = tail_sectors(head_.size()) * kSectorPayloadBytes;
+    ASSERT_CMP(payload_offset_, ==, encoded_head_.size() + head.body_bytes);
+    const size_t tail = head_copy_sector_count(encoded_head_.size()) * kSectorPayloadBytes;
     const size_t end = size_t{head.sectors} * kSectorPayloadBytes;
-    put_zeros(end - tail - offset_);
-    put(head_);
-    put_zeros(end - kTrailerBytes - offset_);
-    put(ByteView(trailer, kTrailerBytes));
+    append_zeros(end - tail - payload_offset_);
+    append_payload(encoded_head_);
+    append_zeros(end - kTrailerBytes - payload_offset_);
+    append_payload(ByteView(trailer, kTrailerBytes));
   }
-  ASSERT_CMP(offset_, ==, size_t{head.sectors} * kSectorPayloadBytes);
+  ASSERT_CMP(payload_offset_, ==, size_t{head.sectors} * kSectorPayloadBytes);
   seal_sectors(buffer_.data(), seed, make_stamp(seed, head.number), head.slot, head.start_sector,
                first_record_offsets_);
   return {buffer_.data(), bytes};

@@ -16,7 +16,7 @@ inline constexpr size_t kTrailerBytes = 8;
 inline constexpr uint32_t kTrailerMagic = 0x74776c43;  // "Clwt" in ASCII
 
 // Returns the number of sectors that the second copy of a head occupies, including the trailer.
-[[nodiscard]] constexpr size_t tail_sectors(size_t head_size) {
+[[nodiscard]] constexpr size_t head_copy_sector_count(size_t head_size) {
   return (head_size + kTrailerBytes + kSectorPayloadBytes - 1) / kSectorPayloadBytes;
 }
 
@@ -28,20 +28,20 @@ class BatchEncoder {
  public:
   // Returns the encoded size, a multiple of kBlockBytes. The caller sets the location and flags in `head`, and this
   // function sets the rest. Fails with kInvalidArgument if the batch exceeds the format's limits.
-  [[nodiscard]] Result<size_t> measure(Head& head, std::span<const GroupState* const> directory,
+  [[nodiscard]] Result<size_t> measure(BatchHead& head, std::span<const GroupState* const> directory,
                                        std::span<const Operation> operations, uint32_t seed);
   // Encodes the batch that was just passed to measure(). The result is valid until the next call.
-  [[nodiscard]] ByteView encode(const Head& head, std::span<const Operation> operations, uint32_t seed);
+  [[nodiscard]] ByteView encode(const BatchHead& head, std::span<const Operation> operations, uint32_t seed);
 
  private:
-  void put(ByteView bytes);
-  void put_zeros(size_t bytes);
+  void append_payload(ByteView bytes);
+  void append_zeros(size_t bytes);
   void mark_record_start();
 
-  std::string head_;
+  std::string encoded_head_;
   env::AlignedBuffer buffer_;
   std::vector<uint16_t> first_record_offsets_;
-  size_t offset_ = 0;  // the write offset, counting only the payload bytes of sectors
+  size_t payload_offset_ = 0;  // the write offset, counting only the payload bytes of sectors
 };
 
 }  // namespace conclave::wal

@@ -11,7 +11,7 @@ namespace conclave::wal {
 Result<bool> are_segments_blank(env::Disk& disk, const std::vector<std::string>& names,
                                 std::optional<uint32_t> except) {
   for (const std::string& name : names) {
-    const auto slot = slot_of(name);
+    const auto slot = parse_segment_slot(name);
     if (!slot || slot == except) continue;
     ASSIGN_OR_RETURN(const auto file, disk.open(segment_path(*slot), {}));
     SegmentImage image;
@@ -26,7 +26,7 @@ Result<bool> are_segments_blank(env::Disk& disk, const std::vector<std::string>&
   return true;
 }
 
-Result<bool> is_blank(env::Disk& disk) {
+Result<bool> is_log_blank(env::Disk& disk) {
   const auto names = disk.list(kLogDirectory);
   if (!names) {
     if (names.error().code == ErrorCode::kNotFound) return true;
@@ -39,7 +39,7 @@ Result<bool> is_blank(env::Disk& disk) {
   ASSIGN_OR_RETURN(const bool has_only_this, are_segments_blank(disk, *names, found.manifest.segments.front().slot));
   if (!has_only_this) return false;
   ASSIGN_OR_RETURN(const LogInspection log, inspect_log(disk));
-  return log.groups.empty() && !log.unknown_groups;
+  return log.groups.empty() && !log.may_have_lost_groups;
 }
 
 }  // namespace conclave::wal

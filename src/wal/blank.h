@@ -11,7 +11,7 @@ namespace conclave::wal {
 
 // Returns true if the log is absent, incompletely created, or has no complete batch. Returns false if it has data or
 // may have lost data.
-[[nodiscard]] Result<bool> is_blank(env::Disk& disk);
+[[nodiscard]] Result<bool> is_log_blank(env::Disk& disk);
 
 // Returns true if every segment file in `names`, other than slot `except`, still starts with zeros.
 [[nodiscard]] Result<bool> are_segments_blank(env::Disk& disk, const std::vector<std::string>& names,

@@ -44,7 +44,7 @@ std::optional<BatchLocation> EntryIndex::find(LogIndex index) const {
   return run.location;
 }
 
-std::optional<uint64_t> EntryIndex::oldest_sequence() const {
+std::optional<uint64_t> EntryIndex::oldest_segment_sequence() const {
   std::optional<uint64_t> oldest;
   if (!runs_.empty()) oldest = runs_.front().location.sequence;
   for (const auto& [index, location] : repaired_entries_)

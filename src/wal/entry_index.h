@@ -31,7 +31,7 @@ class EntryIndex {
   void join(EntryIndex&& behind);
   [[nodiscard]] std::optional<BatchLocation> find(LogIndex index) const;
   // Returns the sequence number of the oldest segment that holds an entry, or nullopt if the index is empty.
-  [[nodiscard]] std::optional<uint64_t> oldest_sequence() const;
+  [[nodiscard]] std::optional<uint64_t> oldest_segment_sequence() const;
 
  private:
   struct Run {

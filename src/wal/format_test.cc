@@ -15,14 +15,14 @@ namespace {
 constexpr uint32_t kSeed = 0x1234;
 
 TEST(Sector, EachBitCounts) {
-  const SegmentIdentity use{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
+  const SegmentIdentity segment_identity{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
   std::array<char, kSectorBytes> sector{};
-  EXPECT_EQ(classify_sector(sector.data(), use, 9).state, SectorState::kUnwritten);
+  EXPECT_EQ(classify_sector(sector.data(), segment_identity, 9).state, SectorState::kUnwritten);
   seal_sector(sector.data(), kSeed, make_stamp(kSeed, 123), 4, 9, kNoRecord);
-  const SectorClassification good = classify_sector(sector.data(), use, 9);
+  const SectorClassification good = classify_sector(sector.data(), segment_identity, 9);
   EXPECT_EQ(good.state, SectorState::kGood);
   EXPECT_EQ(good.number, 123U);
-  EXPECT_EQ(classify_sector(sector.data(), use, 8).state, SectorState::kBad) << "another place";
+  EXPECT_EQ(classify_sector(sector.data(), segment_identity, 8).state, SectorState::kBad) << "another place";
   EXPECT_EQ(
       classify_sector(sector.data(), {.seed = kSeed, .slot = 5, .first_batch_number = 100, .end_batch_number = 200}, 9)
           .state,
@@ -41,7 +41,7 @@ TEST(Sector, EachBitCounts) {
   for (size_t bit = 0; bit < kSectorBytes * 8; ++bit) {
     auto rotten = sector;
     rotten[bit / 8] = static_cast<char>(rotten[bit / 8] ^ static_cast<char>(1U << (bit % 8)));
-    const SectorClassification found = classify_sector(rotten.data(), use, 9);
+    const SectorClassification found = classify_sector(rotten.data(), segment_identity, 9);
     const bool in_stamp = bit / 8 < kSlotOffset || bit / 8 >= kBackStampOffset;
     // A flipped bit in one stamp is tolerated because of the other stamp. Any other flip is detected.
     EXPECT_EQ(found.state, in_stamp ? SectorState::kGood : SectorState::kBad) << bit;
@@ -50,7 +50,7 @@ TEST(Sector, EachBitCounts) {
 }
 
 TEST(Sector, ATearIsToldFromDamage) {
-  const SegmentIdentity use{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
+  const SegmentIdentity segment_identity{.seed = kSeed, .slot = 4, .first_batch_number = 100, .end_batch_number = 200};
   std::array<char, kSectorBytes> earlier{};
   seal_sector(earlier.data(), kSeed, make_stamp(kSeed, 50), 4, 9, kNoRecord);
   std::array<char, kSectorBytes> written{};
@@ -61,13 +61,13 @@ TEST(Sector, ATearIsToldFromDamage) {
     for (size_t cut = 0; cut <= kSectorBytes; ++cut) {
       auto front = before;
       std::copy_n(written.data(), cut, front.data());
-      const SectorState with_front = classify_sector(front.data(), use, 9).state;
+      const SectorState with_front = classify_sector(front.data(), segment_identity, 9).state;
       EXPECT_TRUE(with_front == SectorState::kTorn || with_front == SectorState::kUnwritten ||
                   with_front == SectorState::kGood)
           << cut;
       auto back = written;
       std::copy_n(before.data(), cut, back.data());
-      const SectorState with_back = classify_sector(back.data(), use, 9).state;
+      const SectorState with_back = classify_sector(back.data(), segment_identity, 9).state;
       EXPECT_TRUE(with_back == SectorState::kTorn || with_back == SectorState::kUnwritten ||
                   with_back == SectorState::kGood)
           << cut;
@@ -93,20 +93,22 @@ TEST(Record, RoundTrips) {
   EXPECT_FALSE(decode_record_header(bytes));
 }
 
-TEST(Head, RoundTrips) {
+TEST(BatchHead, RoundTrips) {
   GroupState state;
   state.group = GroupId(3);
-  state.vote = {.term = Term(9), .candidate = NodeId(2), .incarnation = Incarnation(1), .promises = true};
+  state.vote = {
+      .term = Term(9), .candidate = NodeId(2), .incarnation = Incarnation(1), .has_promised_not_to_vote = true};
   state.snapshot_last = {.term = Term(4), .index = LogIndex(40)};
-  state.released = LogIndex(30);
+  state.released_through = LogIndex(30);
   state.last = {.term = Term(8), .index = LogIndex(90)};
   state.commit = LogIndex(88);
   state.terms = {{.first = LogIndex(20), .term = Term(4)}, {.first = LogIndex(60), .term = Term(8)}};
-  state.certainty = Certainty::kLastUncertain;
+  state.certainty = StateCertainty::kLastBatchUncertain;
   state.uncertain_incarnation = Incarnation(1);
   state.membership = "m";
-  state.watermarks = "f";
-  Head head{.base = true, .full = true, .number = 5, .previous_number = 4, .sequence = 2, .slot = 7};
+  state.durable_watermarks = "f";
+  BatchHead head{
+      .is_segment_base = true, .full = true, .number = 5, .previous_batch_number = 4, .sequence = 2, .slot = 7};
   head.start_sector = 8;
   head.records = 3;
   head.body_bytes = 3 * kRecordHeaderBytes;
@@ -117,14 +119,14 @@ TEST(Head, RoundTrips) {
   const std::array<const GroupState*, 1> directory = {&state};
   encode_head(head, directory, kSeed, encoded);
   set_head_sectors(16, kSeed, encoded);
-  Head decoded;
+  BatchHead decoded;
   ASSERT_TRUE(decode_head(encoded, kSeed, decoded));
   EXPECT_EQ(decoded.sectors, 16U);
   ASSERT_EQ(decoded.directory.size(), 1U);
   EXPECT_EQ(decoded.directory[0].vote, state.vote);
   EXPECT_EQ(decoded.directory[0].terms, state.terms);
-  EXPECT_EQ(decoded.directory[0].watermarks, "f");
-  EXPECT_EQ(decoded.directory[0].certainty, Certainty::kLastUncertain);
+  EXPECT_EQ(decoded.directory[0].durable_watermarks, "f");
+  EXPECT_EQ(decoded.directory[0].certainty, StateCertainty::kLastBatchUncertain);
   ASSERT_EQ(decoded.changes.size(), 2U);
   EXPECT_EQ(decoded.changes[1].bytes, "floors");
   for (size_t bit = 0; bit < encoded.size() * 8; ++bit) {
@@ -137,9 +139,9 @@ TEST(Head, RoundTrips) {
 TEST(Manifest, RoundTripsAndDetectsEveryBitFlip) {
   Manifest manifest{.owner = {.cluster = ClusterId(7), .node = NodeId(3)}, .generation = 12, .segment_bytes = 1 << 20};
   manifest.segments.push_back({.sequence = 3, .slot = 1, .first_batch_number = 10, .sealed = true, .end_sector = 64});
-  manifest.segments.push_back({.sequence = 4, .slot = 2, .first_batch_number = 40, .all_uncertain = true});
+  manifest.segments.push_back({.sequence = 4, .slot = 2, .first_batch_number = 40, .all_groups_uncertain = true});
   manifest.segments.back().uncertain_groups.push_back(
-      {.group = GroupId(1), .certainty = Certainty::kVoteUncertain, .uncertain_incarnation = Incarnation(2)});
+      {.group = GroupId(1), .certainty = StateCertainty::kVoteUncertain, .uncertain_incarnation = Incarnation(2)});
   std::string encoded;
   encode_manifest(manifest, encoded);
   EXPECT_EQ(decode_manifest(encoded).value(), manifest);
@@ -172,13 +174,13 @@ TEST(GroupState, TermsFollowTheLog) {
 TEST(GroupState, ALaterIncarnationEndsADoubt) {
   GroupState state;
   state.vote = {.term = Term(5), .incarnation = Incarnation(2)};
-  state.mark_uncertain(Certainty::kLastUncertain);
+  state.mark_uncertain(StateCertainty::kLastBatchUncertain);
   state.apply({.kind = ChangeKind::kVote, .term = Term(6), .incarnation = Incarnation()});
-  EXPECT_EQ(state.certainty, Certainty::kLastUncertain);
+  EXPECT_EQ(state.certainty, StateCertainty::kLastBatchUncertain);
   state.apply({.kind = ChangeKind::kVote, .term = Term(6), .incarnation = Incarnation(2)});
-  EXPECT_EQ(state.certainty, Certainty::kLastUncertain);
+  EXPECT_EQ(state.certainty, StateCertainty::kLastBatchUncertain);
   state.apply({.kind = ChangeKind::kVote, .term = Term(6), .incarnation = Incarnation(3)});
-  EXPECT_EQ(state.certainty, Certainty::kCertain);
+  EXPECT_EQ(state.certainty, StateCertainty::kCertain);
 }
 
 }  // namespace

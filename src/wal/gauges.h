@@ -17,34 +17,34 @@ class WriteGauge {
   static constexpr size_t kBucketCount = 14;
   static constexpr Duration kFirstBucketBound = std::chrono::milliseconds(1);
 
-  void begin(Instant now) { started_at_.store(to_nanoseconds(now) + 1, std::memory_order_relaxed); }
+  void begin(Instant now) { started_at_ns_.store(to_nanoseconds(now) + 1, std::memory_order_relaxed); }
   void end(Instant now) {
-    const int64_t began = started_at_.exchange(0, std::memory_order_relaxed);
+    const int64_t began = started_at_ns_.exchange(0, std::memory_order_relaxed);
     if (began == 0) return;
     const int64_t took = to_nanoseconds(now) + 1 - began;
-    last_.store(took, std::memory_order_relaxed);
+    last_duration_ns_.store(took, std::memory_order_relaxed);
     size_t bucket = 0;
     while (bucket < kBucketCount && Duration(took) > kFirstBucketBound * (int64_t{1} << bucket)) ++bucket;
-    counts_[bucket].fetch_add(1, std::memory_order_relaxed);
-    total_duration_.fetch_add(took, std::memory_order_relaxed);
+    bucket_counts_[bucket].fetch_add(1, std::memory_order_relaxed);
+    total_duration_ns_.fetch_add(took, std::memory_order_relaxed);
   }
   // Returns how long the current write has been running, or zero if there is none.
   [[nodiscard]] Duration running_for(Instant now) const {
-    const int64_t began = started_at_.load(std::memory_order_relaxed);
+    const int64_t began = started_at_ns_.load(std::memory_order_relaxed);
     return began == 0 ? Duration(0) : Duration(to_nanoseconds(now) + 1 - began);
   }
   // Returns the duration of the last completed write.
-  [[nodiscard]] Duration last() const { return Duration(last_.load(std::memory_order_relaxed)); }
+  [[nodiscard]] Duration last() const { return Duration(last_duration_ns_.load(std::memory_order_relaxed)); }
   // Returns the number of writes in one bucket. The counts are not cumulative.
-  [[nodiscard]] uint64_t count(size_t bucket) const { return counts_[bucket].load(std::memory_order_relaxed); }
+  [[nodiscard]] uint64_t count(size_t bucket) const { return bucket_counts_[bucket].load(std::memory_order_relaxed); }
   // Returns the total duration of all completed writes.
-  [[nodiscard]] Duration sum() const { return Duration(total_duration_.load(std::memory_order_relaxed)); }
+  [[nodiscard]] Duration sum() const { return Duration(total_duration_ns_.load(std::memory_order_relaxed)); }
 
  private:
-  std::atomic<int64_t> started_at_{0};
-  std::atomic<int64_t> last_{0};
-  std::array<std::atomic<uint64_t>, kBucketCount + 1> counts_{};
-  std::atomic<int64_t> total_duration_{0};
+  std::atomic<int64_t> started_at_ns_{0};
+  std::atomic<int64_t> last_duration_ns_{0};
+  std::array<std::atomic<uint64_t>, kBucketCount + 1> bucket_counts_{};
+  std::atomic<int64_t> total_duration_ns_{0};
 };
 
 // The log's disk usage as of its last operation.

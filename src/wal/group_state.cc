@@ -23,7 +23,7 @@ void GroupState::extend(LogIndex first, uint64_t count, Term term) {
 Term GroupState::term_at(LogIndex index) const {
   if (index == snapshot_last.index) return snapshot_last.term;
   if (index > last.index) return {};
-  const auto after = std::ranges::upper_bound(terms, index, {}, &TermRow::first);
+  const auto after = std::ranges::upper_bound(terms, index, {}, &TermStart::first);
   return after == terms.begin() ? Term() : std::prev(after)->term;
 }
 
@@ -32,15 +32,15 @@ bool GroupState::includes_position(const Position& snapshot) const {
   return snapshot.index <= std::max(snapshot_last.index, commit) || term_at(snapshot.index) == snapshot.term;
 }
 
-void GroupState::mark_uncertain(Certainty why) {
+void GroupState::mark_uncertain(StateCertainty why) {
   // Keep the more severe reason. A lost vote is worse than a lost log position.
-  if (certainty == Certainty::kCertain) uncertain_incarnation = vote.incarnation;
-  if (certainty == Certainty::kCertain || why > certainty) certainty = why;
+  if (certainty == StateCertainty::kCertain) uncertain_incarnation = vote.incarnation;
+  if (certainty == StateCertainty::kCertain || why > certainty) certainty = why;
 }
 
 void GroupState::forget_old_terms() {
   size_t unneeded = 0;
-  while (unneeded + 1 < terms.size() && terms[unneeded + 1].first <= released) ++unneeded;
+  while (unneeded + 1 < terms.size() && terms[unneeded + 1].first <= released_through) ++unneeded;
   terms.erase(terms.begin(), terms.begin() + static_cast<ptrdiff_t>(unneeded));
 }
 
@@ -56,9 +56,9 @@ void GroupState::apply(const Change& change) {
       vote = {.term = change.term,
               .candidate = change.candidate,
               .incarnation = change.incarnation,
-              .promises = change.promises};
-      if (certainty != Certainty::kCertain && vote.incarnation > uncertain_incarnation) {
-        certainty = Certainty::kCertain;
+              .has_promised_not_to_vote = change.has_promised_not_to_vote};
+      if (certainty != StateCertainty::kCertain && vote.incarnation > uncertain_incarnation) {
+        certainty = StateCertainty::kCertain;
         uncertain_incarnation = Incarnation();
       }
       return;
@@ -71,16 +71,16 @@ void GroupState::apply(const Change& change) {
       membership.assign(change.bytes);
       terms.assign(1, {.first = change.index, .term = change.term});
       last = snapshot_last;
-      released = change.index;
+      released_through = change.index;
       commit = std::max(commit, change.index);
       return;
     case ChangeKind::kRelease:
-      released = std::max(released, change.index);
+      released_through = std::max(released_through, change.index);
       forget_old_terms();
       return;
     case ChangeKind::kCommit:
       commit = std::max(commit, change.index);
-      if (!change.bytes.empty()) watermarks.assign(change.bytes);
+      if (!change.bytes.empty()) durable_watermarks.assign(change.bytes);
       return;
     case ChangeKind::kFill:
     case ChangeKind::kConfiguration:

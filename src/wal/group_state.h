@@ -12,18 +12,18 @@
 
 namespace conclave::wal {
 
-// The entries from `first` up to the next row have this term.
-struct TermRow {
+// One row of the term table: the entries from `first` up to the next row have this term.
+struct TermStart {
   LogIndex first;
   Term term;
-  friend bool operator==(const TermRow&, const TermRow&) = default;
+  friend bool operator==(const TermStart&, const TermStart&) = default;
 };
 
 // The number of newest term rows in a batch head. There are rarely more than two, of about four bytes each. If more
 // terms begin within lost batches, recovery treats the uncommitted entries below the rows as lost (replay.h).
-inline constexpr size_t kDirectoryRowsMax = 16;
+inline constexpr size_t kDirectoryTermStartsMax = 16;
 // The number of term rows in the first batch of a segment.
-inline constexpr size_t kBaseRowsMax = 64;
+inline constexpr size_t kBaseTermStartsMax = 64;
 
 // An operation as recorded in a batch head, without entry payloads.
 struct Change {
@@ -34,25 +34,25 @@ struct Change {
   uint64_t count = 0;  // the number of entries
   NodeId candidate;
   Incarnation incarnation;
-  bool promises = false;
+  bool has_promised_not_to_vote = false;
   ByteView bytes;  // an encoded membership, encoded watermarks, or a configuration entry's payload
 };
 
 struct GroupState {
   GroupId group;
   Vote vote;
-  Position snapshot_last;  // the position of the newest snapshot
-  LogIndex released;       // entries up to this index are no longer retained
-  Position last;           // the last log position, including holes
+  Position snapshot_last;     // the position of the newest snapshot
+  LogIndex released_through;  // entries up to this index are no longer retained
+  Position last;              // the last log position, including holes
   LogIndex commit;
-  std::vector<TermRow> terms;    // sorted; the first row may start before `released`
+  std::vector<TermStart> terms;  // sorted; the first row may start before `released_through`
   bool terms_truncated = false;  // true if older rows were omitted
-  Certainty certainty = Certainty::kCertain;
+  StateCertainty certainty = StateCertainty::kCertain;
   Incarnation
       uncertain_incarnation;  // the incarnation whose state became uncertain; a vote under a later one clears that
   // These two fields are encoded, and are empty if unknown. Only the first batch of a segment repeats them.
   std::string membership;  // as of the newest snapshot
-  std::string watermarks;
+  std::string durable_watermarks;
 
   // Applies one change. kFill and kConfiguration have no effect.
   void apply(const Change& change);
@@ -63,7 +63,7 @@ struct GroupState {
   // uncommitted entries of term 2 up to index 100, which do not follow a snapshot at term 5, index 90.
   [[nodiscard]] bool includes_position(const Position& snapshot) const;
   // Marks the state as uncertain.
-  void mark_uncertain(Certainty why);
+  void mark_uncertain(StateCertainty why);
   // Drops the rows that cover only released entries.
   void forget_old_terms();
 

@@ -12,9 +12,9 @@ namespace {
 
 constexpr uint32_t kMagic = 0x68776c43;  // "Clwh" in ASCII
 constexpr uint8_t kFormatVersion = 1;
-constexpr size_t kSectorCountOffset = 42;  // the offset of Head::sectors in the encoding
+constexpr size_t kSectorCountOffset = 42;  // the offset of BatchHead::sectors in the encoding
 constexpr uint8_t kBaseFlag = 1;
-constexpr uint8_t kFullFlag = 2;
+constexpr uint8_t kAllGroupsFlag = 2;
 constexpr uint8_t kIdleFlag = 4;
 
 uint64_t read_bounded_number(ByteReader& reader) {
@@ -35,17 +35,17 @@ Position decode_position(ByteReader& reader) {
   return position;
 }
 
-void encode_group(ByteWriter& writer, const GroupState& state, bool base) {
+void encode_group(ByteWriter& writer, const GroupState& state, bool is_segment_base) {
   writer.varint(state.group.value());
   writer.varint(state.vote.term.value());
   writer.varint(state.vote.candidate.value());
   writer.varint(state.vote.incarnation.value());
-  writer.fixed<uint8_t>(state.vote.promises ? 1 : 0);
+  writer.fixed<uint8_t>(state.vote.has_promised_not_to_vote ? 1 : 0);
   encode_position(writer, state.snapshot_last);
-  writer.varint(state.released.value());
+  writer.varint(state.released_through.value());
   encode_position(writer, state.last);
   writer.varint(state.commit.value());
-  const size_t rows_max = base ? kBaseRowsMax : kDirectoryRowsMax;
+  const size_t rows_max = is_segment_base ? kBaseTermStartsMax : kDirectoryTermStartsMax;
   const size_t rows = std::min(state.terms.size(), rows_max);
   writer.fixed<uint8_t>(state.terms_truncated || rows < state.terms.size() ? 1 : 0);
   writer.varint(rows);
@@ -55,9 +55,9 @@ void encode_group(ByteWriter& writer, const GroupState& state, bool base) {
   }
   writer.fixed<uint8_t>(static_cast<uint8_t>(state.certainty));
   writer.varint(state.uncertain_incarnation.value());
-  if (!base) return;
+  if (!is_segment_base) return;
   writer.sized(state.membership);
-  writer.sized(state.watermarks);
+  writer.sized(state.durable_watermarks);
 }
 
 bool read_flag(ByteReader& reader) {
@@ -66,35 +66,35 @@ bool read_flag(ByteReader& reader) {
   return value == 1;
 }
 
-GroupState decode_group(ByteReader& reader, bool base) {
+GroupState decode_group(ByteReader& reader, bool is_segment_base) {
   GroupState state;
   state.group = GroupId(reader.varint());
   if (!state.group.is_set()) reader.reject();
   state.vote.term = Term(read_bounded_number(reader));
   state.vote.candidate = NodeId(reader.varint());
   state.vote.incarnation = Incarnation(reader.varint());
-  state.vote.promises = read_flag(reader);
+  state.vote.has_promised_not_to_vote = read_flag(reader);
   state.snapshot_last = decode_position(reader);
-  state.released = LogIndex(read_bounded_number(reader));
+  state.released_through = LogIndex(read_bounded_number(reader));
   state.last = decode_position(reader);
   state.commit = LogIndex(read_bounded_number(reader));
   state.terms_truncated = read_flag(reader);
   const uint64_t rows = reader.varint();
-  if (rows > kBaseRowsMax) reader.reject();
+  if (rows > kBaseTermStartsMax) reader.reject();
   for (uint64_t i = 0; i < rows && reader.ok(); ++i) {
-    TermRow row;
+    TermStart row;
     row.first = LogIndex(read_bounded_number(reader));
     row.term = Term(read_bounded_number(reader));
     if (!state.terms.empty() && row.first <= state.terms.back().first) reader.reject();
     state.terms.push_back(row);
   }
   const auto certainty = reader.fixed<uint8_t>();
-  if (certainty > static_cast<uint8_t>(Certainty::kRolledBack)) reader.reject();
-  state.certainty = static_cast<Certainty>(certainty);
+  if (certainty > static_cast<uint8_t>(StateCertainty::kRolledBack)) reader.reject();
+  state.certainty = static_cast<StateCertainty>(certainty);
   state.uncertain_incarnation = Incarnation(reader.varint());
-  if (base) {
+  if (is_segment_base) {
     state.membership.assign(reader.sized());
-    state.watermarks.assign(reader.sized());
+    state.durable_watermarks.assign(reader.sized());
   }
   return state;
 }
@@ -120,7 +120,7 @@ void encode_change(ByteWriter& writer, const Change& change) {
       writer.varint(change.term.value());
       writer.varint(change.candidate.value());
       writer.varint(change.incarnation.value());
-      writer.fixed<uint8_t>(change.promises ? 1 : 0);
+      writer.fixed<uint8_t>(change.has_promised_not_to_vote ? 1 : 0);
       return;
     case ChangeKind::kSnapshot:
     case ChangeKind::kInstall:
@@ -165,7 +165,7 @@ Change decode_change(ByteReader& reader) {
       change.term = Term(read_bounded_number(reader));
       change.candidate = NodeId(reader.varint());
       change.incarnation = Incarnation(reader.varint());
-      change.promises = read_flag(reader);
+      change.has_promised_not_to_vote = read_flag(reader);
       return change;
     case ChangeKind::kSnapshot:
     case ChangeKind::kInstall:
@@ -185,16 +185,17 @@ Change decode_change(ByteReader& reader) {
 
 }  // namespace
 
-void encode_head(const Head& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out) {
+void encode_head(const BatchHead& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out) {
   const size_t begin = out.size();
   ByteWriter writer(out);
   writer.fixed(kMagic);
   writer.fixed(uint32_t{0});  // placeholder for the length
   writer.fixed(kFormatVersion);
-  const unsigned flags = (head.base ? kBaseFlag : 0U) | (head.full ? kFullFlag : 0U) | (head.idle ? kIdleFlag : 0U);
+  const unsigned flags = (head.is_segment_base ? kBaseFlag : 0U) | (head.full ? kAllGroupsFlag : 0U) |
+                         (head.is_idle_mark ? kIdleFlag : 0U);
   writer.fixed(static_cast<uint8_t>(flags));
   writer.fixed(head.number);
-  writer.fixed(head.previous_number);
+  writer.fixed(head.previous_batch_number);
   writer.fixed(head.sequence);
   writer.fixed(head.slot);
   writer.fixed(head.start_sector);
@@ -202,7 +203,7 @@ void encode_head(const Head& head, std::span<const GroupState* const> directory,
   writer.fixed(head.body_bytes);
   writer.fixed(head.records);
   writer.varint(directory.size());
-  for (const GroupState* state : directory) encode_group(writer, *state, head.base);
+  for (const GroupState* state : directory) encode_group(writer, *state, head.is_segment_base);
   writer.varint(head.changes.size());
   for (const Change& change : head.changes) encode_change(writer, change);
   store_le(out.data() + begin + 4, static_cast<uint32_t>(out.size() - begin + 4));
@@ -215,7 +216,7 @@ void set_head_sectors(uint32_t sectors, uint32_t seed, std::string& encoded) {
   store_le(encoded.data() + covered, crc32c(ByteView(encoded).substr(0, covered), seed));
 }
 
-Result<uint32_t> head_bytes(ByteView begin) {
+Result<uint32_t> decode_head_length(ByteView begin) {
   if (begin.size() < kHeadBytesMin ||
       // NOLINTNEXTLINE(bugprone-suspicious-stringview-data-usage): the size is checked just above
       load_le<uint32_t>(begin.data()) != kMagic) {
@@ -227,8 +228,8 @@ Result<uint32_t> head_bytes(ByteView begin) {
   return bytes;
 }
 
-Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
-  auto claimed = head_bytes(bytes);
+Status decode_head(ByteView bytes, uint32_t seed, BatchHead& head) {
+  auto claimed = decode_head_length(bytes);
   if (!claimed) return std::unexpected(std::move(claimed).error());
   if (*claimed != bytes.size()) return fail(ErrorCode::kMalformed, "head: cut");
   const ByteView covered = bytes.substr(0, bytes.size() - 4);
@@ -239,12 +240,12 @@ Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
   const auto version = reader.fixed<uint8_t>();
   if (reader.ok() && version != kFormatVersion) return fail(ErrorCode::kVersion, "head of version {}", version);
   const auto flags = reader.fixed<uint8_t>();
-  if ((flags & ~(kBaseFlag | kFullFlag | kIdleFlag)) != 0) reader.reject();
-  head.base = (flags & kBaseFlag) != 0;
-  head.full = (flags & kFullFlag) != 0;
-  head.idle = (flags & kIdleFlag) != 0;
+  if ((flags & ~(kBaseFlag | kAllGroupsFlag | kIdleFlag)) != 0) reader.reject();
+  head.is_segment_base = (flags & kBaseFlag) != 0;
+  head.full = (flags & kAllGroupsFlag) != 0;
+  head.is_idle_mark = (flags & kIdleFlag) != 0;
   head.number = reader.fixed<uint64_t>();
-  head.previous_number = reader.fixed<uint64_t>();
+  head.previous_batch_number = reader.fixed<uint64_t>();
   head.sequence = reader.fixed<uint64_t>();
   head.slot = reader.fixed<uint32_t>();
   head.start_sector = reader.fixed<uint32_t>();
@@ -255,7 +256,8 @@ Status decode_head(ByteView bytes, uint32_t seed, Head& head) {
   head.changes.clear();
   // Do not reserve memory based on the untrusted counts. The loops stop when the input runs out.
   const uint64_t groups = reader.varint();
-  for (uint64_t i = 0; i < groups && reader.ok(); ++i) head.directory.push_back(decode_group(reader, head.base));
+  for (uint64_t i = 0; i < groups && reader.ok(); ++i)
+    head.directory.push_back(decode_group(reader, head.is_segment_base));
   const uint64_t changes = reader.varint();
   for (uint64_t i = 0; i < changes && reader.ok(); ++i) head.changes.push_back(decode_change(reader));
   if (head.sectors == 0 || head.sectors % kSectorsPerBlock != 0 || head.start_sector % kSectorsPerBlock != 0 ||

@@ -22,13 +22,13 @@ inline constexpr size_t kHeadBytesMax = size_t{4} << 20;
 // The size of the magic number, the length and the checksum.
 inline constexpr size_t kHeadBytesMin = 12;
 
-struct Head {
-  bool base = false;  // the first batch of a segment, whose directory has the complete state of all groups
-  bool full = false;  // the directory lists all groups
-  bool idle = false;  // an empty batch that only proves that the previous write completed
+struct BatchHead {
+  bool is_segment_base = false;  // the first batch of a segment, whose directory has the complete state of all groups
+  bool full = false;             // the directory lists all groups
+  bool is_idle_mark = false;     // an empty batch that only proves that the previous write completed
   uint64_t number = 0;
-  uint64_t previous_number = 0;  // the number of the previous batch, or zero
-  uint64_t sequence = 0;         // the segment's sequence number
+  uint64_t previous_batch_number = 0;  // the number of the previous batch, or zero
+  uint64_t sequence = 0;               // the segment's sequence number
   uint32_t slot = 0;
   uint32_t start_sector = 0;
   uint32_t sectors = 0;     // the size of the batch; a multiple of kSectorsPerBlock
@@ -40,12 +40,12 @@ struct Head {
 
 // Appends the encoded head to `out`, using `directory` instead of head.directory. The encoded length does not depend on
 // head.sectors, head.body_bytes or head.records.
-void encode_head(const Head& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out);
+void encode_head(const BatchHead& head, std::span<const GroupState* const> directory, uint32_t seed, std::string& out);
 // Patches the sector count, which depends on the head's length, into an encoded head.
 void set_head_sectors(uint32_t sectors, uint32_t seed, std::string& encoded);
 // Returns the length of a head, given at least its first 12 bytes. Fails with kMalformed if they are invalid.
-[[nodiscard]] Result<uint32_t> head_bytes(ByteView begin);
+[[nodiscard]] Result<uint32_t> decode_head_length(ByteView begin);
 // Decodes exactly one head into `head`, reusing its memory. Fails with kMalformed or kVersion.
-[[nodiscard]] Status decode_head(ByteView bytes, uint32_t seed, Head& head);
+[[nodiscard]] Status decode_head(ByteView bytes, uint32_t seed, BatchHead& head);
 
 }  // namespace conclave::wal

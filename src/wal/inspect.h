@@ -14,7 +14,7 @@
 namespace conclave::wal {
 
 struct InspectedSegment {
-  ManifestSegment listed;
+  ManifestSegment manifest_entry;
   bool file_missing = false;
   uint64_t end_sector = 0;
   uint64_t batches = 0;
@@ -37,8 +37,8 @@ struct LogInspection {
   std::vector<std::string> manifest_damage;
   std::vector<InspectedSegment> segments;
   std::vector<InspectedGroup> groups;
-  std::vector<Finding> findings;
-  bool unknown_groups = false;
+  std::vector<DamageFinding> findings;
+  bool may_have_lost_groups = false;
   [[nodiscard]] bool damaged() const;
 };
 [[nodiscard]] std::string_view to_string(TailVerdict verdict);
@@ -49,7 +49,7 @@ struct LogInspection {
 // An inspection together with the state that Log::open() would recover.
 struct LogContent {
   LogInspection inspection;
-  std::vector<Recovered> groups;  // sorted by id
+  std::vector<RecoveredState> groups;  // sorted by id
 };
 // `snapshots` has the same meaning as LogOptions::snapshots.
 [[nodiscard]] Result<LogContent> read_log(env::Disk& disk, std::span<const IntactSnapshot> snapshots);

@@ -17,7 +17,7 @@ constexpr size_t kSparesBeyondReserve = 2;
 }  // namespace
 
 Log::Log(env::Disk& disk, LogOptions options)
-    : disk_(disk), options_(std::move(options)), seed_(checksum_seed(options_.owner)) {}
+    : disk_(disk), options_(std::move(options)), checksum_seed_(checksum_seed(options_.owner)) {}
 
 Log::~Log() = default;
 
@@ -25,32 +25,32 @@ Status Log::fail_permanently(Error error) {
   if (!failed_) {
     REACHED(wal_failed_for_good);
     failed_ = true;
-    failure_ = error.message;
+    failure_message_ = error.message;
   }
   // Report every failure as kIo, except for a simulated power loss.
   if (error.code != ErrorCode::kCrashed) error.code = ErrorCode::kIo;
   return std::unexpected(std::move(error));
 }
 
-void Log::begin_head(bool idle) {
+void Log::begin_head(bool is_idle_mark) {
   const ManifestSegment& segment = manifest_.segments.back();
-  head_.base = next_sector_ == 0;
-  head_.full = head_.base || groups_.size() <= kDirectoryGroupsMax;
-  head_.idle = idle;
+  head_.is_segment_base = next_sector_ == 0;
+  head_.full = head_.is_segment_base || groups_.size() <= kDirectoryGroupsMax;
+  head_.is_idle_mark = is_idle_mark;
   head_.number = next_batch_number_;
-  head_.previous_number = previous_batch_number_;
+  head_.previous_batch_number = previous_batch_number_;
   head_.sequence = segment.sequence;
   head_.slot = segment.slot;
   head_.start_sector = next_sector_;
-  directory_.clear();
+  directory_group_states_.clear();
   if (head_.full) {
-    for (const auto& [id, group] : groups_) directory_.push_back(&group.state);
+    for (const auto& [id, group] : groups_) directory_group_states_.push_back(&group.state);
   } else {
-    for (const GroupId id : last_batch_groups_) directory_.push_back(&groups_[id].state);
+    for (const GroupId id : last_batch_groups_) directory_group_states_.push_back(&groups_[id].state);
   }
 }
 
-void Log::index_batch(const BatchLocation& location) {
+void Log::apply_batch_to_groups(const BatchLocation& location) {
   last_batch_groups_.clear();
   for (const Change& change : head_.changes) {
     Group& group = groups_[change.group];
@@ -83,10 +83,10 @@ void Log::index_batch(const BatchLocation& location) {
   last_batch_groups_.erase(repeated.begin(), repeated.end());
 }
 
-Status Log::write_operations(std::span<const Operation> operations, Urgency urgency, bool idle) {
-  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
-  begin_head(idle);
-  ASSIGN_OR_RETURN(size_t bytes, encoder_.measure(head_, directory_, operations, seed_));
+Status Log::write_operations(std::span<const Operation> operations, Urgency urgency, bool is_idle_mark) {
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_message_);
+  begin_head(is_idle_mark);
+  ASSIGN_OR_RETURN(size_t bytes, encoder_.measure(head_, directory_group_states_, operations, checksum_seed_));
   const auto fits = [&] { return uint64_t{next_sector_} * kSectorBytes + bytes <= manifest_.segment_bytes; };
   if (!fits() && next_sector_ > 0) {
     if (bytes > manifest_.segment_bytes) {
@@ -94,22 +94,22 @@ Status Log::write_operations(std::span<const Operation> operations, Urgency urge
                   manifest_.segment_bytes);
     }
     RETURN_IF_ERROR(roll_segment(urgency));
-    begin_head(idle);
-    ASSIGN_OR_RETURN(bytes, encoder_.measure(head_, directory_, operations, seed_));
+    begin_head(is_idle_mark);
+    ASSIGN_OR_RETURN(bytes, encoder_.measure(head_, directory_group_states_, operations, checksum_seed_));
   }
   if (!fits()) {
     return fail(ErrorCode::kInvalidArgument, "batch of {} bytes exceeds the segment size of {}", bytes,
                 manifest_.segment_bytes);
   }
-  const ByteView encoded = encoder_.encode(head_, operations, seed_);
-  if (Status written = file_->write_durable(uint64_t{next_sector_} * kSectorBytes, encoded); !written) {
+  const ByteView encoded = encoder_.encode(head_, operations, checksum_seed_);
+  if (Status written = active_segment_file_->write_durable(uint64_t{next_sector_} * kSectorBytes, encoded); !written) {
     return fail_permanently(std::move(written).error());
   }
-  index_batch({.sequence = head_.sequence, .start_sector = next_sector_, .sectors = head_.sectors});
+  apply_batch_to_groups({.sequence = head_.sequence, .start_sector = next_sector_, .sectors = head_.sectors});
   next_sector_ += head_.sectors;
   previous_batch_number_ = next_batch_number_;
   ++next_batch_number_;
-  last_batch_confirmed_ = idle;
+  last_batch_confirmed_ = is_idle_mark;
   return {};
 }
 
@@ -127,7 +127,7 @@ Status Log::write(const Batch& batch) {
 }
 
 Status Log::write_idle_mark() {
-  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_message_);
   return last_batch_confirmed_ ? Status() : fail_if_fatal(write_empty_batch());
 }
 
@@ -157,7 +157,8 @@ Status Log::commit_manifest(Manifest manifest) {
 
 std::vector<uint32_t> Log::drop_released_segments(Manifest& manifest, bool newest_has_base) const {
   uint64_t needed = UINT64_MAX;
-  for (const auto& [id, group] : groups_) needed = std::min(needed, group.index.oldest_sequence().value_or(UINT64_MAX));
+  for (const auto& [id, group] : groups_)
+    needed = std::min(needed, group.index.oldest_segment_sequence().value_or(UINT64_MAX));
   // The oldest remaining segment must start with a base batch, which repeats the state from the dropped segments.
   size_t keep_from = 0;
   for (size_t i = 1; i < manifest.segments.size(); ++i) {
@@ -188,7 +189,7 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     }
     if (size == manifest_.segment_bytes && spare_slots_.size() < options_.reserve_segments + kSparesBeyondReserve) {
       spare_slots_.push_back(slot);
-      full_ = false;
+      disk_full_ = false;
       continue;
     }
     Status removed = disk_.remove(path);
@@ -212,7 +213,7 @@ Status Log::recycle_released_segments() {
 }
 
 Status Log::begin_segment(uint32_t slot) {
-  ASSIGN_OR_RETURN(file_, open_for_writing(slot));
+  ASSIGN_OR_RETURN(active_segment_file_, open_for_writing(slot));
   next_sector_ = 0;
   last_batch_confirmed_ = true;
   return {};
@@ -255,13 +256,13 @@ Result<bool> Log::step_spare_creation() {
   if (!made) {
     slot_being_created_.reset();
     if (made.error().code != ErrorCode::kNoSpace) return std::unexpected(fail_permanently(made.error()).error());
-    full_ = true;
+    disk_full_ = true;
     return made;
   }
   if (!*made) return false;
   slot_being_created_.reset();
   spare_slots_.push_back(slot);
-  full_ = false;
+  disk_full_ = false;
   return true;
 }
 
@@ -272,15 +273,15 @@ Status Log::create_spare_segment() {
   return {};
 }
 
-Status Log::reclaim() {
-  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_);
+Status Log::reclaim_released_segments() {
+  if (failed_) return fail(ErrorCode::kIo, "the log accepts no writes after an earlier failure: {}", failure_message_);
   if (needs_spare_segments()) RETURN_IF_ERROR(fail_if_fatal(recycle_released_segments()));
-  if (!needs_spare_segments()) full_ = false;
+  if (!needs_spare_segments()) disk_full_ = false;
   return {};
 }
 
-Result<bool> Log::maintain() {
-  RETURN_IF_ERROR(reclaim());
+Result<bool> Log::maintain_spare_segments() {
+  RETURN_IF_ERROR(reclaim_released_segments());
   if (!needs_spare_segments()) return false;
   if (const Result<bool> stepped = step_spare_creation(); !stepped) {
     if (stepped.error().code == ErrorCode::kNoSpace) return false;
@@ -290,21 +291,21 @@ Result<bool> Log::maintain() {
 }
 
 std::optional<uint32_t> Log::request_spare_segment() {
-  if (failed_ || requested_spare_ || !needs_spare_segments()) return std::nullopt;
-  requested_spare_ = next_slot_++;
-  return requested_spare_;
+  if (failed_ || requested_spare_slot_ || !needs_spare_segments()) return std::nullopt;
+  requested_spare_slot_ = next_slot_++;
+  return requested_spare_slot_;
 }
 
 void Log::finish_spare_request(uint32_t slot, bool is_created) {
-  ASSERT(requested_spare_ == slot);
-  requested_spare_.reset();
-  full_ = !is_created && needs_spare_segments();
+  ASSERT(requested_spare_slot_ == slot);
+  requested_spare_slot_.reset();
+  disk_full_ = !is_created && needs_spare_segments();
   if (is_created) spare_slots_.push_back(slot);
 }
 
 Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, uint64_t bytes_max) {
   const auto found = groups_.find(group);
-  if (found == groups_.end() || from <= found->second.state.released || from > found->second.state.last.index ||
+  if (found == groups_.end() || from <= found->second.state.released_through || from > found->second.state.last.index ||
       to < from) {
     return fail(ErrorCode::kOutOfRange, "group {}: entries {} to {} are not in the log", group, from, to);
   }
@@ -312,7 +313,7 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
   std::vector<Entry> entries;
   uint64_t bytes = 0;
   SegmentImage image;
-  Head head;
+  BatchHead head;
   std::string text;
   std::string scratch;
   BatchBody body;
@@ -328,16 +329,16 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
     if (location != loaded) {
       const auto segment = std::ranges::find(manifest_.segments, location->sequence, &ManifestSegment::sequence);
       ASSERT(segment != manifest_.segments.end());
-      if (!read_file_ || read_sequence_ != location->sequence) {
+      if (!read_file_ || read_segment_sequence_ != location->sequence) {
         ASSIGN_OR_RETURN(read_file_, disk_.open(segment_path(segment->slot), {}));
-        read_sequence_ = location->sequence;
+        read_segment_sequence_ = location->sequence;
       }
       RETURN_IF_ERROR(image.attach_window(*read_file_, location->start_sector, location->sectors));
       const SegmentScanPlan plan{
-          .use = {.seed = seed_,
-                  .slot = segment->slot,
-                  .first_batch_number = segment->first_batch_number,
-                  .end_batch_number = segment->first_batch_number + manifest_.batches_per_segment()},
+          .segment_identity = {.seed = checksum_seed_,
+                               .slot = segment->slot,
+                               .first_batch_number = segment->first_batch_number,
+                               .end_batch_number = segment->first_batch_number + manifest_.batches_per_segment()},
           .sequence = segment->sequence,
           .sealed = true,
           .end_sector = location->start_sector + location->sectors};
@@ -346,7 +347,7 @@ Result<std::vector<Entry>> Log::read(GroupId group, LogIndex from, LogIndex to, 
         if (head_size.error().code != ErrorCode::kUnreadable) return std::unexpected(head_size.error());
         return stop(head_size.error().message);
       }
-      body.attach(image, plan.use, head, *head_size);
+      body.attach(image, plan.segment_identity, head, *head_size);
       loaded = location;
     }
     const Term term = known.state.term_at(index);
@@ -374,7 +375,7 @@ Space Log::space() const {
   for (const ManifestSegment& segment : manifest_.segments) {
     space.live_bytes += segment.sealed ? uint64_t{segment.end_sector} * kSectorBytes : manifest_.segment_bytes;
   }
-  space.full = full_;
+  space.full = disk_full_;
   return space;
 }
 
@@ -383,11 +384,11 @@ const GroupState* Log::state(GroupId group) const {
   return found == groups_.end() ? nullptr : &found->second.state;
 }
 
-std::optional<GroupId> Log::oldest_group() const {
+std::optional<GroupId> Log::group_pinning_oldest_segment() const {
   std::optional<GroupId> oldest;
   uint64_t sequence = UINT64_MAX;
   for (const auto& [id, group] : groups_) {
-    const uint64_t needed = group.index.oldest_sequence().value_or(UINT64_MAX);
+    const uint64_t needed = group.index.oldest_segment_sequence().value_or(UINT64_MAX);
     if (needed < sequence) {
       sequence = needed;
       oldest = id;

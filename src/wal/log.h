@@ -45,17 +45,17 @@ struct LogOptions {
   env::Clock* clock = nullptr;                  // needed only for WritePath::kProbe
   // The intact snapshots on disk. Recovery ignores holes that one of them covers.
   std::vector<IntactSnapshot> snapshots;
-  // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports unknown_groups.
+  // Set if a new log replaces a lost one. Until the first batch is written, recovery then reports may_have_lost_groups.
   bool replaces_lost_log = false;
 };
 
 struct Recovery {
-  bool created = false;           // no log existed, so this server may vote only if it is founding a cluster
-  bool unknown_groups = false;    // whole groups may have been lost; treat an unlisted group as kVoteUncertain
-  std::vector<Recovered> groups;  // sorted by id
-  std::vector<Hole> holes;        // sorted by group and index
-  std::vector<Finding> findings;  // human-readable descriptions of damage
-  bool torn_tail = false;         // an incomplete final write was discarded
+  bool created = false;                 // no log existed, so this server may vote only if it is founding a cluster
+  bool may_have_lost_groups = false;    // whole groups may have been lost; treat an unlisted group as kVoteUncertain
+  std::vector<RecoveredState> groups;   // sorted by id
+  std::vector<Hole> holes;              // sorted by group and index
+  std::vector<DamageFinding> findings;  // human-readable descriptions of damage
+  bool had_torn_tail = false;           // an incomplete final write was discarded
   uint64_t segments = 0;
   uint64_t batches = 0;
   uint64_t records = 0;
@@ -97,17 +97,17 @@ class Log {
   // Writes an empty batch, which proves to recovery that the previous write completed. Call it after 20 ms of idleness.
   [[nodiscard]] Status write_idle_mark();
   // Returns true if nothing on disk proves yet that the last write completed.
-  [[nodiscard]] bool wants_idle_mark() const { return !last_batch_confirmed_ && !failed_; }
+  [[nodiscard]] bool needs_idle_mark() const { return !last_batch_confirmed_ && !failed_; }
 
   // Does one small step of creating spare segments, and returns true if more steps are needed. Call it between writes.
   // A full disk is reported by space().full and is not an error.
-  [[nodiscard]] Result<bool> maintain();
-  // An alternative to maintain() for creating spares on another thread. Returns the slot to create with a SegmentMaker,
-  // if one is needed and none is in progress. Report the result with finish_spare_request().
+  [[nodiscard]] Result<bool> maintain_spare_segments();
+  // An alternative to maintain_spare_segments() for creating spares on another thread. Returns the slot to create with
+  // a SegmentMaker, if one is needed and none is in progress. Report the result with finish_spare_request().
   [[nodiscard]] std::optional<uint32_t> request_spare_segment();
   void finish_spare_request(uint32_t slot, bool is_created);
   // Recycles released segments if there are too few spares. Call it between writes.
-  [[nodiscard]] Status reclaim();
+  [[nodiscard]] Status reclaim_released_segments();
 
   // Reads the entries in [from, to], stopping at a hole or at `bytes_max` but returning at least one. Fails with
   // kOutOfRange if `from` is not in the log, or with kUnreadable if that entry is damaged.
@@ -115,11 +115,11 @@ class Log {
 
   [[nodiscard]] Space space() const;
   // Equivalent to space().full, but cheap enough to call after every write.
-  [[nodiscard]] bool full() const { return full_; }
+  [[nodiscard]] bool full() const { return disk_full_; }
   // Returns null for an unknown group.
   [[nodiscard]] const GroupState* state(GroupId group) const;
   // Returns the group that pins the oldest segment. Taking a snapshot of that group frees space.
-  [[nodiscard]] std::optional<GroupId> oldest_group() const;
+  [[nodiscard]] std::optional<GroupId> group_pinning_oldest_segment() const;
   [[nodiscard]] uint64_t segment_bytes() const { return manifest_.segment_bytes; }
   [[nodiscard]] bool failed() const { return failed_; }
 
@@ -140,9 +140,9 @@ class Log {
   Status fail_permanently(Error error);
   Status fail_if_fatal(Status status);
   Status write_empty_batch();
-  Status write_operations(std::span<const Operation> operations, Urgency urgency, bool idle);
-  void begin_head(bool idle);
-  void index_batch(const BatchLocation& location);
+  Status write_operations(std::span<const Operation> operations, Urgency urgency, bool is_idle_mark);
+  void begin_head(bool is_idle_mark);
+  void apply_batch_to_groups(const BatchLocation& location);
   Result<std::unique_ptr<env::File>> open_for_writing(uint32_t slot);
   Status roll_segment(Urgency urgency);
   std::vector<uint32_t> drop_released_segments(Manifest& manifest, bool newest_has_base) const;
@@ -157,35 +157,35 @@ class Log {
 
   env::Disk& disk_;
   LogOptions options_;
-  uint32_t seed_ = 0;
+  uint32_t checksum_seed_ = 0;
   std::unique_ptr<env::DirectoryLock> lock_;
   Manifest manifest_;
   std::vector<uint32_t> spare_slots_;
-  std::optional<SegmentMaker> segment_maker_;   // created on first use, when the segment size is known
-  std::optional<uint32_t> slot_being_created_;  // the slot that segment_maker_ is creating
-  std::optional<uint32_t> requested_spare_;     // the slot that another thread is creating
+  std::optional<SegmentMaker> segment_maker_;     // created on first use, when the segment size is known
+  std::optional<uint32_t> slot_being_created_;    // the slot that segment_maker_ is creating
+  std::optional<uint32_t> requested_spare_slot_;  // the slot that another thread is creating
   uint32_t next_slot_ = 1;
-  bool full_ = false;
+  bool disk_full_ = false;
 
-  std::unique_ptr<env::File> file_;  // the newest segment
-  uint32_t next_sector_ = 0;         // the offset of the next batch in that segment
+  std::unique_ptr<env::File> active_segment_file_;  // the newest segment
+  uint32_t next_sector_ = 0;                        // the offset of the next batch in that segment
   uint64_t next_batch_number_ = 1;
   uint64_t previous_batch_number_ = 0;
   bool last_batch_confirmed_ = true;  // whether the disk shows that the last batch was written completely
   uint64_t first_trusted_sequence_ =
       0;  // segments from this sequence number on are known to have an intact first batch
   bool failed_ = false;
-  std::string failure_;
+  std::string failure_message_;
 
   std::map<GroupId, Group> groups_;
   std::vector<GroupId> last_batch_groups_;  // the groups that the previous batch changed
-  std::vector<const GroupState*> directory_;
+  std::vector<const GroupState*> directory_group_states_;
   BatchEncoder encoder_;
-  Head head_;
+  BatchHead head_;
 
   // The segment that read() used last.
   std::unique_ptr<env::File> read_file_;
-  uint64_t read_sequence_ = 0;
+  uint64_t read_segment_sequence_ = 0;
 };
 
 }  // namespace conclave::wal

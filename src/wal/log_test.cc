@@ -44,16 +44,18 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
     EXPECT_TRUE(opened->recovery.created);
     EXPECT_TRUE(opened->recovery.groups.empty());
     Batch batch;
-    batch.vote(kGroup, {.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .promises = true});
+    batch.vote(
+        kGroup,
+        {.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .has_promised_not_to_vote = true});
     batch.append(kGroup, command(1, 2, "one"));
     batch.append(kGroup, command(2, 2, std::string(5000, 'x')));
     batch.append(GroupId(9), command(1, 1, ""));
-    const std::vector<DurableWatermark> watermarks = {{.node = NodeId(2),
-                                                       .boot = Boot(9),
-                                                       .incarnation = Incarnation(4),
-                                                       .term = Term(2),
-                                                       .last = {.term = Term(2), .index = LogIndex(1)}}};
-    batch.commit(kGroup, LogIndex(1), watermarks);
+    const std::vector<DurableWatermark> durable_watermarks = {{.node = NodeId(2),
+                                                               .boot = BootNumber(9),
+                                                               .incarnation = Incarnation(4),
+                                                               .term = Term(2),
+                                                               .last = {.term = Term(2), .index = LogIndex(1)}}};
+    batch.commit(kGroup, LogIndex(1), durable_watermarks);
     ASSERT_TRUE(opened->log->write(batch));
     ASSERT_TRUE(opened->log->write_idle_mark());
   }
@@ -63,20 +65,20 @@ TEST_F(LogTest, WhatWasWrittenIsThereAgain) {
   EXPECT_FALSE(recovery.created);
   EXPECT_TRUE(recovery.findings.empty());
   ASSERT_EQ(recovery.groups.size(), 2U);
-  const Recovered& group = recovery.groups[0];
-  EXPECT_EQ(group.certainty, Certainty::kCertain);
+  const RecoveredState& group = recovery.groups[0];
+  EXPECT_EQ(group.certainty, StateCertainty::kCertain);
   EXPECT_EQ(group.vote.term, Term(2));
   EXPECT_EQ(group.vote.candidate, NodeId(3));
   EXPECT_EQ(group.vote.incarnation, Incarnation(1));
-  EXPECT_TRUE(group.vote.promises);
+  EXPECT_TRUE(group.vote.has_promised_not_to_vote);
   ASSERT_EQ(group.entries.size(), 2U);
   EXPECT_EQ(group.entries[1].payload.view(), std::string(5000, 'x'));
   EXPECT_EQ(group.last, (Position{.term = Term(2), .index = LogIndex(2)}));
   EXPECT_EQ(group.commit, LogIndex(1));
-  ASSERT_EQ(group.watermarks.size(), 1U);
+  ASSERT_EQ(group.durable_watermarks.size(), 1U);
   // The watermark must keep its boot number, or a healthy server could be mistaken for a rolled-back one.
-  EXPECT_EQ(group.watermarks[0].boot, Boot(9));
-  EXPECT_EQ(group.watermarks[0].incarnation, Incarnation(4));
+  EXPECT_EQ(group.durable_watermarks[0].boot, BootNumber(9));
+  EXPECT_EQ(group.durable_watermarks[0].incarnation, Incarnation(4));
   EXPECT_EQ(recovery.groups[1].entries.size(), 1U);
 }
 
@@ -91,7 +93,7 @@ TEST_F(LogTest, AnAppendReplacesTheConflictingSuffix) {
     ASSERT_TRUE(opened.log->write(batch));
   }
   const auto opened = open().value();
-  const Recovered& group = opened.recovery.groups.at(0);
+  const RecoveredState& group = opened.recovery.groups.at(0);
   ASSERT_EQ(group.entries.size(), 3U);
   EXPECT_EQ(group.entries[1].term, Term(1));
   EXPECT_EQ(group.entries[2].payload.view(), "new");

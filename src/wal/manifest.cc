@@ -17,7 +17,7 @@ constexpr uint32_t kMagic = 0x6d776c43;  // "Clwm" in ASCII
 constexpr uint32_t kFormatVersion = 1;
 constexpr std::string_view kSegmentPrefix = "segment-";
 constexpr size_t kHeaderBytes = 12;  // magic, version, length
-constexpr std::array<std::string_view, 2> kPaths = {"wal/manifest-a", "wal/manifest-b"};
+constexpr std::array<std::string_view, 2> kManifestPaths = {"wal/manifest-a", "wal/manifest-b"};
 // Keeps sector indexes well within 32 bits.
 constexpr uint64_t kSegmentBytesMax = uint64_t{1} << 32;
 
@@ -36,7 +36,7 @@ std::string segment_path(uint32_t slot) {
   return fmt::format("{}/{}{:08}", kLogDirectory, kSegmentPrefix, slot);
 }
 
-std::optional<uint32_t> slot_of(std::string_view name) {
+std::optional<uint32_t> parse_segment_slot(std::string_view name) {
   if (!name.starts_with(kSegmentPrefix)) return std::nullopt;
   const std::string_view digits = name.substr(kSegmentPrefix.size());
   uint32_t slot = 0;
@@ -60,7 +60,7 @@ void encode_manifest(const Manifest& manifest, std::string& out) {
     writer.varint(segment.sequence);
     writer.varint(segment.slot);
     writer.varint(segment.first_batch_number);
-    writer.fixed(static_cast<uint8_t>((segment.sealed ? 1 : 0) | (segment.all_uncertain ? 2 : 0)));
+    writer.fixed(static_cast<uint8_t>((segment.sealed ? 1 : 0) | (segment.all_groups_uncertain ? 2 : 0)));
     writer.varint(segment.end_sector);
     writer.varint(segment.uncertain_groups.size());
     for (const UncertainGroup& doubt : segment.uncertain_groups) {
@@ -107,7 +107,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
     segment.first_batch_number = reader.varint();
     const auto flags = reader.fixed<uint8_t>();
     segment.sealed = (flags & 1) != 0;
-    segment.all_uncertain = (flags & 2) != 0;
+    segment.all_groups_uncertain = (flags & 2) != 0;
     const uint64_t end_sector = reader.varint();
     const uint64_t uncertain_groups = reader.varint();
     // Sequence and batch numbers must increase, and every segment except the last must be sealed.
@@ -125,8 +125,8 @@ Result<Manifest> decode_manifest(ByteView bytes) {
       UncertainGroup doubt;
       doubt.group = GroupId(reader.varint());
       const auto certainty = reader.fixed<uint8_t>();
-      if (!doubt.group.is_set() || certainty > static_cast<uint8_t>(Certainty::kRolledBack)) reader.reject();
-      doubt.certainty = static_cast<Certainty>(certainty);
+      if (!doubt.group.is_set() || certainty > static_cast<uint8_t>(StateCertainty::kRolledBack)) reader.reject();
+      doubt.certainty = static_cast<StateCertainty>(certainty);
       doubt.uncertain_incarnation = Incarnation(reader.varint());
       segment.uncertain_groups.push_back(doubt);
     }
@@ -138,7 +138,7 @@ Result<Manifest> decode_manifest(ByteView bytes) {
 
 Result<ManifestReadResult> read_manifests(env::Disk& disk) {
   ManifestReadResult finding;
-  for (const std::string_view path : kPaths) {
+  for (const std::string_view path : kManifestPaths) {
     finding.second_copy_damaged = true;  // cleared below if this copy is intact
     auto bytes = read_file(disk, path);
     if (!bytes) {
@@ -179,7 +179,7 @@ Status write_manifests(env::Disk& disk, const Manifest& manifest, ManifestOrder 
   std::string bytes;
   encode_manifest(manifest, bytes);
   const size_t first = order == ManifestOrder::kSecondCopyFirst ? 1 : 0;
-  for (const std::string_view path : {kPaths[first], kPaths[1 - first]}) {
+  for (const std::string_view path : {kManifestPaths[first], kManifestPaths[1 - first]}) {
     auto file = disk.open(path, {.mode = env::OpenMode::kWrite});
     bool created = false;
     if (!file && file.error().code == ErrorCode::kNotFound) {

@@ -18,7 +18,7 @@ namespace conclave::wal {
 inline constexpr std::string_view kLogDirectory = "wal";
 [[nodiscard]] std::string segment_path(uint32_t slot);
 // Parses the slot number from a name like "segment-00000012". Returns nullopt for other names.
-[[nodiscard]] std::optional<uint32_t> slot_of(std::string_view name);
+[[nodiscard]] std::optional<uint32_t> parse_segment_slot(std::string_view name);
 
 // The maximum number of segments in a log, which allows 64 TiB at the default size.
 inline constexpr size_t kSegmentsMax = size_t{1} << 20;
@@ -36,7 +36,7 @@ struct ManifestSegment {
   uint32_t end_sector = 0;          // set only if sealed
   // The groups whose state was uncertain when this segment was started. The segment's first batch repeats this, but a
   // crash can happen before that batch is written.
-  bool all_uncertain = false;
+  bool all_groups_uncertain = false;
   std::vector<UncertainGroup> uncertain_groups;
   friend bool operator==(const ManifestSegment&, const ManifestSegment&) = default;
 };

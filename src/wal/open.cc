@@ -17,14 +17,14 @@ namespace conclave::wal {
 namespace {
 
 // A summary of a segment file's first block, which shows when the file was last used.
-struct FirstBlock {
+struct FirstBlockSummary {
   uint64_t highest_number = 0;  // the highest batch number in any intact sector
   int newer_sector_count = 0;   // the number of intact sectors with a batch number of at least `newer`
 };
-Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t newer) {
+Result<FirstBlockSummary> examine_first_block(env::File& file, uint32_t seed, uint64_t newer) {
   SegmentImage image;
   RETURN_IF_ERROR(image.attach(file, kBlockBytes));
-  FirstBlock found;
+  FirstBlockSummary found;
   for (uint32_t sector_index = 0; sector_index < image.sectors(); ++sector_index) {
     const char* sector = image.sector(sector_index);
     uint64_t number = 0;
@@ -40,10 +40,10 @@ Result<FirstBlock> examine_first_block(env::File& file, uint32_t seed, uint64_t 
 }
 
 SegmentScanPlan scan_plan_for(const Manifest& manifest, const ManifestSegment& segment, uint32_t seed) {
-  return {.use = {.seed = seed,
-                  .slot = segment.slot,
-                  .first_batch_number = segment.first_batch_number,
-                  .end_batch_number = segment.first_batch_number + manifest.batches_per_segment()},
+  return {.segment_identity = {.seed = seed,
+                               .slot = segment.slot,
+                               .first_batch_number = segment.first_batch_number,
+                               .end_batch_number = segment.first_batch_number + manifest.batches_per_segment()},
           .sequence = segment.sequence,
           .sealed = segment.sealed,
           .end_sector = segment.end_sector};
@@ -61,12 +61,12 @@ Status sync_recovered_files(env::Disk& disk, const Manifest& manifest, ManifestO
   return std::unexpected(newest.error());
 }
 
-Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay& replay, ScanResult& newest,
-                Recovery& recovery) {
+Status scan_all_segments(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay& replay, ScanResult& newest,
+                         Recovery& recovery) {
   SegmentImage image;
   for (const ManifestSegment& segment : manifest.segments) {
     const SegmentScanPlan plan = scan_plan_for(manifest, segment, seed);
-    replay.begin_segment(plan, segment.uncertain_groups, segment.all_uncertain);
+    replay.begin_segment(plan, segment.uncertain_groups, segment.all_groups_uncertain);
     ++recovery.segments;
     auto file = disk.open(segment_path(segment.slot), {});
     if (file) {
@@ -86,7 +86,7 @@ Status scan_all(env::Disk& disk, const Manifest& manifest, uint32_t seed, Replay
     if (!segment.sealed && uint64_t{image.sectors()} * kSectorBytes < manifest.segment_bytes &&
         newest.end_sector >= image.sectors()) {
       REACHED(wal_newest_segment_cut);
-      newest.tail = TailVerdict::kUncertainLost;
+      newest.tail = TailVerdict::kUncertainUnreadable;
     }
   }
   return {};
@@ -150,25 +150,25 @@ Status Log::recover(Recovery& recovery) {
 
   Replay replay;
   ScanResult newest;
-  RETURN_IF_ERROR(scan_all(disk_, manifest_, seed_, replay, newest, recovery));
+  RETURN_IF_ERROR(scan_all_segments(disk_, manifest_, checksum_seed_, replay, newest, recovery));
   replay.finish(newest, manifest_lost);
   RETURN_IF_ERROR(replay.status());
 
-  recovery.torn_tail = newest.tail == TailVerdict::kTorn;
-  recovery.unknown_groups = replay.unknown_groups();
+  recovery.had_torn_tail = newest.tail == TailVerdict::kTorn;
+  recovery.may_have_lost_groups = replay.may_have_lost_groups();
   recovery.batches = replay.batches();
   recovery.records = replay.records();
-  for (Finding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
+  for (DamageFinding& finding : replay.findings()) recovery.findings.push_back(std::move(finding));
   next_batch_number_ =
       std::max(manifest_.segments.back().first_batch_number, highest_number) + manifest_.batches_per_segment();
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
   // If there was damage, the base batches may be affected too. Keep the old segments until a new base is written.
-  if (recovery.findings.size() > (recovery.torn_tail ? 1U : 0U))
+  if (recovery.findings.size() > (recovery.had_torn_tail ? 1U : 0U))
     first_trusted_sequence_ = manifest_.segments.back().sequence;
 
   for (auto& [id, replayed] : replay.groups()) {
-    recovery.groups.push_back(to_recovered(replayed, options_.snapshots));
+    recovery.groups.push_back(to_recovered_state(replayed, options_.snapshots));
     for (const auto& [index, hole] : replayed.holes) recovery.holes.push_back(hole);
     groups_.emplace(id, Group{.state = std::move(replayed.state), .index = std::move(replayed.index)});
   }
@@ -181,7 +181,7 @@ Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
   std::vector<uint32_t> unlisted;
   for (const std::string& name : names) {
     const std::string path = fmt::format("{}/{}", kLogDirectory, name);
-    const auto slot = slot_of(name);
+    const auto slot = parse_segment_slot(name);
     if (!slot) {
       // Delete leftovers, such as half-created segments and the probe file.
       if (!name.starts_with("manifest-")) RETURN_IF_ERROR(disk_.remove(path));
@@ -191,7 +191,7 @@ Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
     const ManifestSegment& newest = manifest_.segments.back();
     const uint64_t newer = newest.first_batch_number + (*slot == newest.slot ? manifest_.batches_per_segment() : 0);
     ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
-    ASSIGN_OR_RETURN(const FirstBlock first, examine_first_block(*file, seed_, newer));
+    ASSIGN_OR_RETURN(const FirstBlockSummary first, examine_first_block(*file, checksum_seed_, newer));
     highest_number = std::max(highest_number, first.highest_number);
     // Batches newer than the manifest mean that it was rolled back or that files were swapped. A single such sector is
     // only a misdirected write. New batch numbers start above these, so the file can still become a spare.
@@ -227,7 +227,7 @@ Status Log::start_empty(Recovery& recovery) {
   spare_slots_.clear();
   Manifest manifest = manifest_;
   manifest.segments.push_back(
-      {.sequence = 1, .slot = slot, .first_batch_number = 1, .all_uncertain = options_.replaces_lost_log});
+      {.sequence = 1, .slot = slot, .first_batch_number = 1, .all_groups_uncertain = options_.replaces_lost_log});
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
   return begin_segment(slot);
 }
@@ -252,9 +252,9 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   begun.sequence = old.sequence + 1;
   begun.slot = spare_slots_.front();
   begun.first_batch_number = next_batch_number_;
-  begun.all_uncertain = replay.unknown_groups();
+  begun.all_groups_uncertain = replay.may_have_lost_groups();
   for (const auto& [id, replayed] : replay.groups()) {
-    if (replayed.state.certainty == Certainty::kCertain) continue;
+    if (replayed.state.certainty == StateCertainty::kCertain) continue;
     begun.uncertain_groups.push_back({.group = id,
                                       .certainty = replayed.state.certainty,
                                       .uncertain_incarnation = replayed.state.uncertain_incarnation});
@@ -262,7 +262,7 @@ Status Log::begin_after_recovery(Replay& replay, const ScanResult& newest) {
   const uint32_t slot = begun.slot;
   spare_slots_.erase(spare_slots_.begin());
   RETURN_IF_ERROR(commit_manifest(std::move(manifest)));
-  previous_batch_number_ = replay.last_number();
+  previous_batch_number_ = replay.last_batch_number();
   last_batch_groups_.assign(replay.last_batch_groups().begin(), replay.last_batch_groups().end());
   // Truncate the unused rest of the old segment, so that frequent restarts do not fill the disk. A segment with an
   // uncertain tail is left intact for inspection.

@@ -15,21 +15,21 @@ void Queue::push(Batch& batch, BatchId batch_id) {
               .urgency = batch.urgency()});
 }
 
-void Queue::add(Batch& batch, const Part& part) {
+void Queue::add(Batch& batch, const QueuedBatch& part) {
   if (writes_.empty() || writes_.back().batch.bytes() + part.bytes > write_bytes_max_) {
     writes_.push_back(std::move(reusable_write_));
     reusable_write_ = {};
   }
-  Write& write = writes_.back();
+  CombinedWrite& write = writes_.back();
   write.parts.push_back(part);
   write.batch.append_all(batch);
   bytes_ += part.bytes;
 }
 
-void Queue::use_reserve(GroupId group) {
-  for (Write& write : writes_) {
+void Queue::allow_reserved_space(GroupId group) {
+  for (CombinedWrite& write : writes_) {
     bool all = true;
-    for (Part& part : write.parts) {
+    for (QueuedBatch& part : write.parts) {
       if (part.batch_id.group == group) part.urgency = Urgency::kUrgent;
       all = all && part.urgency == Urgency::kUrgent;
     }
@@ -55,7 +55,7 @@ Status Queue::flush(Log& log, std::vector<BatchId>& done, env::Clock& clock, Wri
     }
     reusable_write_ = std::move(writes_.front());
     writes_.pop_front();
-    for (const Part& part : reusable_write_.parts) {
+    for (const QueuedBatch& part : reusable_write_.parts) {
       bytes_ -= part.bytes;
       done.push_back(part.batch_id);
     }
@@ -70,9 +70,9 @@ Status Queue::flush_urgent(Log& log, std::vector<BatchId>& done, env::Clock& clo
   std::set<GroupId> blocked;
   bool refused = false;
   bytes_ = 0;
-  for (const Write& waiting : std::exchange(writes_, {})) {
+  for (const CombinedWrite& waiting : std::exchange(writes_, {})) {
     size_t at = 0;
-    for (const Part& part : waiting.parts) {
+    for (const QueuedBatch& part : waiting.parts) {
       Batch batch = waiting.batch.part(at, part.operations, part.bytes);
       batch.set_urgency(part.urgency);
       at += part.operations;

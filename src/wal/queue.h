@@ -38,7 +38,7 @@ class Queue {
   [[nodiscard]] size_t bytes() const { return bytes_; }
 
   // Makes the group's queued batches urgent, so that they may use the reserved disk space.
-  void use_reserve(GroupId group);
+  void allow_reserved_space(GroupId group);
 
   // Writes the queued batches and appends their ids to `done`. On kNoSpace, only urgent batches are written, unless an
   // earlier batch of their group is blocked, and the rest stay queued. Other errors are as in Log::write(). `gauge` may
@@ -47,25 +47,25 @@ class Queue {
 
  private:
   // Describes one of the batches in a combined write.
-  struct Part {
+  struct QueuedBatch {
     BatchId batch_id;
     size_t operations = 0;
     size_t bytes = 0;
     Urgency urgency = Urgency::kNormal;
   };
   // A combined write. It is assembled during push(), so that flush() need not copy anything.
-  struct Write {
+  struct CombinedWrite {
     Batch batch;
-    std::vector<Part> parts;
+    std::vector<QueuedBatch> parts;
   };
-  void add(Batch& batch, const Part& part);
+  void add(Batch& batch, const QueuedBatch& part);
   static Status write(const Batch& batch, Log& log, env::Clock& clock, WriteGauge* gauge);
   Status flush_urgent(Log& log, std::vector<BatchId>& done, env::Clock& clock, WriteGauge* gauge);
 
   size_t write_bytes_max_;
-  std::deque<Write> writes_;
+  std::deque<CombinedWrite> writes_;
   size_t bytes_ = 0;
-  Write reusable_write_;  // a finished write, kept to reuse its memory
+  CombinedWrite reusable_write_;  // a finished write, kept to reuse its memory
 };
 
 }  // namespace conclave::wal

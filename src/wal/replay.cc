@@ -13,7 +13,7 @@ namespace {
 
 // Returns the last index at which both logs have the same term. Clears `known` if the term rows in `reported` do not
 // reach back that far.
-LogIndex matching_index(const GroupState& ours, const GroupState& reported, bool& known) {
+LogIndex last_matching_index(const GroupState& ours, const GroupState& reported, bool& known) {
   known = true;
   LogIndex at = std::min(ours.last.index, reported.last.index);
   while (at.value() > 0) {
@@ -28,7 +28,7 @@ LogIndex matching_index(const GroupState& ours, const GroupState& reported, bool
     LogIndex next = at;
     for (const GroupState* state : {&ours, &reported}) {
       if (state->term_at(at) != std::max(term, theirs)) continue;
-      const auto after = std::ranges::upper_bound(state->terms, at, {}, &TermRow::first);
+      const auto after = std::ranges::upper_bound(state->terms, at, {}, &TermStart::first);
       if (after != state->terms.begin()) next = std::min(next, std::prev(after)->first);
     }
     at = std::min(at, next).prev();
@@ -43,37 +43,38 @@ ReplayedGroup& Replay::group(GroupId id) {
   if (fresh) {
     at->second.state.group = id;
     at->second.start = LogIndex(1);
-    at->second.is_followed_by_gap = unknown_groups_;
+    at->second.is_followed_by_gap = may_have_lost_groups_;
   }
   return at->second;
 }
 
 void Replay::add_finding(uint32_t from_sector, uint32_t to_sector, std::string what) {
   findings_.push_back({.sequence = plan_.sequence,
-                       .slot = plan_.use.slot,
+                       .slot = plan_.segment_identity.slot,
                        .from_sector = from_sector,
                        .to_sector = to_sector,
                        .what = std::move(what)});
 }
 
 void Replay::begin_segment(const SegmentScanPlan& plan, std::span<const UncertainGroup> uncertain_groups,
-                           bool all_uncertain) {
+                           bool all_groups_uncertain) {
   plan_ = plan;
   for (const UncertainGroup& doubt : uncertain_groups) {
     GroupState& state = group(doubt.group).state;
     state.mark_uncertain(doubt.certainty);
     state.uncertain_incarnation = doubt.uncertain_incarnation;
   }
-  if (!all_uncertain) return;
-  unknown_groups_ = true;
-  for (auto& [id, replayed] : groups_) replayed.state.mark_uncertain(Certainty::kVoteUncertain);
+  if (!all_groups_uncertain) return;
+  may_have_lost_groups_ = true;
+  for (auto& [id, replayed] : groups_) replayed.state.mark_uncertain(StateCertainty::kVoteUncertain);
 }
 
 void Replay::on_gap(uint32_t from_sector, uint32_t to_sector) {
-  if (lost_bytes_ == 0 && lost_sequence_ == 0) lost_sequence_ = plan_.sequence;
-  lost_bytes_ += uint64_t{to_sector - from_sector} * kSectorBytes;
+  if (unaccounted_lost_bytes_ == 0 && first_lossy_segment_sequence_ == 0)
+    first_lossy_segment_sequence_ = plan_.sequence;
+  unaccounted_lost_bytes_ += uint64_t{to_sector - from_sector} * kSectorBytes;
   add_finding(from_sector, to_sector, "acknowledged batches that cannot be read");
-  unknown_groups_ = true;
+  may_have_lost_groups_ = true;
   for (auto& [id, replayed] : groups_) replayed.is_followed_by_gap = true;
 }
 
@@ -90,8 +91,8 @@ void Replay::drop_from(ReplayedGroup& group, LogIndex from) {
 
 // Charges the holes against the unreadable bytes. Returns false if those bytes could not have held so many records.
 bool Replay::charge_holes_to_lost_bytes(LogIndex from, LogIndex to) {
-  if (to - from >= lost_bytes_ / kRecordHeaderBytes) return false;
-  lost_bytes_ -= (to - from + 1) * kRecordHeaderBytes;
+  if (to - from >= unaccounted_lost_bytes_ / kRecordHeaderBytes) return false;
+  unaccounted_lost_bytes_ -= (to - from + 1) * kRecordHeaderBytes;
   return true;
 }
 
@@ -110,7 +111,7 @@ void Replay::append_holes_if_plausible(ReplayedGroup& group, LogIndex from, LogI
 void Replay::append_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
   // Pin the segment with the first unreadable bytes until the holes are released or repaired, so that the next recovery
   // finds the same holes.
-  group.index.append(from, to - from + 1, {.sequence = lost_sequence_});
+  group.index.append(from, to - from + 1, {.sequence = first_lossy_segment_sequence_});
   for (LogIndex index = from; index <= to; ++index) {
     const Term term = group.state.term_at(index);
     store_entry(group, Entry{.index = index, .term = term, .type = EntryType::kHole},
@@ -131,14 +132,14 @@ void Replay::store_entry(ReplayedGroup& group, Entry entry, const std::optional<
   if (hole) group.holes[index] = *hole;
 }
 
-void Replay::reconcile(const GroupState& reported, bool base) {
+void Replay::reconcile_with_directory(const GroupState& reported, bool is_segment_base) {
   ReplayedGroup& ours = group(reported.group);
   GroupState& state = ours.state;
   const bool lost_position = state.last != reported.last;
   if (lost_position) {
     const bool first_sight = state.last.index.value() == 0 && ours.entries.empty();
     bool known = true;
-    LogIndex match = matching_index(state, reported, known);
+    LogIndex match = last_matching_index(state, reported, known);
     // If the terms cannot be compared, keep only committed entries, which never change.
     if (!known) match = std::min(match, state.commit);
     if (!first_sight) {
@@ -146,11 +147,11 @@ void Replay::reconcile(const GroupState& reported, bool base) {
       const size_t had = ours.entries.size();
       drop_from(ours, match.next());
       // The dropped entries may come back as holes, so add them to the budget for holes.
-      lost_bytes_ += (had - ours.entries.size()) * kRecordHeaderBytes;
+      unaccounted_lost_bytes_ += (had - ours.entries.size()) * kRecordHeaderBytes;
     }
     // Adopt the directory's terms so that the holes get terms. Keep the older rows that lie in the matching prefix.
-    std::vector<TermRow> rows;
-    for (const TermRow& row : state.terms) {
+    std::vector<TermStart> rows;
+    for (const TermStart& row : state.terms) {
       if (!reported.terms.empty() && row.first < reported.terms.front().first && row.first <= match)
         rows.push_back(row);
     }
@@ -158,14 +159,14 @@ void Replay::reconcile(const GroupState& reported, bool base) {
     state.terms_truncated = reported.terms_truncated && rows.size() == reported.terms.size();
     state.terms = std::move(rows);
     state.last = reported.last;
-    if (reported.released >= match) {
+    if (reported.released_through >= match) {
       ours.entries.clear();
       ours.holes.clear();
       ours.index.clear();
-      match = reported.released;
+      match = reported.released_through;
       ours.start = match.next();
     }
-    if (first_sight && base) {
+    if (first_sight && is_segment_base) {
       // This is the oldest retained segment. Earlier entries were released, or finish() will report them as lost.
       ours.start = reported.last.index.next();
     } else {
@@ -173,16 +174,16 @@ void Replay::reconcile(const GroupState& reported, bool base) {
       append_holes_if_plausible(ours, match.next(), reported.last.index);
     }
   }
-  if (state.snapshot_last != reported.snapshot_last && !base) state.membership.clear();
+  if (state.snapshot_last != reported.snapshot_last && !is_segment_base) state.membership.clear();
   state.vote = reported.vote;
   state.snapshot_last = reported.snapshot_last;
-  state.released = reported.released;
+  state.released_through = reported.released_through;
   state.commit = reported.commit;
   state.certainty = reported.certainty;
   state.uncertain_incarnation = reported.uncertain_incarnation;
-  if (base) {
+  if (is_segment_base) {
     state.membership = reported.membership;
-    state.watermarks = reported.watermarks;
+    state.durable_watermarks = reported.durable_watermarks;
     if (state.terms.empty()) state.terms = reported.terms;
   }
   ours.is_followed_by_gap = false;
@@ -255,14 +256,14 @@ void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ord
   }
 }
 
-void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
+void Replay::on_batch(const BatchHead& head, BatchBody& body, BatchVerdict verdict) {
   if (!status_) return;
-  ++batches_;
-  records_ += head.records;
+  ++batch_count_;
+  record_count_ += head.records;
   last_batch_number_ = head.number;
-  for (const GroupState& reported : head.directory) reconcile(reported, head.base);
-  if (head.full || head.base) {
-    unknown_groups_ = false;
+  for (const GroupState& reported : head.directory) reconcile_with_directory(reported, head.is_segment_base);
+  if (head.full || head.is_segment_base) {
+    may_have_lost_groups_ = false;
     // The directory lists every group, so the gap cannot hide any further state.
     for (auto& [id, replayed] : groups_) replayed.is_followed_by_gap = false;
   }
@@ -309,7 +310,7 @@ void Replay::on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) {
     ReplayedGroup& ours = group(change.group);
     const auto lost = ours.holes.lower_bound(change.index);
     if (lost != ours.holes.end() && lost->first < change.index + change.count)
-      ours.state.mark_uncertain(Certainty::kLastUncertain);
+      ours.state.mark_uncertain(StateCertainty::kLastBatchUncertain);
   }
 }
 
@@ -319,16 +320,16 @@ void Replay::finish(const ScanResult& newest, bool manifest_lost) {
     add_finding(newest.end_sector, newest.end_sector,
                 "a batch whose write did not complete: never acknowledged, left out");
   }
-  if (newest.tail == TailVerdict::kUncertainLost) {
+  if (newest.tail == TailVerdict::kUncertainUnreadable) {
     add_finding(newest.end_sector, newest.end_sector, "a batch that may have been acknowledged cannot be read");
   }
   if (manifest_lost) add_finding(0, 0, "the manifest is older than the segments: later segments may be missing");
-  const bool all = newest.tail == TailVerdict::kUncertainLost || manifest_lost;
-  if (all) unknown_groups_ = true;
+  const bool all = newest.tail == TailVerdict::kUncertainUnreadable || manifest_lost;
+  if (all) may_have_lost_groups_ = true;
   for (auto& [id, replayed] : groups_) {
-    if (all || replayed.is_followed_by_gap) replayed.state.mark_uncertain(Certainty::kVoteUncertain);
+    if (all || replayed.is_followed_by_gap) replayed.state.mark_uncertain(StateCertainty::kVoteUncertain);
     // Check for unreleased entries that are missing before the first entry found.
-    const LogIndex needed = replayed.state.released.next();
+    const LogIndex needed = replayed.state.released_through.next();
     if (replayed.start > needed && replayed.state.last.index >= needed) {
       REACHED(wal_oldest_entries_lost);
       const LogIndex last_lost = std::min(replayed.start.prev(), replayed.state.last.index);
@@ -356,7 +357,7 @@ void Replay::finish(const ScanResult& newest, bool manifest_lost) {
   }
 }
 
-Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots) {
+RecoveredState to_recovered_state(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots) {
   LogIndex snapshot_index;
   for (const IntactSnapshot& snapshot : snapshots) {
     if (snapshot.group != group.state.group || snapshot.last.index <= snapshot_index) continue;
@@ -372,7 +373,7 @@ Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> sna
     group.start = last_covered.next();
     group.holes.erase(group.holes.begin(), behind);
   }
-  Recovered recovered;
+  RecoveredState recovered;
   recovered.group = group.state.group;
   recovered.certainty = group.state.certainty;
   recovered.vote = group.state.vote;
@@ -383,8 +384,9 @@ Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> sna
   recovered.entries.swap(group.entries);
   recovered.last = group.state.last;
   recovered.commit = group.state.commit;
-  if (!group.state.watermarks.empty()) {
-    if (auto watermarks = decode_watermarks(group.state.watermarks)) recovered.watermarks = std::move(*watermarks);
+  if (!group.state.durable_watermarks.empty()) {
+    if (auto durable_watermarks = decode_watermarks(group.state.durable_watermarks))
+      recovered.durable_watermarks = std::move(*durable_watermarks);
   }
   return recovered;
 }

@@ -32,7 +32,7 @@ struct Hole {
 };
 
 // A human-readable description of damage that recovery found.
-struct Finding {
+struct DamageFinding {
   uint64_t sequence = 0;
   uint32_t slot = 0;
   uint32_t from_sector = 0;
@@ -43,7 +43,7 @@ struct Finding {
 // Records in the manifest that a group's state was uncertain when a segment was started.
 struct UncertainGroup {
   GroupId group;
-  Certainty certainty = Certainty::kCertain;
+  StateCertainty certainty = StateCertainty::kCertain;
   Incarnation uncertain_incarnation;
   friend bool operator==(const UncertainGroup&, const UncertainGroup&) = default;
 };
@@ -60,9 +60,11 @@ struct ReplayedGroup {
 
 class Replay final : public ScanVisitor {
  public:
-  // Must be called before each segment is scanned. `uncertain_groups` and `all_uncertain` come from the manifest.
-  void begin_segment(const SegmentScanPlan& plan, std::span<const UncertainGroup> uncertain_groups, bool all_uncertain);
-  void on_batch(const Head& head, BatchBody& body, BatchVerdict verdict) override;
+  // Must be called before each segment is scanned. `uncertain_groups` and `all_groups_uncertain` come from the
+  // manifest.
+  void begin_segment(const SegmentScanPlan& plan, std::span<const UncertainGroup> uncertain_groups,
+                     bool all_groups_uncertain);
+  void on_batch(const BatchHead& head, BatchBody& body, BatchVerdict verdict) override;
   void on_gap(uint32_t from_sector, uint32_t to_sector) override;
   // Must be called after the last segment is scanned. `manifest_lost` means that the manifest is older than the
   // segments.
@@ -72,18 +74,18 @@ class Replay final : public ScanVisitor {
   // could hold. That check also keeps a corrupt head from causing a huge list of holes.
   [[nodiscard]] const Status& status() const { return status_; }
   [[nodiscard]] std::map<GroupId, ReplayedGroup>& groups() { return groups_; }
-  [[nodiscard]] std::vector<Finding>& findings() { return findings_; }
+  [[nodiscard]] std::vector<DamageFinding>& findings() { return findings_; }
   // Returns true if whole groups may have been lost.
-  [[nodiscard]] bool unknown_groups() const { return unknown_groups_; }
-  [[nodiscard]] uint64_t batches() const { return batches_; }
-  [[nodiscard]] uint64_t records() const { return records_; }
+  [[nodiscard]] bool may_have_lost_groups() const { return may_have_lost_groups_; }
+  [[nodiscard]] uint64_t batches() const { return batch_count_; }
+  [[nodiscard]] uint64_t records() const { return record_count_; }
   // Returns the number of the last batch replayed, or zero.
-  [[nodiscard]] uint64_t last_number() const { return last_batch_number_; }
+  [[nodiscard]] uint64_t last_batch_number() const { return last_batch_number_; }
   [[nodiscard]] std::span<const GroupId> last_batch_groups() const { return last_batch_groups_; }
 
  private:
   ReplayedGroup& group(GroupId id);
-  void reconcile(const GroupState& reported, bool base);
+  void reconcile_with_directory(const GroupState& reported, bool is_segment_base);
   void apply(const Change& change);
   void replay_records(const Change& change, BatchBody& body, uint32_t& ordinal, const BatchLocation& location);
   void drop_from(ReplayedGroup& group, LogIndex from);
@@ -95,16 +97,16 @@ class Replay final : public ScanVisitor {
 
   std::map<GroupId, ReplayedGroup> groups_;
   SegmentScanPlan plan_;
-  std::vector<Finding> findings_;
+  std::vector<DamageFinding> findings_;
   std::string scratch_;
   std::vector<GroupId> last_batch_groups_;
-  bool unknown_groups_ = false;
-  uint64_t batches_ = 0;
-  uint64_t records_ = 0;
+  bool may_have_lost_groups_ = false;
+  uint64_t batch_count_ = 0;
+  uint64_t record_count_ = 0;
   uint64_t last_batch_number_ = 0;
   // The unreadable bytes that no hole accounts for yet, and the first segment with unreadable bytes.
-  uint64_t lost_bytes_ = 0;
-  uint64_t lost_sequence_ = 0;
+  uint64_t unaccounted_lost_bytes_ = 0;
+  uint64_t first_lossy_segment_sequence_ = 0;
   Status status_;
 };
 
@@ -116,6 +118,6 @@ struct IntactSnapshot {
 
 // Moves the group's entries into the state that Raft starts from. If a snapshot is a prefix of this log and covers
 // holes, the returned entries begin after those holes.
-[[nodiscard]] Recovered to_recovered(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots);
+[[nodiscard]] RecoveredState to_recovered_state(ReplayedGroup& group, std::span<const IntactSnapshot> snapshots);
 
 }  // namespace conclave::wal

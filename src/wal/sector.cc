@@ -82,15 +82,16 @@ void seal_sectors(char* sectors, uint32_t seed, uint64_t stamp, uint32_t slot, u
   }
 }
 
-bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& use, uint32_t sector_index, uint64_t number) {
-  const uint64_t stamp = make_stamp(use.seed, number);
+bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& segment_identity, uint32_t sector_index,
+                             uint64_t number) {
+  const uint64_t stamp = make_stamp(segment_identity.seed, number);
   uint32_t checksums[4];
-  checksum_four_sectors(sectors, use.seed, checksums);
+  checksum_four_sectors(sectors, segment_identity.seed, checksums);
   bool good = true;
   for (uint32_t i = 0; i < 4; ++i) {
     const char* sector = sectors + i * kSectorBytes;
     good = good && load_le<uint64_t>(sector + kFrontStampOffset) == stamp &&
-           load_le<uint32_t>(sector + kSlotOffset) == use.slot &&
+           load_le<uint32_t>(sector + kSlotOffset) == segment_identity.slot &&
            load_le<uint32_t>(sector + kSectorIndexOffset) == sector_index + i &&
            load_le<uint32_t>(sector + kChecksumOffset) == checksums[i];
   }
@@ -106,36 +107,39 @@ bool is_intact_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t
   return true;
 }
 
-SectorClassification classify_sector(const char* sector, const SegmentIdentity& use, uint32_t sector_index) {
+SectorClassification classify_sector(const char* sector, const SegmentIdentity& segment_identity,
+                                     uint32_t sector_index) {
   const auto current = [&](uint64_t number) {
-    return number >= use.first_batch_number && number < use.end_batch_number;
+    return number >= segment_identity.first_batch_number && number < segment_identity.end_batch_number;
   };
   const uint64_t front_stamp = load_le<uint64_t>(sector + kFrontStampOffset);
-  const uint64_t front = batch_number_of_stamp(use.seed, front_stamp);
-  const bool intact = front != 0 && load_le<uint32_t>(sector + kChecksumOffset) == sector_checksum(sector, use.seed);
-  const bool here = load_le<uint32_t>(sector + kSlotOffset) == use.slot &&
+  const uint64_t front = batch_number_of_stamp(segment_identity.seed, front_stamp);
+  const bool intact =
+      front != 0 && load_le<uint32_t>(sector + kChecksumOffset) == sector_checksum(sector, segment_identity.seed);
+  const bool here = load_le<uint32_t>(sector + kSlotOffset) == segment_identity.slot &&
                     load_le<uint32_t>(sector + kSectorIndexOffset) == sector_index;
   if (intact) {
     // An intact sector with the wrong location is a misdirected write.
     if (!here) return {.state = SectorState::kBad};
     if (current(front)) return {.state = SectorState::kGood, .number = front};
     // A lower batch number is stale data from before recycling. A higher number is impossible and counts as damage.
-    return {.state = front < use.first_batch_number ? SectorState::kUnwritten : SectorState::kBad};
+    return {.state = front < segment_identity.first_batch_number ? SectorState::kUnwritten : SectorState::kBad};
   }
   if (is_zero(sector)) return {.state = SectorState::kUnwritten};
 
   // The checksum is wrong, so use the stamps to distinguish a torn write from corruption. A flipped bit damages at most
   // one of the two stamps.
   const uint64_t back_stamp = load_le<uint64_t>(sector + kBackStampOffset);
-  const uint64_t back = batch_number_of_stamp(use.seed, back_stamp);
+  const uint64_t back = batch_number_of_stamp(segment_identity.seed, back_stamp);
   if (here && current(back) && front != back) {
     // Perhaps only the front stamp is damaged. Recompute the checksum with the back stamp in its place.
-    const uint32_t checksum = crc32c(ByteView(sector + kSlotOffset, kChecksumOffset - kSlotOffset),
-                                     crc32c(ByteView(sector + kBackStampOffset, sizeof(back_stamp)), use.seed));
+    const uint32_t checksum =
+        crc32c(ByteView(sector + kSlotOffset, kChecksumOffset - kSlotOffset),
+               crc32c(ByteView(sector + kBackStampOffset, sizeof(back_stamp)), segment_identity.seed));
     if (load_le<uint32_t>(sector + kChecksumOffset) == checksum) return {.state = SectorState::kGood, .number = back};
   }
   const auto earlier = [&](uint64_t stamp, uint64_t number) {
-    return stamp == 0 || (number != 0 && number < use.first_batch_number);
+    return stamp == 0 || (number != 0 && number < segment_identity.first_batch_number);
   };
   if (current(front) && current(back)) return {.state = SectorState::kBad, .number = std::max(front, back)};
   if (current(front)) {

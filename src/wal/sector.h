@@ -69,13 +69,13 @@ struct SectorClassification {
   // The sector's batch number, or zero if it has no current stamp. It is unverified for a torn or bad sector.
   uint64_t number = 0;
 };
-[[nodiscard]] SectorClassification classify_sector(const char* sector, const SegmentIdentity& use,
+[[nodiscard]] SectorClassification classify_sector(const char* sector, const SegmentIdentity& segment_identity,
                                                    uint32_t sector_index);
 
 // Returns true if the four sectors starting at `sector_index` are intact and belong to batch `number`. This is the fast
 // path.
-[[nodiscard]] bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& use, uint32_t sector_index,
-                                           uint64_t number);
+[[nodiscard]] bool are_four_sectors_intact(const char* sectors, const SegmentIdentity& segment_identity,
+                                           uint32_t sector_index, uint64_t number);
 
 // Returns true, and sets `number`, if the sector's checksum and location are right, even if the sector is stale.
 [[nodiscard]] bool is_intact_sector(const char* sector, uint32_t seed, uint32_t slot, uint32_t sector_index,

@@ -22,7 +22,7 @@ class SegmentImage {
   void attach_missing();
 
   // Returns the number of complete sectors in the file.
-  [[nodiscard]] uint32_t sectors() const { return sectors_; }
+  [[nodiscard]] uint32_t sectors() const { return sector_count_; }
   // Returns null if the sector is unreadable or past the end of the file.
   [[nodiscard]] const char* sector(uint32_t sector_index);
   // Returns any error other than an unreadable sector. After such an error, recovery must stop.
@@ -35,9 +35,9 @@ class SegmentImage {
   const char* bytes_ = nullptr;
   env::AlignedBuffer buffer_;
   std::vector<uint8_t> sector_missing_;
-  uint32_t sectors_ = 0;
-  uint32_t loaded_sectors_ = 0;
-  uint32_t window_start_ = 0;  // the first sector in the buffer; earlier sectors appear missing
+  uint32_t sector_count_ = 0;
+  uint32_t loaded_sector_count_ = 0;
+  uint32_t window_start_sector_ = 0;  // the first sector in the buffer; earlier sectors appear missing
   Status status_;
 };
 

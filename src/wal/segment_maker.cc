@@ -21,7 +21,7 @@ Status SegmentMaker::begin(uint32_t slot) {
   if (free < segment_bytes_) {
     return fail(ErrorCode::kNoSpace, "{} bytes are free, a segment takes {}", free, segment_bytes_);
   }
-  written_ = 0;
+  bytes_written_ = 0;
   write_back_ = {};
   ASSIGN_OR_RETURN(file_, disk_.open(unfinished_path(slot), {.mode = env::OpenMode::kCreate}));
   return {};
@@ -29,17 +29,17 @@ Status SegmentMaker::begin(uint32_t slot) {
 
 Status SegmentMaker::write_zeros() {
   static constexpr std::array<char, kWriteBackBytes> kZeros{};
-  const uint64_t part = std::min<uint64_t>(kZeros.size(), segment_bytes_ - written_);
-  RETURN_IF_ERROR(file_->write(written_, ByteView(kZeros.data(), part)));
-  written_ += part;
-  RETURN_IF_ERROR(write_back_.on_written(*file_, written_));
-  return written_ < segment_bytes_ ? Status() : file_->sync();
+  const uint64_t part = std::min<uint64_t>(kZeros.size(), segment_bytes_ - bytes_written_);
+  RETURN_IF_ERROR(file_->write(bytes_written_, ByteView(kZeros.data(), part)));
+  bytes_written_ += part;
+  RETURN_IF_ERROR(write_back_.on_written(*file_, bytes_written_));
+  return bytes_written_ < segment_bytes_ ? Status() : file_->sync();
 }
 
 Result<bool> SegmentMaker::continue_segment(uint32_t slot) {
   if (!file_) RETURN_IF_ERROR(begin(slot));
   RETURN_IF_ERROR(write_zeros());
-  if (written_ < segment_bytes_) return false;
+  if (bytes_written_ < segment_bytes_) return false;
   file_.reset();
   RETURN_IF_ERROR(disk_.rename(unfinished_path(slot), segment_path(slot)));
   RETURN_IF_ERROR(disk_.sync_directory(kLogDirectory));

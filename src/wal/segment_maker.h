@@ -29,7 +29,7 @@ class SegmentMaker {
   env::Disk& disk_;
   uint64_t segment_bytes_;
   std::unique_ptr<env::File> file_;  // null unless a segment is being created
-  uint64_t written_ = 0;
+  uint64_t bytes_written_ = 0;
   WriteBack write_back_;
 };
 

@@ -17,9 +17,9 @@ namespace {
 
 constexpr std::string_view kSuffix = ".snapshot";
 constexpr std::string_view kUnfinishedSuffix = ".writing";
-constexpr std::string_view kReceivedSuffix = ".receiving";
+constexpr std::string_view kReceivingSuffix = ".receiving";
 // The number of block headers that a sender indexes per step. Each takes about a microsecond to read.
-constexpr int kHeadersPerStep = 256;
+constexpr int kBlocksIndexedPerStep = 256;
 // A receiver syncs after this many bytes, which limits how much must be resent after a crash.
 constexpr uint64_t kReceiveSyncBytes = uint64_t{4} << 20;
 
@@ -29,8 +29,8 @@ std::string base_path(const SnapshotName& name) {
 std::string unfinished_path(const SnapshotName& name) {
   return base_path(name) + std::string(kUnfinishedSuffix);
 }
-std::string received_path(const SnapshotName& name) {
-  return base_path(name) + std::string(kReceivedSuffix);
+std::string receiving_path(const SnapshotName& name) {
+  return base_path(name) + std::string(kReceivingSuffix);
 }
 
 // Parses "<group>-<index>-<term><suffix>", where each number has 16 hex digits.
@@ -120,7 +120,7 @@ Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey)
     have[good.group] = std::max(have[good.group], good.metadata.last.index);
   std::vector<SnapshotName> transfers;
   for (const std::string& name : names) {
-    if (const auto parsed = parse_name(name, kReceivedSuffix)) transfers.push_back(*parsed);
+    if (const auto parsed = parse_name(name, kReceivingSuffix)) transfers.push_back(*parsed);
   }
   std::ranges::sort(transfers, is_older);
   for (auto transfer = transfers.rbegin(); transfer != transfers.rend(); ++transfer) {
@@ -130,7 +130,7 @@ Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey)
       continue;
     }
     REACHED(wal_snapshot_transfer_abandoned);
-    RETURN_IF_ERROR(disk.remove(received_path(*transfer)));
+    RETURN_IF_ERROR(disk.remove(receiving_path(*transfer)));
   }
   return {};
 }
@@ -153,21 +153,21 @@ Result<std::unique_ptr<SnapshotWriter>> SnapshotWriter::begin(env::Disk& disk, c
   RETURN_IF_ERROR(ensure_directory(disk));
   auto writer = std::unique_ptr<SnapshotWriter>(new SnapshotWriter(disk, header, compress));
   ASSIGN_OR_RETURN(writer->file_, recreate_file(disk, unfinished_path(writer->name_)));
-  encode_snapshot_header(header, writer->encoded_);
-  writer->seed_ = snapshot_seed(writer->encoded_);
+  encode_snapshot_header(header, writer->encoded_bytes_);
+  writer->checksum_seed_ = snapshot_checksum_seed(writer->encoded_bytes_);
   RETURN_IF_ERROR(writer->write_encoded_bytes());
   return writer;
 }
 
 Status SnapshotWriter::write_encoded_bytes() {
-  RETURN_IF_ERROR(file_->write(offset_, encoded_));
-  offset_ += encoded_.size();
-  encoded_.clear();
+  RETURN_IF_ERROR(file_->write(offset_, encoded_bytes_));
+  offset_ += encoded_bytes_.size();
+  encoded_bytes_.clear();
   return write_back_.on_written(*file_, offset_);
 }
 
 Status SnapshotWriter::write_block(ByteView content) {
-  encode_snapshot_block(content, footer_.blocks, compress_, seed_, encoded_);
+  encode_snapshot_block(content, footer_.blocks, compress_, checksum_seed_, encoded_bytes_);
   footer_.content_checksum = crc32c(content, footer_.content_checksum);
   footer_.content_bytes += content.size();
   ++footer_.blocks;
@@ -176,14 +176,14 @@ Status SnapshotWriter::write_block(ByteView content) {
 
 Status SnapshotWriter::append(ByteView content) {
   while (!content.empty()) {
-    const size_t part = std::min(content.size(), kSnapshotBlockBytes - content_.size());
-    if (content_.empty() && part == kSnapshotBlockBytes) {
+    const size_t part = std::min(content.size(), kSnapshotBlockBytes - pending_content_.size());
+    if (pending_content_.empty() && part == kSnapshotBlockBytes) {
       RETURN_IF_ERROR(write_block(content.substr(0, part)));
     } else {
-      content_.append(content.substr(0, part));
-      if (content_.size() == kSnapshotBlockBytes) {
-        RETURN_IF_ERROR(write_block(content_));
-        content_.clear();
+      pending_content_.append(content.substr(0, part));
+      if (pending_content_.size() == kSnapshotBlockBytes) {
+        RETURN_IF_ERROR(write_block(pending_content_));
+        pending_content_.clear();
       }
     }
     content.remove_prefix(part);
@@ -192,9 +192,9 @@ Status SnapshotWriter::append(ByteView content) {
 }
 
 Result<SnapshotName> SnapshotWriter::finish() {
-  if (!content_.empty()) RETURN_IF_ERROR(write_block(content_));
-  content_.clear();
-  encode_snapshot_footer(footer_, seed_, encoded_);
+  if (!pending_content_.empty()) RETURN_IF_ERROR(write_block(pending_content_));
+  pending_content_.clear();
+  encode_snapshot_footer(footer_, checksum_seed_, encoded_bytes_);
   RETURN_IF_ERROR(write_encoded_bytes());
   RETURN_IF_ERROR(file_->sync());
   file_.reset();
@@ -220,19 +220,19 @@ Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open(env::Disk& disk, co
 Result<std::unique_ptr<SnapshotReader>> SnapshotReader::open_path(env::Disk& disk, std::string_view path) {
   auto reader = std::unique_ptr<SnapshotReader>(new SnapshotReader);
   ASSIGN_OR_RETURN(reader->file_, disk.open(path, {}));
-  ASSIGN_OR_RETURN(reader->size_, reader->file_->size());
+  ASSIGN_OR_RETURN(reader->file_bytes_, reader->file_->size());
   RETURN_IF_ERROR(reader->read(kSnapshotPrefixBytes, reader->bytes_));
-  ASSIGN_OR_RETURN(const uint32_t length, snapshot_header_bytes(reader->bytes_));
+  ASSIGN_OR_RETURN(const uint32_t length, decode_snapshot_header_length(reader->bytes_));
   RETURN_IF_ERROR(reader->read(length, reader->bytes_));
   ASSIGN_OR_RETURN(reader->header_, decode_snapshot_header(reader->bytes_));
-  reader->seed_ = snapshot_seed(reader->bytes_);
+  reader->checksum_seed_ = snapshot_checksum_seed(reader->bytes_);
   reader->offset_ = length;
   return reader;
 }
 
 Status SnapshotReader::read(uint64_t bytes, std::string& into) {
-  if (bytes > size_ - std::min(size_, offset_)) {
-    return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", size_, footer_.blocks);
+  if (bytes > file_bytes_ - std::min(file_bytes_, offset_)) {
+    return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", file_bytes_, footer_.blocks);
   }
   into.resize(bytes);
   return file_->read(offset_, into);
@@ -246,22 +246,22 @@ Result<bool> SnapshotReader::advance(std::string* content) {
   static_assert(kBlockHeaderBytes == kSnapshotFooterBytes);
   if (Status got = read(kBlockHeaderBytes, bytes_); !got) return here(std::move(got).error());
   if (looks_like_footer(bytes_)) {
-    auto footer = decode_snapshot_footer(bytes_, seed_);
+    auto footer = decode_snapshot_footer(bytes_, checksum_seed_);
     if (!footer) return here(std::move(footer).error());
     if (footer->blocks != footer_.blocks || footer->content_bytes != footer_.content_bytes ||
-        (!skipped_ && footer->content_checksum != footer_.content_checksum)) {
+        (!has_skipped_blocks_ && footer->content_checksum != footer_.content_checksum)) {
       return here({ErrorCode::kMalformed, "snapshot: the footer does not match the content"});
     }
-    if (offset_ + kSnapshotFooterBytes != size_)
+    if (offset_ + kSnapshotFooterBytes != file_bytes_)
       return here({ErrorCode::kMalformed, "snapshot: extra bytes after the footer"});
     return false;
   }
-  auto block = decode_block_header(bytes_, footer_.blocks, seed_);
+  auto block = decode_block_header(bytes_, footer_.blocks, checksum_seed_);
   if (!block) return here(std::move(block).error());
   offset_ += kBlockHeaderBytes;
   if (Status got = read(block->stored_bytes, bytes_); !got) return here(std::move(got).error());
-  const Status good = content != nullptr ? decode_block_content(*block, bytes_, seed_, *content)
-                                         : check_block_stored(*block, bytes_, seed_);
+  const Status good = content != nullptr ? decode_block_content(*block, bytes_, checksum_seed_, *content)
+                                         : verify_block_checksum(*block, bytes_, checksum_seed_);
   if (!good) return here(good.error());
   offset_ += block->stored_bytes;
   ++footer_.blocks;
@@ -269,7 +269,7 @@ Result<bool> SnapshotReader::advance(std::string* content) {
   if (content != nullptr) {
     footer_.content_checksum = crc32c(*content, footer_.content_checksum);
   } else {
-    skipped_ = true;
+    has_skipped_blocks_ = true;
   }
   return true;
 }
@@ -314,43 +314,44 @@ Result<std::unique_ptr<SnapshotSender>> SnapshotSender::open(env::Disk& disk, co
   ASSIGN_OR_RETURN(const auto reader, SnapshotReader::open(disk, name));
   auto sender = std::unique_ptr<SnapshotSender>(new SnapshotSender);
   ASSIGN_OR_RETURN(sender->file_, disk.open(snapshot_path(name), {}));
-  ASSIGN_OR_RETURN(sender->size_, sender->file_->size());
+  ASSIGN_OR_RETURN(sender->file_bytes_, sender->file_->size());
   std::string header(reader->offset(), '\0');
   RETURN_IF_ERROR(sender->file_->read(0, header));
-  sender->seed_ = snapshot_seed(header);
+  sender->checksum_seed_ = snapshot_checksum_seed(header);
   sender->block_offsets_.push_back(header.size());
   return sender;
 }
 
 Result<bool> SnapshotSender::find(uint64_t offset) {
   std::array<char, kBlockHeaderBytes> header{};
-  for (int step = 0; step < kHeadersPerStep; ++step) {
+  for (int step = 0; step < kBlocksIndexedPerStep; ++step) {
     const uint64_t at = block_offsets_.back();
     if (footer_found_ || offset < at) return true;
-    if (header.size() > size_ - std::min(size_, at))
-      return fail(ErrorCode::kMalformed, "snapshot: truncated at {}", size_);
+    if (header.size() > file_bytes_ - std::min(file_bytes_, at))
+      return fail(ErrorCode::kMalformed, "snapshot: truncated at {}", file_bytes_);
     RETURN_IF_ERROR(file_->read(at, header));
     const ByteView bytes(header.data(), header.size());
     if (looks_like_footer(bytes)) {
       footer_found_ = true;
       return true;
     }
-    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(bytes, block_offsets_.size() - 1, seed_));
+    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(bytes, block_offsets_.size() - 1, checksum_seed_));
     block_offsets_.push_back(at + kBlockHeaderBytes + block.stored_bytes);
   }
   return false;
 }
 
 Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
-  if (offset >= size_) return std::string();
-  const uint64_t end = offset + std::min<uint64_t>(bytes_max, size_ - offset);
+  if (offset >= file_bytes_) return std::string();
+  const uint64_t end = offset + std::min<uint64_t>(bytes_max, file_bytes_ - offset);
   // Start at the block that contains `offset`. The file header counts as part of the first block.
   auto number = static_cast<uint64_t>(std::ranges::upper_bound(block_offsets_, offset) - block_offsets_.begin());
   number -= number > 0 ? 1 : 0;
   const uint64_t from = offset < block_offsets_.front() ? 0 : block_offsets_[number];
   std::string bytes;
   const auto read_to = [&](uint64_t to) -> Status {
-    if (to > size_) return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", size_, number);
+    if (to > file_bytes_)
+      return fail(ErrorCode::kMalformed, "snapshot: truncated at {} of block {}", file_bytes_, number);
     const size_t had = bytes.size();
     if (to - from <= had) return {};
     bytes.resize(to - from);
@@ -368,17 +369,17 @@ Result<std::string> SnapshotSender::read(uint64_t offset, size_t bytes_max) {
     RETURN_IF_ERROR(read_to(at + kBlockHeaderBytes));
     const ByteView header = ByteView(bytes).substr(at - from, kBlockHeaderBytes);
     if (looks_like_footer(header)) {
-      const auto footer = decode_snapshot_footer(header, seed_);
+      const auto footer = decode_snapshot_footer(header, checksum_seed_);
       if (!footer) return std::unexpected(footer.error());
       at += kSnapshotFooterBytes;
-      if (at != size_) return fail(ErrorCode::kMalformed, "snapshot: extra bytes after the footer");
+      if (at != file_bytes_) return fail(ErrorCode::kMalformed, "snapshot: extra bytes after the footer");
       break;
     }
-    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(header, number, seed_));
+    ASSIGN_OR_RETURN(const SnapshotBlock block, decode_block_header(header, number, checksum_seed_));
     at += kBlockHeaderBytes + block.stored_bytes;
     RETURN_IF_ERROR(read_to(at));
     const ByteView stored = ByteView(bytes).substr(at - from - block.stored_bytes, block.stored_bytes);
-    RETURN_IF_ERROR(check_block_stored(block, stored, seed_));
+    RETURN_IF_ERROR(verify_block_checksum(block, stored, checksum_seed_));
     ++number;
     if (number == block_offsets_.size()) block_offsets_.push_back(at);
   }
@@ -391,7 +392,7 @@ Result<std::unique_ptr<SnapshotReceiver>> SnapshotReceiver::begin(env::Disk& dis
                                                                   const SnapshotName& name) {
   RETURN_IF_ERROR(ensure_directory(disk));
   auto receiver = std::unique_ptr<SnapshotReceiver>(new SnapshotReceiver(disk, cluster, name));
-  const std::string path = received_path(name);
+  const std::string path = receiving_path(name);
   auto file = disk.open(path, {.mode = env::OpenMode::kWrite});
   if (!file && file.error().code != ErrorCode::kNotFound) return std::unexpected(std::move(file).error());
   if (file) {
@@ -401,15 +402,15 @@ Result<std::unique_ptr<SnapshotReceiver>> SnapshotReceiver::begin(env::Disk& dis
   ASSIGN_OR_RETURN(receiver->file_, disk.open(path, {.mode = env::OpenMode::kCreate}));
   RETURN_IF_ERROR(disk.sync_directory(kSnapshotDirectory));
   RETURN_IF_ERROR(receiver->file_->sync());
-  receiver->resumed_ = true;
+  receiver->resume_finished_ = true;
   return receiver;
 }
 
 Result<bool> SnapshotReceiver::resume() {
-  if (resumed_) return true;
+  if (resume_finished_) return true;
   bool more = false;
   if (reader_ == nullptr) {
-    if (auto reader = SnapshotReader::open_path(disk_, received_path(name_))) {
+    if (auto reader = SnapshotReader::open_path(disk_, receiving_path(name_))) {
       REACHED(wal_snapshot_transfer_resumed);
       reader_ = std::move(*reader);
       offset_ = reader_->offset();
@@ -426,12 +427,12 @@ Result<bool> SnapshotReceiver::resume() {
   RETURN_IF_ERROR(file_->sync());
   durable_offset_ = offset_;
   write_back_.begin_at(offset_);
-  resumed_ = true;
+  resume_finished_ = true;
   return true;
 }
 
 Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
-  ASSERT(resumed_);
+  ASSERT(resume_finished_);
   if (offset != offset_) return fail(ErrorCode::kOutOfRange, "a chunk at {}, expected at {}", offset, offset_);
   RETURN_IF_ERROR(file_->write(offset_, chunk));
   offset_ += chunk.size();
@@ -444,7 +445,7 @@ Status SnapshotReceiver::append(uint64_t offset, ByteView chunk) {
 }
 
 Status SnapshotReceiver::begin_check() {
-  ASSIGN_OR_RETURN(reader_, SnapshotReader::open_path(disk_, received_path(name_)));
+  ASSIGN_OR_RETURN(reader_, SnapshotReader::open_path(disk_, receiving_path(name_)));
   if (reader_->header().cluster != cluster_) {
     return fail(ErrorCode::kForeign, "the snapshot belongs to cluster {}, not to cluster {}", reader_->header().cluster,
                 cluster_);
@@ -457,8 +458,8 @@ Status SnapshotReceiver::begin_check() {
 }
 
 Result<bool> SnapshotReceiver::check() {
-  ASSERT(resumed_);
-  if (checked_) return true;
+  ASSERT(resume_finished_);
+  if (check_finished_) return true;
   if (durable_offset_ != offset_) {
     RETURN_IF_ERROR(file_->sync());
     durable_offset_ = offset_;
@@ -480,14 +481,14 @@ Result<bool> SnapshotReceiver::check() {
   }
   if (*more) return false;
   reader_.reset();
-  checked_ = true;
+  check_finished_ = true;
   return true;
 }
 
 Result<SnapshotName> SnapshotReceiver::finish() {
-  ASSERT(checked_);
+  ASSERT(check_finished_);
   file_.reset();
-  RETURN_IF_ERROR(disk_.rename(received_path(name_), snapshot_path(name_)));
+  RETURN_IF_ERROR(disk_.rename(receiving_path(name_), snapshot_path(name_)));
   RETURN_IF_ERROR(disk_.sync_directory(kSnapshotDirectory));
   return name_;
 }
@@ -495,7 +496,7 @@ Result<SnapshotName> SnapshotReceiver::finish() {
 Status SnapshotReceiver::abandon() {
   reader_.reset();
   file_.reset();
-  return disk_.remove(received_path(name_));
+  return disk_.remove(receiving_path(name_));
 }
 
 }  // namespace conclave::wal

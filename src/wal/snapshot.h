@@ -67,10 +67,10 @@ class SnapshotWriter {
   env::Disk& disk_;
   SnapshotName name_;
   bool compress_;
-  uint32_t seed_ = 0;
+  uint32_t checksum_seed_ = 0;
   std::unique_ptr<env::File> file_;
-  std::string content_;
-  std::string encoded_;
+  std::string pending_content_;
+  std::string encoded_bytes_;
   uint64_t offset_ = 0;
   WriteBack write_back_;
   SnapshotFooter footer_;
@@ -99,12 +99,12 @@ class SnapshotReader {
   Result<bool> advance(std::string* content);
 
   std::unique_ptr<env::File> file_;
-  uint64_t size_ = 0;
+  uint64_t file_bytes_ = 0;
   SnapshotHeader header_;
-  uint32_t seed_ = 0;
+  uint32_t checksum_seed_ = 0;
   uint64_t offset_ = 0;
-  SnapshotFooter footer_;  // totals of the blocks read so far
-  bool skipped_ = false;   // true once skip() has been called
+  SnapshotFooter footer_;            // totals of the blocks read so far
+  bool has_skipped_blocks_ = false;  // true once skip() has been called
   std::string bytes_;
 };
 
@@ -125,7 +125,7 @@ class SnapshotSender {
  public:
   // Fails with kNotFound, kUnreadable, kMalformed or kVersion.
   [[nodiscard]] static Result<std::unique_ptr<SnapshotSender>> open(env::Disk& disk, const SnapshotName& name);
-  [[nodiscard]] uint64_t file_bytes() const { return size_; }
+  [[nodiscard]] uint64_t file_bytes() const { return file_bytes_; }
   // Does one step of indexing the blocks up to `offset`. Returns true when they are indexed. The index is cached.
   [[nodiscard]] Result<bool> find(uint64_t offset);
   // Reads up to `bytes_max` bytes at `offset`. find() must have returned true for that offset.
@@ -135,8 +135,8 @@ class SnapshotSender {
   SnapshotSender() = default;
 
   std::unique_ptr<env::File> file_;
-  uint64_t size_ = 0;
-  uint32_t seed_ = 0;
+  uint64_t file_bytes_ = 0;
+  uint32_t checksum_seed_ = 0;
   // The offsets of the indexed blocks, followed by that of the next block or the footer. Takes 128 KiB per GiB.
   std::vector<uint64_t> block_offsets_;
   bool footer_found_ = false;
@@ -178,8 +178,8 @@ class SnapshotReceiver {
   uint64_t offset_ = 0;
   uint64_t durable_offset_ = 0;
   WriteBack write_back_;
-  bool resumed_ = false;
-  bool checked_ = false;
+  bool resume_finished_ = false;
+  bool check_finished_ = false;
   std::unique_ptr<SnapshotReader> reader_;  // set while resume() or check() is in progress
 };
 

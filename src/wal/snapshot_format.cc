@@ -37,7 +37,7 @@ void encode_snapshot_header(const SnapshotHeader& header, std::string& out) {
   writer.fixed(crc32c(ByteView(out).substr(begin)));
 }
 
-Result<uint32_t> snapshot_header_bytes(ByteView prefix) {
+Result<uint32_t> decode_snapshot_header_length(ByteView prefix) {
   ByteReader reader(prefix);
   const auto magic = reader.fixed<uint32_t>();
   const auto version = reader.fixed<uint32_t>();
@@ -51,7 +51,7 @@ Result<uint32_t> snapshot_header_bytes(ByteView prefix) {
 }
 
 Result<SnapshotHeader> decode_snapshot_header(ByteView bytes) {
-  ASSIGN_OR_RETURN(const uint32_t length, snapshot_header_bytes(bytes));
+  ASSIGN_OR_RETURN(const uint32_t length, decode_snapshot_header_length(bytes));
   if (bytes.size() != length) return fail(ErrorCode::kMalformed, "snapshot: header cut");
   const ByteView covered = bytes.substr(0, length - 4);
   if (load_le<uint32_t>(bytes.data() + covered.size()) != crc32c(covered)) {
@@ -72,7 +72,7 @@ Result<SnapshotHeader> decode_snapshot_header(ByteView bytes) {
   return header;
 }
 
-uint32_t snapshot_seed(ByteView encoded_header) {
+uint32_t snapshot_checksum_seed(ByteView encoded_header) {
   ASSERT_CMP(encoded_header.size(), >=, 4U);
   return load_le<uint32_t>(encoded_header.data() + encoded_header.size() - 4);
 }
@@ -129,7 +129,7 @@ Result<SnapshotBlock> decode_block_header(ByteView bytes, uint64_t number, uint3
   return block;
 }
 
-Status check_block_stored(const SnapshotBlock& block, ByteView stored, uint32_t seed) {
+Status verify_block_checksum(const SnapshotBlock& block, ByteView stored, uint32_t seed) {
   if (stored.size() != block.stored_bytes || crc32c(stored, seed) != block.stored_checksum) {
     return fail(ErrorCode::kMalformed, "block {}: wrong checksum", block.number);
   }
@@ -137,7 +137,7 @@ Status check_block_stored(const SnapshotBlock& block, ByteView stored, uint32_t 
 }
 
 Status decode_block_content(const SnapshotBlock& block, ByteView stored, uint32_t seed, std::string& content) {
-  RETURN_IF_ERROR(check_block_stored(block, stored, seed));
+  RETURN_IF_ERROR(verify_block_checksum(block, stored, seed));
   if (block.codec == SnapshotCodec::kPlain) {
     if (block.content_bytes != block.stored_bytes)
       return fail(ErrorCode::kMalformed, "block {}: inconsistent lengths", block.number);

@@ -33,11 +33,11 @@ inline constexpr size_t kSnapshotPrefixBytes = 12;
 
 void encode_snapshot_header(const SnapshotHeader& header, std::string& out);
 // Returns the header's length, given its first kSnapshotPrefixBytes. Fails with kMalformed or kVersion.
-[[nodiscard]] Result<uint32_t> snapshot_header_bytes(ByteView prefix);
+[[nodiscard]] Result<uint32_t> decode_snapshot_header_length(ByteView prefix);
 // `bytes` must be exactly one header. Fails with kMalformed or kVersion.
 [[nodiscard]] Result<SnapshotHeader> decode_snapshot_header(ByteView bytes);
 // Returns the seed for the block checksums, which ties each block to its file.
-[[nodiscard]] uint32_t snapshot_seed(ByteView encoded_header);
+[[nodiscard]] uint32_t snapshot_checksum_seed(ByteView encoded_header);
 
 enum class SnapshotCodec : uint8_t { kPlain = 0, kZstd = 1 };
 
@@ -56,7 +56,7 @@ void encode_snapshot_block(ByteView content, uint64_t number, bool compress, uin
 // Fails with kMalformed unless the bytes are the header of block `number` in this file.
 [[nodiscard]] Result<SnapshotBlock> decode_block_header(ByteView bytes, uint64_t number, uint32_t seed);
 // Verifies a block's checksum without decompressing it. Fails with kMalformed.
-[[nodiscard]] Status check_block_stored(const SnapshotBlock& block, ByteView stored, uint32_t seed);
+[[nodiscard]] Status verify_block_checksum(const SnapshotBlock& block, ByteView stored, uint32_t seed);
 // Verifies a block and decompresses it into `content`. Fails with kMalformed.
 [[nodiscard]] Status decode_block_content(const SnapshotBlock& block, ByteView stored, uint32_t seed,
                                           std::string& content);

@@ -20,7 +20,7 @@ const access::Role kRole{.id = 7,
 const access::TokenClaims kClaims{.key = LeaseId(0x2a), .user = 1'000'000, .credentials_revision = 9};
 
 access::User user() {
-  const std::string setting = access::make_hash_setting(4, std::string(access::kSaltBytes, 's'));
+  const std::string setting = access::make_bcrypt_setting(4, std::string(access::kSaltBytes, 's'));
   return {.id = kClaims.user,
           .credentials_revision = 9,
           .password_hash = access::hash_password("golden", setting),
@@ -31,18 +31,19 @@ std::string checked_header() {
   keyspace::KeySet keys;
   for (const access::Permission& permission : kRole.permissions) keys.add(permission.range());
   std::string bytes;
-  keyspace::encode_header({.origin = NodeId(1), .rules = 3, .user = kClaims.user, .lease_keys = keys.encode()}, bytes);
+  keyspace::encode_header({.origin = NodeId(1), .rules_version = 3, .user = kClaims.user, .lease_keys = keys.encode()},
+                          bytes);
   return bytes;
 }
 
 TEST(Access, IsWrittenAsItWas) {
   expect_golden_text(kAccess, "Records, tokens and headers of access control: docs/internals/access.md",
                      {{"state-key", std::string(access::kStateRecordKey)},
-                      {"rules-key", std::string(keyspace::kRulesRecord)},
-                      {"user-key", access::user_key("app")},
-                      {"role-key", access::role_key("web")},
+                      {"rules-key", std::string(keyspace::kAccessRulesVersionKey)},
+                      {"user-key", access::user_record_key("app")},
+                      {"role-key", access::role_record_key("web")},
                       {"session-key", keyspace::session_user_key(SessionId(0x1f))},
-                      {"token-key", access::token_key_record(kClaims.key)},
+                      {"token-key", access::public_key_record_key(kClaims.key)},
                       {"state", access::encode(kState)},
                       {"number", keyspace::encode_number_record(300)},
                       {"user", access::encode(user())},
@@ -71,7 +72,7 @@ TEST(Access, WhatWasWrittenIsRead) {
   EXPECT_TRUE(access::verify_token(golden.at("token"), golden.at("public-key")));
   keyspace::Command command;
   ASSERT_TRUE(keyspace::decode_command(golden.at("header"), command));
-  EXPECT_EQ(command.header.rules, 3U);
+  EXPECT_EQ(command.header.rules_version, 3U);
   EXPECT_EQ(command.header.user, kClaims.user);
   EXPECT_TRUE(keyspace::KeySet::decode(command.header.lease_keys.value()).value().covers({.begin = "orders/1"}));
 }

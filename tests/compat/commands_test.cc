@@ -137,7 +137,7 @@ TEST(KeyspaceSnapshot, WhatWasWrittenIsRead) {
   EXPECT_EQ(loaded.digest(), applied.digest());
   EXPECT_EQ(loaded.applied(), applied.applied());
   EXPECT_EQ(loaded.revision(), applied.revision());
-  EXPECT_EQ(loaded.compacted(), 3);
+  EXPECT_EQ(loaded.compacted_revision(), 3);
   const keyspace::KeyspaceView view(loaded);
   ASSERT_TRUE(view.get("greeting"));
   EXPECT_EQ(view.get("greeting")->value, "hello again");
@@ -146,8 +146,8 @@ TEST(KeyspaceSnapshot, WhatWasWrittenIsRead) {
   EXPECT_FALSE(view.get("internal")) << "its lease was revoked";
   ASSERT_NE(loaded.session(SessionId(5)), nullptr);
   EXPECT_EQ(loaded.session(SessionId(5))->description, "five");
-  ASSERT_NE(loaded.record("setting/golden"), nullptr);
-  EXPECT_EQ(loaded.record("setting/golden")->value, "one");
+  ASSERT_NE(loaded.system_record("setting/golden"), nullptr);
+  EXPECT_EQ(loaded.system_record("setting/golden")->value, "one");
   EXPECT_TRUE(loaded.lease(LeaseId(-15)));
   EXPECT_FALSE(loaded.lease(LeaseId(13)));
 }

@@ -22,7 +22,7 @@ constexpr std::string_view kData = "data";
 constexpr GroupId kGroup{1};
 const NodeId kSelf = node_id_of("n1");
 const wal::Owner kOwner{.cluster = ClusterId(0x1122334455667788), .node = kSelf};
-constexpr Boot kBoot{1'764'115'200'000};
+constexpr BootNumber kBoot{1'764'115'200'000};
 constexpr Term kVoteTerm{2};
 // The snapshot covers this many commands. The rest are only in the log.
 constexpr size_t kInSnapshot = 9;
@@ -98,7 +98,7 @@ TraceImage write_directory() {
     batch.append(kGroup, {.index = command_at(commands.size()).index, .term = kVoteTerm, .type = EntryType::kNoop});
     persist(std::move(batch));
     std::vector<node::StorageResult> results;
-    while (storage.idle(true, results).value()) {
+    while (storage.run_idle_work(true, results).value()) {
     }
   }
   TraceImage image = disk.current();
@@ -139,14 +139,14 @@ TEST(Directory, WhatWasWrittenIsOpened) {
 
   auto opened = node::Storage::open(disk, clock, options());
   ASSERT_TRUE(opened) << opened.error().message;
-  EXPECT_FALSE(opened->discarded) << opened->discard_reason;
+  EXPECT_FALSE(opened->data_discarded) << opened->discard_reason;
   EXPECT_TRUE(opened->recovery.findings.empty());
   EXPECT_GT(opened->recovery.segments, 1U);
   ASSERT_EQ(opened->replicas.size(), 1U);
   node::RecoveredReplica& found = opened->replicas.at(kGroup);
-  const Recovered& recovered = found.recovered;
+  const RecoveredState& recovered = found.recovered;
   const size_t count = written_commands().size();
-  EXPECT_EQ(recovered.certainty, Certainty::kCertain);
+  EXPECT_EQ(recovered.certainty, StateCertainty::kCertain);
   EXPECT_EQ(recovered.vote, (Vote{.term = kVoteTerm, .candidate = kSelf, .incarnation = Incarnation(1)}));
   EXPECT_EQ(recovered.snapshot, (SnapshotMetadata{.last = command_at(kInSnapshot - 1), .membership = alone()}));
   EXPECT_EQ(recovered.commit, command_at(kInSnapshot - 1).index);

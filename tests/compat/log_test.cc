@@ -45,18 +45,20 @@ TraceImage write_all() {
     const GroupId group(1);
     std::string encoded;
     three_voters().encode(encoded);
-    batch.vote(group, {.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .promises = true});
+    batch.vote(
+        group,
+        {.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .has_promised_not_to_vote = true});
     batch.append(group, entry(1, 1, EntryType::kNoop, ""));
     batch.append(group, entry(2, 2, EntryType::kConfiguration, encoded));
     batch.append(group, entry(3, 2, EntryType::kCommand, std::string(1000, 'c')));
     batch.append(GroupId(0xabcdef), entry(1, 1, EntryType::kCommand, "another group"));
     EXPECT_TRUE(opened.log->write(batch));
     batch.clear();
-    const std::array watermarks = {DurableWatermark{.node = NodeId(2),
-                                                    .incarnation = Incarnation(1),
-                                                    .term = Term(2),
-                                                    .last = {.term = Term(2), .index = LogIndex(3)}}};
-    batch.commit(group, LogIndex(3), watermarks);
+    const std::array durable_watermarks = {DurableWatermark{.node = NodeId(2),
+                                                            .incarnation = Incarnation(1),
+                                                            .term = Term(2),
+                                                            .last = {.term = Term(2), .index = LogIndex(3)}}};
+    batch.commit(group, LogIndex(3), durable_watermarks);
     batch.snapshot(group, {.last = {.term = Term(2), .index = LogIndex(3)}, .membership = three_voters()});
     batch.append(group, entry(4, 2, EntryType::kCommand, "four"));
     batch.append(group, entry(5, 2, EntryType::kCommand, "five"));
@@ -109,16 +111,17 @@ TEST(Log, StoredBytesAreRead) {
   const Recovery& recovery = opened->recovery;
   EXPECT_TRUE(recovery.findings.empty());
   ASSERT_EQ(recovery.groups.size(), 3U);
-  const Recovered& group = recovery.groups[0];
-  EXPECT_EQ(group.certainty, Certainty::kCertain);
-  EXPECT_EQ(group.vote,
-            (Vote{.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .promises = true}));
+  const RecoveredState& group = recovery.groups[0];
+  EXPECT_EQ(group.certainty, StateCertainty::kCertain);
+  EXPECT_EQ(
+      group.vote,
+      (Vote{.term = Term(2), .candidate = NodeId(3), .incarnation = Incarnation(1), .has_promised_not_to_vote = true}));
   ASSERT_EQ(group.entries.size(), 2U);
   EXPECT_EQ(group.entries[0], entry(3, 2, EntryType::kCommand, std::string(1000, 'c')));
   EXPECT_EQ(group.entries[1], entry(4, 2, EntryType::kCommand, "four"));
   EXPECT_EQ(group.snapshot.membership, three_voters());
   EXPECT_EQ(group.commit, LogIndex(3));
-  EXPECT_EQ(group.watermarks.at(0).last.index, LogIndex(3));
+  EXPECT_EQ(group.durable_watermarks.at(0).last.index, LogIndex(3));
   EXPECT_EQ(recovery.groups[1].last, (Position{.term = Term(7), .index = LogIndex(70)}));
   EXPECT_EQ(recovery.groups[2].entries.at(0).payload.view(), "another group");
 }
@@ -134,11 +137,12 @@ Manifest written_manifest() {
   Manifest manifest{.owner = kOwner, .generation = 12, .segment_bytes = uint64_t{64} << 20};
   manifest.segments.push_back(
       {.sequence = 300, .slot = 1, .first_batch_number = 70'000, .sealed = true, .end_sector = 640});
-  manifest.segments.push_back({.sequence = 301, .slot = 200, .first_batch_number = 90'000, .all_uncertain = true});
+  manifest.segments.push_back(
+      {.sequence = 301, .slot = 200, .first_batch_number = 90'000, .all_groups_uncertain = true});
   manifest.segments.back().uncertain_groups.push_back(
-      {.group = GroupId(1), .certainty = Certainty::kLastUncertain, .uncertain_incarnation = Incarnation(2)});
+      {.group = GroupId(1), .certainty = StateCertainty::kLastBatchUncertain, .uncertain_incarnation = Incarnation(2)});
   manifest.segments.back().uncertain_groups.push_back({.group = GroupId(300),
-                                                       .certainty = Certainty::kRolledBack,
+                                                       .certainty = StateCertainty::kRolledBack,
                                                        .uncertain_incarnation = Incarnation(1'764'115'200'000)});
   return manifest;
 }
@@ -148,21 +152,26 @@ GroupState written_group() {
   state.group = GroupId(300);
   state.vote = {.term = Term(129), .candidate = NodeId(0x8000000000000003), .incarnation = Incarnation(2)};
   state.snapshot_last = {.term = Term(100), .index = LogIndex(40'000)};
-  state.released = LogIndex(30'000);
+  state.released_through = LogIndex(30'000);
   state.last = {.term = Term(128), .index = LogIndex(70'000)};
   state.commit = LogIndex(69'999);
   state.terms = {{.first = LogIndex(20'000), .term = Term(100)}, {.first = LogIndex(60'000), .term = Term(128)}};
   state.terms_truncated = true;
-  state.certainty = Certainty::kVoteUncertain;
+  state.certainty = StateCertainty::kVoteUncertain;
   state.uncertain_incarnation = Incarnation(2);
   state.membership = "a membership";
-  state.watermarks = "floors";
+  state.durable_watermarks = "floors";
   return state;
 }
 
 // Returns a record header with one change of each kind.
-Head written_head(bool base) {
-  Head head{.base = base, .full = base, .number = 90'001, .previous_number = 90'000, .sequence = 301, .slot = 200};
+BatchHead written_head(bool is_segment_base) {
+  BatchHead head{.is_segment_base = is_segment_base,
+                 .full = is_segment_base,
+                 .number = 90'001,
+                 .previous_batch_number = 90'000,
+                 .sequence = 301,
+                 .slot = 200};
   head.start_sector = 16;
   head.sectors = 8;
   head.records = 4;
@@ -179,7 +188,7 @@ Head written_head(bool base) {
        .term = term,
        .candidate = NodeId(2),
        .incarnation = Incarnation(3),
-       .promises = true},
+       .has_promised_not_to_vote = true},
       {.kind = ChangeKind::kSnapshot, .group = group, .index = index, .term = term, .bytes = "a membership"},
       {.kind = ChangeKind::kInstall, .group = group, .index = index, .term = term, .bytes = "another"},
       {.kind = ChangeKind::kRelease, .group = group, .index = LogIndex(40'000)},
@@ -200,7 +209,7 @@ constexpr RecordHeader kRecord{.payload_bytes = 17,
 
 std::vector<DurableWatermark> written_floors() {
   return {{.node = NodeId(2),
-           .boot = Boot(1'764'115'200'000),
+           .boot = BootNumber(1'764'115'200'000),
            .incarnation = Incarnation(2),
            .term = Term(129),
            .last = {.term = Term(128), .index = LogIndex(70'000)}},
@@ -225,20 +234,20 @@ TEST(LogParts, AreWrittenAsTheyWere) {
   expect_golden_text(kParts, kPartsAre, written_parts());
 }
 
-void expect_group(const GroupState& group, bool base) {
+void expect_group(const GroupState& group, bool is_segment_base) {
   const GroupState written = written_group();
   EXPECT_EQ(group.group, written.group);
   EXPECT_EQ(group.vote, written.vote);
   EXPECT_EQ(group.snapshot_last, written.snapshot_last);
-  EXPECT_EQ(group.released, written.released);
+  EXPECT_EQ(group.released_through, written.released_through);
   EXPECT_EQ(group.last, written.last);
   EXPECT_EQ(group.commit, written.commit);
   EXPECT_EQ(group.terms, written.terms);
   EXPECT_EQ(group.terms_truncated, written.terms_truncated);
   EXPECT_EQ(group.certainty, written.certainty);
   EXPECT_EQ(group.uncertain_incarnation, written.uncertain_incarnation);
-  EXPECT_EQ(group.membership, base ? written.membership : "");
-  EXPECT_EQ(group.watermarks, base ? written.watermarks : "");
+  EXPECT_EQ(group.membership, is_segment_base ? written.membership : "");
+  EXPECT_EQ(group.durable_watermarks, is_segment_base ? written.durable_watermarks : "");
 }
 
 void expect_change(const Change& change, const Change& written) {
@@ -249,7 +258,7 @@ void expect_change(const Change& change, const Change& written) {
   EXPECT_EQ(change.count, written.count);
   EXPECT_EQ(change.candidate, written.candidate);
   EXPECT_EQ(change.incarnation, written.incarnation);
-  EXPECT_EQ(change.promises, written.promises);
+  EXPECT_EQ(change.has_promised_not_to_vote, written.has_promised_not_to_vote);
   EXPECT_EQ(change.bytes, written.bytes);
 }
 
@@ -258,16 +267,16 @@ TEST(LogParts, WhatWasWrittenIsRead) {
   EXPECT_EQ(decode_manifest(golden.at("manifest")).value(), written_manifest());
   EXPECT_EQ(decode_record_header(golden.at("record")).value(), kRecord);
   EXPECT_EQ(decode_watermarks(golden.at("floors")).value(), written_floors());
-  for (const bool base : {false, true}) {
-    const Head written = written_head(base);
-    Head head;
-    const Status decoded = decode_head(golden.at(base ? "head_base" : "head"), kSeed, head);
+  for (const bool is_segment_base : {false, true}) {
+    const BatchHead written = written_head(is_segment_base);
+    BatchHead head;
+    const Status decoded = decode_head(golden.at(is_segment_base ? "head_base" : "head"), kSeed, head);
     ASSERT_TRUE(decoded) << decoded.error().message;
-    EXPECT_EQ(head.base, written.base);
+    EXPECT_EQ(head.is_segment_base, written.is_segment_base);
     EXPECT_EQ(head.full, written.full);
-    EXPECT_FALSE(head.idle);
+    EXPECT_FALSE(head.is_idle_mark);
     EXPECT_EQ(head.number, written.number);
-    EXPECT_EQ(head.previous_number, written.previous_number);
+    EXPECT_EQ(head.previous_batch_number, written.previous_batch_number);
     EXPECT_EQ(head.sequence, written.sequence);
     EXPECT_EQ(head.slot, written.slot);
     EXPECT_EQ(head.start_sector, written.start_sector);
@@ -275,7 +284,7 @@ TEST(LogParts, WhatWasWrittenIsRead) {
     EXPECT_EQ(head.body_bytes, written.body_bytes);
     EXPECT_EQ(head.records, written.records);
     ASSERT_EQ(head.directory.size(), 1U);
-    expect_group(head.directory.front(), base);
+    expect_group(head.directory.front(), is_segment_base);
     ASSERT_EQ(head.changes.size(), written.changes.size());
     for (size_t i = 0; i < head.changes.size(); ++i) expect_change(head.changes[i], written.changes[i]);
   }
@@ -299,7 +308,7 @@ TEST(LogParts, ALaterVersionIsRefused) {
   bytes = golden.at("head");
   ++bytes[8];
   seal(bytes, kSeed);
-  Head head;
+  BatchHead head;
   const Status decoded = decode_head(bytes, kSeed, head);
   ASSERT_FALSE(decoded);
   EXPECT_EQ(decoded.error().code, ErrorCode::kVersion);

@@ -20,7 +20,7 @@ namespace conclave::compat {
 namespace {
 
 constexpr NodeId kServer{0x8000000000000003};
-constexpr Boot kBoot{1'764'115'200'000};
+constexpr BootNumber kBoot{1'764'115'200'000};
 constexpr GroupId kGroup{1};
 
 // ---- Consensus ----
@@ -59,18 +59,18 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
                           .to = NodeId(2),
                           .term = Term(129),
                           .boot = kBoot,
-                          .to_boot = Boot(1'764'115'200'001),
+                          .receiver_boot = BootNumber(1'764'115'200'001),
                           .incarnation = Incarnation(2),
                           .identity_proven = true};
-  const raft::Header least{.group = GroupId(300), .from = NodeId(1), .to = NodeId(2), .boot = Boot(1)};
+  const raft::Header least{.group = GroupId(300), .from = NodeId(1), .to = NodeId(2), .boot = BootNumber(1)};
   raft::AppendRequest append{.prev = place(128, 70'000),
                              .commit = LogIndex(69'999),
                              .round = ReadId(16'384),
-                             .promise = std::chrono::milliseconds(1500),
+                             .promise_duration = std::chrono::milliseconds(1500),
                              .entries = std::span<const Entry>(kEntries)};
-  append.watermarks.items[0] = floor_of(1);
-  append.watermarks.items[1] = floor_of(0xffffffffffffffff);
-  append.watermarks.size = 2;
+  append.durable_watermarks.items[0] = floor_of(1);
+  append.durable_watermarks.items[1] = floor_of(0xffffffffffffffff);
+  append.durable_watermarks.size = 2;
   std::vector<std::pair<std::string, raft::Message>> all{
       {"hello", {full, raft::Hello{.last = place(128, 70'000)}}},
       {"hello_answer", {full, raft::Hello{.last = place(128, 70'000), .answer = true, .watermark = floor_of(2)}}},
@@ -84,9 +84,12 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
       {"append_request", {full, append}},
       {"append_request_heartbeat", {full, raft::AppendRequest{.prev = place(128, 70'000), .commit = LogIndex(1)}}},
       {"append_reply",
-       {full, raft::AppendReply{.ok = true, .promised = true, .round = ReadId(16'384), .match = LogIndex(70'003)}}},
+       {full,
+        raft::AppendReply{
+            .ok = true, .promised_not_to_vote = true, .round = ReadId(16'384), .match = LogIndex(70'003)}}},
       {"append_reply_rejected",
-       {full, raft::AppendReply{.round = ReadId(1), .rejected = LogIndex(70'000), .hint = place(127, 300)}}},
+       {full,
+        raft::AppendReply{.round = ReadId(1), .rejected_prev_index = LogIndex(70'000), .match_hint = place(127, 300)}}},
       {"snapshot_chunk",
        {full, raft::SnapshotChunk{.metadata = {.last = place(128, 70'000), .membership = joint_membership()},
                                   .commit = LogIndex(70'001),
@@ -100,7 +103,8 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
       {"read_request", {full, raft::ReadRequest{.id = ReadId(77)}}},
       {"read_reply", {full, raft::ReadReply{.id = ReadId(77), .ok = true, .index = LogIndex(70'000)}}},
       {"timeout_now", {full, raft::TimeoutNow{}}},
-      {"pull_request", {full, raft::FetchRequest{.id = 18, .prev = place(127, 300), .proof = place(128, 400)}}},
+      {"pull_request",
+       {full, raft::FetchRequest{.id = 18, .prev = place(127, 300), .position_after_gap = place(128, 400)}}},
       {"pull_reply",
        {full, raft::FetchReply{.id = 18,
                                .ok = true,
@@ -109,7 +113,7 @@ std::vector<std::pair<std::string, raft::Message>> written_messages() {
                                .entries = std::span<const Entry>(kEntries)}}},
       {"pull_reply_refused", {full, raft::FetchReply{.id = 18, .prev = place(127, 299), .last = place(127, 350)}}},
   };
-  for (uint8_t refusal = 1; refusal <= static_cast<uint8_t>(raft::VoteRefusal::kMayNotVote); ++refusal) {
+  for (uint8_t refusal = 1; refusal <= static_cast<uint8_t>(raft::VoteRefusal::kIdentityUnproven); ++refusal) {
     all.emplace_back("vote_reply_refused_" + std::to_string(refusal),
                      raft::Message{full, raft::VoteReply{.pre_vote = true,
                                                          .campaign_term = Term(130),
@@ -158,13 +162,13 @@ constexpr std::string_view kFramesAre = "Frames of the node: docs/internals/form
 std::vector<std::pair<std::string, node::Frame>> written_frames() {
   std::vector<std::pair<std::string, node::Frame>> all{
       {"forward",
-       node::Forward{
+       node::ForwardRequest{
            .group = kGroup, .term = Term(129), .boot = kBoot, .first = 300, .commands = {"one", "", "another"}}},
       {"forward_reply", node::ForwardReply{.group = kGroup,
                                            .term = Term(129),
                                            .boot = kBoot,
                                            .next = 303,
-                                           .refused_first = 301,
+                                           .first_refused_sequence = 301,
                                            .refused_count = 2,
                                            .no_space = true}},
       {"forward_reply_asks_again", node::ForwardReply{.group = kGroup, .term = Term(129), .boot = kBoot, .next = 1}},
@@ -175,13 +179,13 @@ std::vector<std::pair<std::string, node::Frame>> written_frames() {
                                      .leases = {LeaseId(7), LeaseId(-15), LeaseId(INT64_MAX)}}},
       {"keep_alive_asks",
        node::KeepAlive{
-           .group = kGroup, .term = Term(129), .boot = kBoot, .id = 501, .renews = false, .leases = {LeaseId(7)}}},
+           .group = kGroup, .term = Term(129), .boot = kBoot, .id = 501, .is_renewal = false, .leases = {LeaseId(7)}}},
       {"keep_alive_reply",
        node::KeepAliveReply{.group = kGroup, .boot = kBoot, .id = 500, .ok = true, .ttl_ms = {3'600'000, 0, 1}}},
       {"keep_alive_reply_refused", node::KeepAliveReply{.group = kGroup, .boot = kBoot, .id = 500}},
       {"state_digest", node::StateDigest{.group = kGroup, .index = LogIndex(70'000), .digest = 0x0123456789abcdef}},
       {"feature_query", node::FeatureQuery{.group = kGroup, .term = Term(129)}},
-      {"features", node::Features{.group = kGroup, .term = Term(129), .level = 1}},
+      {"features", node::FeatureReply{.group = kGroup, .term = Term(129), .level = 1}},
   };
   for (uint8_t kind = 1; kind <= static_cast<uint8_t>(node::MemberChangeKind::kReplace); ++kind) {
     node::MemberChange change{.kind = static_cast<node::MemberChangeKind>(kind), .id = kServer};
@@ -200,15 +204,15 @@ std::vector<std::pair<std::string, node::Frame>> written_frames() {
 }
 
 // These return all fields of a frame for comparison.
-auto fields(const node::Forward& frame) {
+auto fields(const node::ForwardRequest& frame) {
   return std::tie(frame.group, frame.term, frame.boot, frame.first, frame.commands);
 }
 auto fields(const node::ForwardReply& frame) {
-  return std::tie(frame.group, frame.term, frame.boot, frame.next, frame.refused_first, frame.refused_count,
+  return std::tie(frame.group, frame.term, frame.boot, frame.next, frame.first_refused_sequence, frame.refused_count,
                   frame.no_space);
 }
 auto fields(const node::KeepAlive& frame) {
-  return std::tie(frame.group, frame.term, frame.boot, frame.id, frame.renews, frame.leases);
+  return std::tie(frame.group, frame.term, frame.boot, frame.id, frame.is_renewal, frame.leases);
 }
 auto fields(const node::KeepAliveReply& frame) {
   return std::tie(frame.group, frame.boot, frame.id, frame.ok, frame.ttl_ms);
@@ -225,10 +229,10 @@ auto fields(const node::ChangeReply& frame) {
 auto fields(const node::FeatureQuery& frame) {
   return std::tie(frame.group, frame.term);
 }
-auto fields(const node::Features& frame) {
+auto fields(const node::FeatureReply& frame) {
   return std::tie(frame.group, frame.term, frame.level);
 }
-auto fields(const node::AppliedUpTo& frame) {
+auto fields(const node::LeaderAppliedIndex& frame) {
   return std::tie(frame.group, frame.term, frame.index);
 }
 auto fields(const node::LeaderEligibility& frame) {
@@ -241,7 +245,7 @@ constexpr std::string_view kLaterFramesAre =
     "Frames of the node that builds may not know: docs/internals/formats/peer.md";
 
 std::vector<std::pair<std::string, node::Frame>> later_frames() {
-  return {{"applied_up_to", node::AppliedUpTo{.group = kGroup, .term = Term(129), .index = LogIndex(70'000)}},
+  return {{"applied_up_to", node::LeaderAppliedIndex{.group = kGroup, .term = Term(129), .index = LogIndex(70'000)}},
           {"standing", node::LeaderEligibility{.group = kGroup, .disk_full = true, .shutting_down = false}}};
 }
 
@@ -352,7 +356,7 @@ TEST(Link, WhatWasWrittenIsRead) {
     ASSERT_EQ(reader.next(frame), net::PeerFrameReader::Next::kFrame);
     EXPECT_EQ(frame.lane, lane);
     EXPECT_EQ(frame.payload, kPayload);
-    ASSERT_EQ(reader.next(frame), net::PeerFrameReader::Next::kMore);
+    ASSERT_EQ(reader.next(frame), net::PeerFrameReader::Next::kNeedMoreInput);
   }
 }
 
@@ -424,8 +428,8 @@ constexpr std::string_view kPingsAre = "Pings and their answers: docs/internals/
 
 struct Pinger {
   std::vector<std::string> said;
-  server::RoundTrips round_trips{uint64_t{0x0102030405060700},
-                                 [this](NodeId, std::string frame) { said.push_back(std::move(frame)); }};
+  server::RoundTripMonitor round_trips{uint64_t{0x0102030405060700},
+                                       [this](NodeId, std::string frame) { said.push_back(std::move(frame)); }};
 };
 
 TEST(Wiring, PingsAreWrittenAsTheyWereAndAnswered) {
@@ -461,13 +465,13 @@ TEST(Wiring, WhatWasWrittenBeginsACluster) {
   EXPECT_FALSE(outcome);
   first.bootstrap.on_frame(NodeId(2), golden.at("state_begun"));
   ASSERT_TRUE(outcome);
-  EXPECT_FALSE(outcome->already);
+  EXPECT_FALSE(outcome->was_already_initialized);
   EXPECT_EQ(outcome->error, "");
 
   Beginner late(1, 2);
   late.bootstrap.init(Instant(), kNever, [&](const server::Bootstrap::Outcome& done) { outcome = done; });
   late.bootstrap.on_frame(NodeId(2), golden.at("state_led"));
-  EXPECT_TRUE(outcome->already);
+  EXPECT_TRUE(outcome->was_already_initialized);
 }
 
 TEST(Wiring, WhatWasWrittenIntroduces) {

@@ -21,7 +21,7 @@ TEST(Pools, AreWrittenAsTheyWere) {
   expect_golden_text(
       kPools, "Keys, values and records of pools: docs/internals/layers.md",
       {{"pool-key", layers::pool_key("orders")},
-       {"owner-key", layers::owned_key("orders", "17")},
+       {"owner-key", layers::ownership_key("orders", "17")},
        {"worker-key", layers::worker_record_key("orders", "w1")},
        {"owner", layers::encode_owner("w1", {})},
        {"owner-asked", layers::encode_owner("w1", "w2")},

@@ -66,9 +66,9 @@ std::string internal() {
   const std::string compared = compare.SerializeAsString();
   InternalCommand command;
   command.guards = {{.kind = Guard::Kind::kCompare, .key = compared},
-                    {.kind = Guard::Kind::kRecordAt, .key = "setting/golden", .number = 0},
+                    {.kind = Guard::Kind::kRecordVersion, .key = "setting/golden", .number = 0},
                     {.kind = Guard::Kind::kLease, .number = 7},
-                    {.kind = Guard::Kind::kNoLease, .number = 11},
+                    {.kind = Guard::Kind::kLeaseAbsent, .number = 11},
                     {.kind = Guard::Kind::kSession, .number = 5}};
   using Kind = InternalOperation::Kind;
   command.operations = {
@@ -97,7 +97,7 @@ std::string expire(const std::vector<LeaseId>& leases) {
 
 std::vector<WrittenCommand> written_commands() {
   const NodeId server(0x8000000000000003);
-  const Boot boot(1'764'115'200'000);
+  const BootNumber boot(1'764'115'200'000);
   uint64_t request = 126;
   const auto asked = [&](CommandKind kind) {
     return CommandHeader{.kind = kind, .origin = server, .boot = boot, .request = ++request};
@@ -164,16 +164,16 @@ Membership joint_membership() {
       Member{.id = NodeId(1),
              .role = MemberRole::kVoter,
              .incarnation = Incarnation(1),
-             .role_before = MemberRole::kVoter,
-             .incarnation_before = Incarnation(1)},
+             .old_role = MemberRole::kVoter,
+             .old_incarnation = Incarnation(1)},
       Member{.id = NodeId(2),
              .role = MemberRole::kVoter,
              .incarnation = Incarnation(1'764'115'200'000),
-             .role_before = MemberRole::kVoter,
-             .incarnation_before = Incarnation(1)},
-      Member{.id = NodeId(300), .role_before = MemberRole::kVoter, .incarnation_before = Incarnation(1)},
+             .old_role = MemberRole::kVoter,
+             .old_incarnation = Incarnation(1)},
+      Member{.id = NodeId(300), .old_role = MemberRole::kVoter, .old_incarnation = Incarnation(1)},
       Member{.id = NodeId(0x8000000000000003), .role = MemberRole::kLearner},
-      Member{.id = NodeId(0xffffffffffffffff), .role = MemberRole::kPromotable, .role_before = MemberRole::kPromotable},
+      Member{.id = NodeId(0xffffffffffffffff), .role = MemberRole::kPromotable, .old_role = MemberRole::kPromotable},
   };
   for (const Member& member : members) EXPECT_TRUE(membership.set(member));
   EXPECT_EQ(membership.invalid_reason(), "");

@@ -52,7 +52,7 @@ void Cluster::bootstrap_disk(Server& server, const Membership& membership) {
   const Status worked = opened->storage->work(server.results);
   ASSERT_MSG(worked.has_value(), "{}", worked.error().message);
   server.results.clear();
-  const Recovered state = Storage::bootstrap_state(kGroup, server.id, membership);
+  const RecoveredState state = Storage::bootstrap_state(kGroup, server.id, membership);
   check_.note_written(server.id.value(), WriteSequence(1), {.vote = state.vote, .last = state.last});
   check_.note_durable(server.id.value(), WriteSequence(1));
   server.durable = {.vote = state.vote, .last = state.last, .membership = membership};
@@ -87,7 +87,7 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   check_.note_recovered(server.id.value(), found.recovered, false);
   check_.note_started(server.id.value());
   if (found.keyspace->applied().value() > 0) {
-    check_.note_state(server.id.value(), found.keyspace->applied(), found.keyspace->digest());
+    check_.note_state_digest(server.id.value(), found.keyspace->applied(), found.keyspace->digest());
   }
   if (!violation().empty()) return;
   ReplicaOptions options = options_.replica;
@@ -95,7 +95,7 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   options.raft.self = server.id;
   options.raft.boot = server.boot;
   options.raft.seed = server.id.value() * 100 + server.boot.value();
-  if (server.id == NodeId(1)) options.raft.start_delay_max = kStep;
+  if (server.id == NodeId(1)) options.raft.startup_campaign_delay_max = kStep;
   server.storage = std::move(opened.storage);
   server.replica = std::make_unique<Replica>(options, std::move(found.recovered), std::move(found.keyspace), server);
   server.replica->set_clients(server);
@@ -123,7 +123,7 @@ std::optional<CrashPoint> Cluster::crash_now(const sim::TraceDisk& disk) const {
   if (!plan_) return std::nullopt;
   if (crashes_ == 0) return plan_->first.call == calls_ ? std::optional(plan_->first) : std::nullopt;
   if (crashes_ > 1 || plan_->second_call != calls_) return std::nullopt;
-  CrashPoint point{.call = calls_, .kept = std::vector<bool>(disk.unsynced())};
+  CrashPoint point{.call = calls_, .kept = std::vector<bool>(disk.unsynced_change_count())};
   for (size_t i = 0; i < point.kept.size(); ++i) point.kept[i] = ((plan_->second_kept >> (i % 64)) & 1) != 0;
   return point;
 }
@@ -150,10 +150,10 @@ void Cluster::report_violation(const Server& server, std::string_view what) {
 // ---- Checks after recovery ----
 
 void Cluster::check_recovered(const Server& server, const Storage::Opened& opened, const RecoveredReplica& found) {
-  const Recovered& recovered = found.recovered;
-  if (opened.discarded) report_violation(server, "the disk was discarded after a crash: " + opened.discard_reason);
+  const RecoveredState& recovered = found.recovered;
+  if (opened.data_discarded) report_violation(server, "the disk was discarded after a crash: " + opened.discard_reason);
   if (!opened.recovery.holes.empty()) report_violation(server, "a crash was mistaken for corruption: a hole");
-  if (opened.recovery.unknown_groups)
+  if (opened.recovery.may_have_lost_groups)
     report_violation(server, "a crash was mistaken for corruption: groups may be missing");
   if (found.keyspace->applied() != recovered.snapshot.last.index) {
     report_violation(server, fmt::format("the state at {} was loaded for the snapshot at {}", found.keyspace->applied(),
@@ -327,10 +327,10 @@ void Cluster::turn(Server& server) {
   server.replica->tick(now_);
   server.replica->flush(now_);
   if (std::exchange(server.is_replaced, false)) {
-    check_.note_state(server.id.value(), server.replica->applied(), server.replica->keyspace().digest());
+    check_.note_state_digest(server.id.value(), server.replica->applied(), server.replica->keyspace().digest());
   }
   keyspace::Keyspace& keyspace = server.replica->keyspace();
-  server.has_background = !keyspace.is_busy() && keyspace.run_background();
+  server.has_background = !keyspace.is_busy() && keyspace.run_background_slice();
 }
 
 void Cluster::work_disk(Server& server) {
@@ -343,10 +343,10 @@ void Cluster::work_disk(Server& server) {
     server.disk_busy_until = now_ + kDiskLatency;
     server.wants_idle = true;
   } else if (server.wants_idle && now_ >= server.worked_at + kIdleMarkDelay) {
-    const Result<bool> more = server.storage->idle(true, server.results);
+    const Result<bool> more = server.storage->run_idle_work(true, server.results);
     if (!more) worked = std::unexpected(more.error());
     server.disk_busy_until = now_ + kDiskLatency;
-    server.wants_idle = more && (*more || server.storage->wants_idle_mark());
+    server.wants_idle = more && (*more || server.storage->needs_idle_mark());
   }
   if (server.id == options_.victim && crash_image_) return crash(server);
   if (!worked) report_violation(server, "its disk failed: " + worked.error().message);

@@ -24,7 +24,8 @@
 
 namespace conclave::node {
 
-// The point at which a process crashes, and which of its unsynced writes survive. See TraceDisk::crash_torn().
+// The point at which a process crashes, and which of its unsynced writes survive. See
+// TraceDisk::crash_with_torn_sector().
 struct CrashPoint {
   static constexpr size_t kNothingTorn = SIZE_MAX;
   uint64_t call = 0;  // the number of the disk call, starting at 1
@@ -34,7 +35,7 @@ struct CrashPoint {
   bool keep_front = true;
 
   [[nodiscard]] sim::TraceImage image_of(const sim::TraceDisk& disk) const {
-    return disk.crash_torn(kept, torn, cut, keep_front);
+    return disk.crash_with_torn_sector(kept, torn, cut, keep_front);
   }
 };
 
@@ -143,7 +144,7 @@ class Cluster {
   struct Server final : ReplicaHost, ReplicaClients {
     Cluster* cluster = nullptr;
     NodeId id;
-    Boot boot;
+    BootNumber boot;
     std::unique_ptr<sim::TraceDisk> disk;
     std::unique_ptr<Storage> storage;
     std::unique_ptr<Replica> replica;  // null while the server is down
@@ -170,13 +171,13 @@ class Cluster {
     void on_write_unknown(RequestId request_id) override;
     void on_read_ready(RequestId request_id) override;
     void on_read_refused(RequestId request_id, RequestRefusal refusal) override;
-    void on_kept_alive(RequestId, std::span<const int64_t>) override {}
+    void on_keep_alive_done(RequestId, std::span<const int64_t>) override {}
     void on_keep_alive_refused(RequestId, RequestRefusal) override {}
     void on_change_done(RequestId request_id) override;
     void on_change_refused(RequestId request_id, ChangeRefusal refusal) override;
     void on_change_unknown(RequestId request_id) override;
     void on_applied(const keyspace::Effects& effects) override;
-    void on_state_replaced() override {
+    void before_state_replaced() override {
       is_replaced = true;
       keyspace_before = &replica->keyspace();
     }

@@ -54,7 +54,7 @@ constexpr size_t kExhaustivePiecesMax = 7;
 constexpr size_t kSampledPieces = 16;
 
 void for_each_crash_state(const sim::TraceDisk& disk, uint64_t call, const std::function<void(CrashPoint)>& visit) {
-  const size_t pieces = disk.unsynced();
+  const size_t pieces = disk.unsynced_change_count();
   std::vector<bool> kept(pieces);
   const auto visit_kept = [&] { visit({.call = call, .kept = kept}); };
   if (pieces <= kExhaustivePiecesMax) {
@@ -116,7 +116,7 @@ constexpr std::string_view kDamageMarks[] = {"storage_discarded",
 uint64_t hits_of(std::string_view name) {
   uint64_t hits = 0;
   bool exists = false;
-  for (const Mark* mark : all_marks()) {
+  for (const Mark* mark : all_coverage_marks()) {
     if (mark->name != name) continue;
     exists = true;
     hits += mark->hits.load(std::memory_order_relaxed);
@@ -380,7 +380,7 @@ Scenario own_snapshot(std::string name, NodeId victim) {
                     .images_min = 1000,
                     .snapshots_min = 4,
                     .required_marks = {"wal_segments_released"}};
-  scenario.options.replica.snapshot_log_bytes = 3000;
+  scenario.options.replica.snapshot_threshold_bytes = 3000;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(3));
   add_writes(steps, kFirst, 1, 24, 700);
@@ -409,7 +409,7 @@ Scenario large_snapshot(std::string name, NodeId victim) {
                     .first_crash_step = 14,
                     .images_min = 250,
                     .snapshots_min = 2};
-  scenario.options.replica.snapshot_log_bytes = 120'000;  // server 2 takes its first snapshot at 2/3 of this
+  scenario.options.replica.snapshot_threshold_bytes = 120'000;  // server 2 takes its first snapshot at 2/3 of this
   scenario.options.storage.segment_bytes = 2 * wal::kSegmentBytesMin;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;
@@ -437,7 +437,7 @@ Scenario install(std::string name, NodeId victim, size_t images_min, size_t snap
                     .images_min = images_min,
                     .snapshots_min = snapshots_min,
                     .required_marks = {"snapshot_installed", "state_replaced"}};
-  scenario.options.replica.snapshot_log_bytes = 1200;
+  scenario.options.replica.snapshot_threshold_bytes = 1200;
   scenario.options.storage.chunk_bytes = 700;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;
@@ -484,7 +484,7 @@ Scenario install_over_own_log(std::string name) {
                     .images_min = 400,
                     .snapshots_min = 2,
                     .required_marks = {"snapshot_installed", "state_replaced"}};
-  scenario.options.replica.snapshot_log_bytes = 1200;
+  scenario.options.replica.snapshot_threshold_bytes = 1200;
   scenario.options.storage.chunk_bytes = 700;
   scenario.options.storage.compress_snapshots = false;
   auto& steps = scenario.steps;

@@ -13,7 +13,7 @@ TEST(Membership, AServerThatWasRemovedAndIsAddedAgainServes) {
   constexpr NodeId kFirst{1};
   constexpr NodeId kThird{3};
   ClusterOptions options;
-  options.replica.snapshot_log_bytes = 1200;
+  options.replica.snapshot_threshold_bytes = 1200;
   options.storage.segment_bytes = wal::kSegmentBytesMin;
   Cluster cluster(options);
   for (uint64_t id = 1; id <= 3; ++id) cluster.start(NodeId(id));

@@ -38,7 +38,7 @@ class CrashStates {
   Model in_flight;
 
   void visit(const TraceDisk& disk, std::string_view call, size_t drawn) {
-    const size_t pieces = disk.unsynced();
+    const size_t pieces = disk.unsynced_change_count();
     std::vector<bool> kept(pieces);
     const auto check_kept = [&] { check(disk.crash(kept), call); };
     if (pieces <= kExhaustivePiecesMax) {
@@ -69,7 +69,7 @@ class CrashStates {
       for (const size_t cut : kCuts) {
         const bool others = random_.coin();
         for (size_t i = 0; i < pieces; ++i) kept[i] = others || random_.coin();
-        check(disk.crash_torn(kept, torn, cut, random_.coin()), call);
+        check(disk.crash_with_torn_sector(kept, torn, cut, random_.coin()), call);
       }
     }
   }
@@ -88,7 +88,7 @@ class CrashStates {
       disk.set_hook([&](std::string_view inner) {
         ++recovery_crashes_;
         for (int n = 0; n < 6; ++n) {
-          std::vector<bool> kept(disk.unsynced());
+          std::vector<bool> kept(disk.unsynced_change_count());
           for (auto&& keep : kept) keep = random_.coin();
           const TraceImage second = disk.crash(kept);
           if (!hashes_.insert(second.hash()).second) continue;
@@ -104,11 +104,11 @@ class CrashStates {
     auto opened = Log::open(disk, small_segments());
     ASSERT_TRUE(opened) << call << ": " << opened.error().message;
     const Recovery& recovery = opened->recovery;
-    for (const Recovered& group : recovery.groups) {
-      ASSERT_EQ(group.certainty, Certainty::kCertain) << call << ": group " << group.group.value();
+    for (const RecoveredState& group : recovery.groups) {
+      ASSERT_EQ(group.certainty, StateCertainty::kCertain) << call << ": group " << group.group.value();
     }
     ASSERT_TRUE(recovery.holes.empty()) << call;
-    ASSERT_FALSE(recovery.unknown_groups) << call;
+    ASSERT_FALSE(recovery.may_have_lost_groups) << call;
     const Model found = as_model(recovery);
     const std::string without = difference(acknowledged, found);
     if (without.empty()) {
@@ -155,7 +155,7 @@ void run_workload(uint64_t seed, CrashStates& states, int batches, size_t drawn)
       ASSERT_TRUE(log->write_idle_mark());
     }
     if (random.chance(1, 10)) {
-      ASSERT_TRUE(log->maintain());
+      ASSERT_TRUE(log->maintain_spare_segments());
     }
   }
 }
@@ -213,7 +213,7 @@ TEST(CrashStates, EveryStorageCallOfSnapshots) {
   };
   disk.set_hook([&](std::string_view call) {
     if (testing::Test::HasFatalFailure()) return;
-    const size_t pieces = disk.unsynced();
+    const size_t pieces = disk.unsynced_change_count();
     for (int n = 0; n < 200 || (pieces < 12 && n < 1 << pieces); ++n) {
       std::vector<bool> kept(pieces);
       for (size_t i = 0; i < pieces; ++i) kept[i] = pieces < 12 ? ((n >> i) & 1) != 0 : random.coin();

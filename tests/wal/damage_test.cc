@@ -98,9 +98,10 @@ class CaseMaker {
     ASSERT_TRUE(opened) << opened.error().message;
     log_ = std::move(opened->log);
     holes_ = std::move(opened->recovery.holes);
-    const bool certain = std::ranges::all_of(
-        opened->recovery.groups, [](const Recovered& group) { return group.certainty == Certainty::kCertain; });
-    ASSERT_TRUE(certain && !opened->recovery.unknown_groups) << "nothing was damaged that is not attested";
+    const bool certain = std::ranges::all_of(opened->recovery.groups, [](const RecoveredState& group) {
+      return group.certainty == StateCertainty::kCertain;
+    });
+    ASSERT_TRUE(certain && !opened->recovery.may_have_lost_groups) << "nothing was damaged that is not attested";
     case_.confirmed = case_.batches.size();
   }
 
@@ -160,7 +161,7 @@ class CaseMaker {
   void write_batch(const Batch& batch, const Model& after, bool torn) {
     // Create the spare segments first, so that the batch is the only change to the disk.
     for (;;) {
-      auto more = log_->maintain();
+      auto more = log_->maintain_spare_segments();
       ASSERT_TRUE(more);
       if (!*more) break;
     }
@@ -177,7 +178,7 @@ class CaseMaker {
       // Capture the disk in the middle of the write.
       disk_.set_hook([&](std::string_view call) {
         if (call != "write_durable") return;
-        std::vector<bool> kept(disk_.unsynced());
+        std::vector<bool> kept(disk_.unsynced_change_count());
         for (auto&& keep : kept) keep = random_.coin();
         case_.image = disk_.crash(kept);
       });
@@ -447,8 +448,8 @@ class DamageTest {
   }
 
   static bool is_uncertain(const Recovery& recovery, uint64_t id) {
-    const auto at = std::ranges::find(recovery.groups, GroupId(id), &Recovered::group);
-    return at == recovery.groups.end() ? recovery.unknown_groups : at->certainty != Certainty::kCertain;
+    const auto at = std::ranges::find(recovery.groups, GroupId(id), &RecoveredState::group);
+    return at == recovery.groups.end() ? recovery.may_have_lost_groups : at->certainty != StateCertainty::kCertain;
   }
 
   // Returns an empty string if the recovered state matches the truth, apart from losses that the damage explains.
@@ -503,8 +504,8 @@ class DamageTest {
         return fmt::format("group {}: the snapshot mark was lost", id);
     }
     // Every vote must be correct unless it is reported as uncertain.
-    for (const Recovered& group : recovery.groups) {
-      if (group.certainty == Certainty::kVoteUncertain) continue;
+    for (const RecoveredState& group : recovery.groups) {
+      if (group.certainty == StateCertainty::kVoteUncertain) continue;
       const auto at = truth.groups.find(group.group.value());
       if (at == truth.groups.end() || at->second.vote != group.vote) return "a wrong vote";
     }
@@ -524,8 +525,9 @@ class DamageTest {
     }
     const Recovery& recovery = opened->recovery;
     const Model found = as_model(recovery);
-    bool uncertain = recovery.unknown_groups;
-    for (const Recovered& group : recovery.groups) uncertain = uncertain || group.certainty != Certainty::kCertain;
+    bool uncertain = recovery.may_have_lost_groups;
+    for (const RecoveredState& group : recovery.groups)
+      uncertain = uncertain || group.certainty != StateCertainty::kCertain;
 
     // Find the batches that the damage affected.
     std::set<size_t> reached;
@@ -574,7 +576,7 @@ class DamageTest {
       ++verdicts.count[OutcomeCounts::kUncertain];
     } else if (!recovery.holes.empty()) {
       ++verdicts.count[OutcomeCounts::kHole];
-    } else if (recovery.torn_tail) {
+    } else if (recovery.had_torn_tail) {
       ++verdicts.count[OutcomeCounts::kTorn];
     } else {
       ++verdicts.count[OutcomeCounts::kIntact];
@@ -598,12 +600,12 @@ std::string explain(const Case& from, const DamagedDisk& damaged) {
   for (const auto& [path, sector] : damaged.unreadable) disk.make_unreadable(path, sector);
   auto opened = Log::open(disk, small_segments());
   if (!opened) return text + opened.error().message;
-  for (const Finding& finding : opened->recovery.findings) {
+  for (const DamageFinding& finding : opened->recovery.findings) {
     text += fmt::format("\n  segment {} slot {} sectors {}..{}: {}", finding.sequence, finding.slot,
                         finding.from_sector, finding.to_sector, finding.what);
   }
-  if (opened->recovery.unknown_groups) text += "\n  groups may be missing";
-  for (const Recovered& group : opened->recovery.groups) {
+  if (opened->recovery.may_have_lost_groups) text += "\n  groups may be missing";
+  for (const RecoveredState& group : opened->recovery.groups) {
     const auto truth = from.truth.groups.find(group.group.value());
     text += fmt::format(
         "\n  group {}: {}, {} entries from {} to {}/{}, snapshot at {}; should be {} from {}", group.group,

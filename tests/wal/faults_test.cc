@@ -57,14 +57,14 @@ TEST(Faults, AfterAFailedWriteNothingIsTakenEver) {
       failed = true;
       EXPECT_TRUE(opened.log->failed());
       EXPECT_EQ(opened.log->write_idle_mark().error().code, ErrorCode::kIo);
-      EXPECT_EQ(opened.log->maintain().error().code, ErrorCode::kIo);
+      EXPECT_EQ(opened.log->maintain_spare_segments().error().code, ErrorCode::kIo);
     }
     if (!failed) {
       EXPECT_GT(failing, 30U);
       return;
     }
     // All acknowledged data must survive the failed call.
-    std::vector<bool> kept(disk.unsynced());
+    std::vector<bool> kept(disk.unsynced_change_count());
     TraceDisk after(disk.crash(kept));
     const auto again = Log::open(after, options());
     ASSERT_TRUE(again) << again.error().message;
@@ -76,7 +76,7 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   TraceDisk disk;
   auto opened = Log::open(disk, options()).value();
   Log& log = *opened.log;
-  while (log.maintain().value()) {
+  while (log.maintain_spare_segments().value()) {
   }
   const uint64_t had = log.space().live_segments + log.space().spare_segments;
   disk.set_capacity(0);
@@ -103,13 +103,13 @@ TEST(Faults, AFullDiskRefusesAndRecoversByItself) {
   batch.append(kGroup, command(index, 1, 10));
   batch.set_urgency(Urgency::kUrgent);
   ASSERT_TRUE(log.write(batch));
-  EXPECT_EQ(log.oldest_group(), kGroup);
+  EXPECT_EQ(log.group_pinning_oldest_segment(), kGroup);
   batch.clear();
   batch.release(kGroup, LogIndex(index - 1));
   batch.set_urgency(Urgency::kUrgent);
   ASSERT_TRUE(log.write(batch));
   // The released segments are recycled, so writes need no new disk space.
-  while (log.maintain().value()) {
+  while (log.maintain_spare_segments().value()) {
   }
   for (int i = 0; i < 100; ++i) {
     batch.clear();
@@ -154,7 +154,7 @@ TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
     return written;
   };
   while (log.space().live_segments < 10) ASSERT_TRUE(write(2000));
-  while (log.maintain().value()) {
+  while (log.maintain_spare_segments().value()) {
   }
   batch.clear();
   batch.release(kGroup, LogIndex(index - 1));
@@ -172,7 +172,7 @@ TEST(Faults, NoSpaceInTheMiddleOfARollLosesNothing) {
   const auto again = Log::open(memory, options());
   ASSERT_TRUE(again) << again.error().message;
   Model found = as_model(again->recovery);
-  found.groups[kGroup.value()].released = acknowledged.groups[kGroup.value()].released;
+  found.groups[kGroup.value()].released_through = acknowledged.groups[kGroup.value()].released_through;
   EXPECT_EQ(difference(acknowledged, found), "");
 }
 
@@ -199,8 +199,8 @@ TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
   TraceDisk disk(with_corrupt_last_batch());
   for (int restart = 0; restart < 3; ++restart) {
     auto opened = Log::open(disk, options()).value();
-    const Recovered& group = opened.recovery.groups.at(0);
-    EXPECT_EQ(group.certainty, Certainty::kLastUncertain) << restart;
+    const RecoveredState& group = opened.recovery.groups.at(0);
+    EXPECT_EQ(group.certainty, StateCertainty::kLastBatchUncertain) << restart;
     EXPECT_EQ(group.last.index, LogIndex(2));
     ASSERT_EQ(opened.recovery.holes.size(), 1U);
     EXPECT_EQ(opened.recovery.holes[0].index, LogIndex(2));
@@ -221,7 +221,7 @@ TEST(Faults, AnUncertainEndStaysUncertainUntilALaterIncarnation) {
     ASSERT_TRUE(opened.log->write(batch));
   }
   const auto opened = Log::open(disk, options()).value();
-  EXPECT_EQ(opened.recovery.groups.at(0).certainty, Certainty::kCertain);
+  EXPECT_EQ(opened.recovery.groups.at(0).certainty, StateCertainty::kCertain);
   EXPECT_TRUE(opened.recovery.holes.empty());
   EXPECT_EQ(opened.recovery.groups.at(0).entries.at(1), command(2, 1, 1500));
 }
@@ -235,16 +235,16 @@ TEST(Faults, AnIdleMarkMakesTheSameDamageAHole) {
     Batch batch;
     batch.append(kGroup, command(3, 1, 1500));
     ASSERT_TRUE(opened.log->write(batch));
-    EXPECT_TRUE(opened.log->wants_idle_mark());
+    EXPECT_TRUE(opened.log->needs_idle_mark());
     ASSERT_TRUE(opened.log->write_idle_mark());
-    EXPECT_FALSE(opened.log->wants_idle_mark());
+    EXPECT_FALSE(opened.log->needs_idle_mark());
   }
   TraceImage rotten = disk.current();
   const Manifest manifest = decode_manifest(rotten.files["wal/manifest-a"]).value();
   rotten.files[segment_path(manifest.segments.back().slot)][2 * kSectorBytes + 100] ^= 1;
   TraceDisk again(rotten);
   const auto opened = Log::open(again, options()).value();
-  EXPECT_EQ(opened.recovery.groups.at(0).certainty, Certainty::kCertain);
+  EXPECT_EQ(opened.recovery.groups.at(0).certainty, StateCertainty::kCertain);
   ASSERT_EQ(opened.recovery.holes.size(), 1U);
   EXPECT_EQ(opened.recovery.holes[0].index, LogIndex(3));
 }
@@ -292,10 +292,11 @@ TEST(Faults, MoreLostEntriesThanLostBytesCouldHoldAreNotBelieved) {
   // Replay one unreadable block, followed by a batch that claims the given last index.
   const auto tell = [](uint64_t last) {
     Replay replay;
-    replay.begin_segment({.use = {.seed = 1, .slot = 1, .first_batch_number = 1, .end_batch_number = 9}, .sequence = 1},
-                         {}, false);
+    replay.begin_segment(
+        {.segment_identity = {.seed = 1, .slot = 1, .first_batch_number = 1, .end_batch_number = 9}, .sequence = 1}, {},
+        false);
     replay.on_gap(0, kSectorsPerBlock);
-    Head head{.full = true, .number = 2, .start_sector = kSectorsPerBlock, .sectors = kSectorsPerBlock};
+    BatchHead head{.full = true, .number = 2, .start_sector = kSectorsPerBlock, .sectors = kSectorsPerBlock};
     GroupState reported;
     reported.group = kGroup;
     reported.last = {.term = Term(1), .index = LogIndex(last)};
@@ -334,8 +335,8 @@ TEST(Faults, AHoleWhoseBatchIsLostIsToldAgainAfterTheSegmentsAroundItWereRelease
     ASSERT_EQ(opened.recovery.holes.size(), 1U) << start;
     EXPECT_EQ(opened.recovery.holes[0].index, LogIndex(3));
     EXPECT_EQ(opened.recovery.holes[0].term, Term(1));
-    const Recovered& group = opened.recovery.groups.at(0);
-    EXPECT_EQ(group.certainty, Certainty::kCertain);
+    const RecoveredState& group = opened.recovery.groups.at(0);
+    EXPECT_EQ(group.certainty, StateCertainty::kCertain);
     EXPECT_EQ(group.entries.front().index, LogIndex(start == 0 ? 1 : 3));
     EXPECT_EQ(group.last.index, LogIndex(last));
     EXPECT_EQ(opened.log->read(kGroup, LogIndex(3), LogIndex(3), 1).error().code, ErrorCode::kUnreadable);
@@ -353,7 +354,7 @@ TEST(Faults, AHoleWhoseBatchIsLostIsToldAgainAfterTheSegmentsAroundItWereRelease
   batch.fill(kGroup, command(3, 1, 1500));
   batch.release(kGroup, LogIndex(last));
   ASSERT_TRUE(opened.log->write(batch));
-  while (opened.log->maintain().value()) {
+  while (opened.log->maintain_spare_segments().value()) {
   }
   EXPECT_LE(opened.log->space().live_segments, 2U);
 }
@@ -363,12 +364,12 @@ TEST(Faults, WatermarksAndCommitSurviveTheReleaseOfTheirSegment) {
   {
     auto opened = Log::open(disk, options()).value();
     Batch batch;
-    const std::vector<DurableWatermark> watermarks = {{.node = NodeId(2),
-                                                       .incarnation = Incarnation(1),
-                                                       .term = Term(1),
-                                                       .last = {.term = Term(1), .index = LogIndex(1)}}};
+    const std::vector<DurableWatermark> durable_watermarks = {{.node = NodeId(2),
+                                                               .incarnation = Incarnation(1),
+                                                               .term = Term(1),
+                                                               .last = {.term = Term(1), .index = LogIndex(1)}}};
     batch.append(kGroup, command(1, 1, 10));
-    batch.commit(kGroup, LogIndex(1), watermarks);
+    batch.commit(kGroup, LogIndex(1), durable_watermarks);
     batch.vote(kGroup, {.term = Term(4), .candidate = NodeId(2), .incarnation = Incarnation(1)});
     ASSERT_TRUE(opened.log->write(batch));
     for (uint64_t i = 2; i < 200; ++i) {
@@ -380,10 +381,10 @@ TEST(Faults, WatermarksAndCommitSurviveTheReleaseOfTheirSegment) {
     EXPECT_LE(opened.log->space().live_segments, 3U);
   }
   const auto opened = Log::open(disk, options()).value();
-  const Recovered& group = opened.recovery.groups.at(0);
+  const RecoveredState& group = opened.recovery.groups.at(0);
   EXPECT_EQ(group.vote.candidate, NodeId(2));
   EXPECT_EQ(group.commit, LogIndex(1));
-  ASSERT_EQ(group.watermarks.size(), 1U);
+  ASSERT_EQ(group.durable_watermarks.size(), 1U);
 }
 
 class StepClock final : public env::Clock {
@@ -426,7 +427,7 @@ TEST(Queue, OnAFullDiskUrgentOnesPassOthersOfOtherGroups) {
   TraceDisk disk;
   auto opened = Log::open(disk, options()).value();
   StepClock clock;
-  while (opened.log->maintain().value()) {
+  while (opened.log->maintain_spare_segments().value()) {
   }
   disk.set_capacity(0);
   Batch batch;

@@ -28,7 +28,7 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
     decisions.enable(sim::FaultKind::kUnsyncedLost);
     decisions.enable(sim::FaultKind::kNameLost);
     sim::SimDisk disk(scheduler, decisions, 0, {});
-    disk.per_million()[sim::FaultKind::kTornWrite] = 300'000;
+    disk.faults_per_million()[sim::FaultKind::kTornWrite] = 300'000;
     Random random(seed);
     History history(seed, {.groups = 1 + seed % 3, .payload_max = 900});
     Model acknowledged;
@@ -42,7 +42,8 @@ TEST(Lives, PowerAndProcessesEndAtAnyCall) {
         ASSERT_EQ(opened.error().code, ErrorCode::kCrashed) << seed << ": " << opened.error().message;
       } else {
         const Model found = as_model(opened->recovery);
-        for (const Recovered& group : opened->recovery.groups) ASSERT_EQ(group.certainty, Certainty::kCertain) << seed;
+        for (const RecoveredState& group : opened->recovery.groups)
+          ASSERT_EQ(group.certainty, StateCertainty::kCertain) << seed;
         if (const std::string without = difference(acknowledged, found); !without.empty()) {
           ASSERT_EQ(difference(in_flight, found), "") << "seed " << seed << " life " << life << ", and not " << without;
           ++with;
@@ -104,19 +105,19 @@ TEST(Lives, RotAtRestIsNeverTakenForData) {
     disk.restart();
     static constexpr sim::FaultKind kKinds[] = {sim::FaultKind::kCorruptSector, sim::FaultKind::kUnreadableSector,
                                                 sim::FaultKind::kStaleSector};
-    disk.damage_random(kKinds[random.below(3)], random.between(1, 4), random);
+    disk.damage_random_sectors(kKinds[random.below(3)], random.between(1, 4), random);
     const auto opened = Log::open(disk, options());
     if (!opened) {
       // Opening may fail only because both manifests are unreadable.
       ASSERT_EQ(opened.error().code, ErrorCode::kUnreadable) << seed << ": " << opened.error().message;
       continue;
     }
-    bool in_doubt = opened->recovery.unknown_groups;
+    bool in_doubt = opened->recovery.may_have_lost_groups;
     const Model found = as_model(opened->recovery);
-    for (const Recovered& recovered : opened->recovery.groups) {
+    for (const RecoveredState& recovered : opened->recovery.groups) {
       const uint64_t id = recovered.group.value();
       const ModelGroup& group = found.groups.at(id);
-      const bool certain = recovered.certainty == Certainty::kCertain;
+      const bool certain = recovered.certainty == StateCertainty::kCertain;
       in_doubt = in_doubt || !certain;
       for (const auto& [index, entry] : group.entries) {
         if (entry.type == EntryType::kHole) continue;

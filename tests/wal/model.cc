@@ -32,32 +32,32 @@ void Model::install(GroupId group, const SnapshotMetadata& metadata) {
   model.entries.clear();
   model.metadata = metadata;
   model.last = metadata.last;
-  model.released = metadata.last.index;
+  model.released_through = metadata.last.index;
   model.commit = std::max(model.commit, metadata.last.index);
 }
 
 void Model::release(GroupId group, LogIndex through) {
   ModelGroup& model = groups[group.value()];
-  model.released = std::max(model.released, through);
+  model.released_through = std::max(model.released_through, through);
   model.entries.erase(model.entries.begin(), model.entries.upper_bound(through.value()));
 }
 
-void Model::commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& watermarks) {
+void Model::commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& durable_watermarks) {
   ModelGroup& model = groups[group.value()];
   model.commit = std::max(model.commit, index);
-  if (!watermarks.empty()) model.watermarks = watermarks;
+  if (!durable_watermarks.empty()) model.durable_watermarks = durable_watermarks;
 }
 
 Model as_model(const Recovery& recovery) {
   Model model;
-  for (const Recovered& recovered : recovery.groups) {
+  for (const RecoveredState& recovered : recovery.groups) {
     ModelGroup& group = model.groups[recovered.group.value()];
     for (const Entry& entry : recovered.entries) group.entries[entry.index.value()] = entry;
     group.vote = recovered.vote;
     group.metadata = recovered.snapshot;
     group.last = recovered.last;
     group.commit = recovered.commit;
-    group.watermarks = recovered.watermarks;
+    group.durable_watermarks = recovered.durable_watermarks;
   }
   return model;
 }
@@ -77,7 +77,7 @@ std::string difference(const Model& expected, const Model& found) {
     }
     if (group.commit != other.commit)
       return fmt::format("group {}: commit is {}, should be {}", id, other.commit, group.commit);
-    if (group.watermarks != other.watermarks) return fmt::format("group {}: floors differ", id);
+    if (group.durable_watermarks != other.durable_watermarks) return fmt::format("group {}: floors differ", id);
     for (const auto& [index, entry] : group.entries) {
       const auto entry_at = other.entries.find(index);
       if (entry_at == other.entries.end()) return fmt::format("group {}: entry {} is missing", id, index);
@@ -129,24 +129,24 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
       const Vote vote{.term = term.next(),
                       .candidate = NodeId(random_.below(4)),
                       .incarnation = Incarnation(1),
-                      .promises = random_.coin()};
+                      .has_promised_not_to_vote = random_.coin()};
       batch.vote(group, vote);
       model.vote(group, vote);
       return;
     }
     case 2: {
       // Simulate a new leader overwriting uncommitted entries.
-      if (state.last.index <= state.commit || state.last.index <= state.released)
+      if (state.last.index <= state.commit || state.last.index <= state.released_through)
         return append(state.last.index.next(), term);
       const uint64_t from =
-          random_.between(std::max(state.commit, state.released).value() + 1, state.last.index.value());
+          random_.between(std::max(state.commit, state.released_through).value() + 1, state.last.index.value());
       return append(LogIndex(from), term.next());
     }
     case 3: {
-      if (state.last.index <= state.commit || state.last.index <= state.released.next()) return;
+      if (state.last.index <= state.commit || state.last.index <= state.released_through.next()) return;
       const LogIndex from(
-          random_.between(std::max(state.commit, state.released).value() + 1, state.last.index.value()));
-      if (from.prev() <= state.released) return;
+          random_.between(std::max(state.commit, state.released_through).value() + 1, state.last.index.value()));
+      if (from.prev() <= state.released_through) return;
       batch.truncate(group, from);
       model.truncate(group, from);
       // Start a new term, because one term never has two different entries at the same index.
@@ -173,8 +173,9 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
       return;
     }
     case 6: {
-      if (state.metadata.last.index <= state.released.next()) return;
-      const LogIndex through(random_.between(state.released.value() + 1, state.metadata.last.index.value() - 1));
+      if (state.metadata.last.index <= state.released_through.next()) return;
+      const LogIndex through(
+          random_.between(state.released_through.value() + 1, state.metadata.last.index.value() - 1));
       batch.release(group, through);
       model.release(group, through);
       return;
@@ -190,13 +191,13 @@ void History::operation(GroupId group, Batch& batch, Model& model) {
     default: {
       if (state.last.index.value() == 0) return;
       const LogIndex index(random_.between(std::min(state.commit, state.last.index).value(), state.last.index.value()));
-      std::vector<DurableWatermark> watermarks;
+      std::vector<DurableWatermark> durable_watermarks;
       if (random_.coin()) {
-        watermarks.push_back(
+        durable_watermarks.push_back(
             {.node = NodeId(2), .incarnation = Incarnation(1), .term = term, .last = {.term = term, .index = index}});
       }
-      batch.commit(group, index, watermarks);
-      model.commit(group, index, watermarks);
+      batch.commit(group, index, durable_watermarks);
+      model.commit(group, index, durable_watermarks);
       return;
     }
   }

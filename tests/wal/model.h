@@ -15,10 +15,10 @@ struct ModelGroup {
   std::map<uint64_t, Entry> entries;  // keyed by log index
   Vote vote;
   SnapshotMetadata metadata;
-  LogIndex released;
+  LogIndex released_through;
   Position last;
   LogIndex commit;
-  std::vector<DurableWatermark> watermarks;
+  std::vector<DurableWatermark> durable_watermarks;
   friend bool operator==(const ModelGroup&, const ModelGroup&) = default;
 };
 
@@ -31,7 +31,7 @@ struct Model {
   void snapshot(GroupId group, const SnapshotMetadata& metadata) { groups[group.value()].metadata = metadata; }
   void install(GroupId group, const SnapshotMetadata& metadata);
   void release(GroupId group, LogIndex through);
-  void commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& watermarks);
+  void commit(GroupId group, LogIndex index, const std::vector<DurableWatermark>& durable_watermarks);
   friend bool operator==(const Model&, const Model&) = default;
 };
 

@@ -66,7 +66,7 @@ TEST(Reuse, NoBatchNumberComesTwice) {
   for (uint64_t life = 0; life < 40; ++life) {
     auto opened = Log::open(disk, options()).value();
     for (uint64_t i = 0; i <= life % (2 * kBlocks + 3); ++i) {
-      while (opened.log->maintain().value()) {
+      while (opened.log->maintain_spare_segments().value()) {
       }
       const TraceImage before = disk.current();
       batch.clear();
@@ -106,7 +106,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
       auto opened = Log::open(disk, options()).value();
       write(*opened.log, true);
       // Recycle the full segment so that the next start uses it.
-      while (opened.log->maintain().value()) {
+      while (opened.log->maintain_spare_segments().value()) {
       }
     }
     auto log = Log::open(disk, options()).value().log;
@@ -115,7 +115,7 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
       disk.set_hook([&](std::string_view call) {
         if (call != "write_durable") return;
         // Keep the first half of the batch, which includes the head.
-        std::vector<bool> kept(disk.unsynced());
+        std::vector<bool> kept(disk.unsynced_change_count());
         for (size_t piece = 0; piece < kept.size() / 2; ++piece) kept[piece] = true;
         torn = disk.crash(kept);
       });
@@ -125,8 +125,8 @@ TEST(Reuse, WhatAnEarlierUseLeftAttestsNothing) {
       const auto opened = Log::open(after, options());
       ASSERT_TRUE(opened) << opened.error().message;
       ASSERT_TRUE(opened->recovery.holes.empty()) << starts << " starts, batch " << i;
-      ASSERT_FALSE(opened->recovery.unknown_groups) << starts << " starts, batch " << i;
-      ASSERT_EQ(opened->recovery.groups.at(0).certainty, Certainty::kCertain) << starts << " starts, batch " << i;
+      ASSERT_FALSE(opened->recovery.may_have_lost_groups) << starts << " starts, batch " << i;
+      ASSERT_EQ(opened->recovery.groups.at(0).certainty, StateCertainty::kCertain) << starts << " starts, batch " << i;
       ASSERT_EQ(opened->recovery.groups.at(0).last.index, LogIndex(index - 1)) << starts << " starts, batch " << i;
     }
   }
@@ -148,13 +148,13 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
     ASSERT_TRUE(opened) << call << ": " << opened.error().message;
     if (acknowledged == 0 && opened->recovery.groups.empty()) return;
     ASSERT_EQ(opened->recovery.groups.size(), 1U) << call << " of term " << in_flight;
-    const Recovered& group = opened->recovery.groups[0];
-    ASSERT_EQ(group.certainty, Certainty::kCertain) << call;
+    const RecoveredState& group = opened->recovery.groups[0];
+    ASSERT_EQ(group.certainty, StateCertainty::kCertain) << call;
     ASSERT_TRUE(group.vote == vote_of(acknowledged) || group.vote == vote_of(in_flight)) << call;
   };
   disk.set_hook([&](std::string_view call) {
     if (testing::Test::HasFatalFailure()) return;
-    std::vector<bool> kept(disk.unsynced());
+    std::vector<bool> kept(disk.unsynced_change_count());
     check(disk.crash(kept), call);
     kept.flip();
     check(disk.crash(kept), call);
@@ -171,7 +171,7 @@ TEST(Reuse, AVoteOutlivesTheSegmentsItWasWrittenIn) {
       log = Log::open(disk, options()).value().log;
     }
     if (term % 3 == 0) {
-      ASSERT_TRUE(log->maintain());
+      ASSERT_TRUE(log->maintain_spare_segments());
     }
     in_flight = term;
     batch.clear();
@@ -219,8 +219,8 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
   TraceDisk rotten(image);
   const auto expect_all = [&](const Recovery& recovery) {
     ASSERT_EQ(recovery.groups.size(), 1U);
-    const Recovered& group = recovery.groups[0];
-    EXPECT_EQ(group.certainty, Certainty::kCertain);
+    const RecoveredState& group = recovery.groups[0];
+    EXPECT_EQ(group.certainty, StateCertainty::kCertain);
     EXPECT_EQ(group.vote, vote_of(3));
     EXPECT_EQ(group.snapshot.last, mark.last);
     EXPECT_EQ(group.snapshot.membership, mark.membership);
@@ -229,7 +229,7 @@ TEST(Reuse, ASegmentStaysWhileTheBaseBehindItCannotBeRead) {
     auto opened = Log::open(rotten, options()).value();
     expect_all(opened.recovery);
     EXPECT_FALSE(opened.recovery.findings.empty());
-    while (opened.log->maintain().value()) {
+    while (opened.log->maintain_spare_segments().value()) {
     }
     EXPECT_EQ(opened.log->space().live_segments, 3U);
   }

@@ -66,8 +66,8 @@ class FakeCall final : public net::ServerCall {
   }
   // Simulates the client reading all queued responses.
   void drain() {
-    const bool was_full = queued_ > (size_t{64} << 10);
-    queued_ = 0;
+    const bool was_full = queued_bytes_ > (size_t{64} << 10);
+    queued_bytes_ = 0;
     if (was_full && !status && !cancelled) handler_->on_drained();
   }
 
@@ -80,7 +80,7 @@ class FakeCall final : public net::ServerCall {
   void send(std::string message) override {
     ASSERT_FALSE(status) << "sent after the end";
     ASSERT_FALSE(cancelled) << "sent after it was cancelled";
-    if (is_slow) queued_ += message.size();
+    if (is_slow) queued_bytes_ += message.size();
     sent.push_back(std::move(message));
   }
   void finish(const net::GrpcStatus& ended) override {
@@ -88,7 +88,7 @@ class FakeCall final : public net::ServerCall {
     ASSERT_FALSE(cancelled) << "ended after it was cancelled";
     status = ended;
   }
-  [[nodiscard]] size_t queued_bytes() const override { return queued_; }
+  [[nodiscard]] size_t queued_bytes() const override { return queued_bytes_; }
   [[nodiscard]] std::string client() const override { return address; }
 
   [[nodiscard]] bool ended() const { return status.has_value(); }
@@ -119,7 +119,7 @@ class FakeCall final : public net::ServerCall {
   std::string path_;
   std::map<std::string, std::string> headers_;
   std::set<FakeCall*>* calls_;
-  size_t queued_ = 0;
+  size_t queued_bytes_ = 0;
   std::unique_ptr<net::CallHandler> handler_;
 };
 
@@ -145,8 +145,8 @@ class Cluster {
     std::deque<WriteSequence> writes;
     std::unique_ptr<node::Replica> replica;
     std::unique_ptr<Service> service;
-    bool cut_off = false;  // drops all messages to and from this server
-    bool disk_stopped = false;
+    bool is_partitioned = false;  // drops all messages to and from this server
+    bool is_disk_stalled = false;
   };
 
   static constexpr GroupId kGroup{3};
@@ -172,7 +172,7 @@ class Cluster {
       node::ReplicaOptions replica = options.replica;
       replica.raft.group = kGroup;
       replica.raft.self = id;
-      replica.raft.boot = Boot(1);
+      replica.raft.boot = BootNumber(1);
       replica.raft.seed = id.value();
       server.replica = std::make_unique<node::Replica>(replica, node::Storage::bootstrap_state(kGroup, id, membership),
                                                        std::make_unique<keyspace::Keyspace>(), server);
@@ -216,7 +216,7 @@ class Cluster {
       bool worked = false;
       for (auto& [id, server] : servers_) {
         turn(server);
-        while (!server.writes.empty() && !server.disk_stopped) {
+        while (!server.writes.empty() && !server.is_disk_stalled) {
           const WriteSequence sequence = server.writes.front();
           server.writes.pop_front();
           server.replica->on_storage(clock.instant, node::WritePersisted{.group = kGroup, .sequence = sequence});
@@ -225,13 +225,13 @@ class Cluster {
         worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();
       }
       while (!messages_.empty()) {
-        const PeerMessage mail = std::move(messages_.front());
+        const PeerMessage peer_message = std::move(messages_.front());
         messages_.pop_front();
-        const auto found = servers_.find(mail.to.value());
+        const auto found = servers_.find(peer_message.to.value());
         if (found == servers_.end()) continue;  // a member that no test started
         Server& to = found->second;
-        if (to.cut_off || servers_.at(mail.from.value()).cut_off) continue;
-        to.replica->on_frame(clock.instant, mail.from, mail.frame);
+        if (to.is_partitioned || servers_.at(peer_message.from.value()).is_partitioned) continue;
+        to.replica->on_frame(clock.instant, peer_message.from, peer_message.frame);
         worked = true;
       }
       if (!worked) return;
@@ -260,7 +260,7 @@ class Cluster {
   }
   uint64_t leader() {
     for (auto& [id, server] : servers_) {
-      if (!server.cut_off && server.replica->raft().status().role == raft::Role::kLeader) return id;
+      if (!server.is_partitioned && server.replica->raft().status().role == raft::Role::kLeader) return id;
     }
     return 0;
   }

@@ -41,7 +41,7 @@ class UnaryClient {
   }
   // Sends the request with the session's next sequence number.
   template <class Request>
-  std::unique_ptr<FakeCall> operate(const std::string& method, Request request) {
+  std::unique_ptr<FakeCall> send_operation(const std::string& method, Request request) {
     *request.mutable_identity() = identity();
     request.mutable_identity()->set_sequence(++sequence_);
     return cluster_.call("/conclave.v1." + method, request, server_id_);
@@ -52,7 +52,7 @@ class UnaryClient {
     for (const std::string& name : names) request.mutable_acquire()->add_names(name);
     if (try_once) request.mutable_acquire()->set_try_(true);
     if (up_to_ms > 0) request.mutable_acquire()->set_up_to_ms(up_to_ms);
-    return operate("Locks/Acquire", request);
+    return send_operation("Locks/Acquire", request);
   }
   // Acquires a free lock and returns its token. The test fails if the lock is not granted immediately.
   int64_t hold(const std::string& name) {
@@ -65,14 +65,14 @@ class UnaryClient {
     v1::ReleaseRequest request;
     request.mutable_release()->set_name(name);
     request.mutable_release()->set_token(token);
-    return operate("Locks/Release", request);
+    return send_operation("Locks/Release", request);
   }
   std::unique_ptr<FakeCall> campaign(const std::string& name, const std::string& value, int32_t priority = 0) {
     v1::CampaignRequest request;
     request.mutable_campaign()->set_name(name);
     request.mutable_campaign()->set_value(value);
     request.mutable_campaign()->set_priority(priority);
-    return operate("Elections/Campaign", request);
+    return send_operation("Elections/Campaign", request);
   }
   void set_sequence(uint64_t sequence) { sequence_ = sequence; }
 
@@ -115,7 +115,8 @@ class SessionStream {
   std::vector<v1::SessionResponse> take_responses() {
     cluster_.settle();
     std::vector<v1::SessionResponse> out;
-    for (; read_ < call_->sent.size(); ++read_) out.push_back(call_->answer<v1::SessionResponse>(read_));
+    for (; responses_read_ < call_->sent.size(); ++responses_read_)
+      out.push_back(call_->answer<v1::SessionResponse>(responses_read_));
     return out;
   }
   // Returns the next response. The test fails unless exactly one has arrived.
@@ -133,7 +134,7 @@ class SessionStream {
  private:
   Cluster& cluster_;
   std::unique_ptr<FakeCall> call_;
-  size_t read_ = 0;
+  size_t responses_read_ = 0;
 };
 
 }  // namespace conclave::api::testing

@@ -39,7 +39,7 @@ class SessionsTest : public ::testing::Test {
   SessionsTest() { cluster_.elect(); }
   bool exists(const std::string& key) { return cluster_.get(key).count() == 1; }
   std::string metrics() { return metrics_of(cluster_.service()); }
-  bool metric_is(const std::string& line) {
+  bool expect_metric(const std::string& line) {
     const std::string text = metrics();
     const bool found = text.find("\nconclave_" + line + "\n") != std::string::npos;
     EXPECT_TRUE(found) << line << "\n" << text.substr(std::min(text.size(), text.find("conclave_session")), 2000);

@@ -31,7 +31,7 @@ class FakeCluster {
  public:
   explicit FakeCluster(size_t servers) {
     for (size_t i = 0; i < servers; ++i) servers_.push_back(std::make_unique<FakeServer>(*this));
-    loop_.add_turn_end([this](Instant) {
+    loop_.add_turn_end_callback([this](Instant) {
       for (const auto& server : servers_) server->port->flush();
     });
     thread_ = std::thread([this]() noexcept { loop_.run(); });
@@ -54,23 +54,23 @@ class FakeCluster {
   // ---- Fault injection. Each function returns once the fault is in effect. ----
   // Makes all servers stop responding. silence_connected_servers() affects only those with an open stream.
   void set_silent(bool silent) {
-    on_loop([&] {
+    run_on_loop([&] {
       for (const auto& server : servers_) server->silent = silent;
     });
   }
   void silence_connected_servers() {
-    on_loop([&] {
+    run_on_loop([&] {
       for (const auto& server : servers_) server->silent = !server->streams.empty();
     });
   }
   void set_corrupt(bool corrupt) {
-    on_loop([&] { corrupt_ = corrupt; });
+    run_on_loop([&] { has_corrupt_alarm_ = corrupt; });
   }
   void set_renewing(bool renewing) {
-    on_loop([&] { renewing_ = renewing; });
+    run_on_loop([&] { renews_sessions_ = renewing; });
   }
   void end_streams() {
-    on_loop([&] {
+    run_on_loop([&] {
       for (const auto& server : servers_) {
         const auto streams = server->streams;
         for (Stream* const stream : streams) stream->end();
@@ -78,7 +78,7 @@ class FakeCluster {
     });
   }
   void lose(const std::string& name, v1::Lost::Reason reason) {
-    on_loop([&] {
+    run_on_loop([&] {
       const Claim owner = claim_queues_.at(name).front();
       v1::SessionResponse lost;
       lost.mutable_lost()->set_name(name);
@@ -89,7 +89,7 @@ class FakeCluster {
     });
   }
   void expire(int64_t session) {
-    on_loop([&] {
+    run_on_loop([&] {
       v1::SessionResponse ended;
       ended.mutable_ended()->set_reason(v1::SessionEnded::EXPIRED);
       push(session, std::move(ended));
@@ -98,7 +98,7 @@ class FakeCluster {
   }
   // Tells the session to move, as a lagging server would.
   void move(int64_t session) {
-    on_loop([&] {
+    run_on_loop([&] {
       v1::SessionResponse ended;
       ended.mutable_ended()->set_reason(v1::SessionEnded::MOVED);
       push(session, std::move(ended));
@@ -108,13 +108,13 @@ class FakeCluster {
   // Returns the number of open streams on each server, in the order of endpoints().
   [[nodiscard]] std::vector<size_t> streams() {
     std::vector<size_t> all;
-    on_loop([&] {
+    run_on_loop([&] {
       for (const auto& server : servers_) all.push_back(server->streams.size());
     });
     return all;
   }
   void send_release_request(const std::string& name, const std::string& note) {
-    on_loop([&] {
+    run_on_loop([&] {
       const Claim owner = claim_queues_.at(name).front();
       v1::SessionResponse wanted;
       wanted.mutable_release_requested()->set_name(name);
@@ -127,13 +127,13 @@ class FakeCluster {
   // Applies transactions but delays their responses until answer_transactions(). `seen` is called for each, on the
   // cluster's thread.
   void delay_transaction_responses(std::function<void()> seen = [] {}) {
-    on_loop([&] {
+    run_on_loop([&] {
       delays_transactions_ = true;
       on_transaction_delayed_ = std::move(seen);
     });
   }
   void answer_transactions() {
-    on_loop([&] {
+    run_on_loop([&] {
       delays_transactions_ = false;
       for (Unary* const each : std::exchange(delayed_transactions_, {})) each->answer();
     });
@@ -141,24 +141,24 @@ class FakeCluster {
 
   // Delays the responses to keep-alives until answer_keep_alives().
   void delay_keep_alive_responses() {
-    on_loop([&] { holding_keep_alives_ = true; });
+    run_on_loop([&] { delays_keep_alives_ = true; });
   }
   void answer_keep_alives() {
-    on_loop([&] {
-      holding_keep_alives_ = false;
-      for (const auto& [stream, response] : std::exchange(held_keep_alives_, {})) stream->send(response);
+    run_on_loop([&] {
+      delays_keep_alives_ = false;
+      for (const auto& [stream, response] : std::exchange(delayed_keep_alives_, {})) stream->send(response);
     });
   }
 
   // ---- Inspection ----
   [[nodiscard]] size_t sessions() {
     size_t count = 0;
-    on_loop([&] { count = sessions_.size(); });
+    run_on_loop([&] { count = sessions_.size(); });
     return count;
   }
   [[nodiscard]] size_t claim_count(const std::string& name) {
     size_t count = 0;
-    on_loop([&] { count = claim_queues_.contains(name) ? claim_queues_.at(name).size() : 0; });
+    run_on_loop([&] { count = claim_queues_.contains(name) ? claim_queues_.at(name).size() : 0; });
     return count;
   }
   struct Counts {
@@ -171,16 +171,16 @@ class FakeCluster {
   };
   [[nodiscard]] Counts counts() {
     Counts counts;
-    on_loop([&] { counts = counts_; });
+    run_on_loop([&] { counts = counts_; });
     return counts;
   }
   // Sets the response for unary calls to this path. The default is an empty message.
   void set_answer(const std::string& path, std::string answer) {
-    on_loop([&] { answers_[path] = std::move(answer); });
+    run_on_loop([&] { answers_[path] = std::move(answer); });
   }
   // Called in the cluster's thread for each request, before it is served.
   void on_request(std::function<void(const v1::SessionRequest&)> seen) {
-    on_loop([&] { on_request_ = std::move(seen); });
+    run_on_loop([&] { on_request_ = std::move(seen); });
   }
 
  private:
@@ -196,7 +196,7 @@ class FakeCluster {
     std::string secret;
     int64_t ttl_ms = 0;
     Stream* stream = nullptr;
-    std::map<uint64_t, v1::SessionResponse> answered;
+    std::map<uint64_t, v1::SessionResponse> responses_by_sequence;
   };
 
   struct FakeServer final : net::Service {
@@ -245,7 +245,7 @@ class FakeCluster {
     void leave() {
       if (std::exchange(call_, nullptr) == nullptr) return;
       server_.streams.erase(this);
-      std::erase_if(server_.cluster.held_keep_alives_, [this](const auto& held) { return held.first == this; });
+      std::erase_if(server_.cluster.delayed_keep_alives_, [this](const auto& held) { return held.first == this; });
       for (auto& [id, session] : server_.cluster.sessions_) {
         if (session.stream == this) session.stream = nullptr;
       }
@@ -267,7 +267,7 @@ class FakeCluster {
       ++server_.cluster.counts_.unary[path_];
       if (server_.silent) return;
       const bool is_transaction = path_ == "/etcdserverpb.KV/Txn";
-      answer_ = is_transaction ? server_.cluster.transact(request_) : server_.cluster.answers_[path_];
+      answer_ = is_transaction ? server_.cluster.execute_transaction(request_) : server_.cluster.answers_[path_];
       if (is_transaction && server_.cluster.delays_transactions_) {
         server_.cluster.delayed_transactions_.insert(this);
         server_.cluster.on_transaction_delayed_();
@@ -289,7 +289,7 @@ class FakeCluster {
     std::string answer_;
   };
 
-  void on_loop(const std::function<void()>& work) {
+  void run_on_loop(const std::function<void()>& work) {
     std::promise<void> done;
     loop_.post([&] {
       work();
@@ -326,14 +326,14 @@ class FakeCluster {
         ++counts_.sessions_renewed;
         if (!sessions_.contains(session)) {
           response.mutable_kept()->add_gone(session);
-        } else if (!renewing_) {
+        } else if (!renews_sessions_) {
           response.mutable_kept()->add_failed(session);
         }
       }
-      if (holding_keep_alives_) return held_keep_alives_.emplace_back(&stream, response), void();
+      if (delays_keep_alives_) return delayed_keep_alives_.emplace_back(&stream, response), void();
       return stream.send(response);
     }
-    if (request.has_open() && corrupt_) {
+    if (request.has_open() && has_corrupt_alarm_) {
       refuse(response, 15, "CORRUPT");
       return stream.send(response);
     }
@@ -371,11 +371,12 @@ class FakeCluster {
       set_revision_of(response);
       stream.send(response);
       return forget(request.session());
-    } else if (const auto before = session.answered.find(request.sequence()); before != session.answered.end()) {
+    } else if (const auto before = session.responses_by_sequence.find(request.sequence());
+               before != session.responses_by_sequence.end()) {
       response = before->second;
     } else {
       execute_operation(request, response);
-      if (request.sequence() != 0) session.answered[request.sequence()] = response;
+      if (request.sequence() != 0) session.responses_by_sequence[request.sequence()] = response;
     }
     set_revision_of(response);
     stream.send(response);
@@ -485,7 +486,7 @@ class FakeCluster {
     }
   }
 
-  std::string transact(const std::string& bytes) {
+  std::string execute_transaction(const std::string& bytes) {
     ++counts_.transactions;
     etcdserverpb::TxnRequest request;
     ASSERT(request.ParseFromString(bytes));
@@ -525,10 +526,10 @@ class FakeCluster {
   std::map<std::string, std::deque<Claim>> claim_queues_;
   std::map<std::string, std::set<int64_t>> observers_;
   int64_t revision_ = 1;
-  bool renewing_ = true;
-  bool corrupt_ = false;
-  bool holding_keep_alives_ = false;
-  std::vector<std::pair<Stream*, v1::SessionResponse>> held_keep_alives_;
+  bool renews_sessions_ = true;
+  bool has_corrupt_alarm_ = false;
+  bool delays_keep_alives_ = false;
+  std::vector<std::pair<Stream*, v1::SessionResponse>> delayed_keep_alives_;
   bool delays_transactions_ = false;
   std::set<Unary*> delayed_transactions_;
   std::function<void()> on_transaction_delayed_;

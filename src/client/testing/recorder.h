@@ -24,25 +24,25 @@ class Recorder {
  public:
   void add(T value) {
     const std::lock_guard lock(mutex_);
-    all_.push_back(std::move(value));
-    added_.notify_all();
+    values_.push_back(std::move(value));
+    value_added_.notify_all();
   }
   [[nodiscard]] bool wait(const std::function<bool(const std::vector<T>&)>& enough) {
     std::unique_lock lock(mutex_);
-    return added_.wait_for(lock, kWaitTimeout, [&] { return enough(all_); });
+    return value_added_.wait_for(lock, kWaitTimeout, [&] { return enough(values_); });
   }
   [[nodiscard]] bool wait_for(const T& value) {
     return wait([&](const std::vector<T>& all) { return std::ranges::find(all, value) != all.end(); });
   }
   [[nodiscard]] std::vector<T> all() {
     const std::lock_guard lock(mutex_);
-    return all_;
+    return values_;
   }
 
  private:
   std::mutex mutex_;
-  std::condition_variable added_;
-  std::vector<T> all_;
+  std::condition_variable value_added_;
+  std::vector<T> values_;
 };
 
 // Waits for the token to fire. Returns false on a timeout.

@@ -13,7 +13,7 @@
 namespace conclave::keyspace {
 namespace {
 
-constexpr size_t kOpenWatches = 3;
+constexpr size_t kOpenWatchesMax = 3;
 
 template <class Message>
 std::string text_of(const std::string& bytes) {
@@ -30,8 +30,8 @@ bool same_message(const std::string& body, const std::string& wanted, std::strin
   return false;
 }
 
-std::optional<std::string> different_events(const std::vector<mvccpb::Event>& got,
-                                            const std::vector<mvccpb::Event>& wanted) {
+std::optional<std::string> describe_event_mismatch(const std::vector<mvccpb::Event>& got,
+                                                   const std::vector<mvccpb::Event>& wanted) {
   for (size_t i = 0; i < std::max(got.size(), wanted.size()); ++i) {
     if (i < got.size() && i < wanted.size() && got[i].SerializeAsString() == wanted[i].SerializeAsString()) continue;
     return fmt::format("event {}\n  {}\nthe model says\n  {}", i,
@@ -142,7 +142,7 @@ std::string internal_shape_error(const Step& step) {
 
 }  // namespace
 
-model::Response Comparison::apply_to_model(const Step& step, int* failed_guard) {
+model::Response ModelComparison::apply_to_model(const Step& step, int* failed_guard) {
   const CommandHeader& header = step.header;
   if (header.kind == CommandKind::kLeaseGrant) {
     etcdserverpb::LeaseGrantRequest request;
@@ -210,7 +210,7 @@ model::Response Comparison::apply_to_model(const Step& step, int* failed_guard) 
   return answer;
 }
 
-std::optional<std::string> Comparison::run(const Step& step) {
+std::optional<std::string> ModelComparison::run(const Step& step) {
   switch (step.kind) {
     case Step::Kind::kCommand:
       return run_command(step);
@@ -221,7 +221,7 @@ std::optional<std::string> Comparison::run(const Step& step) {
     case Step::Kind::kWatch:
       return watch(step);
     case Step::Kind::kBackground:
-      (void)implementation_->run_background(step.units);
+      (void)implementation_->run_background_slice(step.units);
       return std::nullopt;
     case Step::Kind::kReload:
       return reload();
@@ -229,8 +229,8 @@ std::optional<std::string> Comparison::run(const Step& step) {
   return std::nullopt;
 }
 
-std::optional<std::string> Comparison::run_command(const Step& step) {
-  ++answers;
+std::optional<std::string> ModelComparison::run_command(const Step& step) {
+  ++response_count;
   ErrorId refused = ErrorId::kNone;
   std::optional<SharedBytes> command = encode_step(step, refused);
   if (!command) {
@@ -252,7 +252,7 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
   if (step.units != 0) before = model_;
   int failed_guard = 0;
   model::Response expected = apply_to_model(step, &failed_guard);
-  uint32_t units = step.units != 0 ? step.units : kSliceUnits;
+  uint32_t units = step.units != 0 ? step.units : kWorkUnitsPerSlice;
   bool done = implementation_->apply(LogIndex(index_), Term(step.entry_term), *command, units);
   int slices = 0;
   while (!done) {
@@ -260,7 +260,7 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
     if (before && slices % 8 == 1 && slices < 24) {
       const model::Model& seen = implementation_->tables().is_committed() ? model_ : *before;
       if (auto difference = compare_state(seen)) return "between slices: " + *difference;
-      (void)implementation_->run_background(3);
+      (void)implementation_->run_background_slice(3);
     }
     done = implementation_->run_slice(units);
   }
@@ -281,8 +281,8 @@ std::optional<std::string> Comparison::run_command(const Step& step) {
   return check_open_watches();
 }
 
-std::optional<std::string> Comparison::run_range(const Step& step) {
-  ++answers;
+std::optional<std::string> ModelComparison::run_range(const Step& step) {
+  ++response_count;
   etcdserverpb::RangeRequest request;
   request.ParseFromString(step.request);
   model::Response expected = model_.range(request);
@@ -314,7 +314,7 @@ std::optional<std::string> Comparison::run_range(const Step& step) {
 }
 
 // Compares all readable state with the model.
-std::optional<std::string> Comparison::compare_state(const model::Model& model) {
+std::optional<std::string> ModelComparison::compare_state(const model::Model& model) {
   if (implementation_->revision().value() != model.revision) {
     return fmt::format("revision {}, the model says {}", implementation_->revision(), model.revision);
   }
@@ -360,19 +360,19 @@ std::optional<std::string> Comparison::compare_state(const model::Model& model) 
     const Session* session = implementation_->session(SessionId(id));
     auto known = model.sessions.find(id);
     if ((session != nullptr) != (known != model.sessions.end())) return fmt::format("session {} differs", id);
-    if (session != nullptr &&
-        (session->incarnation != known->second.incarnation || session->highest != known->second.highest)) {
+    if (session != nullptr && (session->incarnation != known->second.incarnation ||
+                               session->highest_sequence != known->second.highest_sequence)) {
       return fmt::format("session {}: incarnation {} highest {}, the model says {} {}", id, session->incarnation,
-                         session->highest, known->second.incarnation, known->second.highest);
+                         session->highest_sequence, known->second.incarnation, known->second.highest_sequence);
     }
   }
   for (int i = 0; i < 6; ++i) {
     std::string name = fmt::format("r{}", i);
-    const Record* record = implementation_->record(name);
+    const Record* record = implementation_->system_record(name);
     auto known = model.records.find(name);
     if ((record != nullptr) != (known != model.records.end())) return fmt::format("record {} differs", name);
     if (record != nullptr && (record->value != known->second.value || record->lease.value() != known->second.lease ||
-                              record->written_at.value() != known->second.index)) {
+                              record->last_write_index.value() != known->second.index)) {
       return fmt::format("record {} differs in content", name);
     }
   }
@@ -380,9 +380,9 @@ std::optional<std::string> Comparison::compare_state(const model::Model& model) 
   return std::nullopt;
 }
 
-std::optional<std::string> Comparison::watch(const Step& step) {
+std::optional<std::string> ModelComparison::watch(const Step& step) {
   if (step.from == 0 || step.from > model_.revision) return open_watch(step);
-  WatchStream stream(implementation_->watches());
+  WatchStream stream(implementation_->watch_hub());
   stream.create({.key = step.key,
                  .range_end = step.range_end,
                  .start_revision = step.from,
@@ -396,7 +396,7 @@ std::optional<std::string> Comparison::watch(const Step& step) {
   int64_t compact_revision = 0;
   int64_t last = 0;
   while (true) {
-    bool worked = implementation_->watches().catch_up_watchers(5);
+    bool worked = implementation_->watch_hub().catch_up_watchers(5);
     uint32_t units = 100;
     WatchResponse response;
     while (stream.next(units, response)) {
@@ -415,7 +415,7 @@ std::optional<std::string> Comparison::watch(const Step& step) {
       // A revision is never split across responses, so the next response must start at a later revision.
       if (message.events_size() > 0) last = message.events(message.events_size() - 1).kv().mod_revision() + 1;
     }
-    if (!worked && implementation_->watches().behind() == 0) break;
+    if (!worked && implementation_->watch_hub().lagging_watchers() == 0) break;
   }
   if (is_empty_range(step)) {
     return canceled && created && got.empty() ? std::nullopt : std::optional<std::string>("empty range");
@@ -427,14 +427,14 @@ std::optional<std::string> Comparison::watch(const Step& step) {
   if (canceled) return "watch canceled";
   std::vector<mvccpb::Event> wanted =
       model_.watch(step.key, step.range_end, step.from, step.with_previous, step.no_put, step.no_delete);
-  if (auto difference = different_events(got, wanted)) return difference;
+  if (auto difference = describe_event_mismatch(got, wanted)) return difference;
   if (!got.empty()) count_watch(step, "watch.past");
   return std::nullopt;
 }
 
-std::optional<std::string> Comparison::open_watch(const Step& step) {
-  if (open_watches_.size() == kOpenWatches) close_watch(0);
-  auto stream = std::make_unique<WatchStream>(implementation_->watches());
+std::optional<std::string> ModelComparison::open_watch(const Step& step) {
+  if (open_watches_.size() == kOpenWatchesMax) close_watch(0);
+  auto stream = std::make_unique<WatchStream>(implementation_->watch_hub());
   stream->create({.key = step.key,
                   .range_end = step.range_end,
                   .start_revision = step.from,
@@ -453,13 +453,13 @@ std::optional<std::string> Comparison::open_watch(const Step& step) {
   return std::nullopt;
 }
 
-std::optional<std::string> Comparison::check_open_watches() {
+std::optional<std::string> ModelComparison::check_open_watches() {
   if (open_watches_.empty()) return std::nullopt;
   std::vector<std::vector<mvccpb::Event>> got(open_watches_.size());
   bool worked = true;
   while (worked) {
-    worked = implementation_->watches().catch_up_watchers(5);
-    for (const WatchStream* ready : implementation_->watches().take_ready()) {
+    worked = implementation_->watch_hub().catch_up_watchers(5);
+    for (const WatchStream* ready : implementation_->watch_hub().take_ready_streams()) {
       for (size_t i = 0; i < open_watches_.size(); ++i) {
         WatchStream& stream = *open_watches_[i].stream;
         if (&stream != ready) continue;
@@ -483,20 +483,20 @@ std::optional<std::string> Comparison::check_open_watches() {
     }
     std::vector<mvccpb::Event> wanted = model_.watch(open.step.key, open.step.range_end, open.checked_through + 1,
                                                      open.step.with_previous, open.step.no_put, open.step.no_delete);
-    if (auto difference = different_events(got[i], wanted)) return describe(open.step) + ": " + *difference;
+    if (auto difference = describe_event_mismatch(got[i], wanted)) return describe(open.step) + ": " + *difference;
     open.checked_through = model_.revision;
     open.events += static_cast<int64_t>(got[i].size());
   }
   return std::nullopt;
 }
 
-void Comparison::close_watch(size_t at) {
+void ModelComparison::close_watch(size_t at) {
   const Step& step = open_watches_[at].step;
   if (open_watches_[at].events > 0) count_watch(step, step.from == 0 ? "watch.now" : "watch.future");
   open_watches_.erase(open_watches_.begin() + static_cast<ptrdiff_t>(at));
 }
 
-std::optional<std::string> Comparison::reload() {
+std::optional<std::string> ModelComparison::reload() {
   std::string bytes;
   SnapshotReader reader(*implementation_);
   while (!reader.read(bytes, 7)) {
@@ -520,13 +520,13 @@ std::optional<std::string> Comparison::reload() {
   return compare_state(model_);
 }
 
-void Comparison::count_range_kind(const std::string& what, const std::string& key, const std::string& range_end) {
+void ModelComparison::count_range_kind(const std::string& what, const std::string& key, const std::string& range_end) {
   if (range_end.empty()) return;
   const std::string zero(1, '\0');
   succeeded[what + (range_end != zero ? ".range_end" : (key == zero ? ".everything" : ".from_key"))] += 1;
 }
 
-void Comparison::count_watch(const Step& step, const std::string& start) {
+void ModelComparison::count_watch(const Step& step, const std::string& start) {
   succeeded["watch"] += 1;
   succeeded[start] += 1;
   if (step.with_previous) succeeded["watch.prev_kv"] += 1;
@@ -535,7 +535,7 @@ void Comparison::count_watch(const Step& step, const std::string& start) {
   count_range_kind("watch", step.key, step.range_end);
 }
 
-void Comparison::count(const Step& step) {
+void ModelComparison::count(const Step& step) {
   auto add = [this](const std::string& name) { succeeded[name] += 1; };
   auto count_range = [&](const etcdserverpb::RangeRequest& request) {
     count_range_kind("range", request.key(), request.range_end());
@@ -629,7 +629,7 @@ void Comparison::count(const Step& step) {
 
 std::vector<Step> shrink(std::vector<Step> steps) {
   auto fails = [](const std::vector<Step>& script) {
-    Comparison comparison;
+    ModelComparison comparison;
     for (const Step& step : script) {
       if (comparison.run(step)) return true;
     }

@@ -23,7 +23,7 @@ int main(int argc, char** argv) {
   for (int64_t done = 0; done < steps; done += kRound) {
     Random random = seeds.fork();
     ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
-    auto comparison = std::make_unique<Comparison>();
+    auto comparison = std::make_unique<ModelComparison>();
     for (int64_t i = 0; i < kRound; ++i) {
       Step step = writer.next(comparison->model());
       if (std::optional<std::string> difference = comparison->run(step)) {

@@ -63,7 +63,7 @@ void Model::to_key_value(const std::string& key, const Version& version, mvccpb:
 }
 
 void Model::write(const std::string& key, Version version) {
-  written_ = true;
+  command_has_written_ = true;
   version.mod = revision + 1;
   keys[key].push_back(version);
   events.push_back({revision + 1, key, version});
@@ -268,13 +268,13 @@ void Model::run_path(const TxnRequest& request, const Path& path, etcdserverpb::
     etcdserverpb::ResponseOp* out = response->add_responses();
     if (operation.has_request_range()) {
       run(operation.request_range(), revision + 1, out->mutable_response_range());
-      out->mutable_response_range()->mutable_header()->set_revision(inner_revision());
+      out->mutable_response_range()->mutable_header()->set_revision(revision_including_own_writes());
     } else if (operation.has_request_put()) {
       run(operation.request_put(), out->mutable_response_put());
-      out->mutable_response_put()->mutable_header()->set_revision(inner_revision());
+      out->mutable_response_put()->mutable_header()->set_revision(revision_including_own_writes());
     } else if (operation.has_request_delete_range()) {
       run(operation.request_delete_range(), out->mutable_response_delete_range());
-      out->mutable_response_delete_range()->mutable_header()->set_revision(inner_revision());
+      out->mutable_response_delete_range()->mutable_header()->set_revision(revision_including_own_writes());
     } else {
       run_path(operation.request_txn(), path.nested.at(i), out->mutable_response_txn());
       (void)out->mutable_response_txn()->mutable_header();
@@ -361,7 +361,7 @@ std::string Model::before_session_command(const SessionHeader& header) const {
   auto session = sessions.find(header.session);
   if (session == sessions.end()) return "SESSION_EXPIRED";
   if (header.incarnation < session->second.incarnation) return "STALE_INCARNATION";
-  bool old = header.sequence + 64 <= session->second.highest;
+  bool old = header.sequence + 64 <= session->second.highest_sequence;
   return old || session->second.applied.contains(header.sequence) ? "ALREADY_APPLIED" : "";
 }
 
@@ -371,7 +371,7 @@ void Model::after_session_command(const SessionHeader& header, bool succeeded) {
   session->second.incarnation = std::max(session->second.incarnation, header.incarnation);
   if (!succeeded) return;
   session->second.applied.insert(header.sequence);
-  session->second.highest = std::max(session->second.highest, header.sequence);
+  session->second.highest_sequence = std::max(session->second.highest_sequence, header.sequence);
 }
 
 Response Model::internal(const std::vector<Guard>& guards, const std::vector<Operation>& operations, uint64_t index,
@@ -383,7 +383,7 @@ Response Model::internal(const std::vector<Guard>& guards, const std::vector<Ope
       case Guard::kCompare:
         met = holds(guard.compare);
         break;
-      case Guard::kRecordAt: {
+      case Guard::kRecordVersion: {
         auto record = records.find(guard.record);
         met = (record == records.end() ? 0 : record->second.index) == static_cast<uint64_t>(guard.number);
         break;
@@ -391,7 +391,7 @@ Response Model::internal(const std::vector<Guard>& guards, const std::vector<Ope
       case Guard::kLease:
         met = leases.contains(guard.number);
         break;
-      case Guard::kNoLease:
+      case Guard::kLeaseAbsent:
         met = !leases.contains(guard.number);
         break;
       case Guard::kSession:

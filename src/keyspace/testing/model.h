@@ -39,7 +39,7 @@ struct Session {
   int64_t lease = 0;
   std::string secret_hash;
   uint64_t incarnation = 0;
-  uint64_t highest = 0;
+  uint64_t highest_sequence = 0;
   std::set<uint64_t> applied;
 };
 
@@ -50,7 +50,7 @@ struct Record {
 };
 
 struct Guard {
-  enum Kind { kCompare, kRecordAt, kLease, kNoLease, kSession } kind = kCompare;
+  enum Kind { kCompare, kRecordVersion, kLease, kLeaseAbsent, kSession } kind = kCompare;
   etcdserverpb::Compare compare;
   std::string record;
   int64_t number = 0;
@@ -132,11 +132,11 @@ class Model {
   void run(const etcdserverpb::DeleteRangeRequest& request, etcdserverpb::DeleteRangeResponse* response);
 
   // Whether the current command has written anything. Its writes have revision `revision + 1`.
-  bool written_ = false;
-  [[nodiscard]] int64_t inner_revision() const { return written_ ? revision + 1 : revision; }
+  bool command_has_written_ = false;
+  [[nodiscard]] int64_t revision_including_own_writes() const { return command_has_written_ ? revision + 1 : revision; }
   void commit() {
-    if (written_) ++revision;
-    written_ = false;
+    if (command_has_written_) ++revision;
+    command_has_written_ = false;
   }
 };
 

@@ -90,18 +90,18 @@ std::string describe(const Step& step) {
 
 std::string ScriptGenerator::key() {
   static const std::string kPrefixes[] = {"a/", "ab/", "lock/", "lock/x/", "a-rather-long-prefix-of-keys/", ""};
-  std::string key = kPrefixes[draw_(6)];
-  uint64_t shape = draw_(20);
+  std::string key = kPrefixes[random_below_(6)];
+  uint64_t shape = random_below_(20);
   if (shape == 0) return key + std::string(1, '\0');
   if (shape == 1) return key + "\xff";
   if (shape == 2 && !key.empty()) return key;
-  return key + fmt::format("{:x}", draw_(12));
+  return key + fmt::format("{:x}", random_below_(12));
 }
 
 void ScriptGenerator::random_range(std::string& begin, std::string& range_end) {
   begin = key();
   range_end.clear();
-  switch (draw_(8)) {
+  switch (random_below_(8)) {
     case 0:
     case 1:
       break;
@@ -115,7 +115,7 @@ void ScriptGenerator::random_range(std::string& begin, std::string& range_end) {
     case 4:
     case 5: {  // a prefix
       static const std::string kPrefixes[] = {"a/", "ab/", "lock/", "lock/x/", "a", "l"};
-      begin = kPrefixes[draw_(6)];
+      begin = kPrefixes[random_below_(6)];
       range_end = begin;
       ++range_end.back();
       break;
@@ -132,21 +132,21 @@ void ScriptGenerator::random_range(std::string& begin, std::string& range_end) {
 
 std::string ScriptGenerator::value() {
   if (chance(1, 10)) return "";
-  if (chance(1, 2)) return fmt::format("v{}", draw_(5));
+  if (chance(1, 2)) return fmt::format("v{}", random_below_(5));
   // Draw in separate statements, because the evaluation order within an expression is unspecified.
-  uint64_t size = draw_(40);
-  char letter = static_cast<char>('a' + draw_(26));
+  uint64_t size = random_below_(40);
+  char letter = static_cast<char>('a' + random_below_(26));
   return std::string(size, letter);
 }
 
 int64_t ScriptGenerator::lease() {
-  return static_cast<int64_t>(draw_(9)) - 1;
+  return static_cast<int64_t>(random_below_(9)) - 1;
 }
 
 int64_t ScriptGenerator::existing_lease(const model::Model& model) {
   if (model.leases.empty() || chance(1, 20)) return lease();
   auto at = model.leases.begin();
-  std::advance(at, static_cast<ptrdiff_t>(draw_(model.leases.size())));
+  std::advance(at, static_cast<ptrdiff_t>(random_below_(model.leases.size())));
   return at->first;
 }
 
@@ -155,13 +155,13 @@ int64_t ScriptGenerator::revision(const model::Model& model) {
   if (chance(1, 30)) low = std::max<int64_t>(0, model.compacted - 2);
   int64_t high = model.revision + (chance(1, 30) ? 2 : 0);
   low = std::max<int64_t>(low, 0);
-  return low + static_cast<int64_t>(draw_(static_cast<uint64_t>(high - low) + 1));
+  return low + static_cast<int64_t>(random_below_(static_cast<uint64_t>(high - low) + 1));
 }
 
 std::string ScriptGenerator::existing_key(const model::Model& model) {
   if (model.keys.empty() || chance(1, 20)) return key();
   auto at = model.keys.begin();
-  std::advance(at, static_cast<ptrdiff_t>(draw_(model.keys.size())));
+  std::advance(at, static_cast<ptrdiff_t>(random_below_(model.keys.size())));
   for (size_t i = 0; i < 8 && at != model.keys.end(); ++i, ++at) {
     if (!at->second.back().deleted) return at->first;
   }
@@ -175,13 +175,13 @@ void ScriptGenerator::fill(etcdserverpb::RangeRequest* request, const model::Mod
   request->set_key(begin);
   request->set_range_end(range_end);
   if (chance(1, 300)) request->clear_key();
-  if (chance(1, 2)) request->set_limit(static_cast<int64_t>(draw_(8)));
+  if (chance(1, 2)) request->set_limit(static_cast<int64_t>(random_below_(8)));
   if (chance(1, 100)) request->set_limit(-1);
   if (chance(1, 20)) request->set_limit(30);
   if (chance(1, 4)) request->set_revision(revision(model));
   if (chance(1, 100)) request->set_revision(-3);
-  if (chance(1, 2)) request->set_sort_order(static_cast<etcdserverpb::RangeRequest::SortOrder>(draw_(3)));
-  if (chance(1, 2)) request->set_sort_target(static_cast<etcdserverpb::RangeRequest::SortTarget>(draw_(5)));
+  if (chance(1, 2)) request->set_sort_order(static_cast<etcdserverpb::RangeRequest::SortOrder>(random_below_(3)));
+  if (chance(1, 2)) request->set_sort_target(static_cast<etcdserverpb::RangeRequest::SortTarget>(random_below_(5)));
   if (chance(1, 500)) request->set_sort_order(static_cast<etcdserverpb::RangeRequest::SortOrder>(3));
   if (chance(1, 500)) request->set_sort_target(static_cast<etcdserverpb::RangeRequest::SortTarget>(7));
   if (chance(1, 6)) request->set_serializable(true);
@@ -234,11 +234,11 @@ void ScriptGenerator::fill(etcdserverpb::Compare* compare, const model::Model& m
   compare->set_key(begin);
   compare->set_range_end(range_end);
   if (chance(1, 500)) compare->clear_key();
-  compare->set_result(static_cast<etcdserverpb::Compare::CompareResult>(draw_(4)));
-  uint64_t target = draw_(5);
+  compare->set_result(static_cast<etcdserverpb::Compare::CompareResult>(random_below_(4)));
+  uint64_t target = random_below_(5);
   compare->set_target(static_cast<etcdserverpb::Compare::CompareTarget>(target));
   if (chance(1, 1000)) compare->set_result(static_cast<etcdserverpb::Compare::CompareResult>(4));
-  uint64_t given = chance(1, 50) ? draw_(6) : target;
+  uint64_t given = chance(1, 50) ? random_below_(6) : target;
   const model::Version* now = nullptr;
   auto found = model.keys.find(begin);
   if (found != model.keys.end() && !found->second.back().deleted && chance(2, 3)) now = &found->second.back();
@@ -250,7 +250,7 @@ void ScriptGenerator::fill(etcdserverpb::Compare* compare, const model::Model& m
   if (off < 0 && !beside.empty()) beside.pop_back();
   switch (given) {
     case 0:
-      compare->set_version(now != nullptr ? now->version + off : static_cast<int64_t>(draw_(3)));
+      compare->set_version(now != nullptr ? now->version + off : static_cast<int64_t>(random_below_(3)));
       break;
     case 1:
       compare->set_create_revision(now != nullptr ? now->create + off : revision(model));
@@ -270,11 +270,11 @@ void ScriptGenerator::fill(etcdserverpb::Compare* compare, const model::Model& m
 }
 
 void ScriptGenerator::fill(etcdserverpb::TxnRequest* request, const model::Model& model, int depth) {
-  for (uint64_t i = draw_(3); i > 0; --i) fill(request->add_compare(), model);
+  for (uint64_t i = random_below_(3); i > 0; --i) fill(request->add_compare(), model);
   for (int branch = 0; branch < 2; ++branch) {
-    for (uint64_t i = draw_(5); i > 0; --i) {
+    for (uint64_t i = random_below_(5); i > 0; --i) {
       etcdserverpb::RequestOp* operation = branch == 0 ? request->add_success() : request->add_failure();
-      switch (draw_(10)) {
+      switch (random_below_(10)) {
         case 0:
         case 1:
         case 2:
@@ -302,17 +302,17 @@ void ScriptGenerator::fill(etcdserverpb::TxnRequest* request, const model::Model
 }
 
 void ScriptGenerator::fill_internal(Step& step, const model::Model& model) {
-  auto record_name = [this] { return fmt::format("r{}", draw_(6)); };
-  for (uint64_t i = draw_(3); i > 0; --i) {
+  auto record_name = [this] { return fmt::format("r{}", random_below_(6)); };
+  for (uint64_t i = random_below_(3); i > 0; --i) {
     model::Guard& guard = step.guards.emplace_back();
-    guard.kind = static_cast<model::Guard::Kind>(draw_(5));
+    guard.kind = static_cast<model::Guard::Kind>(random_below_(5));
     switch (guard.kind) {
       case model::Guard::kCompare:
         fill(&guard.compare, model);
-        guard.compare.set_result(static_cast<etcdserverpb::Compare::CompareResult>(draw_(4)));
+        guard.compare.set_result(static_cast<etcdserverpb::Compare::CompareResult>(random_below_(4)));
         if (guard.compare.key().empty()) guard.compare.set_key("a/1");
         break;
-      case model::Guard::kRecordAt: {
+      case model::Guard::kRecordVersion: {
         guard.record = record_name();
         auto found = model.records.find(guard.record);
         guard.number = found == model.records.end() ? 0 : static_cast<int64_t>(found->second.index);
@@ -322,17 +322,17 @@ void ScriptGenerator::fill_internal(Step& step, const model::Model& model) {
       case model::Guard::kLease:
         guard.number = existing_lease(model);
         break;
-      case model::Guard::kNoLease:
-        guard.number = 50 + static_cast<int64_t>(draw_(10));
+      case model::Guard::kLeaseAbsent:
+        guard.number = 50 + static_cast<int64_t>(random_below_(10));
         break;
       case model::Guard::kSession:
         guard.number = model.sessions.empty() ? 1 : static_cast<int64_t>(model.sessions.begin()->first);
         break;
     }
   }
-  for (uint64_t i = draw_(5); i > 0; --i) {
+  for (uint64_t i = random_below_(5); i > 0; --i) {
     model::Operation& operation = step.operations.emplace_back();
-    operation.kind = static_cast<model::Operation::Kind>(draw_(6));
+    operation.kind = static_cast<model::Operation::Kind>(random_below_(6));
     switch (operation.kind) {
       case model::Operation::kPut:
         operation.key = existing_key(model);
@@ -356,8 +356,8 @@ void ScriptGenerator::fill_internal(Step& step, const model::Model& model) {
         operation.key = record_name();
         break;
       case model::Operation::kGrant:
-        operation.lease = static_cast<int64_t>(20 + draw_(20));
-        operation.milliseconds = static_cast<int64_t>(draw_(100000));
+        operation.lease = static_cast<int64_t>(20 + random_below_(20));
+        operation.milliseconds = static_cast<int64_t>(random_below_(100000));
         break;
       case model::Operation::kRevoke:
         operation.lease = existing_lease(model);
@@ -369,7 +369,7 @@ void ScriptGenerator::fill_internal(Step& step, const model::Model& model) {
 
 Step ScriptGenerator::next(const model::Model& model) {
   Step step;
-  uint64_t what = draw_(200);
+  uint64_t what = random_below_(200);
   if (what < 60) {
     step.kind = Step::Kind::kRange;
     etcdserverpb::RangeRequest request;
@@ -384,7 +384,7 @@ Step ScriptGenerator::next(const model::Model& model) {
   if (what < 66) {
     step.kind = Step::Kind::kWatch;
     random_range(step.key, step.range_end);
-    switch (draw_(3)) {
+    switch (random_below_(3)) {
       case 0:
         step.from = std::max<int64_t>(1, revision(model));
         break;
@@ -392,7 +392,7 @@ Step ScriptGenerator::next(const model::Model& model) {
         step.from = 0;
         break;
       default:
-        step.from = model.revision + 1 + static_cast<int64_t>(draw_(30));
+        step.from = model.revision + 1 + static_cast<int64_t>(random_below_(30));
         break;
     }
     step.with_previous = chance(1, 2);
@@ -402,7 +402,7 @@ Step ScriptGenerator::next(const model::Model& model) {
   }
   if (what < 72) {
     step.kind = Step::Kind::kBackground;
-    step.units = static_cast<uint32_t>(1 + draw_(20));
+    step.units = static_cast<uint32_t>(1 + random_below_(20));
     return step;
   }
   if (what < 73 && chance(1, 4)) {
@@ -428,9 +428,9 @@ Step ScriptGenerator::next(const model::Model& model) {
   } else if (what < 167) {
     header.kind = CommandKind::kCompact;
     etcdserverpb::CompactionRequest request;
-    int64_t wanted = model.compacted + 1 + static_cast<int64_t>(draw_(10));
-    if (wanted > model.revision) wanted = model.revision + static_cast<int64_t>(draw_(2));
-    if (chance(1, 8)) wanted = model.compacted - static_cast<int64_t>(draw_(2));
+    int64_t wanted = model.compacted + 1 + static_cast<int64_t>(random_below_(10));
+    if (wanted > model.revision) wanted = model.revision + static_cast<int64_t>(random_below_(2));
+    if (chance(1, 8)) wanted = model.compacted - static_cast<int64_t>(random_below_(2));
     if (chance(1, 40)) wanted = model.revision;
     request.set_revision(wanted);
     request.set_physical(chance(1, 2));
@@ -438,11 +438,12 @@ Step ScriptGenerator::next(const model::Model& model) {
   } else if (what < 176) {
     header.kind = CommandKind::kLeaseGrant;
     etcdserverpb::LeaseGrantRequest request;
-    request.set_ttl(static_cast<int64_t>(draw_(1000)));
+    request.set_ttl(static_cast<int64_t>(random_below_(1000)));
     if (chance(1, 100)) request.set_ttl(9'000'000'001);
-    int64_t id = 1 + static_cast<int64_t>(draw_(8));
+    int64_t id = 1 + static_cast<int64_t>(random_below_(8));
     // Prefer unused lease ids. The remaining collisions are enough to test the error.
-    for (int tries = 0; tries < 6 && model.leases.contains(id); ++tries) id = 1 + static_cast<int64_t>(draw_(16));
+    for (int tries = 0; tries < 6 && model.leases.contains(id); ++tries)
+      id = 1 + static_cast<int64_t>(random_below_(16));
     request.set_id(id);
     header.lease = LeaseId(id);
     header.ttl_ms = request.ttl() * 1000;
@@ -455,15 +456,15 @@ Step ScriptGenerator::next(const model::Model& model) {
     if (chance(1, 3)) header.term = Term(chance(1, 2) ? 1 : 2);
   } else if (what < 182) {
     header.kind = CommandKind::kLeaseExpire;
-    for (uint64_t i = 1 + draw_(3); i > 0; --i) {
+    for (uint64_t i = 1 + random_below_(3); i > 0; --i) {
       int64_t id = existing_lease(model);
       if (id != 0) step.leases.push_back(id);
     }
     if (chance(1, 2)) header.term = Term(chance(2, 3) ? 1 : 2);
   } else if (what < 184) {
     header.kind = CommandKind::kSessionOpen;
-    uint64_t id = 1 + draw_(4);
-    step.secret = std::string(32, static_cast<char>('A' + draw_(8) / 7));
+    uint64_t id = 1 + random_below_(4);
+    step.secret = std::string(32, static_cast<char>('A' + random_below_(8) / 7));
     step.operations.push_back({});
     step.operations.back().lease = static_cast<int64_t>(100 + id);
     step.operations.back().milliseconds = 5000;
@@ -474,16 +475,16 @@ Step ScriptGenerator::next(const model::Model& model) {
   }
   if (header.kind != CommandKind::kSessionOpen && !model.sessions.empty() && chance(1, 5)) {
     auto at = model.sessions.begin();
-    std::advance(at, static_cast<ptrdiff_t>(draw_(model.sessions.size())));
+    std::advance(at, static_cast<ptrdiff_t>(random_below_(model.sessions.size())));
     header.session = SessionId(chance(1, 20) ? 77 : at->first);
     header.incarnation = at->second.incarnation;
     if (chance(1, 12)) ++header.incarnation;
     if (chance(1, 12) && header.incarnation > 0) --header.incarnation;
-    header.sequence = at->second.highest + 1;
-    if (chance(1, 6)) header.sequence += draw_(70);
-    if (chance(1, 6)) header.sequence -= std::min<uint64_t>(header.sequence - 1, draw_(70));
+    header.sequence = at->second.highest_sequence + 1;
+    if (chance(1, 6)) header.sequence += random_below_(70);
+    if (chance(1, 6)) header.sequence -= std::min<uint64_t>(header.sequence - 1, random_below_(70));
   }
-  if (chance(1, 24)) step.units = static_cast<uint32_t>(1 + draw_(4));
+  if (chance(1, 24)) step.units = static_cast<uint32_t>(1 + random_below_(4));
   return step;
 }
 

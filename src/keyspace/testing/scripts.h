@@ -19,7 +19,7 @@
 namespace conclave::keyspace {
 
 // Returns a number below `bound`, taken from a seeded generator or from a fuzzer's input.
-using Draw = std::function<uint64_t(uint64_t bound)>;
+using RandomBelow = std::function<uint64_t(uint64_t bound)>;
 
 struct Step {
   enum class Kind { kCommand, kRange, kCompareState, kWatch, kBackground, kReload };
@@ -45,12 +45,12 @@ struct Step {
 
 class ScriptGenerator {
  public:
-  explicit ScriptGenerator(Draw draw) : draw_(std::move(draw)) {}
+  explicit ScriptGenerator(RandomBelow draw) : random_below_(std::move(draw)) {}
   // Returns a random step that is usually valid in the current state of `model`.
   [[nodiscard]] Step next(const model::Model& model);
 
  private:
-  bool chance(uint64_t numerator, uint64_t denominator) { return draw_(denominator) < numerator; }
+  bool chance(uint64_t numerator, uint64_t denominator) { return random_below_(denominator) < numerator; }
   std::string key();
   void random_range(std::string& key, std::string& range_end);
   std::string value();
@@ -65,20 +65,20 @@ class ScriptGenerator {
   void fill(etcdserverpb::TxnRequest* request, const model::Model& model, int depth);
   void fill_internal(Step& step, const model::Model& model);
 
-  Draw draw_;
+  RandomBelow random_below_;
 };
 
 // Runs each step on the model and on the implementation and compares the results.
-class Comparison {
+class ModelComparison {
  public:
-  Comparison() : implementation_(std::make_unique<Keyspace>()) {}
+  ModelComparison() : implementation_(std::make_unique<Keyspace>()) {}
   // Returns a description of the first difference, or nullopt if the two agree.
   [[nodiscard]] std::optional<std::string> run(const Step& step);
   [[nodiscard]] const model::Model& model() const { return model_; }
   [[nodiscard]] Keyspace& implementation() { return *implementation_; }
   // Coverage counters: successful requests per request option, all responses, and error responses.
   std::map<std::string, int64_t> succeeded;
-  int64_t answers = 0;
+  int64_t response_count = 0;
   int64_t errors = 0;
 
  private:

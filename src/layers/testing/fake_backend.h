@@ -30,7 +30,7 @@ class FakeBackend final : public SessionsBackend {
   uint64_t feature_level() const override { return level; }
   void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override {
     if (refuses_writes) {
-      refused_.push_back(request_id);
+      refused_writes_.push_back(request_id);
       return;
     }
     writes_.push_back({request_id, header, std::string(body)});
@@ -54,9 +54,9 @@ class FakeBackend final : public SessionsBackend {
     }
   }
   bool step() {
-    if (!refused_.empty()) {
-      const BackendRequestId request_id = refused_.front();
-      refused_.pop_front();
+    if (!refused_writes_.empty()) {
+      const BackendRequestId request_id = refused_writes_.front();
+      refused_writes_.pop_front();
       sessions_.on_write_refused(now, request_id, keyspace::ErrorId::kNoLeader);
       return true;
     }
@@ -79,7 +79,7 @@ class FakeBackend final : public SessionsBackend {
       for (const LeaseId lease : leases) {
         ttl_ms.push_back(keyspace_.lease(lease) ? keyspace_.lease(lease)->ttl_ms : 0);
       }
-      sessions_.on_kept_alive(request_id, ttl_ms);
+      sessions_.on_keep_alive_done(request_id, ttl_ms);
       return true;
     }
     if (sessions_.has_work()) {
@@ -162,7 +162,7 @@ class FakeBackend final : public SessionsBackend {
   uint64_t index_ = 0;
   std::deque<Write> writes_;
   std::vector<Write> delayed_writes_;
-  std::deque<BackendRequestId> refused_;
+  std::deque<BackendRequestId> refused_writes_;
   std::deque<BackendRequestId> reads_;
   std::deque<std::pair<BackendRequestId, std::vector<LeaseId>>> keep_alives_;
   Sessions sessions_;

@@ -51,10 +51,10 @@ class SessionsTest : public testing::Test {
     return request;
   }
   static v1::SessionRequest acquire_of(int64_t session, uint64_t sequence, const std::string& name,
-                                       bool tries = false) {
+                                       bool try_once = false) {
     v1::SessionRequest request = operation_of(session, sequence);
     request.mutable_acquire()->add_names(name);
-    if (tries) request.mutable_acquire()->set_try_(true);
+    if (try_once) request.mutable_acquire()->set_try_(true);
     return request;
   }
   static v1::SessionRequest cancel_of(int64_t session, uint64_t sequence, uint64_t operation, const std::string& name) {
@@ -95,7 +95,7 @@ class SessionsTest : public testing::Test {
     return request;
   }
   // Opens a stream that is attached to the session the way a unary call is.
-  StreamId call_of(int64_t session) {
+  StreamId open_unary_stream(int64_t session) {
     const StreamId call = backend_.sessions().open_stream();
     v1::SessionIdentity identity;
     identity.set_session(session);
@@ -105,7 +105,7 @@ class SessionsTest : public testing::Test {
     return call;
   }
   // Attaches the session to a new stream with a higher incarnation.
-  StreamId attached_elsewhere(int64_t session) {
+  StreamId attach_on_new_stream(int64_t session) {
     const StreamId other = backend_.sessions().open_stream();
     send_on(other, attach_of(session, 2));
     backend_.settle();

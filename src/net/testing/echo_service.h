@@ -16,7 +16,7 @@ struct EchoCounts {
   size_t cancelled = 0;
   size_t destroyed = 0;
   size_t drained = 0;
-  size_t queued_max = 0;  // the largest queued_bytes() seen after a send
+  size_t queued_bytes_max = 0;  // the largest queued_bytes() seen after a send
 };
 
 // The methods are:
@@ -37,11 +37,11 @@ class EchoHandler final : public CallHandler {
 
   void on_message(ByteView message) override {
     if (path_ == "/test.Echo/Stream") {
-      waiting_.emplace_back(message);
+      pending_responses_.emplace_back(message);
     } else if (path_ == "/test.Echo/Flood") {
-      for (size_t i = 0; i < message.size() * 16; ++i) waiting_.emplace_back(size_t{64} << 10, 'f');
+      for (size_t i = 0; i < message.size() * 16; ++i) pending_responses_.emplace_back(size_t{64} << 10, 'f');
     } else {
-      text_ = message;
+      last_message_ = message;
       return;
     }
     send_pending();
@@ -50,7 +50,7 @@ class EchoHandler final : public CallHandler {
     ++counts_.half_closed;
     half_closed_ = true;
     if (path_ == "/test.Echo/Unary") {
-      call_.send(std::move(text_));
+      call_.send(std::move(last_message_));
       call_.finish({});
     } else if (path_ == "/test.Echo/Refuse") {
       call_.finish({.code = grpc_code::kFailedPrecondition, .message = "etcdserver: not today, 100 % sure\n"});
@@ -58,7 +58,7 @@ class EchoHandler final : public CallHandler {
       call_.finish(
           {.code = grpc_code::kFailedPrecondition, .message = "NOT_TODAY: ask tomorrow", .reason = "NOT_TODAY"});
     } else if (path_ == "/test.Echo/Busy") {
-      if (!text_.empty()) call_.send(std::move(text_));
+      if (!last_message_.empty()) call_.send(std::move(last_message_));
       call_.finish({.code = grpc_code::kResourceExhausted,
                     .message = "too many requests",
                     .retry_after = std::chrono::milliseconds(130)});
@@ -77,19 +77,19 @@ class EchoHandler final : public CallHandler {
 
  private:
   void send_pending() {
-    while (next_ < waiting_.size() && call_.queued_bytes() < (size_t{128} << 10)) {
-      call_.send(std::move(waiting_[next_++]));
-      counts_.queued_max = std::max(counts_.queued_max, call_.queued_bytes());
+    while (next_response_index_ < pending_responses_.size() && call_.queued_bytes() < (size_t{128} << 10)) {
+      call_.send(std::move(pending_responses_[next_response_index_++]));
+      counts_.queued_bytes_max = std::max(counts_.queued_bytes_max, call_.queued_bytes());
     }
-    if (half_closed_ && next_ == waiting_.size()) call_.finish({});
+    if (half_closed_ && next_response_index_ == pending_responses_.size()) call_.finish({});
   }
 
   ServerCall& call_;
   EchoCounts& counts_;
   const std::string path_;
-  std::string text_;
-  std::vector<std::string> waiting_;
-  size_t next_ = 0;
+  std::string last_message_;
+  std::vector<std::string> pending_responses_;
+  size_t next_response_index_ = 0;
   bool half_closed_ = false;
 };
 

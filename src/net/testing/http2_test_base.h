@@ -26,7 +26,7 @@ inline constexpr uint32_t kEnhanceYourCalm = 11;
 class Http2Test : public LoopTest {
  protected:
   Http2Test() : server(std::move(*Server::listen(loop, service, {}))) {
-    loop.add_turn_end([this](Instant) { server->flush(); });
+    loop.add_turn_end_callback([this](Instant) { server->flush(); });
   }
 
   // Replaces the server with one that has these options.
@@ -77,7 +77,7 @@ class Http2Test : public LoopTest {
     return std::nullopt;
   }
   // Returns the number of streams whose response is complete.
-  static size_t ended(RawPeer& peer) {
+  static size_t finished_stream_count(RawPeer& peer) {
     const auto frames = frames_in(peer.received());
     return static_cast<size_t>(std::count_if(frames.begin(), frames.end(), [](const Frame& got) {
       return got.type == kHeaders && (got.flags & kEndStream) != 0;
@@ -86,7 +86,7 @@ class Http2Test : public LoopTest {
   std::map<std::string, std::string> answer(const std::string& bytes) {
     auto peer = connect();
     peer->send(bytes);
-    EXPECT_TRUE(run_until([&] { return ended(*peer) == 1; }));
+    EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 1; }));
     return headers(*peer)[1];
   }
   void expect_alive() {

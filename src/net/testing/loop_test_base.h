@@ -26,7 +26,7 @@ class LoopTest : public testing::Test {
   LoopTest() {
     // The loop calls this after every turn.
     loop.set_deadline([this] {
-      if (until_ && until_()) loop.stop();
+      if (stop_condition_ && stop_condition_()) loop.stop();
       return kNever;
     });
   }
@@ -41,10 +41,10 @@ class LoopTest : public testing::Test {
       late = true;
       loop.stop();
     });
-    until_ = std::move(condition);
+    stop_condition_ = std::move(condition);
     loop.post([] {});
     loop.run();
-    until_ = nullptr;
+    stop_condition_ = nullptr;
     loop.cancel(timer);
     return !late;
   }
@@ -61,7 +61,7 @@ class LoopTest : public testing::Test {
   Loop loop{clock};
 
  private:
-  std::function<bool()> until_;
+  std::function<bool()> stop_condition_;
 };
 
 }  // namespace conclave::net

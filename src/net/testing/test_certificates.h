@@ -45,35 +45,36 @@ class TestAuthority {
  public:
   TestAuthority(TestDirectory& directory, std::string name) : directory_(directory), name_(std::move(name)) {
     const int64_t now = std::time(nullptr);
-    auto made = make_authority(name_, {.from = now - 3600, .until = now + 3600});
+    auto made = make_certificate_authority(name_, {.from = now - 3600, .until = now + 3600});
     EXPECT_TRUE(made.has_value());
-    own_ = std::move(*made);
-    ca_ = directory_.write(name_ + ".pem", own_.certificate);
+    ca_certificate_and_key_ = std::move(*made);
+    ca_path_ = directory_.write(name_ + ".pem", ca_certificate_and_key_.certificate);
   }
-  [[nodiscard]] const std::string& ca() const { return ca_; }
+  [[nodiscard]] const std::string& ca() const { return ca_path_; }
 
   // Issues a certificate. The returned files also name this CA as the trusted one.
   TlsFiles issue(CertificateUse use, const std::string& name, std::vector<std::string> hosts = {},
                  int64_t valid_seconds = 3600) {
     const int64_t now = std::time(nullptr);
     const int64_t until = now + valid_seconds;
-    auto made = issue_certificate(own_, {.name = name,
-                                         .use = use,
-                                         .hosts = std::move(hosts),
-                                         .validity = {.from = std::min(now, until) - 3600, .until = until}});
+    auto made =
+        issue_certificate(ca_certificate_and_key_, {.name = name,
+                                                    .use = use,
+                                                    .hosts = std::move(hosts),
+                                                    .validity = {.from = std::min(now, until) - 3600, .until = until}});
     EXPECT_TRUE(made.has_value()) << made.error().message;
-    const std::string base = name_ + "-" + name + "-" + std::to_string(++issued_);
+    const std::string base = name_ + "-" + name + "-" + std::to_string(++issued_count_);
     return {.certificate = directory_.write(base + ".pem", made->certificate),
             .key = directory_.write(base + ".key", made->key),
-            .ca = ca_};
+            .ca = ca_path_};
   }
 
  private:
   TestDirectory& directory_;
   const std::string name_;
-  CertificateAndKey own_;
-  std::string ca_;
-  int issued_ = 0;
+  CertificateAndKey ca_certificate_and_key_;
+  std::string ca_path_;
+  int issued_count_ = 0;
 };
 
 inline std::shared_ptr<const TlsContext> load_tls(TlsRole role, const TlsFiles& files,

@@ -68,7 +68,7 @@ inline std::string grant_body(int64_t ttl_seconds, int64_t id) {
 }
 
 // Applies a batch to the in-memory model of the disk.
-inline void apply(raft::Durable& durable, const wal::Batch& batch) {
+inline void apply(raft::DurableState& durable, const wal::Batch& batch) {
   for (const wal::Operation& operation : batch.operations()) {
     switch (operation.kind) {
       case wal::ChangeKind::kEntries:
@@ -80,11 +80,12 @@ inline void apply(raft::Durable& durable, const wal::Batch& batch) {
         durable.vote = {.term = operation.term,
                         .candidate = NodeId(operation.candidate),
                         .incarnation = Incarnation(operation.incarnation),
-                        .promises = operation.promises};
+                        .has_promised_not_to_vote = operation.has_promised_not_to_vote};
         break;
       case wal::ChangeKind::kCommit:
         durable.commit = std::max(durable.commit, operation.index);
-        if (!operation.payload.empty()) durable.watermarks = wal::decode_watermarks(operation.payload.view()).value();
+        if (!operation.payload.empty())
+          durable.durable_watermarks = wal::decode_watermarks(operation.payload.view()).value();
         break;
       default:
         FAIL() << "not expected here";
@@ -101,17 +102,17 @@ class Group {
   struct Member final : ReplicaHost, ReplicaClients {
     Group* group = nullptr;
     uint64_t id = 0;
-    raft::Durable durable;
-    Boot boot;
+    raft::DurableState durable;
+    BootNumber boot;
     std::unique_ptr<Replica> replica;  // null while the server is down
     std::deque<std::pair<WriteSequence, wal::Batch>> writes;
     bool disk_stopped = false;
-    int reserves_used = 0;
+    int reserve_job_count = 0;
     uint64_t feature_level_max = 1;  // the highest supported feature level after the next restart
 
     void store(StorageJob job) override {
-      if (std::holds_alternative<UseReserveJob>(job)) {
-        ++reserves_used;
+      if (std::holds_alternative<UseReservedSpaceJob>(job)) {
+        ++reserve_job_count;
         return;
       }
       auto& persist = std::get<PersistJob>(job);  // these tests write too little to trigger a snapshot
@@ -132,7 +133,7 @@ class Group {
       group->answer(request_id, "ready", keyspace().revision().value());
     }
     void on_read_refused(RequestId request_id, RequestRefusal) override { group->answer(request_id, "refused"); }
-    void on_kept_alive(RequestId request_id, std::span<const int64_t> ttl_ms) override {
+    void on_keep_alive_done(RequestId request_id, std::span<const int64_t> ttl_ms) override {
       group->answer(request_id, "alive", ttl_ms.front());
     }
     void on_keep_alive_refused(RequestId request_id, RequestRefusal) override { group->answer(request_id, "refused"); }
@@ -142,7 +143,7 @@ class Group {
     }
     void on_change_unknown(RequestId request_id) override { group->answer(request_id, "unknown"); }
     void on_applied(const keyspace::Effects&) override {}
-    void on_state_replaced() override { FAIL() << "not expected here"; }
+    void before_state_replaced() override { FAIL() << "not expected here"; }
     void on_state_loaded() override { FAIL() << "not expected here"; }
     void on_role_changed(const raft::Status&) override {}
   };
@@ -155,7 +156,7 @@ class Group {
       Member& member = members_[id];
       member.group = this;
       member.id = id;
-      member.durable = raft::Durable::bootstrap(kGroup, NodeId(id), membership);
+      member.durable = raft::DurableState::bootstrap(kGroup, NodeId(id), membership);
     }
     for (uint64_t id = 1; id <= count; ++id) restart(id);
   }

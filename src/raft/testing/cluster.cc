@@ -19,12 +19,12 @@ constexpr uint64_t kChunkBytes = 4;
 Cluster::Cluster(uint64_t count, const Options& defaults) : defaults_(defaults) {
   std::vector<NodeId> ids;
   for (uint64_t id = 1; id <= count; ++id) ids.push_back(NodeId(id));
-  first_membership_ = Membership::of_voters(ids);
+  initial_membership_ = Membership::of_voters(ids);
   for (uint64_t id = 1; id <= count; ++id) {
     Server& server = servers_[id];
     server.id = NodeId(id);
-    server.durable = Durable::bootstrap(kGroup, server.id, first_membership_);
-    server.boot = Boot(0);
+    server.durable = DurableState::bootstrap(kGroup, server.id, initial_membership_);
+    server.boot = BootNumber(0);
   }
   for (uint64_t id = 1; id <= count; ++id) restart(id);
   deliver_all();
@@ -40,7 +40,7 @@ void Cluster::add_server(uint64_t id) {
   Server& added = servers_[id];
   added.id = NodeId(id);
   added.durable.group = kGroup;
-  added.boot = Boot(0);
+  added.boot = BootNumber(0);
   restart(id);
 }
 
@@ -56,7 +56,7 @@ void Cluster::restart(uint64_t id, const std::vector<LogIndex>& holes, bool keep
   restart_with(id, server(id).durable.recover(holes, keep_terms));
 }
 
-void Cluster::restart_with(uint64_t id, Recovered&& recovered) {
+void Cluster::restart_with(uint64_t id, RecoveredState&& recovered) {
   Server& up = server(id);
   up.writes.clear();
   up.deferred_messages.clear();
@@ -108,7 +108,7 @@ void Cluster::finish_step(Server& stepped) {
       violations_.push_back(fmt::format("two leaders of term {}: {} and {}", status.term, known->second, stepped.id));
     }
   }
-  for (Outgoing& outgoing : output_.messages) {
+  for (OutgoingMessage& outgoing : output_.messages) {
     if (auto* chunk = std::get_if<SnapshotChunk>(&outgoing.message.body)) {
       // Fill in the chunk's bytes, as the real driver does.
       static const std::string bytes(kSnapshotBytes, 's');
@@ -154,7 +154,7 @@ void Cluster::complete_writes(Server& written) {
     const OwnedWrite write = std::move(written.writes.front());
     written.writes.pop_front();
     written.durable.apply(write);
-    written.durable.watermarks = written.raft->watermarks();
+    written.durable.durable_watermarks = written.raft->durable_watermarks();
     std::vector<OwnedMessage> ready;
     std::erase_if(written.deferred_messages, [&](auto& deferred_messages) {
       if (deferred_messages.first > write.sequence) return false;

@@ -20,14 +20,14 @@ class Cluster {
   struct Server {
     NodeId id;
     Options options;
-    Durable durable;
+    DurableState durable;
     std::unique_ptr<Raft> raft;  // null while the server is down
     std::deque<OwnedWrite> writes;
     std::vector<std::pair<WriteSequence, OwnedMessage>> deferred_messages;  // messages that wait for a write
     bool disk_stopped = false;  // while true, writes are queued but not completed
     LogIndex applied;
     std::vector<ReadResult> reads;
-    Boot boot{1};
+    BootNumber boot{1};
     // The bytes received so far of each incoming snapshot.
     std::map<LogIndex, uint64_t> snapshot_bytes_received;
   };
@@ -51,7 +51,7 @@ class Cluster {
   void add_server(uint64_t id);
   void crash(uint64_t id);  // loses the writes that are not yet durable
   void restart(uint64_t id, const std::vector<LogIndex>& holes = {}, bool keep_terms = false);
-  void restart_with(uint64_t id, Recovered&& recovered);
+  void restart_with(uint64_t id, RecoveredState&& recovered);
   void stop_disk(uint64_t id) { server(id).disk_stopped = true; }
   void start_disk(uint64_t id);
   [[nodiscard]] bool has(uint64_t id) const { return servers_.contains(id); }
@@ -102,7 +102,7 @@ class Cluster {
   }
 
   Options defaults_;
-  Membership first_membership_;
+  Membership initial_membership_;
   Instant now_{std::chrono::seconds(1000)};
   std::map<uint64_t, Server> servers_;
   std::deque<OwnedMessage> in_flight_;

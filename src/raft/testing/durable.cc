@@ -18,27 +18,27 @@ OwnedWrite::OwnedWrite(const Write& write)
     : sequence(write.sequence),
       vote(write.vote),
       entries(copy(write.entries)),
-      fills(copy(write.fills)),
+      repaired_entries(copy(write.repaired_entries)),
       snapshot(write.snapshot),
       discard_log(write.discard_log),
       keep_from(write.keep_from),
       commit(write.commit) {}
 
-Durable Durable::bootstrap(GroupId group, NodeId self, const Membership& membership) {
-  Durable durable;
+DurableState DurableState::bootstrap(GroupId group, NodeId self, const Membership& membership) {
+  DurableState durable;
   durable.group = group;
   durable.snapshot.membership = membership;
   durable.vote.incarnation = membership.incarnation_of(self);
   return durable;
 }
 
-void Durable::apply(const OwnedWrite& write) {
+void DurableState::apply(const OwnedWrite& write) {
   if (write.discard_log) entries.clear();
   if (!write.entries.empty()) {
     entries.erase(entries.lower_bound(write.entries.front().index), entries.end());
     for (const Entry& entry : write.entries) entries[entry.index] = entry;
   }
-  for (const Entry& entry : write.fills) entries[entry.index] = entry;
+  for (const Entry& entry : write.repaired_entries) entries[entry.index] = entry;
   if (write.snapshot) {
     snapshot = *write.snapshot;
     entries.erase(entries.begin(), entries.lower_bound(write.keep_from));
@@ -47,14 +47,15 @@ void Durable::apply(const OwnedWrite& write) {
   commit = std::max(commit, write.commit);
 }
 
-Recovered Durable::recover(const std::vector<LogIndex>& holes, bool keep_terms) const {
-  Recovered recovered{.group = group,
-                      .certainty = vote.incarnation.value() == 0 ? Certainty::kEmpty : Certainty::kCertain,
-                      .vote = vote,
-                      .snapshot = snapshot,
-                      .last = snapshot.last,
-                      .commit = commit,
-                      .watermarks = watermarks};
+RecoveredState DurableState::recover(const std::vector<LogIndex>& holes, bool keep_terms) const {
+  RecoveredState recovered{
+      .group = group,
+      .certainty = vote.incarnation.value() == 0 ? StateCertainty::kEmpty : StateCertainty::kCertain,
+      .vote = vote,
+      .snapshot = snapshot,
+      .last = snapshot.last,
+      .commit = commit,
+      .durable_watermarks = durable_watermarks};
   for (const auto& [index, entry] : entries) {
     recovered.entries.push_back(entry);
     if (std::ranges::find(holes, index) != holes.end()) {

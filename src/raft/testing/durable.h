@@ -15,27 +15,27 @@ struct OwnedWrite {
   WriteSequence sequence;
   std::optional<Vote> vote;
   std::vector<Entry> entries;
-  std::vector<Entry> fills;
+  std::vector<Entry> repaired_entries;
   std::optional<SnapshotMetadata> snapshot;
   bool discard_log = false;
   LogIndex keep_from;
   LogIndex commit;
 };
 
-struct Durable {
+struct DurableState {
   GroupId group;
   Vote vote;
   SnapshotMetadata snapshot;
   std::map<LogIndex, Entry> entries;
   LogIndex commit;
-  std::vector<DurableWatermark> watermarks;
+  std::vector<DurableWatermark> durable_watermarks;
 
   // Returns the initial state of a server in a new cluster.
-  static Durable bootstrap(GroupId group, NodeId self, const Membership& membership);
+  static DurableState bootstrap(GroupId group, NodeId self, const Membership& membership);
   void apply(const OwnedWrite& write);
   // Returns the state that recovery would find if the entries in `holes` were damaged. With `keep_terms`, their terms
   // are still readable.
-  [[nodiscard]] Recovered recover(const std::vector<LogIndex>& holes = {}, bool keep_terms = false) const;
+  [[nodiscard]] RecoveredState recover(const std::vector<LogIndex>& holes = {}, bool keep_terms = false) const;
 };
 
 }  // namespace conclave::raft

@@ -59,8 +59,8 @@ std::string Invariants::check(const Raft& raft) {
           "commit {}", raft.commit());
   REQUIRE(raft.state_.durable_index() <= log.last_index(), "durable {} last {}", raft.state_.durable_index(),
           log.last_index());
-  REQUIRE(raft.follower_.verified_index() <= std::max(log.last_contiguous_index(), raft.snapshot().last.index),
-          "verified {}", raft.follower_.verified_index());
+  REQUIRE(raft.follower_.leader_match_index() <= std::max(log.last_contiguous_index(), raft.snapshot().last.index),
+          "verified {}", raft.follower_.leader_match_index());
   REQUIRE(raft.snapshot().last.index <= raft.commit(), "snapshot {} commit {}", raft.snapshot().last.index,
           raft.commit());
   REQUIRE(log.start().index <= raft.snapshot().last.index || raft.snapshot().last.index.value() == 0,
@@ -83,11 +83,11 @@ std::string Invariants::check(const Raft& raft) {
   }
   if (raft.role() == Role::kLeader) {
     REQUIRE(raft.leader() == raft.options().self, "leader {}", raft.leader());
-    REQUIRE(raft.replicator_.term_first_index() <= log.last_index(), "term's first {}",
-            raft.replicator_.term_first_index());
+    REQUIRE(raft.replicator_.first_index_of_term() <= log.last_index(), "term's first {}",
+            raft.replicator_.first_index_of_term());
     REQUIRE(raft.state_.is_vote_durable(), "leads before its vote is durable");
     size_t bytes = 0;
-    for (LogIndex i = std::max(raft.commit().next(), raft.replicator_.term_first_index());
+    for (LogIndex i = std::max(raft.commit().next(), raft.replicator_.first_index_of_term());
          i <= log.last_index() && i - raft.commit() < 1000; ++i) {
       bytes += log.entry(i).payload.size();
     }
@@ -96,7 +96,8 @@ std::string Invariants::check(const Raft& raft) {
     for (const Peer& peer : raft.peers()) {
       REQUIRE(peer.match <= log.last_index(), "match {} of {}", peer.match, peer.id);
       REQUIRE(peer.next > peer.match && peer.next <= log.last_index().next(), "next {} of {}", peer.next, peer.id);
-      REQUIRE(peer.inflight.size() <= raft.options().inflight_messages_max, "inflight {}", peer.inflight.size());
+      REQUIRE(peer.inflight_last_indexes.size() <= raft.options().inflight_messages_max, "inflight {}",
+              peer.inflight_last_indexes.size());
     }
     REQUIRE(raft.read_index_.pending_reads().size() <= raft.options().reads_pending_max, "reads {}",
             raft.read_index_.pending_reads().size());
@@ -115,7 +116,7 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
     REQUIRE(raft.vote().candidate == before.vote.candidate, "voted for {}, then for {}", before.vote.candidate,
             raft.vote().candidate);
   }
-  REQUIRE(raft.vote().promises || !before.vote.promises, "a promise was forgotten");
+  REQUIRE(raft.vote().has_promised_not_to_vote || !before.vote.has_promised_not_to_vote, "a promise was forgotten");
   REQUIRE(raft.commit() >= before.commit, "commit {} after {}", raft.commit(), before.commit);
   REQUIRE(raft.snapshot().last.index >= before.snapshot.last.index, "snapshot {} after {}", raft.snapshot().last.index,
           before.snapshot.last.index);
@@ -134,14 +135,14 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
     REQUIRE(output.write.has_value(), "a changed log is not written");
   }
   // No message may reveal state that is not yet durable.
-  for (const Outgoing& outgoing : output.messages) {
+  for (const OutgoingMessage& outgoing : output.messages) {
     const Header& header = outgoing.message.header;
     REQUIRE(header.from == raft.options().self && header.to != raft.options().self, "message {}->{}", header.from,
             header.to);
     REQUIRE(header.term <= raft.vote().term, "message of term {}", header.term);
     REQUIRE(outgoing.after <= raft.state_.last_write(), "message waits for write {}", outgoing.after);
     if (header.term == raft.vote().term && !raft.state_.is_vote_durable()) {
-      REQUIRE(outgoing.after >= raft.state_.vote_write(), "a message reveals a vote that is not durable");
+      REQUIRE(outgoing.after >= raft.state_.last_vote_write(), "a message reveals a vote that is not durable");
     }
     if (const auto* reply = std::get_if<VoteReply>(&outgoing.message.body)) {
       REQUIRE(!reply->granted || reply->pre_vote || raft.vote().candidate == header.to, "granted to {}", header.to);
