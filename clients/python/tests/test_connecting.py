@@ -1,6 +1,7 @@
 """Options, TLS, logins, and servers that are absent or answer nonsense."""
 import asyncio
 import contextlib
+import datetime
 import pickle
 import random
 import socket
@@ -42,6 +43,17 @@ def test_endpoints_as_people_type_them(monkeypatch, typed, meant):
 def test_bad_options_are_named(options, cause):
     with raises(conclave.Rejected, "INVALID_OPTIONS", match=cause):
         conclave.connect(**options)
+
+
+@pytest.mark.parametrize("time", ["10", datetime.timedelta(seconds=10)])
+def test_a_time_that_is_no_number_is_named(client, time):
+    with client.lock("held") as held:
+        calls = {"ttl": lambda: conclave.connect(ttl=time), "timeout": lambda: conclave.connect(timeout=time),
+                 "wait": client.lock("a", wait=time).__enter__, "lock_delay": client.lock("a", lock_delay=time).__enter__,
+                 "delay": lambda: client.enqueue("q", "", delay=time), "the time to wait": lambda: held.wait(time)}
+        for option, call in calls.items():
+            with pytest.raises(TypeError, match=f"^{option} must be a number of seconds"):
+                call()
 
 
 @pytest.mark.parametrize("name", ["", "/.conclave/a", "a" * 513, "\udcff", "a\0b"], ids=range(5))

@@ -15,7 +15,7 @@ from ._grant import Grant
 from ._operations import RETRY_DELAY, Ended, Operation, Stage
 from ._runtime import now
 from ._session import Session
-from ._wire import Message, Value, bytes_field, checked_count, checked_name, encode, int_field, shorten
+from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
 
 ANY_NUMBER_OF_HOLDERS = 2**32 - 1
 # A client waits this long between terms, so that a function that returns at once does not flood the cluster.
@@ -112,9 +112,9 @@ async def _confirm(session: Session, claim: Operation, deadline: float) -> Ended
 class LockClaim(Claim):
     def __init__(self, engine: Engine, caller: object, name: str, *, wait: float | None, shared: bool, at_once: int,
                  lock_delay: float, note: str, ride_out: bool) -> None:
-        if wait is not None and (wait is True or not wait >= 0):
+        if wait is not None and (wait is True or not checked_seconds("wait", wait) >= 0):
             raise Rejected("INVALID_OPTIONS", f"wait is a number of seconds, or None to wait without a limit, not {wait}")
-        if not 0 <= lock_delay <= 60:
+        if not 0 <= checked_seconds("lock_delay", lock_delay) <= 60:
             raise Rejected("INVALID_OPTIONS", f"lock_delay is in seconds, from 0 to 60, not {lock_delay}")
         if shared and at_once != 1:
             raise Rejected("INVALID_OPTIONS", "a lock is either shared or limited by at_once, not both")

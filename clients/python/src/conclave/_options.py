@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, NoReturn, TypedDict
 
 from ._errors import Rejected
+from ._wire import checked_seconds
 
 Path = str | os.PathLike[str]
 Endpoints = str | Sequence[str] | None
@@ -68,10 +69,10 @@ def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:
     password = _setting(arguments.get("password"), "PASSWORD")
     if user and not password:
         _refuse("a user needs a password: pass password= or set CONCLAVE_PASSWORD")
-    ttl = arguments.get("ttl", 10.0)
+    ttl = checked_seconds("ttl", arguments.get("ttl", 10.0))
     if not 1 <= ttl <= TTL_MAX:
         _refuse(f"ttl is in seconds, from one second to 30 days, not {ttl}")
-    timeout = arguments.get("timeout", 10.0)
+    timeout = checked_seconds("timeout", arguments.get("timeout", 10.0))
     if not 0 < timeout <= TTL_MAX:
         _refuse(f"timeout is in seconds, above zero and up to 30 days, not {timeout}")
     return Options(endpoints=tuple(_parse_endpoint(address, uses_tls) for address in addresses),

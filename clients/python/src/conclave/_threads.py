@@ -18,7 +18,7 @@ from ._handles import Assigned, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
 from ._runtime import io_loop, now, run_in_thread, submit
-from ._wire import Key, Value, encode
+from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, add_task, drain_workers
 
 T = TypeVar("T")
@@ -37,7 +37,7 @@ class Held(Guard):
 
     def wait(self, seconds: float | None = None) -> bool:
         """Sleeps and returns True, or returns False as soon as the work must stop."""
-        return self._wait(math.inf if seconds is None else seconds) is None
+        return self._wait(math.inf if seconds is None else checked_seconds("the time to wait", seconds)) is None
 
     def _wait(self, seconds: float) -> Lost | None:
         grant, until = self._grant, now() + seconds

@@ -1,6 +1,7 @@
 """Converts between Python's values and protobuf's JSON mapping."""
 import base64
 import json
+import numbers
 from collections.abc import Mapping
 from typing import Any
 
@@ -45,6 +46,13 @@ def checked_name(name: str) -> str:
     if shorten(name, 512) != name or "\0" in name:
         raise Rejected("INVALID_NAME", f"a name has 1 to 512 bytes of UTF-8 without zeros: {name[:60]!r}")
     return name
+
+
+def checked_seconds(option: str, seconds: float) -> float:
+    """Names the option if a time is still text, as it is when it comes from a configuration file, or is a timedelta."""
+    if not isinstance(seconds, numbers.Real):
+        raise TypeError(f"{option} must be a number of seconds, not {seconds!r}")
+    return seconds
 
 
 def checked_count(option: str, count: int, most: int) -> int:

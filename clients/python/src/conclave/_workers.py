@@ -25,7 +25,7 @@ from ._keys import Transaction
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Stage
 from ._runtime import log, now, spawn
 from ._session import Session
-from ._wire import Message, Value, bytes_field, checked_count, checked_name, encode, int_field, shorten
+from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
 
 TASK_DELAY_MAX = 30 * 24 * 3600
 
@@ -272,7 +272,7 @@ class QueueWorker(Worker):
 
 
 async def add_task(engine: Engine, queue: str, encoded_value: str, name: str | None, delay: float) -> str:
-    if not 0 <= delay <= TASK_DELAY_MAX:
+    if not 0 <= checked_seconds("delay", delay) <= TASK_DELAY_MAX:
         raise Rejected("INVALID_OPTIONS", f"delay is in seconds, from zero to 30 days, not {delay}")
     name = secrets.token_hex(12) if name is None else checked_name(name)
     body = {"queue": checked_name(queue), "task": name, "payload": encoded_value, "delay_ms": math.ceil(delay * 1000)}

@@ -18,7 +18,7 @@ from ._handles import Assigned, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
 from ._runtime import io_loop, now, submit
-from ._wire import Key, Value, encode
+from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, add_task, drain_workers
 
 __all__ = ["Client", "Error", "Guard", "Held", "Item", "KeyValue", "Leader", "Lost", "Member", "Membership", "NotAcquired", "NotApplied",
@@ -40,7 +40,7 @@ class Held(Guard):
 
     async def wait(self, seconds: float | None = None) -> bool:
         """Sleeps and returns True, or returns False as soon as the work must stop."""
-        grant, until = self._grant, math.inf if seconds is None else now() + seconds
+        grant, until = self._grant, math.inf if seconds is None else now() + checked_seconds("the time to wait", seconds)
         changed = asyncio.Event()
         with _listening(grant, changed.set):
             await asyncio.sleep(0)
