@@ -10,7 +10,7 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build test interop upgrade demo compare hostile sim soak bench fuzz asan tsan tidy format planted digests differential kubernetes clean
+.PHONY: help setup build test interop console-test upgrade demo compare hostile sim soak bench fuzz asan tsan tidy format planted digests differential kubernetes clean
 
 help:
 	@sed -n 's/^## //p' Makefile
@@ -31,6 +31,10 @@ test:
 ## make interop   other people's clients against real servers; part of make test
 interop: build
 	cd build/release && ctest --output-on-failure -j $(JOBS) -L interop
+
+## make console-test  the web console in headless Chromium, on real servers; part of make test
+console-test: build
+	cd build/release && ctest --output-on-failure -L console
 
 ## make upgrade   before a release: servers of the first release replaced by this build, and back, under load
 upgrade: build
