@@ -154,28 +154,27 @@ TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
 }
 
 TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
+  std::string large(kPeerFrameBytesMax, 'l');
+  for (size_t i = 0; i < large.size(); i += 1000) large[i] = static_cast<char>(i / 1000);
   start(1);
   start(2);
   configure_peers(1, {2});
-  std::string large(kPeerFrameBytesMax, 'l');
-  for (size_t i = 0; i < large.size(); i += 1000) large[i] = static_cast<char>(i / 1000);
-  machines[1].links->send(NodeId(2), Lane::kBulk, large);
-  machines[1].links->send(NodeId(2), Lane::kBulk, large + "x");
-  // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test
-  // resends after a break.
-  int broken_links = 0;
-  EXPECT_TRUE(run_until(
+  // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test sends
+  // the frame again on each new link.
+  int links_used = 0;
+  ASSERT_TRUE(run_until(
       [&] {
-        if (machines[1].recorder.broken_links[NodeId(2)] > broken_links) {
-          broken_links = machines[1].recorder.broken_links[NodeId(2)];
+        if (machines[1].recorder.link_up_counts[NodeId(2)] > links_used) {
+          links_used = machines[1].recorder.link_up_counts[NodeId(2)];
           machines[1].links->send(NodeId(2), Lane::kBulk, large);
         }
-        return machines[2].recorder.frames.size() == 1;
+        return !machines[2].recorder.frames.empty();
       },
       kBulkTransferLimit));
-  ASSERT_EQ(machines[2].recorder.frames.size(), 1U);
   EXPECT_TRUE(machines[2].recorder.frames[0].second == large);
-  EXPECT_EQ(state(1, 2).frames_dropped, 1U) << "one byte too many";
+  const uint64_t dropped_before = state(1, 2).frames_dropped;
+  machines[1].links->send(NodeId(2), Lane::kBulk, large + "x");
+  EXPECT_EQ(state(1, 2).frames_dropped, dropped_before + 1) << "one byte too many";
 }
 
 TEST_F(PeerLinksTest, QueuesAreBoundedEachByItself) {

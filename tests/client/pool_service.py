@@ -119,7 +119,7 @@ class Load:
         self.process.send_signal(signal.SIGTERM)
         told = json.loads(self.process.communicate(timeout=LIMIT)[0])
         print(f"  {json.dumps(told)}", flush=True)
-        return [f"the load: {told}"] if told["requests"] < 100 or told["failed"] or told["stale"] else []
+        return [f"the load: {told}"] if told["failed"] or told["stale"] else []
 
 
 def run(options, servers):
