@@ -27,6 +27,9 @@ class Call : public net::CallHandler, public Waiter {
   void on_half_close() final;
   void on_cancel() final;
 
+  // Returns the client's address as HOST:PORT, or an empty string if the call has ended.
+  [[nodiscard]] std::string client_address() const { return is_open() ? server_call_->client() : ""; }
+
   // ---- Access control ----
   // Starts an access check of the caller against the applied state.
   [[nodiscard]] access::Check check_caller() { return context_.gate().check(context_.keyspace(), caller_); }

@@ -16,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/ages.h"
 #include "api/alarms.h"
 #include "api/audit.h"
 #include "api/gate.h"
@@ -62,8 +63,8 @@ class Context {
   }
   [[nodiscard]] Metrics& metrics() { return metrics_; }
   [[nodiscard]] StreamPump& streams() { return stream_pump_; }
+  [[nodiscard]] Ages& ages() { return ages_; }
   [[nodiscard]] Alarms& alarms() { return alarms_; }
-  [[nodiscard]] const Alarms& alarms() const { return alarms_; }
 
   // ---- Access control ----
   [[nodiscard]] Gate& gate() { return gate_; }
@@ -120,6 +121,7 @@ class Context {
   Jobs jobs_;
   Timers timers_;
   StreamPump stream_pump_;
+  Ages ages_;
   Alarms alarms_;
   Gate gate_{alarms_};
   ReplicaRequests requests_{replica_, clock_, gate_};

@@ -96,6 +96,11 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
     if (view_.members_size() > page_size_) {
       view_.mutable_members()->DeleteSubrange(page_size_, view_.members_size() - page_size_);
     }
+    if (request_.ages()) {
+      for (v1::GroupMember& member : *view_.mutable_members()) {
+        context().ages().of_revision(context().now(), Revision(member.since())).write_to(member);
+      }
+    }
     answer(view_.SerializeAsString());
     return true;
   }

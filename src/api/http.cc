@@ -157,7 +157,8 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
             .body = fmt::format(R"({{"etcdserver":"{0}","etcdcluster":"{1}","storage":"{1}"}})",
                                 context_.options().version, context_.options().cluster_version())});
   } else if (path == "/metrics") {
-    answer({.content_type = std::string(kMetricsContentType), .body = metrics_text(context_, sessions_)});
+    answer({.content_type = std::string(kMetricsContentType),
+            .body = metrics_text(context_, sessions_, longest_wait_.get())});
   } else if (path == "/health") {
     auto notify = [this, answer = std::move(answer)](bool healthy, std::string_view reason) {
       ++(healthy ? context_.metrics().health_successes : context_.metrics().health_failures);

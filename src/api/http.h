@@ -8,6 +8,7 @@
 #include <string>
 
 #include "api/context.h"
+#include "api/longest_wait.h"
 #include "api/sessions_host.h"
 #include "net/server.h"
 
@@ -28,6 +29,7 @@ class Http {
 
   Context& context_;
   const SessionsHost& sessions_;
+  LongestWait longest_wait_{context_};
   std::map<uint64_t, std::unique_ptr<Probe>> probes_;
   uint64_t last_id_ = 0;
 };

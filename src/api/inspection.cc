@@ -13,6 +13,7 @@
 #include "layers/claim_record.h"
 #include "layers/listing.h"
 #include "layers/owned_claim.h"
+#include "layers/recipe.h"
 
 namespace conclave::api {
 namespace {
@@ -26,6 +27,11 @@ constexpr uint32_t kKeysPerStep = 256;
 constexpr uint32_t kClaimsPerStep = 32;
 constexpr uint32_t kWorkUnitsPerClaim = 8;
 
+// Each of these sessions costs a round trip to the leader.
+constexpr uint32_t kDetailedSessionsMax = 100;
+// A page ends early at this size, because gRPC clients accept only 4 MiB by default.
+constexpr size_t kPageBytesMax = size_t{1} << 20;
+
 constexpr std::string_view kNotHeldReason = "NOT_HELD";
 constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
 
@@ -35,9 +41,49 @@ v1::Error no_such_session() {
 
 // ---- Sessions ----
 
-class DescribeSessionCall final : public InspectionCall {
+// The base of calls that add the remaining TTL and the claims to descriptions of sessions.
+class SessionDetailsCall : public InspectionCall {
  public:
-  using InspectionCall::InspectionCall;
+  SessionDetailsCall(Context& context, const SessionStreams& streams, net::ServerCall& wire, Method method)
+      : InspectionCall(context, wire, method), streams_(streams) {}
+
+ protected:
+  [[nodiscard]] std::optional<v1::SessionDescription> describe(SessionId id) {
+    std::optional<v1::SessionDescription> session = layers::describe_session(view(), id);
+    if (session) session->set_address(streams_.address_of(session->session()));
+    return session;
+  }
+  enum class Progress : uint8_t { kAskedLeader, kOutOfUnits, kComplete };
+  // Call this with the same session in each step until it is complete.
+  [[nodiscard]] Progress add_details(v1::SessionDescription& session, uint32_t& units) {
+    if (!remaining_ms_) {
+      request_lease_ttl(LeaseId(session.session()));
+      return Progress::kAskedLeader;
+    }
+    if (!scan_) scan_.emplace(SessionId(static_cast<uint64_t>(session.session())));
+    while (units > 0) {
+      spend_budget(units, kClaimsPerStep * kWorkUnitsPerClaim);
+      if (!scan_->step(view(), kClaimsPerStep, session)) continue;
+      session.set_remaining_ms(*std::exchange(remaining_ms_, std::nullopt));
+      scan_.reset();
+      return Progress::kComplete;
+    }
+    return Progress::kOutOfUnits;
+  }
+  void on_lease_ttl(int64_t left_ms) final {
+    remaining_ms_ = left_ms;
+    begin();
+  }
+
+ private:
+  const SessionStreams& streams_;
+  std::optional<int64_t> remaining_ms_;
+  std::optional<layers::SessionScan> scan_;
+};
+
+class DescribeSessionCall final : public SessionDetailsCall {
+ public:
+  using SessionDetailsCall::SessionDetailsCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -45,75 +91,85 @@ class DescribeSessionCall final : public InspectionCall {
     if (!parse_request(message, request)) return;
     if (!check(request.session() > 0, "a session id must be positive")) return;
     session_ = SessionId(static_cast<uint64_t>(request.session()));
-    scan_.emplace(session_);
     read();
   }
   bool run_step(uint32_t& units) override {
+    if (!description_) description_ = describe(session_);
     if (!description_) {
-      description_ = layers::describe_session(view(), session_);
-      if (description_) {
-        request_lease_ttl(LeaseId(static_cast<int64_t>(session_.value())));
-      } else {
-        fail(no_such_session());
-      }
+      fail(no_such_session());
       return true;
     }
-    while (units > 0) {
-      spend_budget(units, kClaimsPerStep * kWorkUnitsPerClaim);
-      if (!scan_->step(view(), kClaimsPerStep, *description_)) continue;
-      answer(description_->SerializeAsString());
-      return true;
-    }
-    return false;
-  }
-  void on_lease_ttl(int64_t left_ms) override {
-    description_->set_remaining_ms(left_ms);
-    begin();
+    const Progress progress = add_details(*description_, units);
+    if (progress == Progress::kComplete) answer(description_->SerializeAsString());
+    return progress != Progress::kOutOfUnits;
   }
 
  private:
   SessionId session_;
-  std::optional<layers::SessionScan> scan_;
   std::optional<v1::SessionDescription> description_;
 };
 
-class ListSessionsCall final : public InspectionCall {
+class ListSessionsCall final : public SessionDetailsCall {
  public:
-  using InspectionCall::InspectionCall;
+  using SessionDetailsCall::SessionDetailsCall;
 
  protected:
   void on_request(ByteView message) override {
     v1::ListSessions request;
     if (!parse_request(message, request)) return;
+    wants_details_ = request.details();
+    const uint32_t count_max = wants_details_ ? kDetailedSessionsMax : layers::kListedSessionsMax;
     if (!check(request.after() >= 0, "a session id must be positive")) return;
-    if (!check(request.count() <= layers::kListedSessionsMax, "at most 1,000 sessions fit into one page")) return;
+    if (!check(request.count() <= count_max, wants_details_ ? "at most 100 sessions with details fit into one page"
+                                                            : "at most 1,000 sessions fit into one page"))
+      return;
     after_ = SessionId(static_cast<uint64_t>(request.after()));
-    page_size_ = static_cast<int>(request.count() == 0 ? layers::kListedSessionsMax : request.count());
+    page_size_ = static_cast<int>(request.count() == 0 ? count_max : request.count());
     read();
   }
   bool run_step(uint32_t& units) override {
-    const auto& sessions = context().keyspace().tables().sessions();
-    auto at = sessions.upper_bound(after_);
-    for (; at != sessions.end() && units > 0; ++at) {
-      spend_budget(units, 1);
-      after_ = at->first;
-      std::optional<v1::SessionDescription> session = layers::describe_session(view(), at->first);
-      if (!session) continue;  // the session has ended and is still being removed
-      if (!check_caller().require_read_lease(at->second.lease).allows()) continue;
-      if (list_.sessions_size() == page_size_) {
-        list_.set_more(true);
-        break;
-      }
-      *list_.add_sessions() = std::move(*session);
+    if (!is_page_filled_) is_page_filled_ = fill_page(units);
+    if (!is_page_filled_) return false;
+    while (wants_details_ && detailed_count_ < list_.sessions_size()) {
+      v1::SessionDescription& session = *list_.mutable_sessions(detailed_count_);
+      const Progress progress = add_details(session, units);
+      if (progress != Progress::kComplete) return progress == Progress::kAskedLeader;
+      ++detailed_count_;
+      detailed_bytes_ += session.ByteSizeLong();
+      if (detailed_bytes_ < kPageBytesMax || detailed_count_ == list_.sessions_size()) continue;
+      list_.mutable_sessions()->DeleteSubrange(detailed_count_, list_.sessions_size() - detailed_count_);
+      list_.set_more(true);
     }
-    if (at != sessions.end() && !list_.more()) return false;
     answer(list_.SerializeAsString());
     return true;
   }
 
  private:
+  // Returns true when the page is full or no session is left.
+  bool fill_page(uint32_t& units) {
+    const auto& sessions = context().keyspace().tables().sessions();
+    auto at = sessions.upper_bound(after_);
+    for (; at != sessions.end() && units > 0; ++at) {
+      spend_budget(units, 1);
+      after_ = at->first;
+      std::optional<v1::SessionDescription> session = describe(at->first);
+      if (!session) continue;  // the session has ended and is still being removed
+      if (!check_caller().require_read_lease(at->second.lease).allows()) continue;
+      if (list_.sessions_size() == page_size_) {
+        list_.set_more(true);
+        return true;
+      }
+      *list_.add_sessions() = std::move(*session);
+    }
+    return at == sessions.end();
+  }
+
   SessionId after_;
   int page_size_ = 0;
+  bool wants_details_ = false;
+  bool is_page_filled_ = false;
+  int detailed_count_ = 0;
+  size_t detailed_bytes_ = 0;
   v1::SessionList list_;
 };
 
@@ -163,6 +219,28 @@ class KillSessionCall final : public InspectionCall {
 };
 
 // ---- Locks and elections ----
+
+void add_age(Context& context, const std::string& name, v1::LockClaim& claim) {
+  context.ages().of_claim(context.now(), name, Revision(claim.token())).write_to(claim);
+  claim.set_is_delayed(claim.lock_delay_ms() > 0 && claim.key() != layers::claim_key(name, LeaseId(claim.lease())));
+}
+
+v1::LockDescription with_ages(Context& context, v1::LockDescription lock) {
+  if (lock.has_owner()) add_age(context, lock.name(), *lock.mutable_owner());
+  for (v1::LockClaim& claim : *lock.mutable_holders()) add_age(context, lock.name(), claim);
+  for (v1::LockClaim& claim : *lock.mutable_waiters()) add_age(context, lock.name(), claim);
+  return lock;
+}
+
+v1::ElectionDescription with_leader_details(Context& context, v1::ElectionDescription election) {
+  const v1::Leadership& leader = election.leader();
+  if (leader.token() == 0) return election;
+  context.ages().of_claim(context.now(), election.name(), Revision(leader.token())).write_to(election);
+  if (const keyspace::Session* session = context.keyspace().session(layers::session_of(LeaseId(leader.lease())))) {
+    election.set_leader_description(session->description);
+  }
+  return election;
+}
 
 // The base of calls whose request names one lock or election.
 template <class Request>
@@ -214,7 +292,7 @@ class DescribeLockCall final : public NamedResourceCall<v1::DescribeLock> {
     while (units > 0) {
       spend_budget(units, kKeysPerStep);
       if (!scan_->step(view(), kKeysPerStep)) continue;
-      answer(scan_->lock(view()).SerializeAsString());
+      answer(with_ages(context(), scan_->lock(view())).SerializeAsString());
       return true;
     }
     return false;
@@ -241,7 +319,7 @@ class DescribeElectionCall final : public NamedResourceCall<v1::DescribeElection
       } else if (candidate_scan_->step(view(), kKeysPerStep)) {
         v1::ElectionDescription election = claim_scan_->election(view());
         candidate_scan_->describe(view(), election);
-        answer(election.SerializeAsString());
+        answer(with_leader_details(context(), std::move(election)).SerializeAsString());
         return true;
       }
     }
@@ -261,44 +339,57 @@ class ListNamesCall : public InspectionCall {
   using InspectionCall::InspectionCall;
 
  protected:
+  using FoundName = layers::NameScan::FoundName;
   [[nodiscard]] virtual layers::NameScan::NameKind name_kind() const = 0;
-  virtual void add(const layers::NameScan::FoundName& name, List& list) = 0;
+  // Returns whether add() may leave out names.
+  [[nodiscard]] virtual bool has_filter() const { return false; }
+  // Returns false if it leaves out the name.
+  virtual bool add(const FoundName& name, List& list) = 0;
+  [[nodiscard]] const Request& request() const { return request_; }
 
   void on_request(ByteView message) final {
-    Request request;
-    if (!parse_request(message, request)) return;
-    const bool is_short = std::max(request.prefix().size(), request.after().size()) <= layers::kNameBytesMax;
-    if (!check(is_short, "a name has at most 512 bytes")) return;
-    if (!check(request.count() <= layers::kListedNamesMax, "at most 1,000 names fit into one page")) return;
-    scan_.emplace(
-        layers::NameScan::Options{.name_kind = name_kind(),
-                                  .prefix = request.prefix(),
-                                  .after = request.after(),
-                                  .count = request.count() == 0 ? layers::kDefaultPageSize : request.count()});
+    if (!parse_request(message, request_) || !check_page(request_)) return;
+    scan_after(request_.after());
     read();
   }
   bool run_step(uint32_t& units) final {
-    while (units > 0 && !is_scan_complete_) {
-      spend_budget(units, kKeysPerStep);
-      if (!scan_->step(view(), kKeysPerStep)) continue;
-      is_scan_complete_ = true;
-      found_names_ = scan_->found();
+    while (units > 0) {
+      if (!found_names_) {
+        spend_budget(units, kKeysPerStep);
+        if (scan_->step(view(), kKeysPerStep)) found_names_ = scan_->found();
+        continue;
+      }
+      const bool has_found_names_left = next_name_ < found_names_->size();
+      if (added_count_ == page_size_of(request_) || (!has_found_names_left && !scan_->has_more())) {
+        list_.set_more(has_found_names_left || scan_->has_more());
+        answer(list_.SerializeAsString());
+        return true;
+      }
+      if (has_found_names_left) {
+        spend_budget(units, kWorkUnitsPerClaim);
+        if (add((*found_names_)[next_name_++], list_)) ++added_count_;
+      } else {
+        scan_after(found_names_->back().name);
+      }
     }
-    for (; listed_count_ < found_names_.size() && units > 0; ++listed_count_) {
-      spend_budget(units, kWorkUnitsPerClaim);
-      add(found_names_[listed_count_], list_);
-    }
-    if (!is_scan_complete_ || listed_count_ < found_names_.size()) return false;
-    list_.set_more(scan_->has_more());
-    answer(list_.SerializeAsString());
-    return true;
+    return false;
   }
 
  private:
+  void scan_after(std::string name) {
+    scan_.emplace(layers::NameScan::Options{.name_kind = name_kind(),
+                                            .prefix = request_.prefix(),
+                                            .after = std::move(name),
+                                            .count = has_filter() ? layers::kListedNamesMax : page_size_of(request_)});
+    found_names_.reset();
+    next_name_ = 0;
+  }
+
+  Request request_;
   std::optional<layers::NameScan> scan_;
-  std::vector<layers::NameScan::FoundName> found_names_;
-  size_t listed_count_ = 0;
-  bool is_scan_complete_ = false;
+  std::optional<std::vector<FoundName>> found_names_;  // unset until the scan is complete
+  size_t next_name_ = 0;
+  size_t added_count_ = 0;
   List list_;
 };
 
@@ -308,8 +399,13 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
 
  protected:
   layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kLocks; }
-  void add(const layers::NameScan::FoundName& name, v1::LockList& list) override {
-    *list.add_locks() = layers::describe_lock(view(), name);
+  bool has_filter() const override { return request().only_waited_for(); }
+  bool add(const FoundName& name, v1::LockList& list) override {
+    if (has_filter() && name.claims < 2) return false;
+    v1::LockDescription lock = layers::describe_lock(view(), name);
+    if (has_filter() && lock.waiting() == 0) return false;
+    *list.add_locks() = with_ages(context(), std::move(lock));
+    return true;
   }
 };
 
@@ -319,8 +415,22 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
 
  protected:
   layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kElections; }
-  void add(const layers::NameScan::FoundName& name, v1::ElectionList& list) override {
-    *list.add_elections() = layers::describe_election(view(), name);
+  bool add(const FoundName& name, v1::ElectionList& list) override {
+    v1::ElectionDescription election = layers::describe_election(view(), name);
+    election.set_waiting(count_candidates(name.name));
+    *list.add_elections() = with_leader_details(context(), std::move(election));
+    return true;
+  }
+
+ private:
+  [[nodiscard]] int64_t count_candidates(const std::string& name) {
+    const std::string prefix = std::string(layers::kCandidateRecordPrefix) + name + '\0';
+    int64_t count = 0;
+    view().scan_records(prefix, prefix, layers::kListedWaitersMax, [&count](ByteView, const keyspace::Record&) {
+      ++count;
+      return true;
+    });
+    return count;
   }
 };
 
@@ -419,8 +529,11 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock>, p
     } else if (reply.error != ErrorId::kNone) {
       fail(native_error(reply.error));
     } else if (is_forced_) {
-      log_forced_action(
-          {.event = "lock_forced", .name = request().name(), .token = request().token(), .reason = request().reason()});
+      log_forced_action({.event = "lock_forced",
+                         .name = request().name(),
+                         .token = request().token(),
+                         .reason = request().reason(),
+                         .description = holder_description_});
       end(true);
     } else {
       start_grace_period();
@@ -440,6 +553,8 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock>, p
   void force_release() {
     REACHED(claim_forced);
     is_forced_ = true;
+    if (const auto claim = view().get(claim_->key))
+      holder_description_ = layers::lock_claim_of(view(), *claim).description();
     write_command(layers::encode_forced_release(*claim_, request().reason()));
   }
   void end(bool held) {
@@ -449,6 +564,7 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock>, p
   }
 
   std::optional<layers::OwnedClaim> claim_;
+  std::string holder_description_;
   Duration grace_period_{};
   Instant force_at_ = kNever;
   bool was_release_requested_ = false;  // the holder has been asked to release the lock
@@ -457,12 +573,13 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock>, p
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_inspection_call(Context& context, net::ServerCall& wire, Method method) {
+std::unique_ptr<net::CallHandler> make_inspection_call(Context& context, const SessionStreams& streams,
+                                                       net::ServerCall& wire, Method method) {
   switch (method) {
     case Method::kSessionsDescribe:
-      return std::make_unique<DescribeSessionCall>(context, wire, method);
+      return std::make_unique<DescribeSessionCall>(context, streams, wire, method);
     case Method::kSessionsList:
-      return std::make_unique<ListSessionsCall>(context, wire, method);
+      return std::make_unique<ListSessionsCall>(context, streams, wire, method);
     case Method::kSessionsKill:
       return std::make_unique<KillSessionCall>(context, wire, method);
     case Method::kLocksValidate:

@@ -5,10 +5,11 @@
 #include <memory>
 
 #include "api/call.h"
+#include "api/session_streams.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_inspection_call(Context& context, net::ServerCall& wire,
-                                                                     Method method);
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_inspection_call(Context& context, const SessionStreams& streams,
+                                                                     net::ServerCall& wire, Method method);
 
 }  // namespace conclave::api

@@ -7,6 +7,7 @@
 #include "api/call.h"
 #include "keyspace/interface.h"
 #include "layers/claim_record.h"
+#include "layers/listing.h"
 
 namespace conclave::api {
 
@@ -66,6 +67,17 @@ class InspectionCall : public UnaryCall, public Job {
   [[nodiscard]] bool check(bool holds, std::string_view error_message) {
     if (!holds) fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidRequestReason, error_message));
     return holds;
+  }
+  // Checks the fields that the requests for lists of names have in common.
+  template <class Request>
+  [[nodiscard]] bool check_page(const Request& request) {
+    const bool is_short = std::max(request.prefix().size(), request.after().size()) <= layers::kNameBytesMax;
+    return check(is_short, "a name has at most 512 bytes") &&
+           check(request.count() <= layers::kListedNamesMax, "at most 1,000 names fit into one page");
+  }
+  template <class Request>
+  [[nodiscard]] static size_t page_size_of(const Request& request) {
+    return request.count() == 0 ? layers::kDefaultPageSize : request.count();
   }
   void on_closed() override {
     context().jobs().stop(*this);

@@ -304,8 +304,11 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   [[nodiscard]] std::string_view header(std::string_view name) const override {
     constexpr std::string_view kPrefix = "grpc-metadata-";
     for (const auto& [field, value] : header_fields_) {
-      if (field.starts_with(kPrefix) && std::string_view(field).substr(kPrefix.size()) == name) return value;
-      if (field == name && (name == "authorization" || name == "grpc-timeout")) return value;
+      // A page can set any Grpc-Metadata header, and must not be able to hide its Origin behind one.
+      if (name != "origin" && field.starts_with(kPrefix) && std::string_view(field).substr(kPrefix.size()) == name) {
+        return value;
+      }
+      if (field == name && (name == "authorization" || name == "grpc-timeout" || name == "origin")) return value;
     }
     return {};
   }

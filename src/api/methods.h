@@ -17,7 +17,7 @@ enum class ServedBy : uint8_t {
   kWatch,
   kLease,
   kCluster,
-  kClusterStatus,
+  kServerCalls,
   kMaintenance,
   kAuth,
   kGrpcServices,
@@ -25,6 +25,8 @@ enum class ServedBy : uint8_t {
   kElection,
   kSessions,  // session operations and their event streams
   kGroups,
+  kGroupList,
+  kHandOver,
   kInspection,
   kPools,   // the operators' calls for pools
   kQueues,  // the operators' calls for queues
@@ -61,7 +63,8 @@ enum class Access : uint8_t {
   X(kReplaceMember, "/conclave.v1.Cluster/ReplaceMember", kCluster, kRoot)                                    \
   X(kGetSettings, "/conclave.v1.Cluster/GetSettings", kCluster, kUser)                                        \
   X(kChangeSettings, "/conclave.v1.Cluster/ChangeSettings", kCluster, kRoot)                                  \
-  X(kClusterStatus, "/conclave.v1.Cluster/Status", kClusterStatus, kUser)                                     \
+  X(kClusterStatus, "/conclave.v1.Cluster/Status", kServerCalls, kUser)                                       \
+  X(kClusterLog, "/conclave.v1.Cluster/Log", kServerCalls, kRoot)                                             \
   X(kAlarm, "/etcdserverpb.Maintenance/Alarm", kMaintenance, kKeys)                                           \
   X(kStatus, "/etcdserverpb.Maintenance/Status", kMaintenance, kUser)                                         \
   X(kDefragment, "/etcdserverpb.Maintenance/Defragment", kMaintenance, kRoot)                                 \
@@ -126,11 +129,13 @@ enum class Access : uint8_t {
   X(kElectionsObserve, "/conclave.v1.Elections/Observe", kSessions, kKeys)                                    \
   X(kElectionsDescribe, "/conclave.v1.Elections/Describe", kInspection, kKeys)                                \
   X(kElectionsList, "/conclave.v1.Elections/List", kInspection, kKeys)                                        \
+  X(kElectionsHandOver, "/conclave.v1.Elections/HandOver", kHandOver, kKeys)                                  \
   X(kGroupsJoin, "/conclave.v1.Groups/Join", kSessions, kKeys)                                                \
   X(kGroupsUpdate, "/conclave.v1.Groups/Update", kSessions, kKeys)                                            \
   X(kGroupsLeave, "/conclave.v1.Groups/Leave", kSessions, kOpen)                                              \
   X(kGroupsView, "/conclave.v1.Groups/View", kGroups, kKeys)                                                  \
   X(kGroupsWatch, "/conclave.v1.Groups/Watch", kGroups, kKeys)                                                \
+  X(kGroupsList, "/conclave.v1.Groups/List", kGroupList, kKeys)                                               \
   X(kPoolsServe, "/conclave.v1.Pools/Serve", kSessions, kKeys)                                                \
   X(kPoolsStopServing, "/conclave.v1.Pools/StopServing", kSessions, kOpen)                                    \
   X(kPoolsGiveBack, "/conclave.v1.Pools/GiveBack", kSessions, kOpen)                                          \

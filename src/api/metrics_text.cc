@@ -77,10 +77,10 @@ void add_disk(const DiskMetrics& disk, std::string& out) {
     out += fmt::format("# HELP conclave_wal_{0} {1}\n# TYPE conclave_wal_{0} gauge\nconclave_wal_{0} {2}\n", name, help,
                        value);
   };
-  add("live_bytes", "Log segments that hold something needed.", disk.live_bytes);
-  add("spare_bytes", "Log segments ready to be written.", disk.spare_bytes);
+  add("live_bytes", "The size of the log segments that are still needed.", disk.live_bytes);
+  add("spare_bytes", "The size of the log segments that are prepared for future writes.", disk.spare_bytes);
   add("full", "1 if the disk has no space for another log segment.", disk.full ? 1 : 0);
-  out += "# HELP conclave_wal_write_seconds Time of the last write of the log, and of the one under way (0: none).\n";
+  out += "# HELP conclave_wal_write_seconds The duration of the last log write, and of the one in progress.\n";
   out += "# TYPE conclave_wal_write_seconds gauge\n";
   out += fmt::format("conclave_wal_write_seconds{{write=\"last\"}} {}\n", disk.last_write_seconds);
   out += fmt::format("conclave_wal_write_seconds{{write=\"running\"}} {}\n", disk.running_write_seconds);
@@ -98,19 +98,26 @@ void add_disk(const DiskMetrics& disk, std::string& out) {
 }
 
 void add_peers(NodeId self, const std::vector<net::PeerLinkState>& peers, std::string& out) {
-  const auto each = [&](std::string_view name, std::string_view kind, auto value) {
-    out += fmt::format("# TYPE {} {}\n", name, kind);
+  const auto each = [&](std::string_view name, std::string_view kind, std::string_view help, auto value) {
+    out += fmt::format("# HELP {0} {2}\n# TYPE {0} {1}\n", name, kind, help);
     for (const net::PeerLinkState& peer : peers) {
       out += fmt::format("{}{{peer=\"{:x}\"}} {}\n", name, peer.id.value(), value(peer));
     }
   };
   using State = net::PeerLinkState;
-  each("conclave_peer_connected", "gauge", [](const State& peer) { return peer.connected ? 1 : 0; });
-  each("conclave_peer_frames_sent_total", "counter", [](const State& peer) { return peer.frames_sent; });
-  each("conclave_peer_frames_dropped_total", "counter", [](const State& peer) { return peer.frames_dropped; });
-  each("conclave_peer_refusals_total", "counter", [](const State& peer) { return peer.refusals; });
-  each("conclave_peer_corruptions_total", "counter", [](const State& peer) { return peer.corrupt_link_count; });
-  each("conclave_peer_impostors_total", "counter", [](const State& peer) { return peer.impostor_link_count; });
+  each("conclave_peer_connected", "gauge", "1 if the link to that server is up.",
+       [](const State& peer) { return peer.connected ? 1 : 0; });
+  each("conclave_peer_frames_sent_total", "counter", "Frames sent to that server.",
+       [](const State& peer) { return peer.frames_sent; });
+  each("conclave_peer_frames_dropped_total", "counter", "Frames for that server that were dropped.",
+       [](const State& peer) { return peer.frames_dropped; });
+  each("conclave_peer_refusals_total", "counter", "Connections to that server that were refused.",
+       [](const State& peer) { return peer.refusals; });
+  each("conclave_peer_corruptions_total", "counter", "Links from that server that carried corrupt data.",
+       [](const State& peer) { return peer.corrupt_link_count; });
+  each("conclave_peer_impostors_total", "counter",
+       "Links that claimed to be from that server but had the certificate of another.",
+       [](const State& peer) { return peer.impostor_link_count; });
   // The next metrics have etcd's names and labels.
   out += "# TYPE etcd_network_peer_sent_bytes_total counter\n";
   for (const State& peer : peers) {
@@ -169,8 +176,7 @@ std::string escape_label(std::string_view text) {
 void add_certificates(const std::vector<CertificateMetrics>& certificates, std::string& out) {
   if (certificates.empty()) return;
   constexpr std::string_view kName = "conclave_certificate_end_seconds";
-  out += fmt::format("# HELP {0} When the first certificate of a file ends, in seconds since 1970.\n# TYPE {0} gauge\n",
-                     kName);
+  out += fmt::format("# HELP {0} The earliest expiry in a certificate file, in Unix time.\n# TYPE {0} gauge\n", kName);
   for (const CertificateMetrics& each : certificates) {
     out += fmt::format("{}{{port=\"{}\",file=\"{}\"}} {}\n", kName, each.port, escape_label(each.file), each.ends);
   }
@@ -180,24 +186,24 @@ void add_network(NodeId self, const NetworkMetrics& network, std::string& out) {
   const auto head = [&out](std::string_view name, std::string_view kind, std::string_view help) {
     out += fmt::format("# HELP conclave_{0} {1}\n# TYPE conclave_{0} {2}\n", name, help, kind);
   };
-  head("connections", "gauge", "Connections of clients.");
+  head("connections", "gauge", "Open client connections.");
   out += fmt::format("conclave_connections {}\n", network.connections);
-  head("connections_max", "gauge", "How many there may be.");
+  head("connections_max", "gauge", "The limit on client connections.");
   out += fmt::format("conclave_connections_max {}\n", network.connections_max);
   const auto count = [&](std::string_view name, std::string_view help, uint64_t net::PortCounts::* value) {
     head(name, "counter", help);
     out += fmt::format("conclave_{0}{{port=\"client\"}} {1}\nconclave_{0}{{port=\"peer\"}} {2}\n", name,
                        network.client.*value, network.peer.*value);
   };
-  count("connections_accepted_total", "Connections taken in.", &net::PortCounts::accepted);
-  count("connections_refused_total", "Connections closed at once for being too many.", &net::PortCounts::refused);
-  count("connections_evicted_total", "Silent connections closed for new ones.", &net::PortCounts::evicted);
-  count("connections_timed_out_total", "Connections closed for what they did not say in time.",
+  count("connections_accepted_total", "Accepted connections.", &net::PortCounts::accepted);
+  count("connections_refused_total", "Connections refused because of the limit.", &net::PortCounts::refused);
+  count("connections_evicted_total", "Idle connections closed to make room for new ones.", &net::PortCounts::evicted);
+  count("connections_timed_out_total", "Connections closed because the other side was too slow to start.",
         &net::PortCounts::timeouts);
-  head("tls_handshakes_total", "counter", "TLS handshakes with clients, by how they ended.");
+  head("tls_handshakes_total", "counter", "TLS handshakes with clients, by outcome.");
   out += fmt::format("conclave_tls_handshakes_total{{end=\"done\"}} {}\n", network.tls.handshakes);
   out += fmt::format("conclave_tls_handshakes_total{{end=\"failed\"}} {}\n", network.tls.failures);
-  count("accept_failures_total", "Times no descriptor or memory was left for a connection.",
+  count("accept_failures_total", "Connections that failed for lack of file descriptors or memory.",
         &net::PortCounts::failures);
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "etcd_network_client_grpc_received_bytes_total",
                      network.client.bytes_received);
@@ -212,16 +218,18 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   const auto add = [&out](std::string_view name, std::string_view help, auto value) {
     out += fmt::format("# HELP conclave_{0} {1}\n# TYPE conclave_{0} gauge\nconclave_{0} {2}\n", name, help, value);
   };
-  add("session_streams", "Streams that speak for sessions, single calls among them.", host.sessions().streams());
-  add("sessions_attached", "Sessions that a stream here speaks for.", host.sessions().attached());
-  add("claims_waiting", "Claims and candidacies of these sessions that wait.", host.sessions().waiters());
-  out +=
-      "# HELP conclave_sessions_handed_over_total Sessions asked to go to another server, because this one lagged.\n";
+  add("session_streams", "Open session streams, including those of unary calls.", host.sessions().streams());
+  add("sessions_attached", "Sessions attached to this server.", host.sessions().attached());
+  add("elections_without_leader", "Elections that are observed here and have no leader.",
+      host.streams().vacant_election_count());
+  add("claims_waiting", "Waiting claims and candidacies of the sessions attached to this server.",
+      host.sessions().waiters());
+  out += "# HELP conclave_sessions_handed_over_total Sessions redirected because this server was lagging.\n";
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "conclave_sessions_handed_over_total",
                      host.sessions().redirected_sessions());
-  add("session_held_bytes", "Answers that clients of session streams have not read, where they are many.",
+  add("session_held_bytes", "The unread responses of session streams with slow clients.",
       host.streams().backlog_bytes());
-  out += "# HELP conclave_session_operations_total Operations of sessions answered here, by kind and outcome.\n";
+  out += "# HELP conclave_session_operations_total Session operations at this server, by kind and outcome.\n";
   out += "# TYPE conclave_session_operations_total counter\n";
   for (const auto& [operation, outcomes] : host.streams().outcomes()) {
     for (const auto& [outcome, count] : outcomes) {
@@ -242,11 +250,11 @@ void add_pools(const layers::Pools& pools, std::string& out) {
   add("items", "Items of a pool.", [&](const std::string& pool, const layers::Planner& planner) {
     out += fmt::format("conclave_pool_items{{pool=\"{}\"}} {}\n", pool, planner.items());
   });
-  add("items_asked_back", "Items that are to change their worker.",
+  add("items_asked_back", "Items that are being recalled from their worker.",
       [&](const std::string& pool, const layers::Planner& planner) {
         out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.recalled_count());
       });
-  add("items_unserved", "Items that have no worker, by the reason.",
+  add("items_unserved", "Items that have no worker, by reason.",
       [&](const std::string& pool, const layers::Planner& planner) {
         layers::Planner::UnservedCounts counts = planner.unserved();
         counts[v1::NOT_SERVABLE] += planner.ignored_items();
@@ -274,7 +282,7 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   const auto seconds_since = [&](Revision revision) {
     return revision == Revision() ? 0 : std::chrono::duration<double>(queues.age_of(now, revision)).count();
   };
-  add("tasks", "Tasks of a queue, by what they wait for.", [&](const std::string& queue, const Summary& standing) {
+  add("tasks", "Tasks of a queue, by state.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format(
         "conclave_queue_tasks{{queue=\"{0}\",state=\"waiting\"}} {1}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
@@ -284,10 +292,10 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
   });
-  add("oldest_seconds", "For how long the oldest task waits.", [&](const std::string& queue, const Summary& standing) {
+  add("oldest_seconds", "How long the oldest task has waited.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));
   });
-  add("longest_run_seconds", "For how long a worker has had a task, at most.",
+  add("longest_run_seconds", "How long the longest-running task has run.",
       [&](const std::string& queue, const Summary& standing) {
         out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
                            seconds_since(standing.longest_running_token));
@@ -299,7 +307,7 @@ void add_access(Context& context, std::string& out) {
   out += fmt::format("# HELP {0} 1 if access control is enabled.\n# TYPE {0} gauge\n{0} {1}\n", "conclave_auth_enabled",
                      context.gate().rules().enabled() ? 1 : 0);
   out += fmt::format(
-      "# HELP {0} Passwords that clients gave, by outcome.\n# TYPE {0} counter\n"
+      "# HELP {0} Login attempts, by outcome.\n# TYPE {0} counter\n"
       "{0}{{outcome=\"ok\"}} {1}\n{0}{{outcome=\"wrong\"}} {2}\n{0}{{outcome=\"throttled\"}} {3}\n",
       "conclave_auth_logins_total", metrics.logins_accepted, metrics.logins_wrong_password, metrics.logins_throttled);
   constexpr std::string_view kRefusals = "conclave_auth_refusals_total";
@@ -311,9 +319,22 @@ void add_access(Context& context, std::string& out) {
   }
 }
 
+void add_leaders_view(const v1::StatusResponse& view, std::string& out) {
+  out += fmt::format("# HELP {0} Further servers that can fail without losing the quorum.\n# TYPE {0} gauge\n{0} {1}\n",
+                     "conclave_failures_tolerated", view.failures_tolerated());
+  constexpr std::string_view kBehind = "conclave_entries_behind";
+  out +=
+      fmt::format("# HELP {0} Entries of the leader's log that a server has not stored.\n# TYPE {0} gauge\n", kBehind);
+  for (const v1::ServerStatus& server : view.servers()) {
+    if (!server.has_entries_behind()) continue;
+    out += fmt::format("{}{{peer=\"{}\",name=\"{}\"}} {}\n", kBehind, server.id(), escape_label(server.name()),
+                       server.entries_behind());
+  }
+}
+
 void add_build(const ServiceOptions& options, std::string& out) {
   out += fmt::format(
-      "# HELP conclave_build_info Which build this is.\n# TYPE conclave_build_info gauge\n"
+      "# HELP conclave_build_info The version and commit of this server.\n# TYPE conclave_build_info gauge\n"
       "conclave_build_info{{version=\"{}\",commit=\"{}\"}} 1\n",
       options.build_version, options.build_commit);
 }
@@ -331,6 +352,7 @@ void add_process(const ProcessMetrics& process, std::string& out) {
   add("os_fd_limit", "gauge", process.descriptors_max);
   add("process_open_fds", "gauge", process.descriptors_open);
   add("os_fd_used", "gauge", process.descriptors_open);
+  out += "# HELP conclave_log_lines_dropped_total Log lines dropped because the output was too slow.\n";
   add("conclave_log_lines_dropped_total", "counter", process.log_lines_dropped);
 }
 
@@ -378,7 +400,7 @@ void add_etcd_compatible_metrics(Context& context, std::string& out) {
 
 }  // namespace
 
-std::string metrics_text(Context& context, const SessionsHost& sessions) {
+std::string metrics_text(Context& context, const SessionsHost& sessions, Duration longest_lock_wait) {
   std::string out;
   const auto add = [&out](std::string_view name, std::string_view kind, std::string_view help, auto value) {
     out += fmt::format("# HELP conclave_{0} {1}\n# TYPE conclave_{0} {2}\nconclave_{0} {3}\n", name, help, kind, value);
@@ -387,48 +409,51 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
   const node::Replica& replica = context.replica();
   const raft::Status status = replica.raft().status();
   keyspace::Keyspace& keyspace = context.keyspace();
-  add("raft_term", "gauge", "Newest term known.", status.term.value());
-  add("raft_commit_index", "gauge", "Last entry known as committed.", status.commit.value());
-  add("raft_applied_index", "gauge", "Last entry applied here.", replica.applied().value());
+  add("raft_term", "gauge", "The newest Raft term that this server knows.", status.term.value());
+  add("raft_commit_index", "gauge", "The last log entry that is known to be committed.", status.commit.value());
+  add("raft_applied_index", "gauge", "The last log entry that this server has applied.", replica.applied().value());
   add("raft_is_leader", "gauge", "1 if this server leads.", context.role().is_leader() ? 1 : 0);
   add("raft_has_leader", "gauge", "1 if a leader is known.", context.role().has_leader() ? 1 : 0);
-  add("raft_is_lagging", "gauge", "1 if what the leader had applied a second ago is not applied here.",
+  add("raft_is_lagging", "gauge", "1 if this server is more than a second behind the leader.",
       replica.is_lagging(context.now()) ? 1 : 0);
-  add("writes_pending", "gauge", "Writes that wait for a leader or their entry.", replica.writes_pending());
+  add("writes_pending", "gauge", "Writes that wait for a leader or for their commit.", replica.writes_pending());
   const node::ReplicaCounters& counters = replica.counters();
-  add("entries_applied_total", "counter", "Entries applied here.", counters.entries_applied);
-  add("writes_proposed_total", "counter", "Writes of clients proposed here.", counters.writes_proposed);
-  add("writes_forwarded_total", "counter", "Writes of clients sent to the leader.", counters.writes_forwarded);
-  add("frames_refused_total", "counter", "Frames of peers refused as malformed.", counters.frames_refused);
-  out += "# HELP conclave_messages_refused_total Messages of consensus refused, by reason.\n";
+  add("entries_applied_total", "counter", "Log entries that this server has applied.", counters.entries_applied);
+  add("writes_proposed_total", "counter", "Client writes that this server has proposed.", counters.writes_proposed);
+  add("writes_forwarded_total", "counter", "Client writes that this server has forwarded to the leader.",
+      counters.writes_forwarded);
+  add("frames_refused_total", "counter", "Malformed frames from other servers.", counters.frames_refused);
+  out += "# HELP conclave_messages_refused_total Refused Raft messages, by reason.\n";
   out += "# TYPE conclave_messages_refused_total counter\n";
   for (const auto& [refusal, count] : counters.messages_refused) {
     out += fmt::format("conclave_messages_refused_total{{reason=\"{}\"}} {}\n", raft::to_string(refusal), count);
   }
-  add("feature_level", "gauge", "What all members know, of the formats and commands.", replica.feature_level());
-  add("snapshots_taken_total", "counter", "Snapshots written here.", counters.snapshots_taken);
+  add("feature_level", "gauge", "The level of formats and commands that the cluster may use.", replica.feature_level());
+  add("snapshots_taken_total", "counter", "Snapshots that this server has written.", counters.snapshots_taken);
   add("snapshots_installed_total", "counter", "Snapshots received from a peer.", counters.snapshots_installed);
-  add("leases_expired_total", "counter", "Leases this server ended as leader.", counters.leases_expired);
+  add("leases_expired_total", "counter", "Leases that this server has expired as the leader.", counters.leases_expired);
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
-  add("keys", "gauge", "Keys that live.", keyspace.store().tree().totals(everything).live_keys);
-  add("revision", "gauge", "Newest revision.", keyspace.revision().value());
-  add("compacted_revision", "gauge", "Revisions below are compacted; -1: none.", keyspace.compacted_revision());
-  add("store_bytes", "gauge", "Memory of keys, values and history.", keyspace.store().used_bytes());
-  add("history_bytes", "gauge", "Part of it that is kept for the past only.", keyspace.store().history_bytes());
-  add("leases", "gauge", "Leases that stand.", keyspace.tables().leases().size());
-  out += "# HELP conclave_alarms Alarms that stand, by kind.\n# TYPE conclave_alarms gauge\n";
+  add("keys", "gauge", "Existing keys.", keyspace.store().tree().totals(everything).live_keys);
+  add("revision", "gauge", "The current revision.", keyspace.revision().value());
+  add("compacted_revision", "gauge", "The oldest readable revision, or -1 if none was compacted.",
+      keyspace.compacted_revision());
+  add("store_bytes", "gauge", "Memory used by keys, values and their history.", keyspace.store().used_bytes());
+  add("history_bytes", "gauge", "Memory used by replaced and deleted values.", keyspace.store().history_bytes());
+  add("leases", "gauge", "Existing leases, including those of sessions.", keyspace.tables().leases().size());
+  out += "# HELP conclave_alarms Active alarms, by kind.\n# TYPE conclave_alarms gauge\n";
   for (const AlarmKind kind : {AlarmKind::kNoSpace, AlarmKind::kCorrupt}) {
     const auto count = std::ranges::count(context.alarms().active(), kind, &Alarm::kind);
     out += fmt::format("conclave_alarms{{kind=\"{}\"}} {}\n", to_string(kind), count);
   }
-  add("watchers", "gauge", "Watchers, all streams together.",
+  add("watchers", "gauge", "Watchers on all streams.",
       keyspace.watch_hub().synced_watchers() + keyspace.watch_hub().lagging_watchers());
-  add("watchers_behind", "gauge", "Watchers that catch up from history.", keyspace.watch_hub().lagging_watchers());
-  add("watch_streams", "gauge", "Streams that watch.", context.streams().size());
-  add("calls_open", "gauge", "Calls under way.", context.metrics().calls_open);
+  add("watchers_behind", "gauge", "Watchers that are catching up from the history.",
+      keyspace.watch_hub().lagging_watchers());
+  add("watch_streams", "gauge", "Open watch streams.", context.streams().size());
+  add("calls_open", "gauge", "Calls in progress.", context.metrics().calls_open);
   add("snapshots_open", "gauge", "Snapshots being sent to clients.", context.metrics().snapshots_open);
-  add("calls_cancelled_total", "counter", "Calls ended by their client.", context.metrics().calls_cancelled);
-  out += "# HELP conclave_requests_total Calls ended by this server, by method and gRPC code.\n";
+  add("calls_cancelled_total", "counter", "Calls that their client cancelled.", context.metrics().calls_cancelled);
+  out += "# HELP conclave_requests_total Completed calls, by method and gRPC code.\n";
   out += "# TYPE conclave_requests_total counter\n";
   for (size_t method = 0; method < kMethodCount; ++method) {
     for (size_t code = 0; code < Metrics::kGrpcCodeCount; ++code) {
@@ -438,6 +463,10 @@ std::string metrics_text(Context& context, const SessionsHost& sessions) {
                          path_of(static_cast<Method>(method)).substr(1), code, count);
     }
   }
+  add("quota_used_bytes", "gauge", "Memory that counts against the quota.", live_bytes(keyspace));
+  add("lock_longest_wait_seconds", "gauge", "How long the oldest waiter for a lock has waited.",
+      seconds(longest_lock_wait));
+  if (context.role().is_leader() && context.options().own_view) add_leaders_view(context.options().own_view(), out);
   add_access(context, out);
   add_sessions(sessions, out);
   add_pools(sessions.sessions().pools(), out);

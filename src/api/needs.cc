@@ -142,6 +142,10 @@ Check& require_request_access(Check& check, Method method, ByteView message) {
       return check.require_read_below(parse_message<v1::DescribeElection>(message).name());
     case Method::kElectionsList:
       return check.require_read_prefix(parse_message<v1::ListElections>(message).prefix());
+    case Method::kElectionsHandOver:
+      return require_read_write_below(check, parse_message<v1::HandOverElection>(message).name());
+    case Method::kGroupsList:
+      return check.require_read_prefix(parse_message<v1::ListGroups>(message).prefix());
     case Method::kGroupsView:
       return check.require_read_below(parse_message<v1::ViewGroup>(message).group());
     case Method::kGroupsWatch:

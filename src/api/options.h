@@ -8,6 +8,7 @@
 
 #include "api/cluster_status.h"
 #include "api/metrics.h"
+#include "api/page_access.h"
 #include "base/time.h"
 #include "base/types.h"
 
@@ -21,13 +22,16 @@ struct MemberAttributes {
   std::vector<std::string> client_urls;
 };
 
-// Describes an operator's forced release of a lock or kill of a session, for the log.
+inline constexpr std::string_view kOwnerExpiredEvent = "owner_expired";
+
+// Describes, for the log, a lock, term or session that was taken from its client.
 struct ForcedAction {
-  std::string_view event;  // either "lock_forced" or "session_killed"
-  std::string name;        // the lock's name or the session's id
-  int64_t token = 0;       // the lock's fencing token; zero for a session
+  std::string_view event;  // "lock_forced", "term_handed_over", "session_killed" or kOwnerExpiredEvent
+  std::string name;        // the name of the lock or election, or the session's id
+  int64_t token = 0;       // the fencing token; zero for a session
   std::string reason;
-  std::string caller;  // the operator's address as HOST:PORT
+  std::string caller;       // the operator's address as HOST:PORT
+  std::string description;  // describes the client that held it
 };
 
 // One line of the audit trail. It never contains a value, password or token. Its strings come from the client and are
@@ -76,7 +80,12 @@ struct ServiceOptions {
   std::string build_commit;
   // Supplies the response to conclave.v1.Cluster.Status, possibly asynchronously. If null, the method is not served.
   StatusProvider status;
-  // Called when an operator ends a lock or session by force. May be null.
+  // Returns this server's own view of the cluster, for /metrics. May be null.
+  std::function<v1::StatusResponse()> own_view;
+  // Supplies the response to conclave.v1.Cluster.Log. If null, the method is not served.
+  std::function<v1::LogResponse(uint64_t after)> recent_log;
+  PageAccess page_access = PageAccess::kFull;
+  // Called when a lock, term or session is taken from its client. May be null.
   std::function<void(const ForcedAction&)> on_forced_action;
   // The interval of watch progress notifications, with etcd's default. Zero disables them.
   Duration watch_progress_interval = std::chrono::minutes(10);

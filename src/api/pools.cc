@@ -238,6 +238,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       if (request().unsettled() && owner->next.empty()) return true;
       out.set_worker(owner->worker);
       out.set_token(owner->token.value());
+      context().ages().of_revision(context().now(), owner->token).write_to(out);
       out.set_next(owner->next);
       out.set_late(summary && summary->is_recall_overdue);
     } else if (known == nullptr) {

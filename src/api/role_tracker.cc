@@ -5,6 +5,7 @@ namespace conclave::api {
 void RoleTracker::update(Instant now, const raft::Status& status) {
   if (status.leader.is_set() && status.leader != last_leader_) {
     last_leader_ = status.leader;
+    leader_since_ = now;
     ++metrics_.leader_changes;
   }
   status_ = status;

@@ -11,7 +11,11 @@ namespace conclave::api {
 class RoleTracker {
  public:
   RoleTracker(Instant now, NodeId self, const raft::Status& status, Metrics& metrics)
-      : self_(self), metrics_(metrics), status_(status), leaderless_since_(has_leader() ? kNever : now) {}
+      : self_(self),
+        metrics_(metrics),
+        status_(status),
+        leaderless_since_(has_leader() ? kNever : now),
+        leader_since_(now) {}
 
   void update(Instant now, const raft::Status& status);
   [[nodiscard]] Listeners<RoleListener>& listeners() { return listeners_; }
@@ -21,12 +25,15 @@ class RoleTracker {
   [[nodiscard]] bool is_leader() const { return status_.leader == self_ && has_leader(); }
   // Returns kNever while there is a leader.
   [[nodiscard]] Instant leaderless_since() const { return leaderless_since_; }
+  // Returns when this server learned of the current leader.
+  [[nodiscard]] Instant leader_since() const { return leader_since_; }
 
  private:
   const NodeId self_;
   Metrics& metrics_;
   raft::Status status_;
   Instant leaderless_since_;
+  Instant leader_since_;
   NodeId last_leader_;
   Listeners<RoleListener> listeners_;
 };

@@ -5,8 +5,10 @@
 #include "api/auth.h"
 #include "api/cluster.h"
 #include "api/election.h"
+#include "api/group_list.h"
 #include "api/groups.h"
 #include "api/grpc_services.h"
+#include "api/hand_over.h"
 #include "api/inspection.h"
 #include "api/json.h"
 #include "api/kv.h"
@@ -16,6 +18,7 @@
 #include "api/methods.h"
 #include "api/pools.h"
 #include "api/queues.h"
+#include "api/server_calls.h"
 #include "api/sessions.h"
 #include "api/status.h"
 #include "api/watch.h"
@@ -31,6 +34,7 @@ bool is_served_by_learners(Method method) {
     case Method::kRangeStream:
     case Method::kStatus:
     case Method::kClusterStatus:
+    case Method::kClusterLog:
     case Method::kSnapshot:
     case Method::kHealthCheck:
     case Method::kHealthWatch:
@@ -42,33 +46,18 @@ bool is_served_by_learners(Method method) {
   }
 }
 
-class RefusedByLearnerCall final : public Call {
+class RefusedCall final : public Call {
  public:
-  using Call::Call;
+  RefusedCall(Context& context, net::ServerCall& wire, Method method, net::GrpcStatus refusal)
+      : Call(context, wire, method), refusal_(std::move(refusal)) {}
   void on_admitted(ByteView) override { on_client_half_closed(); }
   void on_client_half_closed() override {
-    if (is_open()) fail(keyspace::ErrorId::kLearnerUnsupported);
+    if (is_open()) finish(refusal_);
   }
   void on_refused(node::RequestId, keyspace::ErrorId) override {}
-};
-
-// Serves Cluster.Status with an access check. Before the cluster is initialised, cluster_status.h serves it.
-class ClusterStatusCall final : public UnaryCall {
- public:
-  using UnaryCall::UnaryCall;
 
  private:
-  void on_request(ByteView) override {
-    context().options().status([call = std::weak_ptr(open_call_)](const v1::StatusResponse& status) {
-      if (const auto open = call.lock()) (*open)->answer(status.SerializeAsString());
-    });
-  }
-  void on_closed() override {
-    open_call_.reset();
-    UnaryCall::on_closed();
-  }
-
-  std::shared_ptr<ClusterStatusCall*> open_call_ = std::make_shared<ClusterStatusCall*>(this);
+  const net::GrpcStatus refusal_;
 };
 
 }  // namespace
@@ -86,7 +75,15 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
   const std::optional<Method> method = method_of(call.path());
   if (!method) return nullptr;
   if (context_.is_learner() && !is_served_by_learners(*method)) {
-    return std::make_unique<RefusedByLearnerCall>(context_, call, *method);
+    return std::make_unique<RefusedCall>(context_, call, *method, status_of(keyspace::ErrorId::kLearnerUnsupported));
+  }
+  if (!allows_changes(context_.options().page_access, is_access_control_enabled()) && !call.header("origin").empty() &&
+      !only_reads(*method)) {
+    return std::make_unique<RefusedCall>(
+        context_, call, *method,
+        status_of(native_error(keyspace::GrpcCode::kPermissionDenied, "READ_ONLY",
+                               "web pages may change nothing on this server: use the command line, or start the server "
+                               "with --console full")));
   }
   switch (served_by(*method)) {
     case ServedBy::kKv:
@@ -97,8 +94,8 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
       return make_lease_call(context_, call, *method);
     case ServedBy::kCluster:
       return make_cluster_call(context_, call, *method);
-    case ServedBy::kClusterStatus:
-      return context_.options().status ? std::make_unique<ClusterStatusCall>(context_, call, *method) : nullptr;
+    case ServedBy::kServerCalls:
+      return make_server_call(context_, call, *method);
     case ServedBy::kMaintenance:
       return make_maintenance_call(context_, call, *method);
     case ServedBy::kAuth:
@@ -113,8 +110,12 @@ std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
       return make_sessions_call(context_, sessions_, call, *method);
     case ServedBy::kGroups:
       return make_group_call(context_, group_feeds_, call, *method);
+    case ServedBy::kGroupList:
+      return make_group_list_call(context_, call);
+    case ServedBy::kHandOver:
+      return make_hand_over_call(context_, call);
     case ServedBy::kInspection:
-      return make_inspection_call(context_, call, *method);
+      return make_inspection_call(context_, sessions_.streams(), call, *method);
     case ServedBy::kPools:
       return make_pools_call(context_, sessions_.sessions().pools(), call, *method);
     case ServedBy::kQueues:
@@ -188,6 +189,7 @@ void Service::on_applied(const keyspace::Effects& effects) {
     alarms_changed = alarms_changed || Alarms::is_record(record.key);
   }
   if (alarms_changed) context_.alarms().refresh(context_.keyspace());
+  claim_history_.on_applied();
   claims_.on_applied();
   sessions_.on_entry_applied();
 }
@@ -195,6 +197,7 @@ void Service::on_applied(const keyspace::Effects& effects) {
 void Service::before_state_replaced() {
   ++member_records_version_;
   context_.before_state_replaced();
+  claim_history_.before_state_replaced();
   claims_.before_state_replaced();
   sessions_.before_state_replaced();
 }
@@ -204,6 +207,7 @@ void Service::on_role_changed(const raft::Status& status) {
 }
 
 void Service::turn_end(Instant now) {
+  claim_history_.turn_end(now);
   sessions_.turn_end(now);
   context_.turn_end(now);
   group_feeds_.turn_end();

@@ -10,6 +10,7 @@
 #include <memory>
 
 #include "api/alarm_keeper.h"
+#include "api/claim_history.h"
 #include "api/claims.h"
 #include "api/context.h"
 #include "api/group_feed.h"
@@ -61,7 +62,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   void run_low_priority_work() { context_.jobs().run_low_priority_work(); }
   // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
-  [[nodiscard]] const Alarms& alarms() const { return context_.alarms(); }
+  [[nodiscard]] const Alarms& alarms() { return context_.alarms(); }
+  [[nodiscard]] bool is_access_control_enabled() { return context_.gate().rules().enabled(); }
   // Increases whenever a member's record changes (members.h).
   [[nodiscard]] uint64_t member_records_version() const { return member_records_version_; }
 
@@ -69,6 +71,7 @@ class Service final : public net::Service, public node::ReplicaClients {
   void refuse(node::RequestId request_id, keyspace::ErrorId error);
 
   Context context_;
+  ClaimHistory claim_history_{context_};
   Claims claims_;
   SessionsHost sessions_;
   GroupFeeds group_feeds_;

@@ -29,7 +29,23 @@ bool expects_response(OperationKind operation) {
 void SessionStreams::remove(StreamId stream) {
   const auto found = streams_.find(stream);
   ASSERT(found != streams_.end());
+  for (const int64_t session : found->second.sessions) streams_by_session_.erase({session, stream});
   streams_.erase(found);
+}
+
+std::string SessionStreams::address_of(int64_t session) const {
+  const auto found = streams_by_session_.lower_bound({session, 0});
+  const Call* const call =
+      found == streams_by_session_.end() || found->first != session ? nullptr : call_of(found->second);
+  return call == nullptr ? "" : call->client_address();
+}
+
+size_t SessionStreams::vacant_election_count() const {
+  std::set<std::string_view> names;
+  for (const auto& [id, stream] : streams_) {
+    for (const auto& [session, name] : stream.vacant_elections) names.insert(name);
+  }
+  return names.size();
 }
 
 Call* SessionStreams::call_of(StreamId stream) const {
@@ -45,6 +61,7 @@ void SessionStreams::deliver() {
     const auto found = streams_.find(stream);
     if (found == streams_.end()) continue;  // the stream was closed after the response was queued
     track_response(found->second, response);
+    track_attachment(stream, found->second, response);
     found->second.listener->on_response(std::move(response));
   }
   is_delivering_ = false;
@@ -62,7 +79,12 @@ size_t SessionStreams::pending_attach_count(StreamId stream) const {
 
 bool SessionStreams::track_request(StreamId id, const v1::SessionRequest& request) {
   Stream& stream = streams_.at(id);
-  if (request.has_detach()) abandon_operations(stream, request.session());
+  if (request.has_detach()) {
+    abandon_operations(stream, request.session());
+    forget_session(id, stream, request.session());
+  } else if (request.has_stop_observing()) {
+    stream.vacant_elections.erase({request.session(), request.stop_observing().name()});
+  }
   const OperationKind operation = request.what_case();
   if (!expects_response(operation)) return true;
   if (stream.pending_operations.size() >= kOperationsPerStreamMax) {
@@ -96,6 +118,28 @@ void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& r
   if (attaches_session(found->second)) --stream.pending_attach_count;
   count_operation(found->second, response.has_error() ? std::string_view(response.error().reason()) : "OK");
   stream.pending_operations.erase(found);
+}
+
+void SessionStreams::track_attachment(StreamId id, Stream& stream, const v1::SessionResponse& response) {
+  if (response.has_opened() || response.has_attached()) {
+    stream.sessions.insert(response.session());
+    streams_by_session_.emplace(response.session(), id);
+  } else if (response.has_ended() || response.has_closed()) {
+    forget_session(id, stream, response.session());
+  } else if (response.has_leadership() && response.leadership().token() == 0) {
+    stream.vacant_elections.emplace(response.session(), response.leadership().name());
+  } else if (response.has_leadership()) {
+    stream.vacant_elections.erase({response.session(), response.leadership().name()});
+  }
+}
+
+void SessionStreams::forget_session(StreamId id, Stream& stream, int64_t session) {
+  stream.sessions.erase(session);
+  streams_by_session_.erase({session, id});
+  auto election = stream.vacant_elections.lower_bound({session, ""});
+  while (election != stream.vacant_elections.end() && election->first == session) {
+    election = stream.vacant_elections.erase(election);
+  }
 }
 
 void SessionStreams::count_operation(OperationKind operation, std::string_view outcome) {

@@ -7,6 +7,7 @@
 #include <set>
 #include <string>
 #include <utility>
+
 #include "api/call.h"
 #include "conclave/v1/session.pb.h"
 #include "layers/sessions_backend.h"
@@ -31,6 +32,11 @@ class SessionStreams {
   [[nodiscard]] size_t size() const { return streams_.size(); }
   // Returns null if the stream is closed or was opened without a call.
   [[nodiscard]] Call* call_of(StreamId stream) const;
+
+  // Returns the address of the session's client, or an empty string if the session is not attached here.
+  [[nodiscard]] std::string address_of(int64_t session) const;
+  // Counts the elections that are observed here and have no leader.
+  [[nodiscard]] size_t vacant_election_count() const;
 
   // Identifies an event stream by its session and incarnation.
   using Attachment = std::pair<int64_t, uint64_t>;
@@ -65,13 +71,19 @@ class SessionStreams {
     // answered in order.
     std::multimap<std::pair<int64_t, uint64_t>, v1::SessionRequest::WhatCase> pending_operations;
     size_t pending_attach_count = 0;
+    std::set<int64_t> sessions;
+    std::set<std::pair<int64_t, std::string>> vacant_elections;  // by the observer's session and the election's name
   };
 
   void track_response(Stream& stream, const v1::SessionResponse& response);
+  void track_attachment(StreamId id, Stream& stream, const v1::SessionResponse& response);
+  void forget_session(StreamId id, Stream& stream, int64_t session);
   void abandon_operations(Stream& stream, int64_t session);
   void count_operation(v1::SessionRequest::WhatCase operation, std::string_view outcome);
 
   std::map<StreamId, Stream> streams_;
+  // A session can be attached to several streams, because each unary call has its own.
+  std::set<std::pair<int64_t, StreamId>> streams_by_session_;
   std::multiset<Attachment> event_streams_;
   std::deque<std::pair<StreamId, v1::SessionResponse>> outbox_;
   bool is_delivering_ = false;

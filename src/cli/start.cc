@@ -3,6 +3,7 @@
 #include <csignal>
 #include <cstdio>
 #include <ctime>
+#include <filesystem>
 #include <memory>
 #include <thread>
 
@@ -29,6 +30,7 @@ struct StartOptions {
   std::string allowed_hosts;
   std::string peer_listen;  // if empty, taken from --join or else loopback
   std::string ops_listen;   // empty disables the port
+  std::string console = "auto";
   std::string log_format = "text";
   std::string log_level = "info";
   uint64_t snapshot_log_mib = 64;
@@ -68,6 +70,12 @@ server::LogLevel log_level_of(const StartOptions& options) {
                                           : server::LogLevel::kError;
 }
 
+server::ConsoleMode console_mode_of(const StartOptions& options) {
+  if (options.console == "full") return server::ConsoleMode::kFull;
+  if (options.console == "read-only") return server::ConsoleMode::kReadOnly;
+  return options.console == "off" ? server::ConsoleMode::kOff : server::ConsoleMode::kAutomatic;
+}
+
 // Converts the flags to server options. Fails with kInvalidArgument for errors that the flags' own validators miss.
 Result<server::ServerOptions> server_options(const StartOptions& options) {
   server::ServerOptions server = options.server;
@@ -81,6 +89,11 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
   RETURN_IF_ERROR(server::parse_client_urls(server.client_advertise));
   ASSIGN_OR_RETURN(server.allowed_hosts, net::parse_hosts(options.allowed_hosts));
   RETURN_IF_ERROR(server::parse_join(server.join));
+  server.console = console_mode_of(options);
+  if (std::error_code error;
+      !server.console_directory.empty() && !std::filesystem::exists(server.console_directory + "/index.html", error)) {
+    return fail(ErrorCode::kInvalidArgument, "--console-dir: there is no index.html in {}", server.console_directory);
+  }
   server.snapshot_threshold_bytes = options.snapshot_log_mib << 20;
   server.history.bytes_max = options.history_mib == 0 ? UINT64_MAX : options.history_mib << 20;
   if (server.history.age_max == Duration::zero()) server.history.age_max = Duration::max();
@@ -197,6 +210,12 @@ void add_options(CLI::App& verb, StartOptions& options) {
        "where clients are told to reach this server, if not at --client-listen: http://HOST:PORT,...", "URL,...");
   text("--allowed-hosts", options.allowed_hosts,
        "host names that browsers may use for this server, such as a proxy's; other clients may use any", "HOST,...");
+  text("--console", options.console,
+       "what the web console at /console/ may do; auto means full on loopback or with access control, and read-only "
+       "otherwise")
+      ->check(CLI::IsMember({"auto", "full", "read-only", "off"}));
+  text("--console-dir", server.console_directory, "serve the console's files from this directory, to work on them",
+       "DIR");
   text("--peer-listen", options.peer_listen,
        "the address of the peer port (default: this server's entry in --join, or 127.0.0.1:2380)", "HOST:PORT");
   text("--ops-listen", options.ops_listen,

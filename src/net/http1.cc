@@ -135,6 +135,8 @@ std::string_view reason_phrase(int status) {
       return "OK";
     case 204:
       return "No Content";
+    case 302:
+      return "Found";
     case 400:
       return "Bad Request";
     case 401:
@@ -178,6 +180,12 @@ std::string retry_after(const HttpResponse& response) {
 
 std::string allow(const HttpResponse& response) {
   return response.allow.empty() ? "" : fmt::format("Allow: {}\r\n", first_line_of(response.allow));
+}
+
+std::string further_fields(const HttpResponse& response) {
+  std::string lines;
+  for (const auto& [name, value] : response.fields) lines += fmt::format("{}: {}\r\n", name, first_line_of(value));
+  return lines;
 }
 
 }  // namespace
@@ -276,9 +284,10 @@ Http1ParseResult ChunkedBody::parse_line(std::string_view line, size_t body_byte
 
 void format_http1(const HttpResponse& response, bool keep_alive, bool head, std::string& out) {
   fmt::format_to(std::back_inserter(out),
-                 "HTTP/1.1 {} {}\r\nContent-Type: {}\r\nContent-Length: {}\r\n{}{}Connection: {}\r\n\r\n",
+                 "HTTP/1.1 {} {}\r\nContent-Type: {}\r\nContent-Length: {}\r\n{}{}{}Connection: {}\r\n\r\n",
                  response.status, reason_phrase(response.status), first_line_of(response.content_type),
-                 response.body.size(), retry_after(response), allow(response), keep_alive ? "keep-alive" : "close");
+                 response.body.size(), retry_after(response), allow(response), further_fields(response),
+                 keep_alive ? "keep-alive" : "close");
   if (!head) out.append(response.body);
 }
 

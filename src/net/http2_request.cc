@@ -1,10 +1,10 @@
 // Implements a plain request on an HTTP/2 stream. The body is buffered and then served like an HTTP/1.1 request. The
 // body of a rejected request is discarded, and the error is sent only after it has arrived, because clients do not show
 // a response that comes while they are still sending.
-#include <array>
 #include <charconv>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -137,13 +137,14 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     constexpr uint8_t kFlags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
     const std::string status = std::to_string(response.status);
     const std::string retry_after = format_retry_after(response);
-    std::array<nghttp2_nv, 5> headers = {http2_header(":status", status, kFlags),
-                                         http2_header("content-type", response.content_type, kFlags)};
-    size_t count = 2;
-    if (!length.empty()) headers[count++] = http2_header("content-length", length, kFlags);
-    if (!retry_after.empty()) headers[count++] = http2_header("retry-after", retry_after, kFlags);
-    if (!response.allow.empty()) headers[count++] = http2_header("allow", response.allow, kFlags);
-    start(std::span(headers).first(count));
+    std::vector<nghttp2_nv> headers = {http2_header(":status", status, kFlags),
+                                       http2_header("content-type", response.content_type, kFlags)};
+    if (!length.empty()) headers.push_back(http2_header("content-length", length, kFlags));
+    if (!retry_after.empty()) headers.push_back(http2_header("retry-after", retry_after, kFlags));
+    if (!response.allow.empty()) headers.push_back(http2_header("allow", response.allow, kFlags));
+    for (const auto& [name, value] : response.fields)
+      headers.push_back(http2_header(name, value, NGHTTP2_NV_FLAG_NONE));
+    start(headers);
   }
 
   // Charges the request's size to the buffer quota. Returns false if the quota is exceeded.

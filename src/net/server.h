@@ -90,6 +90,8 @@ struct HttpResponse {
   // Sent as Retry-After, rounded up to whole seconds. Zero omits the header.
   Duration retry_after{};
   std::string allow;  // the Allow header of a 405 response
+  // Further headers, with names in lower case. A streamed response cannot have any.
+  std::vector<std::pair<std::string, std::string>> fields;
 };
 
 // Writes a delayed or streamed response to a plain request. It is valid until answer() or finish() is called, or

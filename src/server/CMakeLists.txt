@@ -1,11 +1,17 @@
 find_package(spdlog REQUIRED)
+
+file(GLOB console_files CONFIGURE_DEPENDS ../console/*.html ../console/*.css ../console/*.js ../console/*.svg)
+set(console_source ${CMAKE_CURRENT_BINARY_DIR}/console_files.cc)
+add_custom_command(OUTPUT ${console_source} DEPENDS embed_console.cmake ${console_files} VERBATIM
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${console_files}" -D OUTPUT=${console_source} -P ${CMAKE_CURRENT_SOURCE_DIR}/embed_console.cmake)
+
 conclave_library(conclave_server
   SOURCES address_frames.cc admin_socket.cc audit.cc background_thread.cc bootstrap.cc build.cc certificates.cc
-          client_ports.cc client_urls.cc cluster_formation.cc cluster_view.cc connection_limit_monitor.cc
+          client_ports.cc client_urls.cc cluster_formation.cc cluster_view.cc connection_limit_monitor.cc console.cc
           data_directory.cc descriptors.cc findings.cc generation.cc identity.cc local_storage.cc log.cc open_ports.cc
-          peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recover.cc restore.cc
-          round_trips.cc server.cc slow_write_monitor.cc small_file.cc startup_calls.cc state_change_logger.cc
-          status_exchange.cc storage_threads.cc unreachable_peers.cc
+          peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recent_log.cc recover.cc
+          restore.cc round_trips.cc server.cc service_manager.cc slow_write_monitor.cc small_file.cc startup_calls.cc
+          state_change_logger.cc status_exchange.cc storage_threads.cc unreachable_peers.cc ${console_source}
   DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto
   PRECOMPILES node/replica.h)
 target_link_libraries(conclave_server PRIVATE spdlog::spdlog)

@@ -50,11 +50,14 @@ void log_audit(const api::AuditEvent& event) {
 }
 
 void log_forced_action(const api::ForcedAction& decision) {
-  log_warning(decision.event, "a lock or session was ended by force",
-              {{"name", decision.name},
-               {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)},
-               {"reason", decision.reason},
-               {"caller", decision.caller}});
+  LogFields fields = {{"name", decision.name}, {"token", decision.token == 0 ? "" : fmt::format("{}", decision.token)}};
+  const bool has_expired = decision.event == api::kOwnerExpiredEvent;
+  if (!has_expired) fields.insert(fields.end(), {{"reason", decision.reason}, {"caller", decision.caller}});
+  if (!decision.description.empty()) fields.push_back({"holder", decision.description});
+  log_warning(decision.event,
+              has_expired ? "a holder lost its lock or term because its session or lease ended without a release"
+                          : "a lock or session was ended by force",
+              fields);
 }
 
 }  // namespace conclave::server

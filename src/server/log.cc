@@ -10,6 +10,8 @@
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
 
+#include "server/recent_log.h"
+
 namespace conclave::server {
 namespace {
 
@@ -50,6 +52,9 @@ spdlog::level::level_enum level_of(LogLevel level) {
 }
 
 void log(LogLevel level, std::string_view event, std::string_view text, const LogFields& fields) {
+  if (level < log_level()) return;
+  const auto since_epoch = std::chrono::system_clock::now().time_since_epoch();
+  recent_log().add(std::chrono::floor<std::chrono::milliseconds>(since_epoch).count(), level, event, text, fields);
   sink().logger->log(level_of(level), format_log_line(sink().format, event, text, fields));
 }
 

@@ -21,6 +21,7 @@
 #include "server/cluster_formation.h"
 #include "server/cluster_view.h"
 #include "server/connection_limit_monitor.h"
+#include "server/console.h"
 #include "server/descriptors.h"
 #include "server/local_storage.h"
 #include "server/log.h"
@@ -29,6 +30,8 @@
 #include "server/plan.h"
 #include "server/preflight.h"
 #include "server/process.h"
+#include "server/recent_log.h"
+#include "server/service_manager.h"
 #include "server/startup_calls.h"
 #include "server/state_change_logger.h"
 #include "server/status_exchange.h"
@@ -92,9 +95,7 @@ class ServerProcess final : public Server,
   void on_unsupported_feature_level(uint64_t level) override;
   // net::Service
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
-  std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override {
-    return service_ != nullptr ? service_->open_http(request, answer) : nullptr;
-  }
+  std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
 
   [[nodiscard]] Status open_data();
@@ -114,6 +115,7 @@ class ServerProcess final : public Server,
 
   void poll_monitors();
   void check_certificate_expiry();
+  void feed_watchdog();
   [[nodiscard]] v1::ServerCondition condition() const;
   [[nodiscard]] v1::StatusResponse view();
   // Reports the leader's view of the cluster, or this server's own view if the leader does not respond.
@@ -133,6 +135,7 @@ class ServerProcess final : public Server,
   StateChangeLogger state_change_logger_{
       [this](NodeId id) { return id == identity().node ? options_.name : peers_->directory().name_of(id); }};
   DescriptorCounter descriptors_;
+  const ServiceManager service_manager_;
   bool low_priority_work_posted_ = false;
   bool was_member_ = false;            // An applied configuration has included this server since it started.
   Instant removal_deadline_ = kNever;  // when a removed server shuts down
@@ -271,6 +274,9 @@ api::ServiceOptions ServerProcess::service_options() {
   api.build_version = build_version();
   api.build_commit = build_commit();
   api.status = fetch_status_;
+  api.own_view = [this] { return view(); };
+  api.recent_log = [](uint64_t after) { return recent_log().lines_after(after); };
+  api.page_access = page_access_of(options_);
   api.on_forced_action = log_forced_action;
   api.access.audit = log_audit;
   api.access.run_in_background = std::bind_front(&BackgroundThread::run, &background_);
@@ -337,6 +343,14 @@ void ServerProcess::poll_monitors() {
 void ServerProcess::check_certificate_expiry() {
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, true);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
+}
+
+// The message comes from the event loop, so that systemd restarts a server whose loop is stuck.
+void ServerProcess::feed_watchdog() {
+  const std::optional<Duration> interval = service_manager_.watchdog_interval();
+  if (!interval) return;
+  service_manager_.notify("WATCHDOG=1");
+  loop_.call_at(loop_.now() + *interval, [this] { feed_watchdog(); });
 }
 
 v1::ServerCondition ServerProcess::condition() const {
@@ -505,6 +519,15 @@ std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {
   return make_not_ready_call(call, formation_->waits_for());
 }
 
+std::unique_ptr<net::HttpHandler> ServerProcess::open_http(const net::HttpRequest& request,
+                                                           net::HttpResponder& answer) {
+  if (const auto response = serve_console(options_, request, service_ && service_->is_access_control_enabled())) {
+    answer.answer(*response);
+    return nullptr;
+  }
+  return service_ != nullptr ? service_->open_http(request, answer) : nullptr;
+}
+
 void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) {
   if (service_ != nullptr) {
     service_->on_http(request, std::move(answer));
@@ -523,6 +546,9 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
 // ---- Running, reloading and shutdown ----
 
 void ServerProcess::run() {
+  // The server counts as ready without a quorum. Otherwise the first of three could never finish starting.
+  service_manager_.notify("READY=1");
+  loop_.post([this] { feed_watchdog(); });
   loop_.run();
   log_info("ended", "ended");
   log_flush();
@@ -534,6 +560,7 @@ void ServerProcess::stop() {
     loop_.stop();
     return;
   }
+  service_manager_.notify("STOPPING=1");
   loop_.post([this] {
     log_info("ending", "shutting down: transferring leadership and finishing requests in flight");
     ports_.drain();
@@ -543,11 +570,13 @@ void ServerProcess::stop() {
 }
 
 void ServerProcess::reload(const ReloadableSettings& reload) {
+  service_manager_.notify("RELOADING=1");
   // Read the files on the caller's thread, so that the event loop never blocks on them.
   Result<TlsContexts> loaded = load_tls(options_, plan_.servers.size() > 1 || formation_->has_recorded_peers());
   if (!loaded) {
     log_error("reload_refused", "reload refused; keeping the current configuration",
               {{"error", loaded.error().message}});
+    service_manager_.notify("READY=1");
     return;
   }
   loop_.post([this, tls = std::move(*loaded), reload] {
@@ -572,6 +601,7 @@ void ServerProcess::reload(const ReloadableSettings& reload) {
                                     : "reloaded the log level",
              fields);
     set_log_level(reload.log_level);
+    service_manager_.notify("READY=1");
   });
 }
 

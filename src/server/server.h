@@ -33,6 +33,13 @@ struct Address {
 
 inline constexpr Duration kWatchProgressIntervalMin = std::chrono::milliseconds(100);
 
+enum class ConsoleMode : uint8_t {
+  kAutomatic,  // full on loopback or with access control, and read-only otherwise
+  kFull,
+  kReadOnly,
+  kOff,
+};
+
 struct ServerOptions {
   std::string name = "default";
   std::string data = "conclave-data";
@@ -43,6 +50,9 @@ struct ServerOptions {
   // Host names that browsers may use, in addition to those of `client_listen` and `client_advertise`
   // (net/origin_guard.h).
   std::vector<std::string> allowed_hosts;
+  ConsoleMode console = ConsoleMode::kAutomatic;
+  // If set, the console's files are read from this directory instead of from the binary.
+  std::string console_directory;
   // An extra port that serves only health checks and metrics over plain HTTP, for probes without a certificate.
   std::optional<Address> ops_listen;
   // The address of the peer port. It defaults to this server's entry in `join`, or else to kPeerPortDefault on

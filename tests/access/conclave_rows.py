@@ -159,6 +159,7 @@ ROWS = [
     row(any_user, "v1.Cluster/GetSettings"),
     row(root, "v1.Cluster/ChangeSettings", {"settings": {"clock_lease_reads": False}}),
     row(any_user, "v1.Cluster/Status"),
+    row(root, "v1.Cluster/Log"),
 
     row(root, "v1.Auth/Init", {"password": "another"}),
     row(root, "v1.Auth/SignOut", {"name": "absent"}),
@@ -204,12 +205,15 @@ ROWS = [
     row(READ, "v1.Elections/Describe", named),
     row(READ, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
     row(root, "v1.Elections/List", variant="of all"),
+    row(BOTH, "v1.Elections/HandOver", lambda c: {**with_token(c), "to": 1}),
 
     *operation(WRITE, "v1.Groups/Join", "join", member),
     *operation(WRITE, "v1.Groups/Update", "update", member),
     *operation(anybody, "v1.Groups/Leave", "leave", member),
     row(READ, "v1.Groups/View", lambda c: {"group": c.name}),
     row(READ, "v1.Groups/Watch", lambda c: {"group": c.name}),
+    row(READ, "v1.Groups/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(root, "v1.Groups/List", variant="of all"),
 
     *operation(BOTH, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c), "worker": "w"}),
     *operation(root, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c, "no-workers"), "worker": "w"}, "without POOL.workers/"),

@@ -1,0 +1,98 @@
+#include "api/hand_over.h"
+
+#include <string>
+
+#include "api/inspection_call.h"
+#include "layers/command_builder.h"
+#include "layers/elections.h"
+#include "layers/listing.h"
+#include "layers/recipe.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::GrpcCode;
+
+class HandOverCall final : public ReadModifyWriteCall {
+ public:
+  using ReadModifyWriteCall::ReadModifyWriteCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    if (parse_request(message, request_) && check_name(request_.name()) &&
+        check(request_.token() > 0, "a token must be positive") &&
+        check(request_.to() > 0, "a session id must be positive") &&
+        check(request_.reason().size() <= layers::kNoteBytesMax, "a reason has at most 256 bytes")) {
+      read();
+    }
+  }
+  bool run_step(uint32_t&) override {
+    const keyspace::KeyspaceView state = view();
+    const layers::ElectionClaims claims = layers::election_claims_of(state, request_.name());
+    if (!claims.owner || claims.owner->create.value() != request_.token()) {
+      return refuse(GrpcCode::kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader");
+    }
+    layers::CommandBuilder command;
+    end_term(state, *claims.owner, command);
+    const SessionId successor(static_cast<uint64_t>(request_.to()));
+    if (claims.next && claims.next->key == layers::claim_key(request_.name(), layers::lease_of(successor))) {
+      // New claims queue behind the successor's, so it stays next as long as it exists.
+      command.if_create_revision(claims.next->key, claims.next->create);
+    } else if (claims.claims > 1) {
+      return refuse(GrpcCode::kFailedPrecondition, "FOREIGN_WAITERS",
+                    "clients of etcd's recipe are waiting and cannot be bypassed");
+    } else if (!elect(state, successor, command)) {
+      return refuse(GrpcCode::kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election");
+    }
+    write_command(command.build());
+    return true;
+  }
+  void done() override {
+    log_forced_action({.event = "term_handed_over",
+                       .name = request_.name(),
+                       .token = request_.token(),
+                       .reason = request_.reason(),
+                       .description = leader_description_});
+    v1::TermEnded ended;
+    ended.set_held(true);
+    answer(ended.SerializeAsString());
+  }
+
+ private:
+  // The leader learns of it in the same way as of a forced release.
+  void end_term(const keyspace::View& state, const keyspace::KeyValue& claim, layers::CommandBuilder& command) {
+    const v1::LockClaim leader = layers::lock_claim_of(state, claim);
+    leader_description_ = leader.description();
+    command.if_create_revision(claim.key, claim.create);
+    if (leader.is_session()) {
+      const layers::ReleaseRequestRecord request{.token = request_.token(), .forced = true, .note = request_.reason()};
+      command.put_record(layers::release_request_record_key(claim.key), encode(request), claim.lease);
+    }
+    command.erase_record(layers::claim_record_key(claim.key)).erase(claim.key);
+  }
+  [[nodiscard]] bool elect(const keyspace::View& state, SessionId successor, layers::CommandBuilder& command) const {
+    const keyspace::Record* record = state.system_record(layers::candidate_record_key(request_.name(), successor));
+    const auto candidate = record == nullptr ? std::nullopt : layers::candidate_of(successor, *record);
+    // The record of an ended session stays until its lease has been removed.
+    if (!candidate || !state.lease(layers::lease_of(successor))) return false;
+    const std::string prefix = layers::claim_prefix(request_.name());
+    command.if_none_created_after(prefix, layers::claim_prefix_end(prefix), state.revision());
+    layers::add_elect_candidate(command, state, request_.name(), *candidate);
+    return true;
+  }
+  bool refuse(GrpcCode code, std::string_view reason, std::string_view message) {
+    fail(native_error(code, reason, message));
+    return true;
+  }
+
+  v1::HandOverElection request_;
+  std::string leader_description_;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_hand_over_call(Context& context, net::ServerCall& wire) {
+  return std::make_unique<HandOverCall>(context, wire, Method::kElectionsHandOver);
+}
+
+}  // namespace conclave::api
