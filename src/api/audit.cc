@@ -19,8 +19,10 @@ bool is_audited(Method method) {
   switch (method) {
     case Method::kSessionsKill:
     case Method::kLocksForceRelease:
+    case Method::kElectionsHandOver:
       return true;
     // These need root, but they only read, or are routine.
+    case Method::kClusterLog:
     case Method::kCompact:
     case Method::kDefragment:
     case Method::kHash:

@@ -222,7 +222,10 @@ class KillSessionCall final : public InspectionCall {
 
 void add_age(Context& context, const std::string& name, v1::LockClaim& claim) {
   context.ages().of_claim(context.now(), name, Revision(claim.token())).write_to(claim);
-  claim.set_is_delayed(claim.lock_delay_ms() > 0 && claim.key() != layers::claim_key(name, LeaseId(claim.lease())));
+  // A lock delay moves the claim from the lease that its key names to another one.
+  const std::optional<keyspace::KeyValue> key = keyspace::KeyspaceView(context.keyspace()).get(claim.key());
+  claim.set_is_delayed(key && key->version > 1 && !layers::is_on_original_lease(*key) &&
+                       parse_hex(key->key.substr(layers::name_of(key->key).size() + 1)));
 }
 
 v1::LockDescription with_ages(Context& context, v1::LockDescription lock) {

@@ -203,7 +203,7 @@ void add_options(CLI::App& verb, StartOptions& options) {
   text("--join", server.join,
        "every server of the cluster and where the others reach it: NAME=HOST:PORT,...; the same line on each", "LIST");
   text("--cluster", server.cluster, "the id of the running cluster to join, after `conclave member add`");
-  text("--data", server.data, "directory", "DIR");
+  text("--data", server.data, "the directory for the log and the snapshots", "DIR");
   text("--client-listen", options.client_listen, "the address of the client port; port 0 picks a free one",
        "HOST:PORT");
   text("--client-advertise", server.client_advertise,
@@ -230,12 +230,12 @@ void add_options(CLI::App& verb, StartOptions& options) {
       ->check(CLI::Range(0, 1 << 20))
       ->capture_default_str();
   text("--client-cert", server.client_tls.certificate,
-       "TLS for clients: certificate and chain, PEM; SIGHUP reads it and all these files again", "FILE");
-  text("--client-key", server.client_tls.key, "its key", "FILE");
+       "the certificate chain for TLS with clients, as PEM; SIGHUP reloads all TLS files", "FILE");
+  text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
   text("--client-ca", server.client_tls.ca, "require client certificates from this CA", "FILE");
   text("--peer-cert", server.peer_tls.certificate,
-       "TLS between servers, both ways: a certificate that names this member (conclave cert issue --peer)", "FILE");
-  text("--peer-key", server.peer_tls.key, "its key", "FILE");
+       "the certificate for mutual TLS between servers; it must name this member (conclave cert issue --peer)", "FILE");
+  text("--peer-key", server.peer_tls.key, "the private key for --peer-cert", "FILE");
   text("--peer-ca", server.peer_tls.ca, "the CA of all servers", "FILE");
   text("--etcd-version", server.etcd_version, "the etcd version to report to etcd clients");
   text("--log-format", options.log_format, "the format of the log on stderr: text or json")
