@@ -14,8 +14,11 @@ if(CONCLAVE_TESTS)
   set_tests_properties(cli_test.in_a_terminal PROPERTIES TIMEOUT 60)
 endif()
 conclave_binary(conclave
-  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc group.cc init.cc inspect.cc kv.cc
-          lock.cc main.cc member.cc pool.cc queue.cc recover.cc setting.cc snapshot.cc start.cc status.cc
+  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc cluster_calls.cc
+          command_line.cc completion.cc dev.cc dev_cluster.cc dev_control.cc dev_faults.cc group.cc help.cc
+          help_texts.cc init.cc inspect.cc interventions.cc kv.cc listing.cc listings.cc lock.cc main.cc manual.cc
+          member.cc pool.cc queries.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc
+          status.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator
   PRECOMPILES cli/common.h)
 add_test(NAME conclave.inspect

@@ -17,6 +17,7 @@
 #include <CLI/CLI.hpp>
 
 #include "cli/closest_match.h"
+#include "cli/commands.h"
 #include "cli/failure.h"
 #include "cli/password.h"
 #include "cli/verbs.h"
@@ -72,6 +73,8 @@ void suggest_subcommand(const CLI::App& top, std::span<char*> words) {
       before += written + " ";
       continue;
     }
+    // Where a subcommand is optional, the word is a name, as in `conclave locks backup`.
+    if (app->get_require_subcommand_min() == 0) return;
     const std::string meant = guess_subcommand(*app, written);
     conclave::cli::print_progress(
         meant.empty() ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
@@ -116,33 +119,40 @@ int main(int argc, char** argv) {
   app.set_version_flag("--version", "conclave " + conclave::server::build_description());
   app.require_subcommand(1);
   int exit_code = conclave::cli::kOk;
-  conclave::cli::add_start(app, exit_code);
-  conclave::cli::add_init(app, exit_code);
-  conclave::cli::add_status(app, exit_code);
-  conclave::cli::add_member(app, exit_code);
-  conclave::cli::add_leader(app, exit_code);
-  conclave::cli::add_setting(app, exit_code);
   // Keep the child's command away from CLI11, which would split arguments that look like a list, such as `[ -d / ]`.
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";
-  if (first == "lock" || first == "group" || first == "pool" || first == "queue") {
+  if (first == "dev" || first == "lock" || first == "elect" || first == "group" || first == "pool" ||
+      first == "queue") {
     char** const end = argv + argc;
     char** const dashes = std::find(argv, end, std::string_view("--"));
     if (dashes != end) command.assign(dashes + 1, end);
     argc = static_cast<int>(dashes - argv);
   }
   const bool has_dashes = !command.empty();
+  const conclave::cli::Command top(app, exit_code);
+  conclave::cli::add_dev(top, command);
+  conclave::cli::add_start(app, exit_code);
+  conclave::cli::add_init(app, exit_code);
+  conclave::cli::add_status(app, exit_code);
+  conclave::cli::add_member(app, exit_code);
+  conclave::cli::add_leader(app, exit_code);
+  conclave::cli::add_setting(app, exit_code);
   conclave::cli::add_lock(app, exit_code, command, {argv + 1, argv + argc});
+  conclave::cli::add_elect(top, command);
   conclave::cli::add_group(app, exit_code, command);
   conclave::cli::add_pool(app, exit_code, command);
   conclave::cli::add_queue(app, exit_code, std::move(command));
   conclave::cli::add_kv(app, exit_code);
+  conclave::cli::add_listings(top);
   conclave::cli::add_access(app, exit_code);  // after kv, so that a bare `get` suggests `kv get`
   conclave::cli::add_bench(app, exit_code);
   conclave::cli::add_cert(app, exit_code);
   conclave::cli::add_inspect(app, exit_code);
   conclave::cli::add_recover(app, exit_code);
   conclave::cli::add_snapshot(app, exit_code);
+  conclave::cli::add_help(top);
+  top.attach_help_texts();
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {

@@ -1,0 +1,139 @@
+#include "cli/command_line.h"
+
+#include <utility>
+
+#include <CLI/CLI.hpp>
+
+#include "cli/help_texts.h"
+
+namespace conclave::cli {
+namespace {
+
+bool any_command(const CLI::App*) {
+  return true;
+}
+
+std::string path_of(const CLI::App& app) {
+  return app.get_parent() == nullptr ? app.get_name() : path_of(*app.get_parent()) + " " + app.get_name();
+}
+
+OptionHelp describe_option(const CLI::Option& option) {
+  OptionHelp help{.text = option.get_description(),
+                  .is_required = option.get_required(),
+                  .is_repeated = option.get_expected_max() > 1};
+  if (option.get_positional()) help.names.push_back(option.get_name(true));
+  for (const std::string& name : option.get_snames()) help.names.push_back("-" + name);
+  for (const std::string& name : option.get_lnames()) help.names.push_back("--" + name);
+  if (option.get_expected_max() == 0) return help;
+  // CLI11 appends its checks to the type's name, as in "TEXT:{table,json}" and "UINT:INT in [1 - 1000]".
+  const std::string type = option.get_type_name();
+  if (const size_t brace = type.find(":{"); brace != std::string::npos) {
+    help.choices = CLI::detail::split(type.substr(brace + 2, type.find('}') - brace - 2), ',');
+    help.placeholder = CLI::detail::join(help.choices, "|");
+  } else {
+    help.placeholder = type.starts_with("INT") || type.starts_with("UINT") ? "N" : type;
+  }
+  if (!option.get_default_str().empty()) help.text += " (default " + option.get_default_str() + ")";
+  return help;
+}
+
+CommandHelp describe_command(const CLI::App& app) {
+  CommandHelp help{.name = app.get_name(),
+                   .path = path_of(app),
+                   .text = app.get_description(),
+                   .needs_subcommand = app.get_require_subcommand_min() > 0};
+  help.terminal_help = app.get_formatter()->make_help(&app, help.path, CLI::AppFormatMode::Normal);
+  for (const CLI::Option* option : app.get_options()) {
+    const bool is_hidden = option->get_group().empty();
+    if (!is_hidden) (option->get_positional() ? help.arguments : help.flags).push_back(describe_option(*option));
+  }
+  for (const CLI::App* subcommand : app.get_subcommands(any_command)) {
+    help.subcommands.push_back(describe_command(*subcommand));
+  }
+  return help;
+}
+
+void attach_footers(CLI::App& app) {
+  const std::string own = app.get_footer();
+  const std::string added = help_footer(path_of(app));
+  app.footer(own.empty() || added.empty() ? own + added : own + "\n\n" + added);
+  for (CLI::App* subcommand : app.get_subcommands(std::function<bool(CLI::App*)>(any_command))) {
+    attach_footers(*subcommand);
+  }
+}
+
+}  // namespace
+
+Command Command::add_subcommand(const std::string& name, const std::string& text) const {
+  return {*app_.add_subcommand(name, text), exit_code_};
+}
+
+Command Command::subcommand(const std::string& name) const {
+  return {*app_.get_subcommand(name), exit_code_};
+}
+
+void Command::require_subcommand() const {
+  app_.require_subcommand(1);
+}
+
+void Command::on_run(std::function<int()> run) const {
+  app_.callback([app = &app_, exit_code = &exit_code_, run = std::move(run)] {
+    if (app->get_subcommands().empty()) *exit_code = run();
+  });
+}
+
+void Command::add_required(const std::string& name, std::string& target, const std::string& text) const {
+  app_.add_option(name, target, text)->required();
+}
+
+void Command::add_optional(const std::string& name, std::optional<std::string>& target, const std::string& text) const {
+  app_.add_option_function<std::string>(name, [&target](const std::string& value) { target = value; }, text);
+}
+
+void Command::add_words(const std::string& name, std::vector<std::string>& target, const std::string& text) const {
+  app_.add_option(name, target, text);
+}
+
+void Command::add_text(const std::string& name, const std::string& placeholder, std::string& target,
+                       const std::string& text) const {
+  app_.add_option(name, target, text)->type_name(placeholder);
+}
+
+void Command::add_repeated(const std::string& name, const std::string& placeholder, std::vector<std::string>& target,
+                           const std::string& text) const {
+  app_.add_option(name, target, text)->type_name(placeholder)->allow_extra_args(false);
+}
+
+void Command::add_number(const std::string& name, int64_t& target, NumberRange range, const std::string& text) const {
+  app_.add_option(name, target, text)->check(CLI::Range(range.min, range.max).description(""));
+}
+
+void Command::add_choice(const std::string& name, std::string& target, const std::vector<std::string>& choices,
+                         const std::string& text) const {
+  app_.add_option(name, target, text)->check(CLI::IsMember(choices));
+}
+
+void Command::add_switch(const std::string& name, bool& target, const std::string& text) const {
+  app_.add_flag(name, target, text);
+}
+
+void Command::require(const std::string& name) const {
+  app_.get_option(name)->required();
+}
+
+void Command::forbid_together(const std::string& name, const std::string& other) const {
+  app_.get_option(name)->excludes(app_.get_option(other));
+}
+
+CommandHelp Command::describe() const {
+  return describe_command(app_);
+}
+
+void Command::attach_help_texts() const {
+  attach_footers(app_);
+  for (CLI::App* subcommand : app_.get_subcommands(std::function<bool(CLI::App*)>(any_command))) {
+    subcommand->group(std::string(help_heading(subcommand->get_name())));
+  }
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,32 @@
+// The parts of the help that no command declares itself: examples, exit codes, variables and headings.
+#pragma once
+
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace conclave::cli {
+
+struct Example {
+  std::string_view command;  // the command's path without "conclave", such as "kv put"
+  std::string_view purpose;
+  std::string_view line;
+};
+// `path` is the command as it is typed, such as "conclave kv put". A command that has no examples of its own gets the
+// first example of each subcommand.
+[[nodiscard]] std::vector<Example> examples_of(std::string_view path);
+
+struct Definition {
+  std::string_view term;
+  std::string_view meaning;
+};
+[[nodiscard]] std::span<const Definition> exit_codes();
+[[nodiscard]] std::span<const Definition> environment_variables();
+
+// Returns the text that follows the flags in a command's --help.
+[[nodiscard]] std::string help_footer(std::string_view path);
+// Returns the heading under which `conclave --help` lists one of its subcommands.
+[[nodiscard]] std::string_view help_heading(std::string_view name);
+
+}  // namespace conclave::cli

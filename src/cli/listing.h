@@ -1,0 +1,57 @@
+// A Listing is what a command such as `conclave locks` has found. It is described once, and printed as tables, as JSON
+// or as bare values.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace conclave::cli {
+
+struct Field {
+  std::string name;  // the key in JSON; the table's heading is derived from it
+  std::string text;
+  std::string json;
+  bool is_in_table = true;
+  bool is_time = false;  // it changes as time passes, even if nothing happens
+};
+using Row = std::vector<Field>;
+
+[[nodiscard]] Field text_field(std::string name, std::string_view bytes);
+[[nodiscard]] Field number_field(std::string name, int64_t number);
+[[nodiscard]] Field flag_field(std::string name, bool value);
+// A session or a lease, in hexadecimal as everywhere on the command line. Zero means none.
+[[nodiscard]] Field id_field(std::string name, int64_t id);
+// The name must end with "_ms".
+[[nodiscard]] Field time_field(std::string name, std::optional<int64_t> milliseconds);
+// Adds "age_ms" and "age_at_least" to the JSON. Older servers report no age, which arrives as zero.
+[[nodiscard]] Field age_field(int64_t milliseconds, bool is_lower_bound);
+[[nodiscard]] Field only_in_json(Field field);
+// Formats a time for a table, such as "8s", "3m20s" or "2d4h".
+[[nodiscard]] std::string short_time(int64_t milliseconds);
+
+struct Section {
+  std::string name;  // the key in JSON
+  std::vector<Row> rows{};
+  bool has_more = false;  // there are more rows than these
+};
+
+struct Listing {
+  Row summary{};  // describes the one thing that the user named
+  std::vector<Section> sections{};
+  // Lines for `-o value`. If unset, they are the first column of the first section.
+  std::optional<std::vector<std::string>> values{};
+  std::string remark{};     // explains an empty or incomplete listing to people
+  bool is_missing = false;  // the thing that the user named does not exist, or is free
+};
+
+[[nodiscard]] std::string as_table(const Section& section);
+[[nodiscard]] std::string as_tables(const Listing& listing);
+[[nodiscard]] std::string as_json(const Listing& listing);
+[[nodiscard]] std::string as_values(const Listing& listing);
+// Returns a text that changes only when something other than the time does.
+[[nodiscard]] std::string fingerprint(Listing listing);
+
+}  // namespace conclave::cli

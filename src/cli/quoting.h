@@ -1,0 +1,14 @@
+// Quotes words for commands that users may copy into a shell.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+namespace conclave::cli {
+
+// Returns `text` as one word of the shell. It is quoted only if it must be, and has no control characters.
+[[nodiscard]] std::string shell_word(std::string_view text);
+// Like shell_word(), for the name that ends a command. It adds "--" if the name looks like a flag or a subcommand.
+[[nodiscard]] std::string last_argument(std::string_view name);
+
+}  // namespace conclave::cli
