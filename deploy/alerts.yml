@@ -1,0 +1,136 @@
+# Prometheus alerts for Conclave. Scrape each cluster as one job whose name starts with "conclave".
+# The runbook links are relative to the source tree, or to share/doc/conclave in a package.
+groups:
+  - name: conclave-servers
+    rules:
+      - alert: ConclaveServerDown
+        expr: up{job=~"conclave.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Prometheus cannot reach the server {{ $labels.instance }}."
+          runbook_url: docs/monitoring.md#conclaveserverdown
+
+      # This also fires when no server answers at all.
+      - alert: ConclaveNoLeader
+        expr: count by (job) (up{job=~"conclave.*"}) unless on (job) (conclave_raft_has_leader{job=~"conclave.*"} == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster {{ $labels.job }} has no leader and accepts no writes."
+          runbook_url: docs/monitoring.md#conclavenoleader
+
+      # A cluster of one has no peers and never tolerates a failure, so it is left out.
+      - alert: ConclaveOneFailureLeft
+        expr: max by (job) (conclave_failures_tolerated{job=~"conclave.*"}) == 0 and on (job) conclave_peer_connected{job=~"conclave.*"}
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "One more failure stops the cluster {{ $labels.job }}."
+          runbook_url: docs/monitoring.md#conclaveonefailureleft
+
+      - alert: ConclaveServerLagging
+        expr: conclave_raft_is_lagging{job=~"conclave.*"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The server {{ $labels.instance }} lags behind its leader."
+          runbook_url: docs/monitoring.md#conclaveserverlagging
+
+      - alert: ConclaveDiskFull
+        expr: conclave_wal_full{job=~"conclave.*"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "The server {{ $labels.instance }} has no disk space for its log."
+          runbook_url: docs/monitoring.md#conclavediskfull
+
+      - alert: ConclaveDiskSlow
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"conclave.*"}[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "One log write in a hundred takes {{ $value | humanizeDuration }} or more on {{ $labels.instance }}."
+          runbook_url: docs/monitoring.md#conclavediskslow
+
+      # History does not count toward the quota, and a quota of 0 means that there is none.
+      - alert: ConclaveQuotaNearlyUsed
+        expr: |
+          max by (job) (
+            (conclave_store_bytes{job=~"conclave.*"} - conclave_history_bytes{job=~"conclave.*"})
+            / (etcd_server_quota_backend_bytes{job=~"conclave.*"} > 0)
+          ) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota."
+          runbook_url: docs/monitoring.md#conclavequotanearlyused
+
+      # increase() extrapolates, and without rounding five changes would count as more than five.
+      - alert: ConclaveLeaderChangesOften
+        expr: max by (job) (round(increase(etcd_server_leader_changes_seen_total{job=~"conclave.*"}[1h]))) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader of {{ $labels.job }} has changed {{ $value }} times in an hour."
+          runbook_url: docs/monitoring.md#conclaveleaderchangesoften
+
+      - alert: ConclaveCertificateExpiring
+        expr: conclave_certificate_end_seconds{job=~"conclave.*"} - time() < 14 * 24 * 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate {{ $labels.file }} on {{ $labels.instance }} has less than 14 days left."
+          runbook_url: docs/monitoring.md#conclavecertificateexpiring
+
+  # These alerts are about the applications that use the cluster, so you may want to route them to other people.
+  - name: conclave-workloads
+    rules:
+      # Items that wait for the pool's --delay or --rejoin are unassigned on purpose.
+      - alert: ConclavePoolItemWithoutOwner
+        expr: sum by (job, pool) (conclave_pool_items_unserved{job=~"conclave.*", reason!~"delayed|kept"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The pool {{ $labels.pool }} has items without an owner: {{ $value }}."
+          runbook_url: docs/monitoring.md#conclavepoolitemwithoutowner
+
+      - alert: ConclaveLockWaitedForLong
+        expr: max by (job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
+        labels:
+          severity: warning
+        annotations:
+          summary: "A client of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for a lock."
+          runbook_url: docs/monitoring.md#conclavelockwaitedforlong
+
+      - alert: ConclaveElectionWithoutLeader
+        expr: max by (job) (conclave_elections_without_leader{job=~"conclave.*"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An election in {{ $labels.job }} has observers or candidates, but no leader."
+          runbook_url: docs/monitoring.md#conclaveelectionwithoutleader
+
+      - alert: ConclaveQueueDeadTasks
+        expr: max by (job, queue) (conclave_queue_tasks{job=~"conclave.*", state="dead"}) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The queue {{ $labels.queue }} has dead tasks: {{ $value }}."
+          runbook_url: docs/monitoring.md#conclavequeuedeadtasks
+
+      - alert: ConclaveQueueTaskWaitsLong
+        expr: max by (job, queue) (conclave_queue_oldest_seconds{job=~"conclave.*", queue!~".+[.]dead"}) > 15 * 60
+        labels:
+          severity: warning
+        annotations:
+          summary: "The oldest task in the queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
+          runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong
