@@ -1,0 +1,19 @@
+# Three Conclave servers, for `kubectl apply -k`. docs/kubernetes.md explains the image and the two Secrets that they need.
+#
+# These manifests have not been applied to a real Kubernetes cluster, because none was at hand. They are validated against
+# Kubernetes' schemas, and tests/packages/kubernetes_test.py runs the image with their arguments, mounts and probes.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: conclave
+resources:
+  - services.yaml
+  - statefulset.yaml
+  - disruption-budget.yaml
+  - init-job.yaml
+  # With cert-manager, this file creates the Secrets.
+  # - certificates.yaml
+images:
+  - name: conclave
+    # Where you have pushed the image of `make package`.
+    newName: conclave
+    newTag: 0.1.0

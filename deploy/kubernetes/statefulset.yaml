@@ -1,0 +1,127 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: conclave
+  labels:
+    app.kubernetes.io/name: conclave
+spec:
+  # Changing this number does not change the cluster's members. See docs/kubernetes.md.
+  replicas: 3
+  serviceName: conclave-peer
+  # No server is ready before `conclave init`, which needs all of them.
+  podManagementPolicy: Parallel
+  # During an update, clients get this long to reconnect before the next server stops.
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: conclave
+      app.kubernetes.io/component: server
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: conclave
+        app.kubernetes.io/component: server
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      # One server for each node, so that losing a node costs only one vote.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: conclave
+                  app.kubernetes.io/component: server
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: conclave
+          image: conclave
+          args:
+            - start
+            - --join=conclave-0=conclave-0.conclave-peer:2380,conclave-1=conclave-1.conclave-peer:2380,conclave-2=conclave-2.conclave-peer:2380
+            - --data=/var/lib/conclave/data
+            - --client-listen=0.0.0.0:2379
+            - --client-advertise=https://$(CONCLAVE_NAME).conclave-peer.$(POD_NAMESPACE).svc:2379
+            - --peer-listen=0.0.0.0:2380
+            - --ops-listen=0.0.0.0:2381
+            - --client-cert=/etc/conclave/tls/tls.crt
+            - --client-key=/etc/conclave/tls/tls.key
+            - --client-ca=/etc/conclave/tls/ca.crt
+            - --peer-cert=/etc/conclave/tls/tls.crt
+            - --peer-key=/etc/conclave/tls/tls.key
+            - --peer-ca=/etc/conclave/tls/ca.crt
+            - --log-format=json
+          env:
+            - name: CONCLAVE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+          ports:
+            - name: client
+              containerPort: 2379
+            - name: peer
+              containerPort: 2380
+            - name: ops
+              containerPort: 2381
+          # A server loads its snapshot and log before it listens. This allows ten minutes for that.
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: ops
+            periodSeconds: 2
+            failureThreshold: 300
+          # /livez does not depend on a quorum, because a restart would not bring one back.
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: ops
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: ops
+            periodSeconds: 2
+            timeoutSeconds: 5
+          # All data is in memory, so raise the request as it grows. There is no CPU limit, because throttling delays heartbeats.
+          resources:
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/conclave
+            - name: tls
+              mountPath: /etc/conclave/tls
+              readOnly: true
+      volumes:
+        - name: tls
+          secret:
+            secretName: conclave-server-tls
+            defaultMode: 0440
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
