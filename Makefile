@@ -10,7 +10,7 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build test interop console-test upgrade demo compare hostile sim soak bench fuzz asan tsan tidy format planted digests differential kubernetes clean
+.PHONY: help setup build package test interop console-test upgrade demo compare hostile sim soak bench fuzz asan tsan tidy format planted digests differential kubernetes clean
 
 help:
 	@sed -n 's/^## //p' Makefile
@@ -23,6 +23,12 @@ setup:
 build: setup
 	@tools/configure.sh release
 	cmake --build build/release -j $(JOBS)
+
+## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/
+package:
+	@tools/setup.sh package
+	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
+	cmake --build build/release -j $(JOBS) --target packages
 
 ## make test      every test that belongs in a check-in; the same as ./test
 test:

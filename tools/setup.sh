@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Installs what is missing on Debian 12, as root or with sudo: `setup.sh server` for building the server, `setup.sh test` for
-# building and running the tests, `setup.sh` for those and the checks of developers. Looks for each command and header first;
-# where nothing is missing it does nothing, and needs neither root nor network.
+# Installs what is missing on Debian 12, as root or with sudo: `setup.sh server` for building the server, `setup.sh package`
+# for packaging it, `setup.sh test` for building and running the tests, `setup.sh` for those and the checks of developers. Looks
+# for each command and header first; where nothing is missing it does nothing, and needs neither root nor network.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 purpose=${1:-developer}
+case $purpose in server | package) with_tests=false ;; *) with_tests=true ;; esac
 
 missing=()
 need_command() { command -v "$1" > /dev/null 2>&1 || missing+=("$2"); }
@@ -28,10 +29,14 @@ need_file /usr/include/toml++/toml.h libtomlplusplus-dev
 need_file /usr/include/gperftools/tcmalloc.h libgoogle-perftools-dev
 
 if [ "$purpose" != server ]; then
+  # The standard library, which python3-minimal lacks.
+  /usr/bin/python3 -c 'import tarfile' 2> /dev/null || missing+=(python3)
+fi
+
+if $with_tests; then
   need_command make make
   need_command git git
   need_command ccache ccache
-  need_file /usr/bin/python3 python3
   need_file /usr/include/gtest/gtest.h libgtest-dev
   need_file /usr/include/benchmark/benchmark.h libbenchmark-dev
   # The client library as others find it, and a resource of its examples.
@@ -50,6 +55,14 @@ if [ "$purpose" != server ]; then
   need_command curl curl
   need_command chromium chromium
   need_command ip iproute2
+  # What checks the packages, in tests/packages. Installing systemd starts nothing and does not make it the init system.
+  need_command lintian lintian
+  need_command skopeo skopeo
+  need_command strace strace
+  need_command systemd-analyze systemd
+  need_command deb-systemd-helper init-system-helpers
+  need_command openssl openssl
+  need_file /usr/lib/python3/dist-packages/yaml/__init__.py python3-yaml
   # The linters.
   need_command shellcheck shellcheck
   /usr/bin/python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
@@ -78,6 +91,20 @@ unpack() { # PACKAGE PROGRAM
     touch "$place/not-fetched"
     echo "setup: $1 cannot be fetched; its tests are skipped. To try again: rm $place/not-fetched" >&2
   }
+}
+
+# Kubernetes' schemas, from PyPI. Like the servers above, it is tried once and its test is skipped without it.
+install_kubernetes_validate() {
+  local place=build/kubernetes-validate wanted=tests/packages/requirements.txt
+  if cmp -s $wanted $place/installed.txt || [ -e $place/not-fetched ]; then return 0; fi
+  echo "setup: fetches kubernetes-validate into $place"
+  mkdir -p $place
+  if { /usr/bin/python3 -m venv $place && $place/bin/pip install -q -r $wanted; } > $place/install.log 2>&1; then
+    cp $wanted $place/installed.txt
+  else
+    touch $place/not-fetched
+    echo "setup: kubernetes-validate cannot be installed (see $place/install.log); its test is skipped. To try again: rm -r $place" >&2
+  fi
 }
 
 install_missing() {
@@ -126,7 +153,9 @@ show_progress() {
 }
 
 if [ ${#missing[@]} -gt 0 ]; then install_missing; fi
-if [ "$purpose" != server ]; then
+if $with_tests; then
   unpack etcd-server etcd
   unpack prometheus prometheus
+  unpack kubernetes-client kubectl
+  install_kubernetes_validate
 fi

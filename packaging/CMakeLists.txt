@@ -1,0 +1,38 @@
+# What `cmake --install --component server` installs. tools/package.py makes the packages from the same files.
+include(GNUInstallDirs)
+
+install(TARGETS conclave RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT server)
+
+# Installs what `conclave ARGUMENTS...` prints, as the file `path` below the data directory.
+function(conclave_install_output path)
+  install(CODE "
+    set(program \"$<TARGET_FILE:conclave>\")
+    set(arguments ${ARGN})
+    set(path \"${CMAKE_INSTALL_DATADIR}/${path}\")
+    include(\"${PROJECT_SOURCE_DIR}/cmake/install_output.cmake\")" COMPONENT server)
+endfunction()
+conclave_install_output(bash-completion/completions/conclave completion bash)
+conclave_install_output(zsh/site-functions/_conclave completion zsh)
+conclave_install_output(fish/vendor_completions.d/conclave.fish completion fish)
+conclave_install_output(man/man1/conclave.1 help --man)
+
+# systemd looks in lib/ below /usr and /usr/local, whatever the platform calls its library directory.
+set(deploy ${PROJECT_SOURCE_DIR}/deploy)
+install(FILES ${deploy}/systemd/conclave.service DESTINATION lib/systemd/system COMPONENT server)
+install(FILES ${deploy}/systemd/sysusers.conf DESTINATION lib/sysusers.d RENAME conclave.conf COMPONENT server)
+install(FILES ${deploy}/conclave.toml.example ${deploy}/alerts.yml ${deploy}/dashboard.json ${deploy}/Dockerfile
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
+install(DIRECTORY ${deploy}/kubernetes DESTINATION ${CMAKE_INSTALL_DATADIR}/conclave COMPONENT server)
+# The alerts link to the manual.
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
+install(FILES ${PROJECT_SOURCE_DIR}/README.md ${PROJECT_SOURCE_DIR}/CHANGELOG.md
+  DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
+
+# Sanitizers need shared libraries.
+if(NOT CONCLAVE_SANITIZE)
+  add_subdirectory(static)
+  set(CONCLAVE_PACKAGE_COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tools/package.py
+    --build ${PROJECT_BINARY_DIR} --version ${PROJECT_VERSION} CACHE INTERNAL "Writes the packages to dist/")
+  add_custom_target(packages COMMAND ${CONCLAVE_PACKAGE_COMMAND} USES_TERMINAL VERBATIM)
+  add_dependencies(packages conclave-static)
+endif()

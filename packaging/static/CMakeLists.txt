@@ -1,0 +1,37 @@
+# conclave-static: the objects of `conclave`, linked again with archives instead of shared libraries.
+find_package(spdlog REQUIRED)
+
+# Appends to the list `found` our own libraries that `target` needs, directly or not. Linking them by name would bring
+# their shared libraries along.
+function(conclave_collect_libraries target)
+  get_target_property(direct ${target} LINK_LIBRARIES)
+  foreach(library IN LISTS direct)
+    if(library MATCHES "^conclave_" AND NOT library IN_LIST found)
+      get_target_property(type ${library} TYPE)
+      if(type STREQUAL "STATIC_LIBRARY")
+        list(APPEND found ${library})
+        conclave_collect_libraries(${library})
+      endif()
+    endif()
+  endforeach()
+  set(found ${found} PARENT_SCOPE)
+endfunction()
+set(found "")
+conclave_collect_libraries(conclave)
+list(TRANSFORM found REPLACE ".+" "$<TARGET_FILE:\\0>" OUTPUT_VARIABLE own_archives)
+
+# The tests need it. Otherwise it is built on request only, because few systems have all the archives.
+if(NOT CONCLAVE_TESTS)
+  set(on_request EXCLUDE_FROM_ALL)
+endif()
+add_executable(conclave-static ${on_request} fmt.cc no_plugins.cc spdlog.cc $<TARGET_OBJECTS:conclave>)
+add_dependencies(conclave-static conclave)
+target_compile_definitions(conclave-static PRIVATE SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL _GLIBCXX_ASSERTIONS)
+target_compile_options(conclave-static PRIVATE -fno-omit-frame-pointer -fstack-protector-strong)
+target_include_directories(conclave-static SYSTEM PRIVATE
+  $<TARGET_PROPERTY:fmt::fmt,INTERFACE_INCLUDE_DIRECTORIES> $<TARGET_PROPERTY:spdlog::spdlog,INTERFACE_INCLUDE_DIRECTORIES>)
+# The linker warns that getaddrinfo and dlopen need shared libraries at run time. no_plugins.cc sees to it that they do not.
+target_link_options(conclave-static PRIVATE -static-pie LINKER:-z,relro,-z,now,--gc-sections)
+# A library that is added here must also be added to LIBRARIES in tools/licences.py.
+target_link_libraries(conclave-static PRIVATE
+  -Wl,--start-group ${own_archives} -Wl,--end-group conclave_allocator protobuf nghttp2 ssl crypto crypt zstd z)
