@@ -1,0 +1,23 @@
+# The packages and what deploy/ contains. Sanitizer builds have no static binary.
+if(NOT TARGET conclave-static)
+  return()
+endif()
+
+# Writes the files of `make package` to dist/. A test that needs them requires the fixture `packages`.
+add_test(NAME packages.make COMMAND ${CONCLAVE_PACKAGE_COMMAND})
+set_tests_properties(packages.make PROPERTIES FIXTURES_SETUP packages LABELS packages TIMEOUT 300)
+
+# Each class is a test of its own, so that a missing tool skips only what needs it.
+foreach(test tarball.Contents tarball.FirstLock install.CMakeInstall deb.Lintian deb.Unit deb.Installation deb.ClusterOfThree
+             image.Skopeo image.Running image.BadInput kubernetes.Kustomize kubernetes.Schemas kubernetes.Pods
+             monitoring.Rules monitoring.Runbook monitoring.Metrics)
+  string(REPLACE "." ";" parts ${test})
+  list(GET parts 0 file)
+  list(GET parts 1 class)
+  add_test(NAME packages.${test} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${file}_test.py
+    --build ${PROJECT_BINARY_DIR} --version ${PROJECT_VERSION} ${class})
+  set_tests_properties(packages.${test} PROPERTIES LABELS packages TIMEOUT 600 SKIP_RETURN_CODE 77)
+  if(NOT file MATCHES "install|monitoring")
+    set_tests_properties(packages.${test} PROPERTIES FIXTURES_REQUIRED packages)
+  endif()
+endforeach()

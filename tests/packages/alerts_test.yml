@@ -1,0 +1,246 @@
+# For `promtool test rules`. Each alert has series that must raise it, and similar ones that must not.
+rule_files:
+  - ../../deploy/alerts.yml
+evaluation_interval: 1m
+tests:
+  - name: A restart is not an outage, and other jobs are not ours
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="n1"}', values: 1 0x10}
+      - {series: 'up{job="conclave", instance="n2"}', values: 1 1 1 0 1x10}
+      - {series: 'up{job="etcd", instance="n1"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: ConclaveServerDown, eval_time: 2m, exp_alerts: []}
+      - alertname: ConclaveServerDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "Prometheus cannot reach the server n1."
+              runbook_url: docs/monitoring.md#conclaveserverdown
+
+  - name: A cluster has no leader if no server knows one, or none answers
+    interval: 1m
+    input_series:
+      - {series: 'up{job="conclave", instance="n1"}', values: 1x5}
+      - {series: 'conclave_raft_has_leader{job="conclave", instance="n1"}', values: 1 0x5}
+      - {series: 'up{job="conclave-down", instance="n1"}', values: 1 0x5}
+      - {series: 'conclave_raft_has_leader{job="conclave-down", instance="n1"}', values: 1 stale}
+      - {series: 'up{job="conclave-split", instance="n1"}', values: 1x5}
+      - {series: 'conclave_raft_has_leader{job="conclave-split", instance="n1"}', values: 0x5}
+      - {series: 'conclave_raft_has_leader{job="conclave-split", instance="n2"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: ConclaveNoLeader, eval_time: 1m, exp_alerts: []}
+      - alertname: ConclaveNoLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conclave}
+            exp_annotations:
+              summary: "The cluster conclave has no leader and accepts no writes."
+              runbook_url: docs/monitoring.md#conclavenoleader
+          - exp_labels: {severity: critical, job: conclave-down}
+            exp_annotations:
+              summary: "The cluster conclave-down has no leader and accepts no writes."
+              runbook_url: docs/monitoring.md#conclavenoleader
+
+  - name: A new leader does not restart the five minutes, and a cluster of one is left out
+    interval: 1m
+    input_series:
+      - {series: 'conclave_failures_tolerated{job="conclave", instance="n1"}', values: 1 0 0 stale}
+      - {series: 'conclave_failures_tolerated{job="conclave", instance="n2"}', values: _ _ _ 0x10}
+      - {series: 'conclave_peer_connected{job="conclave", instance="n1", peer="3"}', values: 1 0x10}
+      - {series: 'conclave_failures_tolerated{job="conclave-single", instance="n1"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: ConclaveOneFailureLeft, eval_time: 5m, exp_alerts: []}
+      - alertname: ConclaveOneFailureLeft
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conclave}
+            exp_annotations:
+              summary: "One more failure stops the cluster conclave."
+              runbook_url: docs/monitoring.md#conclaveonefailureleft
+
+  - name: Only a lag that lasts counts
+    interval: 1m
+    input_series:
+      - {series: 'conclave_raft_is_lagging{job="conclave", instance="n1"}', values: 1x10}
+      - {series: 'conclave_raft_is_lagging{job="conclave", instance="n2"}', values: 1 1 1 0 1x5}
+    alert_rule_test:
+      - {alertname: ConclaveServerLagging, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclaveServerLagging
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 lags behind its leader."
+              runbook_url: docs/monitoring.md#conclaveserverlagging
+
+  - name: A full disk is reported at once
+    interval: 1m
+    input_series:
+      - {series: 'conclave_wal_full{job="conclave", instance="n1"}', values: 0 1 0}
+    alert_rule_test:
+      - {alertname: ConclaveDiskFull, eval_time: 0m, exp_alerts: []}
+      - alertname: ConclaveDiskFull
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 has no disk space for its log."
+              runbook_url: docs/monitoring.md#conclavediskfull
+      - {alertname: ConclaveDiskFull, eval_time: 2m, exp_alerts: []}
+
+  - name: Two slow writes in a hundred count, but neither one in a thousand nor those of etcd
+    interval: 1m
+    input_series:
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n1", le="0.064"}', values: 0+980x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n1", le="0.128"}', values: 0+980x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n1", le="0.256"}', values: 0+1000x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: 0+1000x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n2", le="0.064"}', values: 0+999x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n2", le="0.128"}', values: 0+999x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n2", le="0.256"}', values: 0+1000x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="conclave", instance="n2", le="+Inf"}', values: 0+1000x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="n1", le="0.064"}', values: 0+980x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="n1", le="0.128"}', values: 0+980x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="n1", le="0.256"}', values: 0+1000x20}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd", instance="n1", le="+Inf"}', values: 0+1000x20}
+    alert_rule_test:
+      - {alertname: ConclaveDiskSlow, eval_time: 10m, exp_alerts: []}
+      - alertname: ConclaveDiskSlow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "One log write in a hundred takes 192ms or more on n1."
+              runbook_url: docs/monitoring.md#conclavediskslow
+
+  - name: History does not count, and a cluster may have no quota
+    interval: 1m
+    input_series:
+      - {series: 'conclave_store_bytes{job="conclave", instance="n1"}', values: 910x10}
+      - {series: 'conclave_history_bytes{job="conclave", instance="n1"}', values: 100x10}
+      - {series: 'etcd_server_quota_backend_bytes{job="conclave", instance="n1"}', values: 1000x10}
+      - {series: 'conclave_store_bytes{job="conclave-history", instance="n1"}', values: 990x10}
+      - {series: 'conclave_history_bytes{job="conclave-history", instance="n1"}', values: 200x10}
+      - {series: 'etcd_server_quota_backend_bytes{job="conclave-history", instance="n1"}', values: 1000x10}
+      - {series: 'conclave_store_bytes{job="conclave-unlimited", instance="n1"}', values: 990x10}
+      - {series: 'conclave_history_bytes{job="conclave-unlimited", instance="n1"}', values: 0x10}
+      - {series: 'etcd_server_quota_backend_bytes{job="conclave-unlimited", instance="n1"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: ConclaveQuotaNearlyUsed, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclaveQuotaNearlyUsed
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave}
+            exp_annotations:
+              summary: "The cluster conclave uses 81% of its quota."
+              runbook_url: docs/monitoring.md#conclavequotanearlyused
+
+  - name: Six changes in an hour count, and five do not
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="conclave", instance="n1"}', values: 1x60 2+1x4 6x9 7x90}
+      - {series: 'etcd_server_leader_changes_seen_total{job="etcd", instance="n1"}', values: 0+1x170}
+    alert_rule_test:
+      - {alertname: ConclaveLeaderChangesOften, eval_time: 75m, exp_alerts: []}
+      - alertname: ConclaveLeaderChangesOften
+        eval_time: 76m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave}
+            exp_annotations:
+              summary: "The leader of conclave has changed 6 times in an hour."
+              runbook_url: docs/monitoring.md#conclaveleaderchangesoften
+      - {alertname: ConclaveLeaderChangesOften, eval_time: 140m, exp_alerts: []}
+
+  - name: A certificate that ends 14 days and 2 minutes after the start
+    interval: 1m
+    input_series:
+      - {series: 'conclave_certificate_end_seconds{job="conclave", instance="n1", port="peer", file="peer.pem"}', values: 1209720x5}
+    alert_rule_test:
+      - {alertname: ConclaveCertificateExpiring, eval_time: 2m, exp_alerts: []}
+      - alertname: ConclaveCertificateExpiring
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: n1, port: peer, file: peer.pem}
+            exp_annotations:
+              summary: "The certificate peer.pem on n1 has less than 14 days left."
+              runbook_url: docs/monitoring.md#conclavecertificateexpiring
+
+  - name: The reason may change, but items that wait on purpose do not count
+    interval: 1m
+    input_series:
+      - {series: 'conclave_pool_items_unserved{job="conclave", instance="n1", pool="tenants", reason="no_workers"}', values: 3 stale}
+      - {series: 'conclave_pool_items_unserved{job="conclave", instance="n1", pool="tenants", reason="no_room"}', values: _ 2x5}
+      - {series: 'conclave_pool_items_unserved{job="conclave", instance="n1", pool="shards", reason="delayed"}', values: 1x5}
+      - {series: 'conclave_pool_items_unserved{job="conclave", instance="n1", pool="shards", reason="kept"}', values: 1x5}
+    alert_rule_test:
+      - {alertname: ConclavePoolItemWithoutOwner, eval_time: 0m, exp_alerts: []}
+      - alertname: ConclavePoolItemWithoutOwner
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, pool: tenants}
+            exp_annotations:
+              summary: "The pool tenants has items without an owner: 2."
+              runbook_url: docs/monitoring.md#conclavepoolitemwithoutowner
+
+  - name: All servers report the same waiter, which raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n1"}', values: 0+60x20}
+      - {series: 'conclave_lock_longest_wait_seconds{job="conclave", instance="n2"}', values: 0+60x20}
+    alert_rule_test:
+      - {alertname: ConclaveLockWaitedForLong, eval_time: 15m, exp_alerts: []}
+      - alertname: ConclaveLockWaitedForLong
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave}
+            exp_annotations:
+              summary: "A client of conclave has waited 16m 0s for a lock."
+              runbook_url: docs/monitoring.md#conclavelockwaitedforlong
+
+  - name: A handover is not an election without a leader
+    interval: 1m
+    input_series:
+      - {series: 'conclave_elections_without_leader{job="conclave", instance="n1"}', values: 1 0 1 1}
+      - {series: 'conclave_elections_without_leader{job="conclave", instance="n2"}', values: 0x3}
+    alert_rule_test:
+      - {alertname: ConclaveElectionWithoutLeader, eval_time: 0m, exp_alerts: []}
+      - {alertname: ConclaveElectionWithoutLeader, eval_time: 2m, exp_alerts: []}
+      - alertname: ConclaveElectionWithoutLeader
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave}
+            exp_annotations:
+              summary: "An election in conclave has observers or candidates, but no leader."
+              runbook_url: docs/monitoring.md#conclaveelectionwithoutleader
+
+  - name: Only dead tasks count
+    interval: 1m
+    input_series:
+      - {series: 'conclave_queue_tasks{job="conclave", instance="n1", queue="emails", state="dead"}', values: 0 2}
+      - {series: 'conclave_queue_tasks{job="conclave", instance="n1", queue="emails", state="waiting"}', values: 5 5}
+    alert_rule_test:
+      - {alertname: ConclaveQueueDeadTasks, eval_time: 0m, exp_alerts: []}
+      - alertname: ConclaveQueueDeadTasks
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, queue: emails}
+            exp_annotations:
+              summary: "The queue emails has dead tasks: 2."
+              runbook_url: docs/monitoring.md#conclavequeuedeadtasks
+
+  - name: Dead tasks have their own alert
+    interval: 1m
+    input_series:
+      - {series: 'conclave_queue_oldest_seconds{job="conclave", instance="n1", queue="emails"}', values: 0+60x20}
+      - {series: 'conclave_queue_oldest_seconds{job="conclave", instance="n1", queue="emails.dead"}', values: 0+60x20}
+    alert_rule_test:
+      - {alertname: ConclaveQueueTaskWaitsLong, eval_time: 15m, exp_alerts: []}
+      - alertname: ConclaveQueueTaskWaitsLong
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, queue: emails}
+            exp_annotations:
+              summary: "The oldest task in the queue emails has waited 16m 0s."
+              runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong

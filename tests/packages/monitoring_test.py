@@ -1,0 +1,115 @@
+#!/usr/bin/python3
+"""The alerts and the dashboard: promtool checks the rules, and a real Prometheus runs all queries against real servers."""
+import json
+import re
+import subprocess
+import urllib.parse
+import urllib.request
+
+import harness
+import yaml
+from harness import LIMIT, OPTIONS, ROOT, cluster, run, tool, wait_until
+
+RULES_FILE = ROOT / "deploy/alerts.yml"
+RULE_TESTS_FILE = ROOT / "tests/packages/alerts_test.yml"
+RULES = [rule for group in yaml.safe_load(RULES_FILE.read_text())["groups"] for rule in group["rules"]]
+DASHBOARD = json.loads((ROOT / "deploy/dashboard.json").read_text())
+PANEL_QUERIES = [target["expr"].replace("$job", "conclave").replace("$__rate_interval", "1m")
+                 for panel in DASHBOARD["panels"] for target in panel["targets"]]
+SELECTOR = re.compile(r"\w+\{[^}]*\}")
+
+
+class Rules(harness.Case):
+    def test_promtool_accepts_them(self):
+        self.assertIn(f"{len(RULES)} rules found", run(tool("promtool", "prometheus/usr/bin"), "check", "rules", RULES_FILE))
+
+    def test_promtool_tests_them(self):
+        run(tool("promtool", "prometheus/usr/bin"), "test", "rules", RULE_TESTS_FILE)
+
+    def test_each_alert_is_tested_both_firing_and_silent(self):
+        checks = [check for test in yaml.safe_load(RULE_TESTS_FILE.read_text())["tests"] for check in test["alert_rule_test"]]
+        self.assertEqual({(check["alertname"], bool(check["exp_alerts"])) for check in checks},
+                         {(rule["alert"], fires) for rule in RULES for fires in (True, False)})
+
+
+class Runbook(harness.Case):
+    def test_each_alert_links_to_its_own_section(self):
+        sections = re.findall(r"^### (Conclave\w+)$", (ROOT / "docs/monitoring.md").read_text(), re.M)
+        self.assertEqual(sections, [rule["alert"] for rule in RULES])
+        for rule in RULES:
+            self.assertEqual(rule["annotations"]["runbook_url"], f"docs/monitoring.md#{rule['alert'].lower()}")
+
+
+class Metrics(harness.Case):
+    """Three servers with TLS, a lock, a pool and a queue, so that they have something to report for every metric."""
+
+    def setUp(self):
+        super().setUp()
+        prometheus = tool("prometheus")
+        self.cluster = self.enterContext(cluster.Cluster("conclave", 3, OPTIONS.build / "conclave", tls=True))
+        tls = self.cluster.tls
+        configuration = self.directory / "prometheus.yml"
+        configuration.write_text(json.dumps({
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": [str(RULES_FILE)],
+            "scrape_configs": [{
+                "job_name": "conclave", "scheme": "https", "static_configs": [{"targets": self.cluster.endpoints.split(",")}],
+                "tls_config": {"ca_file": tls.path("ca.pem"), "cert_file": tls.path("client-tester.pem"),
+                               "key_file": tls.path("client-tester.key")}}]}))
+        self.address = f"{cluster.HOST}:{cluster.free_ports(1)[0]}"
+        self.start(prometheus, f"--config.file={configuration}", f"--storage.tsdb.path={self.directory / 'tsdb'}",
+                   f"--web.listen-address={self.address}", "--log.level=error")
+
+    def start(self, *command):
+        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, preexec_fn=cluster.end_with_parent)
+        self.addCleanup(process.wait, LIMIT)
+        self.addCleanup(process.kill)
+
+    def conclave(self, *arguments):
+        return run(self.cluster.binary, *arguments, "--endpoints", self.cluster.endpoints, *self.cluster.client_arguments())
+
+    def query(self, expression):
+        url = f"http://{self.address}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
+        with urllib.request.urlopen(url, timeout=LIMIT) as answer:
+            return json.load(answer)["data"]["result"]
+
+    def wait_for_results(self, expressions):
+        missing = set(expressions)
+
+        def all_found():
+            missing.difference_update([each for each in missing if self.query(each)])
+            return not missing
+
+        try:
+            wait_until("each query has a result", all_found, LIMIT, pause=0.5)
+        except cluster.Timeout as timeout:
+            raise AssertionError(f"no result for {sorted(missing)}") from timeout
+
+    def raised_alerts(self):
+        return {series["metric"]["alertname"] for series in self.query("ALERTS")}
+
+    def test_servers_have_every_metric_and_real_trouble_raises_alerts(self):
+        self.conclave("kv", "put", "greeting", "hello")
+        self.conclave("pool", "create", "tenants", "--shards", "2")
+        self.conclave("queue", "put", "emails", "first")
+        self.conclave("queue", "take", "emails")
+
+        expressions = PANEL_QUERIES + [rule["expr"] for rule in RULES]
+        for expression in expressions:
+            # Only metrics with a selector are found below, and one without would mix clusters anyway.
+            self.assertNotRegex(SELECTOR.sub("", expression), r"\b(conclave|etcd|grpc_server|process)_|\bup\b")
+        selectors = {selector for expression in expressions for selector in SELECTOR.findall(expression)}
+        self.wait_for_results([*selectors, *PANEL_QUERIES, "conclave_build_info"])
+        print(f"{len({each.split('{')[0] for each in selectors})} metrics, {len(DASHBOARD['panels'])} panels, {len(RULES)} alerts")
+
+        # The pool has no workers. Nothing else is wrong yet, though a busy machine may have a slow disk.
+        wait_until("only the pool raises an alert", lambda: self.raised_alerts() - {"ConclaveDiskSlow"} == {"ConclavePoolItemWithoutOwner"},
+                   LIMIT, pause=0.5)
+        self.cluster.servers[0].kill()
+        self.wait_for_results(['ALERTS{alertname="ConclaveServerDown"}', 'ALERTS{alertname="ConclaveOneFailureLeft"}'])
+        self.cluster.servers[1].kill()
+        self.wait_for_results(['ALERTS{alertname="ConclaveNoLeader"}'])
+
+
+if __name__ == "__main__":
+    harness.main()
