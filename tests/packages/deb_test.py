@@ -51,7 +51,7 @@ class InDebian(harness.Case):
 
 class Lintian(harness.Case):
     def test_it_has_neither_errors_nor_warnings(self):
-        print(run(tool("lintian"), "--no-cfg", "--fail-on", "error,warning", "--show-overrides", package(".deb")))
+        self.assertEqual(run(tool("lintian"), "--no-cfg", "--fail-on", "error,warning", package(".deb")), "")
 
     def test_it_has_our_version_and_no_dependencies(self):
         self.assertEqual(run("dpkg-deb", "--field", package(".deb"), "Version").strip(), OPTIONS.version)
