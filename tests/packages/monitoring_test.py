@@ -105,6 +105,9 @@ class Metrics(harness.Case):
         # The pool has no workers. Nothing else is wrong yet, though a busy machine may have a slow disk.
         wait_until("only the pool raises an alert", lambda: self.raised_alerts() - {"ConclaveDiskSlow"} == {"ConclavePoolItemWithoutOwner"},
                    LIMIT, pause=0.5)
+        # A task that really fails ten times takes minutes to get there.
+        self.conclave("queue", "put", "emails.dead", "second")
+        self.wait_for_results(['ALERTS{alertname="ConclaveQueueDeadTasks", queue="emails"}'])
         self.cluster.servers[0].kill()
         self.wait_for_results(['ALERTS{alertname="ConclaveServerDown"}', 'ALERTS{alertname="ConclaveOneFailureLeft"}'])
         self.cluster.servers[1].kill()
