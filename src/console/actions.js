@@ -1,0 +1,103 @@
+// Buttons that change the cluster, the dialog that asks first, and the message that tells what happened.
+import { ApiError, settings } from './api.js';
+import { byId, h, patch } from './dom.js';
+import { refresh } from './poll.js';
+import { commands, mark } from './widgets.js';
+
+const OUTCOME_SHOWN_MS = 10000;
+let outcomeTimer = 0;
+
+/** @param {string} label @param {string} subject Tells equal buttons apart for screen readers. @param {() => unknown} onclick */
+export function actionButton(label, subject, onclick) {
+	const attributes = { 'aria-label': `${label.replace('…', '')}: ${subject}`, onclick };
+	return settings.mode === 'full' && h('button', attributes, label);
+}
+
+/** @param {string} name @param {string} label */
+export function textField(name, label) {
+	return h('label.field', label, h('input', { name, type: 'text', maxlength: '256', autocomplete: 'off' }));
+}
+
+/** @param {string} name @param {string} label @param {[value: string, text: string][]} options */
+export function selectField(name, label, options) {
+	return h('label.field', label, h('select', { name }, options.map(([value, text]) => h('option', { value }, text))));
+}
+
+/** @param {HTMLFormElement} form */
+export function fieldsOf(form) {
+	return /** @type {Fields} */ (Object.fromEntries(new FormData(form)));
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+	return error instanceof ApiError ? error.message : `The console has failed: ${error}`;
+}
+
+/** @param {unknown} error */
+function failureOf(error) {
+	const isUnanswered = error instanceof ApiError && !error.code;
+	return mark('critical', [messageOf(error), isUnanswered && ' The action may have taken effect all the same.']);
+}
+
+/** @param {Content} outcome */
+function announce(outcome) {
+	patch(byId('outcome'), h('p', outcome));
+	clearTimeout(outcomeTimer);
+	outcomeTimer = setTimeout(() => patch(byId('outcome'), null), OUTCOME_SHOWN_MS);
+	refresh();
+}
+
+/** Runs an action that needs no confirmation. @param {() => Promise<string>} run */
+export async function act(run) {
+	announce(await run().then((text) => mark('good', text), failureOf));
+}
+
+/** @param {Question} question */
+export function ask(question) {
+	const dialog = /** @type {HTMLDialogElement} */ (byId('dialog'));
+	const form = document.createElement('form');
+	const cancellation = new AbortController();
+	let isRunning = false;
+	/** @type {Content} */
+	let progress;
+
+	function show() {
+		const fields = fieldsOf(form);
+		const isTyped = !question.mustType || fields.typed === question.mustType;
+		patch(form, [
+			h('h2', { id: 'dialog-title' }, question.title),
+			question.content,
+			question.mustType && h('label.field', h('span', 'Type ', h('code', question.mustType), ' to confirm'),
+				h('input', { name: 'typed', type: 'text', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' })),
+			commands(question.command(fields)),
+			h('div', { role: 'alert' }, progress),
+			h('footer',
+				h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'),
+				h(question.mustType ? 'button.danger' : 'button.primary', { disabled: !isTyped }, question.verb)),
+		]);
+	}
+
+	form.oninput = show;
+	form.onsubmit = async (event) => {
+		event.preventDefault();
+		if (isRunning) return;
+		isRunning = true;
+		progress = mark('note', 'Waiting for the cluster…');
+		show();
+		try {
+			const outcome = await question.run(fieldsOf(form), cancellation.signal);
+			dialog.close();
+			announce(mark('good', outcome));
+		} catch (error) {
+			if (cancellation.signal.aborted) announce(mark('note', 'Cancelled. The action may already have taken effect.'));
+			progress = failureOf(error);
+			show();
+		}
+		isRunning = false;
+	};
+	dialog.onclose = () => cancellation.abort();
+	patch(form, question.content);  // The command depends on the fields, so they must exist first.
+	show();
+	dialog.replaceChildren(form);
+	dialog.showModal();
+}

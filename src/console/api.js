@@ -1,0 +1,104 @@
+// Calls to the JSON API of the server that served the page. The server omits zero values and sends 64-bit numbers as
+// strings. Ids and tokens stay strings here, because a JavaScript number would round them.
+import { capitalize } from './format.js';
+
+const READ_TIMEOUT_MS = 8000;
+const DENIAL_KEPT_MS = 60000;
+const PERMISSION_DENIED = 7;
+const UNAUTHENTICATED = 16;
+// Repeating a call does not cure these gRPC codes: invalid argument, not found, permission denied, failed
+// precondition, out of range and unimplemented.
+const REFUSAL_CODES = [3, 5, 7, 9, 11, 12];
+
+/** The token is kept only in this tab's memory, so there is no cookie that another page could use. */
+export const account = { user: '', token: '' };
+/** @type {Settings} */
+export const settings = {};
+
+/** The server logs each denied call, so a refresh does not repeat it. @type {Map<string, ApiError>} */
+const denials = new Map();
+let reads = new AbortController();
+
+export class ApiError extends Error {
+	/** @param {string} message @param {number} [code] @param {number} [retryAfterMs] */
+	constructor(message, code = 0, retryAfterMs = 0) {
+		// Messages start with "etcdserver: " or with a reason for programs, such as "NO_POOL: ".
+		const text = message.replace(/^(etcdserver|[A-Z_]+): /, '').replace(/\.$/, '');
+		super(`${capitalize(text)}.`);
+		this.code = code;
+		this.retryAfterMs = retryAfterMs;
+		// etcd's methods report a missing token as an invalid argument.
+		this.needsLogin = code === UNAUTHENTICATED || text === 'user name is empty';
+	}
+}
+
+/** @param {string} path @param {RequestInit} options */
+async function send(path, options) {
+	let response, text;
+	try {
+		response = await fetch(path, options);
+		text = await response.text();
+	} catch {
+		throw new ApiError('The server does not answer');
+	}
+	const retryAfterMs = 1000 * Number(response.headers.get('Retry-After')) || 0;
+	let body;
+	try {
+		body = JSON.parse(text);
+	} catch {
+		// A proxy in front of the server may answer with HTML.
+		throw new ApiError(`The answer has the HTTP status ${response.status} and is not JSON`, 0, retryAfterMs);
+	}
+	if (!response.ok) throw new ApiError(body.message ?? `HTTP status ${response.status}`, body.code, retryAfterMs);
+	return body;
+}
+
+/**
+ * @template {keyof Answers} Path
+ * @param {Path} path @param {object} request @param {AbortSignal} [signal]
+ * @returns {Promise<Answers[Path]>}
+ */
+export function call(path, request, signal) {
+	const headers = new Headers({ 'Content-Type': 'application/json' });
+	if (account.token) headers.set('Authorization', account.token);
+	return send(path, { method: 'POST', headers, body: JSON.stringify(request), signal });
+}
+
+function readSignal() {
+	return AbortSignal.any([reads.signal, AbortSignal.timeout(READ_TIMEOUT_MS)]);
+}
+
+/**
+ * Reads for a page. A refusal is returned, so that the page can show it in place of one part. Other failures are
+ * thrown, and the whole refresh is tried again.
+ * @template {keyof Answers} Path
+ * @param {Path} path @param {object} [request]
+ * @returns {Promise<Answers[Path] | ApiError>}
+ */
+export async function read(path, request = {}) {
+	const key = JSON.stringify([account.token, path, request]);
+	try {
+		return denials.get(key) ?? await call(path, request, readSignal());
+	} catch (error) {
+		if (!(error instanceof ApiError) || error.needsLogin || !REFUSAL_CODES.includes(error.code)) throw error;
+		if (error.code === PERMISSION_DENIED) {
+			denials.set(key, error);
+			setTimeout(() => denials.delete(key), DENIAL_KEPT_MS);
+		}
+		return error;
+	}
+}
+
+/** Drops a refusal, for details that a page can do without. @template T @param {T | ApiError} answer */
+export function unlessRefused(answer) {
+	return answer instanceof ApiError ? undefined : answer;
+}
+
+export function cancelReads() {
+	reads.abort();
+	reads = new AbortController();
+}
+
+export async function loadSettings() {
+	Object.assign(settings, await send('settings.json', { cache: 'no-store', signal: readSignal() }));
+}
