@@ -1,0 +1,13 @@
+# The web console in headless Chromium on real servers, and static checks of its code. The browser is what is tested
+# here, so a sanitizer build would only repeat them more slowly.
+if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
+  return()
+endif()
+foreach(check types lint size pages actions live access speed)
+  add_test(NAME console.${check}
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${check} --conclave $<TARGET_FILE:conclave>
+            --packages ${CMAKE_CURRENT_BINARY_DIR}/packages)
+  set_tests_properties(console.${check} PROPERTIES LABELS console TIMEOUT 600 SKIP_RETURN_CODE 77
+    ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+endforeach()
+set_tests_properties(console.speed PROPERTIES RUN_SERIAL TRUE)

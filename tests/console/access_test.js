@@ -1,0 +1,151 @@
+// Who may do what: the login, the read-only mode, and pages of another origin.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readdirSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { after, before, test } from 'node:test';
+import { expectAccessible, expectFacts, expectRows, expectText, launchBrowser, open, withTab } from './browser.js';
+import { base64, Cluster, eventually } from './cluster.js';
+import { makeScene, viewsOf } from './scene.js';
+
+const CHANGING_CALLS = [
+  '/v1/election/hand_over', '/v1/lock/force_release', '/v1/lock/request_release', '/v1/pool/drain', '/v1/pool/move',
+  '/v1/queue/retry', '/v1/session/kill', '/v3/maintenance/transfer-leadership',
+];
+
+let browser;
+before(async () => {
+  browser = await launchBrowser();
+});
+after(() => browser?.close());
+
+function clusterTest(name, options, use) {
+  test(name, async () => {
+    const cluster = await Cluster.start(1, ...options);
+    try {
+      await use(cluster);
+    } finally {
+      await cluster.stop();
+    }
+  });
+}
+
+test('the list of changing calls is complete', () => {
+  const folder = new URL('../../src/console/', import.meta.url);
+  const code = readdirSync(folder).filter((name) => name.endsWith('.js')).map((name) => readFileSync(new URL(name, folder))).join('');
+  const paths = [...code.matchAll(/\bcall\('([^']+)'/g)].map(([, path]) => path);
+  assert.deepEqual(paths.filter((path) => path !== '/v3/auth/authenticate').sort(), CHANGING_CALLS);
+});
+
+clusterTest('the browser enforces the security policy', [], async (cluster) => {
+  const page = await browser.newPage();
+  const headers = (await page.goto(`${cluster.origin()}/console/`)).headers();
+  assert.equal(headers['content-security-policy'], "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+    + "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'");
+  assert.equal(headers['x-content-type-options'], 'nosniff');
+  assert.equal(headers['referrer-policy'], 'no-referrer');
+  await assert.rejects(page.evaluate(() => (document.body.innerHTML = '<b>markup</b>')), /TrustedHTML/);
+  await page.close();
+});
+
+clusterTest('a page of another origin gets 403 for each changing call', [], async (cluster) => {
+  const other = createServer((_, response) => response.end('Another site')).listen(0, '127.0.0.1');
+  await once(other, 'listening');
+  const page = await browser.newPage();
+  try {
+    // The page itself may not see the statuses, so they are taken from the browser's network log.
+    const statuses = [];
+    await page.goto(`http://127.0.0.1:${other.address().port}/`);
+    const devtools = await page.context().newCDPSession(page);
+    const calls = new Set();
+    devtools.on('Network.requestWillBeSent', ({ requestId, request }) => request.method === 'POST' && calls.add(requestId));
+    devtools.on('Network.responseReceivedExtraInfo', (response) => statuses.push(response));
+    await devtools.send('Network.enable');
+    for (const path of CHANGING_CALLS) {
+      const url = cluster.origin() + path;
+      await page.evaluate((to) => fetch(to, { method: 'POST', mode: 'no-cors', body: '{}' }).then(String, String), url);
+    }
+    await eventually(() => assert.deepEqual(statuses.filter(({ requestId }) => calls.has(requestId)).map(({ statusCode }) => statusCode),
+      CHANGING_CALLS.map(() => 403)));
+  } finally {
+    await page.close();
+    other.closeAllConnections();
+    other.close();
+  }
+});
+
+clusterTest('a read-only console shows every page without actions, and the server refuses them', ['--console', 'read-only'],
+  (cluster) => withTab(browser, cluster.origin(), async (page) => {
+    const scene = await makeScene(cluster);
+    const failed = [];
+    page.on('response', (response) => response.ok() || failed.push(response.url()));
+    for (const address of Object.values(viewsOf(scene))) {
+      await open(page, address);
+      await expectText(page.locator('.source'), 'read-only');
+      assert.equal(await page.locator('main button').count(), 0, address);
+    }
+    assert.deepEqual(failed, []);
+    for (const path of CHANGING_CALLS) {
+      assert.equal(await page.evaluate(async (url) => (await fetch(url, { method: 'POST', body: '{}' })).status, path), 403, path);
+    }
+  }));
+
+async function logIn(page, user, password) {
+  await page.getByLabel('User').waitFor();
+  await page.keyboard.type(user);
+  await page.keyboard.press('Tab');
+  await page.keyboard.type(`${password}\n`);
+}
+
+clusterTest('with access control, a user logs in and sees what the role allows', [], async (cluster) => {
+  const holder = await cluster.openSession('host-a pid 1');
+  await holder.claim('orders/1');
+  await holder.claim('secret');
+  await eventually(() => cluster.call('/v3/auth/user/add', { name: 'root', password: 'root password' }));
+  await cluster.call('/v3/auth/user/add', { name: 'ann', password: 'her password' });
+  for (const [user, role] of [['root', 'root'], ['ann', 'reader']]) {
+    await cluster.call('/v3/auth/role/add', { name: role });
+    await cluster.call('/v3/auth/user/grant', { user, role });
+  }
+  await cluster.call('/v3/auth/role/grant', { name: 'reader', perm: { key: base64('orders/'), range_end: base64('orders0') } });
+  await cluster.call('/v3/auth/enable');
+  cluster.token = (await cluster.call('/v3/auth/authenticate', { name: 'root', password: 'root password' })).token;
+
+  await withTab(browser, cluster.origin(), async (page) => {
+    await page.goto('#/locks?name=orders/1');
+    await logIn(page, 'ann', 'wrong');
+    await expectText(page.getByRole('alert'), 'Authentication failed');
+    for (const colorScheme of ['dark', 'light']) {
+      await page.emulateMedia({ colorScheme });
+      await expectAccessible(page);
+    }
+    await page.keyboard.press('Control+A');
+    await page.keyboard.type('her password\n');
+    await expectFacts(page, { 'Held by': 'host-a pid 1' });
+
+    // She may not list all locks, but she may list hers.
+    await expectText(page, 'The user does not have the permission');
+    // The server logs each denied call, so a refresh must not repeat it.
+    const paths = [];
+    page.on('request', (request) => paths.push(new URL(request.url()).pathname));
+    await eventually(() => assert.ok(paths.includes('/v1/lock/describe')));
+    assert.ok(!paths.includes('/v1/lock/list'));
+    await page.getByLabel('Prefix').fill('orders/');
+    await expectRows(page, ['Name'], [['orders/1']]);
+    await page.getByRole('button', { name: 'Ask to release' }).click();
+    await page.keyboard.press('Enter');
+    await expectText(page.getByRole('dialog'), 'The user does not have the permission');
+    await page.keyboard.press('Escape');
+    await open(page, '#/');
+    await expectText(page, 'All is well.');
+
+    assert.deepEqual(await page.context().storageState(), { cookies: [], origins: [] });
+    assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+
+    await cluster.call('/v3/auth/user/changepw', { name: 'ann', password: 'a new password' });
+    await expectText(page, 'Your login has ended.');
+    await logIn(page, 'ann', 'a new password');
+    await page.getByRole('button', { name: 'Log out' }).click();
+    await expectText(page, 'Access control is enabled on this cluster.');
+  });
+});

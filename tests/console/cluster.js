@@ -1,0 +1,153 @@
+// Real servers on loopback, and clients of their JSON API.
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import { setTimeout as pause } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+
+export const LIMIT_MS = 45_000;
+
+export function base64(bytes) {
+  return Buffer.from(bytes).toString('base64');
+}
+
+/** Repeats a check until it no longer throws, and returns its result. */
+export async function eventually(check) {
+  const end = Date.now() + LIMIT_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > end) throw error;
+    }
+    await pause(50);
+  }
+}
+
+export class Cluster {
+  static async start(nodes, ...options) {
+    const cluster = new Cluster();
+    const fromDisk = process.env.CONSOLE_DIR ? ['--console-dir', process.env.CONSOLE_DIR] : [];
+    const script = fileURLToPath(new URL('servers.py', import.meta.url));
+    cluster.process = spawn('/usr/bin/python3', ['-B', script, process.env.CONSOLE_CONCLAVE, nodes, ...fromDisk, ...options],
+      { stdio: ['pipe', 'pipe', 'inherit'] });
+    cluster.lines = createInterface({ input: cluster.process.stdout })[Symbol.asyncIterator]();
+    cluster.endpoints = JSON.parse(await cluster.nextLine());
+    return cluster;
+  }
+
+  async nextLine() {
+    const { value, done } = await this.lines.next();
+    if (done) throw new Error('servers.py has ended');
+    return value;
+  }
+
+  async kill(name) {
+    this.process.stdin.write(`kill ${name}\n`);
+    await this.nextLine();
+  }
+
+  async restart(name) {
+    this.process.stdin.write(`start ${name}\n`);
+    await this.nextLine();
+  }
+
+  async stop() {
+    this.process.stdin.end();
+    await once(this.process, 'exit');
+  }
+
+  origin(name = 'n1') {
+    return `http://${this.endpoints[name]}`;
+  }
+
+  async call(path, request = {}, server = 'n1') {
+    const headers = this.token ? { Authorization: this.token } : {};
+    const options = { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(LIMIT_MS) };
+    const response = await fetch(this.origin(server) + path, options);
+    const body = await response.json();
+    if (!response.ok) throw new Error(`${path}: ${body.message}`);
+    return body;
+  }
+
+  async leader() {
+    return eventually(async () => (await this.call('/v1/cluster/status')).servers.find(({ role }) => role === 'leader').name);
+  }
+
+  put(key, value = '', lease = undefined) {
+    return this.call('/v3/kv/put', { key: base64(key), value: base64(value), lease });
+  }
+
+  async putMany(keys) {
+    for (let start = 0; start < keys.length; start += 125) {
+      const success = keys.slice(start, start + 125).map((key) => ({ request_put: { key: base64(key) } }));
+      await this.call('/v3/kv/txn', { success });
+    }
+  }
+
+  /** The default TTL outlasts every test, so that nothing has to renew the session. */
+  async openSession(description, ttlMs = 900_000) {
+    const session = new Session(this);
+    await this.call('/v1/session/open', { session: session.id, secret: session.secret, ttl_ms: ttlMs, description });
+    return session;
+  }
+}
+
+class Session {
+  constructor(cluster) {
+    this.cluster = cluster;
+    // An odd id above 2^62 would change if the console ever turned it into a JavaScript number.
+    const id = (randomBytes(8).readBigUInt64BE() >> 2n) | (1n << 62n) | 1n;
+    this.id = id.toString();
+    this.hex = id.toString(16);
+    this.secret = base64(randomBytes(16));
+    this.sequence = 0;
+  }
+
+  identity() {
+    return { session: this.id, secret: this.secret, incarnation: 1 };
+  }
+
+  call(path, request) {
+    return this.cluster.call(path, { identity: { ...this.identity(), sequence: ++this.sequence }, ...request });
+  }
+
+  /** Holds the lock or waits for it, and returns the token. */
+  async claim(name, options = {}) {
+    const { claims } = await this.call('/v1/lock/acquire', { acquire: { names: [name], ...options }, answer_when_claimed: true });
+    return claims[0].token;
+  }
+
+  async lead(name, value = '') {
+    return (await this.call('/v1/election/campaign', { campaign: { name, value: base64(value) } })).token;
+  }
+
+  campaign(name, value = '', priority = 0) {
+    return this.call('/v1/election/campaign', { campaign: { name, value: base64(value), priority }, answer_when_claimed: true });
+  }
+
+  join(group, member, value = '') {
+    return this.call('/v1/group/join', { join: { group, member, value: base64(value) } });
+  }
+
+  /** This worker never gives an item back, so an item that is recalled from it stays in motion. */
+  serve(pool, worker, capacity) {
+    return this.call('/v1/pool/serve', { serve: { pool, worker, capacity } });
+  }
+
+  enqueue(queue, task, delayMs = 0) {
+    return this.call('/v1/queue/enqueue', { enqueue: { queue, task, delay_ms: delayMs } });
+  }
+
+  /** Takes the queue's only ready task and reports that it has failed. */
+  async failNextTask(queue, error, retryAfterMs) {
+    const { tasks: [{ task }] } = await this.call('/v1/queue/take', { take: { queues: [queue] } });
+    await this.call('/v1/queue/failed', { failed: { queue, task: task.item, token: task.token, error, retry_after_ms: retryAfterMs } });
+  }
+
+  async addDeadTask(queue, task, error) {
+    await this.enqueue(queue, task);
+    for (let failures = 0; failures < 10; ++failures) await this.failNextTask(queue, error, 0);
+  }
+}

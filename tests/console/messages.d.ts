@@ -1,0 +1,104 @@
+// The JSON forms of the messages that the console reads (proto/conclave/v1), for the type check of src/console.
+// A field is optional if it can be zero, because the server then omits it. A 64-bit number is a string.
+
+interface Settings { mode?: 'full' | 'read-only'; server?: string; login?: boolean }
+interface Named { name: string }
+interface Aged { age_ms?: string; age_at_least?: boolean }
+interface Paged { more?: boolean }
+
+interface Condition { build?: string; disk_us?: number; disk_full?: boolean; certificates?: { ends: string }[] }
+interface Server {
+  id?: string; name?: string; peer_urls?: string[]; client_urls?: string[]; role?: string; is_down?: boolean;
+  heard_ms?: number; entries_behind?: string; condition?: Condition;
+}
+interface ClusterStatus {
+  cluster_id?: string; seen_by?: string; is_leaders_view?: boolean; servers?: Server[]; has_quorum?: boolean;
+  failures_tolerated?: number; leader_for_ms?: string;
+  findings?: { severity: 'critical' | 'warning' | 'note'; text: string; what_to_do?: string }[];
+  usage?: { memory_bytes?: string; quota_bytes?: string; sessions?: string; revision?: string };
+}
+interface LogLine {
+  number: string; time_ms: string; level: 'info' | 'warning' | 'error'; event: string; text?: string;
+  fields?: { name: string; value?: string }[];
+}
+
+interface LockClaim extends Aged {
+  token: string; lease?: string; note?: string; description?: string; lock_delay_ms?: number; is_session?: boolean;
+  at_once?: number; is_delayed?: boolean;
+}
+interface LockState extends Named {
+  owner?: LockClaim; holders?: LockClaim[]; holding?: string; waiters?: LockClaim[]; waiting?: string;
+}
+interface LockList extends Paged { locks?: LockState[] }
+
+interface Election extends Named, Aged {
+  leader?: { token?: string; value?: string; lease?: string }; leader_description?: string;
+  candidates?: { session: string; description?: string; priority?: number; value?: string }[];
+  waiting?: string; claims_waiting?: string;
+}
+
+interface Member extends Named, Aged { value?: string; session: string; changed: string }
+interface GroupView extends Paged { number?: string; members?: Member[] }
+
+interface PoolWorker extends Named {
+  session: string; items?: string; asked_back?: string; capacity?: number; weight?: number; is_drained?: boolean;
+  has_left?: boolean;
+}
+interface Pool extends Named {
+  settings?: { ends?: boolean }; items?: string; asked_back?: string; unserved?: { why: string; items: string }[];
+  workers?: PoolWorker[];
+}
+interface PoolList extends Paged { pools?: Pool[] }
+interface Item extends Aged {
+  item: string; worker?: string; token?: string; next?: string; why?: string; for_ms?: string; late?: boolean;
+}
+
+interface Task {
+  task: string; state?: 'RUNNING' | 'LATER'; worker?: string; session?: string; for_ms?: string; attempts?: number;
+  error?: string;
+}
+interface TaskList extends Paged { tasks?: Task[] }
+interface Queue extends Named {
+  waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string;
+}
+interface QueueList extends Paged { queues?: Queue[] }
+
+interface Claim extends Named { kind?: 'ELECTION'; token?: string; granted?: boolean }
+interface Session {
+  session: string; description?: string; ttl_ms?: string; remaining_ms?: string; claims?: Claim[]; address?: string;
+}
+
+interface KeyValue {
+  key: string; value?: string; create_revision: string; mod_revision: string; version: string; lease?: string;
+}
+
+/** Every call that the console makes, with its answer. */
+interface Answers {
+  '/v1/cluster/status': ClusterStatus;
+  '/v1/cluster/log': { lines?: LogLine[] };
+  '/v1/lock/list': LockList;
+  '/v1/lock/describe': LockState;
+  '/v1/lock/request_release': object;
+  '/v1/lock/force_release': { held?: boolean };
+  '/v1/election/list': Paged & { elections?: Election[] };
+  '/v1/election/describe': Election;
+  '/v1/election/hand_over': { held?: boolean };
+  '/v1/group/list': Paged & { groups?: (Named & { members?: string })[] };
+  '/v1/group/view': GroupView;
+  '/v1/pool/list': PoolList;
+  '/v1/pool/describe': Pool;
+  '/v1/pool/items': Paged & { items?: Item[] };
+  '/v1/pool/move': object;
+  '/v1/pool/drain': object;
+  '/v1/queue/list': QueueList;
+  '/v1/queue/describe': Queue;
+  '/v1/queue/tasks': TaskList;
+  '/v1/queue/retry': { tasks?: string };
+  '/v1/session/list': Paged & { sessions?: Session[] };
+  '/v1/session/describe': Session;
+  '/v1/session/kill': object;
+  '/v3/auth/authenticate': { token: string };
+  '/v3/kv/range': Paged & { kvs?: KeyValue[] };
+  '/v3/lease/timetolive': { TTL?: string; grantedTTL?: string; keys?: string[] };
+  '/v3/maintenance/transfer-leadership': object;
+}

@@ -1,0 +1,267 @@
+// What each page shows for a known scene, and that everybody can read it.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { after, before, test } from 'node:test';
+import {
+  expectAccessible, expectFacts, expectRows, expectText, launchBrowser, open, panel, rowsOf, tableAfter, withTab,
+} from './browser.js';
+import { Cluster, eventually } from './cluster.js';
+import { makePool, makeScene, numbered, viewsOf } from './scene.js';
+
+let browser, cluster, scene;
+before(async () => {
+  [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start(3)]);
+  scene = await makeScene(cluster);
+});
+after(() => Promise.all([browser?.close(), cluster?.stop()]));
+
+function pageTest(name, use, options) {
+  test(name, () => withTab(browser, cluster.origin(), use, options));
+}
+
+const AGE = /^\d+ (s|min), since .*\d\d:\d\d$/;
+
+async function expectStuckLock(page) {
+  const detail = panel(page, 'orders/42');
+  await expectFacts(detail, { 'Held by': 'host-a pid 17: report.py', For: AGE, Note: 'nightly report', Token: scene.lockToken });
+  await expectRows(detail, ['Client', 'Note'], [['1. host-b pid 18: billing', 'invoice 2291'], ['2. host-c pid 9: export.sh', '']]);
+}
+
+pageTest('the overview shows the servers and what is waiting', async (page) => {
+  await page.goto(cluster.origin());
+  await expectText(page, 'All is well. 1 server may fail.');
+  await expectText(page, 'asked n1');
+  await expectFacts(page, { 'Servers up': '3 of 3', Memory: /^[\d.]+ [KM]iB of 2 GiB$/, Sessions: '10', 'Waiting for locks': '3' });
+  await eventually(async () => {
+    const leader = await cluster.leader();
+    const rows = await rowsOf(panel(page, 'Servers'), 'Server', 'Role');
+    assert.deepEqual(rows.map(([name, role]) => [name, role.replace(/ for \d+ \w+$/, '')]).sort(),
+      ['n1', 'n2', 'n3'].map((name) => [name, name === leader ? 'leader' : 'follower']));
+  });
+  assert.deepEqual((await rowsOf(panel(page, 'Locks with waiters'), 'Name', 'Waiting')).sort(), [['deploy', '1'], ['orders/42', '2']]);
+  await expectRows(panel(page, 'Pools'), ['Name', 'State', 'Items'],
+    [['shards', '2 without an owner, 1 moving', '256'], ['tenants', 'all served', '3']]);
+  await expectRows(panel(page, 'Queues'), ['Name', 'Waiting', 'Running', 'Dead'],
+    [['emails', '12', '4', '2'], ['thumbnails', '0', '0', '0']]);
+  await expectText(panel(page, 'Lately'), /name=migrate reason=hangs/);
+});
+
+pageTest('a stuck lock is one click from the overview', async (page) => {
+  await open(page, '#/');
+  await page.getByRole('link', { name: 'orders/42' }).click();
+  await expectStuckLock(page);
+});
+
+pageTest('a stuck lock is found by typing its name, and its address can be shared', async (page) => {
+  await open(page, '#/');
+  await page.keyboard.type('/orders/42\n');
+  await expectStuckLock(page);
+  assert.equal(page.url(), `${cluster.origin()}/console/#/locks?name=orders/42`);
+  await page.reload();
+  await expectStuckLock(page);
+  await page.keyboard.press('Escape');
+  await page.locator('.detail').waitFor({ state: 'detached' });
+  assert.equal(await page.evaluate(() => document.activeElement.textContent), 'orders/42');
+});
+
+pageTest('the search lists the matches of every kind', async (page) => {
+  await open(page, '#/');
+  await page.keyboard.type('/sch\n');
+  await expectRows(panel(page, 'Matches for “sch”'), ['Kind', 'Name'],
+    [['lock', 'schema'], ['election', 'scheduler'], ['session', 'host-d pid 20: scheduler']]);
+  await page.keyboard.type('/nothing\n');
+  await expectText(page, 'Nothing matches.');
+});
+
+pageTest('locks are listed and filtered', async (page) => {
+  await open(page, '#/locks');
+  const list = panel(page, 'Held locks');
+  await expectRows(list, ['Name', 'Held by', 'Waiting'], [
+    ['backup', 'host-d pid 20: scheduler', '0'],
+    ['deploy', 'etcd client, lease 7f3a', '1'],
+    ['orders/42', 'host-a pid 17: report.py', '2'],
+    ['orders/57', 'host-a pid 17: report.py', '0'],
+    ['schema', 'host-b pid 18: billing and 1 more', '0'],
+  ]);
+  await page.getByLabel('Prefix').pressSequentially('orders/');
+  await expectRows(list, ['Name'], [['orders/42'], ['orders/57']]);
+  await page.getByRole('link', { name: 'With waiters' }).click();
+  await expectRows(list, ['Name', 'Token'], [['orders/42', scene.lockToken]]);
+  await open(page, '#/locks?name=schema');
+  assert.equal(await page.getByText('by up to 3 holders').count(), 2);
+  await open(page, '#/locks?name=migrate');
+  await expectText(page, 'This lock is free.');
+});
+
+pageTest('elections show their leader and the candidates in order', async (page) => {
+  await open(page, '#/elections?name=scheduler');
+  await expectRows(panel(page, 'Current elections'), ['Name', 'Leader', 'Candidates'],
+    [['indexer', 'host-a pid 17: report.py', '0'], ['scheduler', 'host-d pid 20: scheduler', '2']]);
+  const detail = panel(page, 'scheduler');
+  await expectFacts(detail, { Leader: 'host-d pid 20: scheduler', For: AGE, Token: scene.termToken, Value: '10.0.0.4:7000' });
+  await expectRows(detail, ['Client', 'Priority'], [['1. host-c pid 9: export.sh', '5'], ['2. host-b pid 18: billing', '0']]);
+  await open(page, '#/elections?name=vacant');
+  await expectText(page, 'Nobody leads, and there is no candidate.');
+});
+
+pageTest('a group shows its members, and who joins and leaves', async (page) => {
+  await open(page, '#/groups?name=web');
+  await expectRows(panel(page, 'All groups'), ['Name', 'Members'], [['cache', '1'], ['web', '3']]);
+  await expectRows(panel(page, 'web'), ['Member', 'Value', 'Session or lease'],
+    [scene.report, scene.billing, scene.exporter].map(({ hex }, index) => [`web-${index + 1}`, `10.0.0.${index + 1}:80`, hex]));
+  await scene.scheduler.join('web', 'web-4');
+  await scene.exporter.call('/v1/group/leave', { leave: { group: 'web', member: 'web-3' } });
+  await eventually(async () => assert.deepEqual(
+    (await rowsOf(tableAfter(page, 'Changes since you opened this page'), 'Change', 'Member')).sort(),
+    [['joined', 'web-4'], ['left', 'web-3']]));
+});
+
+pageTest('a pool has a cell for each item, and says why an item has no owner', async (page) => {
+  await open(page, '#/pools?name=shards');
+  await expectFacts(page, { Items: '256', Workers: '4', Moving: '1', 'Without an owner': '2' });
+  await expectRows(page.locator('.map'), ['Worker', 'Owns'],
+    [['w1', '64 of 64'], ['w2', '64 of 64'], ['w3', '63 of 63'], ['w4', '63 of 63'], ['no owner', '2']]);
+  const cells = ['owned', 'moving', 'unowned'].map((state) => page.locator(`.cells .${state}`).count());
+  assert.deepEqual(await Promise.all(cells), [253, 1, 2]);
+  await eventually(async () => {
+    const states = await rowsOf(tableAfter(page, 'Moving or without an owner'), 'State');
+    assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(), ['moving to w3', 'no worker has room', 'no worker has room']);
+  });
+
+  const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });
+  const { item, worker, token } = items.findLast((candidate) => candidate.worker && !candidate.next);
+  await page.getByRole('link', { name: new RegExp(`^${item}: owned, token ${token}, for \\d+ \\w+$`) }).click();
+  await expectRows(tableAfter(page, 'Items'), ['Item', 'Owner', 'Token'], [[item, worker, token]]);
+  await page.getByLabel('Item prefix').fill('');
+  await page.getByRole('link', { name: 'Next page' }).click();
+  await expectRows(tableAfter(page, 'Items'), ['Item'], numbered('', 256).slice(100, 200).map((name) => [name]));
+  await open(page, '#/pools?name=missing');
+  await expectText(page, 'There is no pool missing.');
+});
+
+pageTest('a queue shows its tasks, and why they do not run', async (page) => {
+  await open(page, '#/queues?name=emails');
+  await expectFacts(page, { Waiting: '12', Running: '4', 'Not due yet': '1', Dead: '2', Workers: '1' });
+  await expectRows(tableAfter(page, 'Dead tasks'), ['Task', 'Last error'], [['8f3a', '550 no such user'], ['91c0', '552 mailbox full']]);
+  const states = (await rowsOf(tableAfter(page, 'Tasks'), 'State')).map(([state]) => state.replace(/ for \d+ \w+$/, ''));
+  assert.deepEqual(states,
+    ['failed, will be retried', ...Array(4).fill('running on mailer-1'), ...Array(12).fill('waiting for a free worker')]);
+});
+
+pageTest('a session shows everything that ends with it', async (page) => {
+  await open(page, '#/locks?name=orders/42');
+  await page.locator('.detail').getByRole('link', { name: 'host-a pid 17: report.py' }).click();
+  const detail = panel(page, 'host-a pid 17: report.py');
+  await expectFacts(detail, { Id: scene.report.hex, TTL: '15 min', 'Time left': /^\d+ min$/ });
+  await expectRows(detail, ['The session', 'Name'],
+    [['leads', 'indexer'], ['holds', 'orders/42'], ['holds', 'orders/57'], ['has the key', 'web/web-1']]);
+  const rows = new Map(await rowsOf(panel(page, 'Open sessions'), 'Client', 'Locks and elections'));
+  assert.equal(rows.size, 10);
+  assert.equal(rows.get('host-b pid 18: billing'), 'holds 1, waits for 1, campaigns for 1');
+  await open(page, '#/sessions?name=7f3a');
+  await expectText(page, 'This is the lease of an etcd client');
+  await open(page, '#/sessions?name=xyz');
+  await expectText(page, 'This is not a session id.');
+});
+
+pageTest('keys are shown as folders, and values in three formats', async (page) => {
+  await open(page, '#/keys');
+  await page.getByRole('link', { name: 'config/' }).click();
+  await expectRows(panel(page, 'Folders and keys'), ['Name', 'Keys'], [['app.json', ''], ['db/', '99+'], ['motd', ''], ['web/', '3']]);
+  await page.getByRole('link', { name: 'app.json' }).click();
+  assert.equal(await page.locator('pre').textContent(),
+    '{\n  "replicas": 3,\n  "account": 9007199254740993,\n  "regions": [\n    "eu-1",\n    "eu-2"\n  ],\n  "flags": {}\n}');
+  await page.getByRole('link', { name: 'Text', exact: true }).click();
+  await expectText(page.locator('pre'), '{"replicas":3,');
+  await page.getByRole('link', { name: 'Hex' }).click();
+  await expectText(page.locator('pre'), '7b 22 72 65 70 6c 69 63');
+
+  await open(page, '#/keys?prefix=config/db/');
+  await page.getByRole('link', { name: 'Next page' }).click();
+  await expectRows(page, ['Name'], numbered('', 250).slice(100, 200).map((name) => [name]));
+
+  await cluster.put(Buffer.from('bin/\xff\x00\\x41', 'latin1'), Buffer.from([0xfe, 0x01]));
+  await open(page, '#/keys?prefix=bin/');
+  await page.getByRole('link', { name: '\\xff\\x00\\x5cx41' }).click();
+  await expectText(page.locator('pre'), 'fe 01');
+});
+
+pageTest('the log is filtered', async (page) => {
+  await open(page, '#/log');
+  await page.getByLabel('Contains').fill('LOCK_FORCED');
+  await expectRows(page, ['Level', 'Event'], [['warning', 'lock_forced']]);
+  await expectText(page, 'reason=hangs');
+});
+
+pageTest('the theme follows the system until the user chooses one', async (page) => {
+  const isDark = () => page.evaluate(() => Number(getComputedStyle(document.body).backgroundColor.match(/\d+/)) < 128);
+  await open(page, '#/');
+  assert.equal(await isDark(), true);
+  await page.getByRole('button', { name: 'Switch to the light theme' }).press('Enter');
+  assert.equal(await isDark(), false);
+  await page.reload();
+  await page.getByRole('button', { name: 'Switch to the dark theme' }).waitFor();
+  assert.equal(await isDark(), false);
+}, { colorScheme: 'dark' });
+
+async function expectNoSidewaysScrolling(page) {
+  // A width of 700 pixels is a window of 1400 at 200 % zoom. At 880 and 1100, tables and lists have the least room.
+  for (const width of [400, 700, 880, 1100, 1400]) {
+    await page.setViewportSize({ width, height: 900 });
+    const tooWide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll('.panel')]
+      .filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.textContent.slice(0, 40)));
+    assert.deepEqual(tooWide, [], `${page.url()} at ${width} pixels: ${tooWide}`);
+  }
+}
+
+async function expectReadable(page, address) {
+  await open(page, address);
+  for (const colorScheme of ['dark', 'light']) {
+    await page.emulateMedia({ colorScheme });
+    await expectAccessible(page);
+  }
+  await expectNoSidewaysScrolling(page);
+}
+
+test('every page passes axe in both themes, and fits a narrow window', async () => {
+  // Only the overview differs between the leader and a follower.
+  const leader = await cluster.leader();
+  await withTab(browser, cluster.origin(leader === 'n1' ? 'n2' : 'n1'), (page) => expectReadable(page, '#/'));
+  await withTab(browser, cluster.origin(leader), async (page) => {
+    // The first hundred items of the pool would take axe several seconds, and are all alike.
+    const views = { ...viewsOf(scene), pools: '#/pools?name=shards&item=00' };
+    for (const address of Object.values(views)) await expectReadable(page, address);
+  });
+});
+
+// This test comes last, because it adds to the scene.
+pageTest('markup in names is shown as typed, and commands quote it', async (page) => {
+  const text = '<img src=x onerror="alert(\'$HOME\')">&amp;#?%';
+  const long = 'x'.repeat(200);
+  const session = await cluster.openSession(text);
+  await session.claim(`lock ${text}`, { note: text });
+  await session.claim(long, { note: long });
+  await session.lead(`election ${text}`, text);
+  await session.join(`group ${text}`, text, text);
+  await makePool(cluster, `pool ${text}`, [text], [1]);
+  await session.addDeadTask(`queue ${text}`, text, text);
+  await cluster.put(`key ${text}`, text);
+  await cluster.call('/v1/session/kill', { session: (await cluster.openSession('doomed')).id, reason: text });
+
+  for (const kind of ['lock', 'election', 'group', 'pool', 'queue', 'key']) {
+    const name = `${kind} ${text}`;
+    await open(page, `#/${kind}s`);
+    await page.getByRole('link', { name, exact: true }).click();
+    await panel(page, name).getByText(text, { exact: true }).first().waitFor();
+    assert.equal(await page.locator('main img').count(), 0);
+    const command = await page.locator('.title code').textContent();
+    assert.equal(execFileSync('sh', ['-c', `conclave() { shift $(($# - 1)); printf %s "$1"; }; ${command}`], { encoding: 'utf8' }), name);
+  }
+  for (const address of ['#/', '#/log', `#/sessions?name=${session.hex}`, '#/search?text=img']) {
+    await open(page, address);
+    await expectText(page.locator('main'), text);
+    assert.equal(await page.locator('main img').count(), 0);
+  }
+  await open(page, `#/locks?name=${long}`);
+  await expectNoSidewaysScrolling(page);
+});
