@@ -11,6 +11,9 @@
 #include <google/protobuf/descriptor.h>
 
 #include "api/methods.h"
+#include "layers/pool_records.h"
+#include "layers/queue_records.h"
+#include "layers/recipe.h"
 
 namespace conclave::api {
 namespace {
@@ -269,7 +272,7 @@ void add_pools(const layers::Pools& pools, std::string& out) {
 }
 
 // Only the leader reports queue metrics, so that summing over all servers gives the right value.
-void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
+void add_queues(const layers::Queues& queues, const keyspace::Store& store, Instant now, std::string& out) {
   if (queues.term() == Term()) return;
   using Summary = layers::Queues::Summary;
   std::vector<std::pair<std::string, Summary>> all;
@@ -288,6 +291,14 @@ void add_queues(const layers::Queues& queues, Instant now, std::string& out) {
         "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
         "conclave_queue_tasks{{queue=\"{0}\",state=\"later\"}} {3}\n",
         queue, standing.waiting, standing.running, standing.delayed);
+  });
+  // Dead tasks are counted from their keys, because a dead-letter queue is not loaded until it has a worker. The tree
+  // is read directly, because a View must not be used while a large entry is being applied.
+  queues.for_each([&](const std::string& queue, const Summary&) {
+    const std::string dead = layers::item_key(layers::dead_letter_queue_name(queue), {});
+    const std::string end = layers::claim_prefix_end(dead);
+    out += fmt::format("conclave_queue_tasks{{queue=\"{}\",state=\"dead\"}} {}\n", escape_label(queue),
+                       store.tree().totals(keyspace::KeyRange::of(dead, end)).live_keys);
   });
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
@@ -470,7 +481,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add_access(context, out);
   add_sessions(sessions, out);
   add_pools(sessions.sessions().pools(), out);
-  add_queues(sessions.sessions().queues(), context.now(), out);
+  add_queues(sessions.sessions().queues(), keyspace.store(), context.now(), out);
   if (context.options().disk) add_disk(context.options().disk(), out);
   if (context.options().network) add_network(context.options().self, context.options().network(), out);
   if (context.options().process) add_process(context.options().process(), out);

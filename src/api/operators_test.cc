@@ -249,5 +249,34 @@ TEST_F(OperatorsTest, SessionsAreListedWithDetails) {
   EXPECT_FALSE(cluster_.call("/conclave.v1.Sessions/List", request)->ok());
 }
 
+TEST_F(OperatorsTest, MetricsCanBeReadWhileALargeEntryIsApplied) {
+  UnaryClient worker(cluster_, 1);
+  ASSERT_EQ(worker.open(kLongTtlMs), "OK");
+  v1::ConsumeRequest consume;
+  consume.mutable_consume()->add_queues("emails");
+  consume.mutable_consume()->set_capacity(1);
+  consume.mutable_consume()->set_worker("w");
+  ASSERT_TRUE(worker.send_operation("Queues/Consume", consume)->ok());
+  cluster_.put("emails.dead/t", "");
+  for (int i = 0; i < 20'000; ++i) cluster_.put(fmt::format("many/{}", i), "");
+  etcdserverpb::DeleteRangeRequest erase;
+  erase.set_key("many/");
+  erase.set_range_end("many0");
+  const auto call = cluster_.open("/etcdserverpb.KV/DeleteRange");
+  call->send_request(erase);
+  call->half_close();
+  Cluster::Server& server = cluster_.server();
+  for (int turn = 0; turn < 10 && !cluster_.keyspace().is_busy(); ++turn) {
+    for (const WriteSequence sequence : std::exchange(server.writes, {})) {
+      server.replica->on_storage(cluster_.clock.instant,
+                                 node::WritePersisted{.group = Cluster::kGroup, .sequence = sequence});
+    }
+    cluster_.turn();
+  }
+  ASSERT_TRUE(cluster_.keyspace().is_busy());
+  EXPECT_EQ(gauge(R"(conclave_queue_tasks{queue="emails",state="dead"})"), 1);
+  cluster_.settle();
+}
+
 }  // namespace
 }  // namespace conclave::api
