@@ -3,7 +3,9 @@ add_test(NAME web.clients
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/clients_test.py --conclave $<TARGET_FILE:conclave>)
 add_test(NAME web.browser
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/browser_test.py --conclave $<TARGET_FILE:conclave>)
-set_tests_properties(web.clients web.browser PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
+add_test(NAME web.console_server
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/console_server_test.py --conclave $<TARGET_FILE:conclave>)
+set_tests_properties(web.clients web.browser web.console_server PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 add_test(NAME web.json_http2
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>
