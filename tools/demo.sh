@@ -1,90 +1,114 @@
 #!/usr/bin/env bash
-# The main job in front of the reader: three servers on this machine, a lock that three workers want, the leader killed, the
-# next write timed. Ends what it started, by its own process ids, and removes its directory.
+# Shows what Conclave is for, on a throw-away cluster of three. Every result that it prints comes from the cluster.
+# shellcheck disable=SC2016  # The commands in single quotes are for the shells that conclave starts.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-conclave=${CONCLAVE:-$PWD/build/release/conclave}
-# The reader's own settings are for another cluster.
-for name in $(compgen -e CONCLAVE_); do unset "$name"; done
-directory=$(mktemp -d)
-declare -A pid
-runs() { kill -0 "$1" 2> /dev/null; }
+
+if [ "${1:-}" != --in-cluster ]; then
+  PATH=$(dirname "${CONCLAVE:-$(cd "$(dirname "$0")/.." && pwd)/build/release/conclave}"):$PATH
+  exec conclave dev --free-ports -- "$0" --in-cluster
+fi
+
+scratch=$(mktemp -d)
 finish() {
-  for name in "${!pid[@]}"; do kill "${pid[$name]}" 2> /dev/null || true; done
-  for name in "${!pid[@]}"; do while runs "${pid[$name]}"; do sleep 0.05; done; done
-  rm -rf "$directory"
+  mapfile -t running < <(jobs -p)
+  [ ${#running[@]} -eq 0 ] || kill "${running[@]}" 2> /dev/null || true
+  wait
+  rm -rf "$scratch"
 }
 trap finish EXIT
-say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
-[ -t 1 ] || say() { printf '\n%s\n' "$*"; }
-milliseconds() { echo $(($(date +%s%N) / 1000000)); }
+cd "$scratch"
 
-# Ports below those that the system gives out by itself, so that none is taken before its server is there.
-ports=()
-port=$((20000 + RANDOM % 10000))
-while [ ${#ports[@]} -lt 6 ]; do
-  port=$((port + 1))
-  (: < "/dev/tcp/127.0.0.1/$port") 2> /dev/null || ports+=("$port")
-done
-declare -A client=([n1]=${ports[3]} [n2]=${ports[4]} [n3]=${ports[5]})
-join=n1=127.0.0.1:${ports[0]},n2=127.0.0.1:${ports[1]},n3=127.0.0.1:${ports[2]}
-export CONCLAVE_ENDPOINTS=127.0.0.1:${client[n1]},127.0.0.1:${client[n2]},127.0.0.1:${client[n3]}
-
-start() {
-  "$conclave" start --name "$1" --join "$join" --data "$directory/$1" --client-listen "127.0.0.1:${client[$1]}" \
-    > "$directory/$1.out" 2>> "$directory/$1.log" &
-  pid[$1]=$!
-  disown $!  # the shell would tell of its end in the middle of the show
-  for _ in $(seq 200); do
-    if grep -qs ready "$directory/$1.out"; then return; fi
+heading() {
+  # A reader needs a moment for what came before.
+  if [ -t 1 ]; then sleep 2; printf '\n\033[1m%s\033[0m\n' "$*"; else printf '\n%s\n' "$*"; fi
+}
+script() { printf '#!/bin/sh\n%s\n' "$2" > "$1"; chmod +x "$1"; }
+show() { echo "\$ $*"; "$@"; }
+milliseconds() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
+# Waits until COUNT lines of a command's output match: await COUNT PATTERN COMMAND...
+await() {
+  local count=$1 pattern=$2 give_up=$((SECONDS + 60))
+  shift 2
+  until [ "$("$@" 2> /dev/null | grep -cE -- "$pattern")" -ge "$count" ]; do
+    [ $SECONDS -lt $give_up ] || { echo "demo: '$*' did not show '$pattern' within a minute" >&2; exit 1; }
     sleep 0.05
   done
-  echo "$1 did not start:"
-  cat "$directory/$1.log"
-  exit 1
 }
-# "name":"n2", ... "role":"leader"
-leader() { "$conclave" status -o json 2> /dev/null | grep -o '"name":"[^"]*"[^{}]*"role":"leader"' | cut -d '"' -f 4 | sort -u; }
+# Kills a background job as a crash would, and keeps the shell from reporting that in the middle of the show.
+crash() { disown "$1"; kill -9 "$1"; }
 
-say "Three servers, each with its own disk and sockets; then one init."
-for name in n1 n2 n3; do
-  start "$name"
-  cat "$directory/$name.out"
+heading "Three servers, each with its own log and sockets."
+await 1 'tolerates 1' conclave status
+show conclave status
+
+heading "1. A lock. Three jobs want it, one holds it at a time, and each gets a higher fencing token."
+script backup 'echo "  $1 job: token $CONCLAVE_TOKEN"; until [ -e go-on ]; do sleep 0.05; done'
+lock_jobs=()
+for name in first second third; do
+  conclave lock backup -- ./backup $name 2> /dev/null &
+  lock_jobs+=($!)
+  await 1 "backup $name" conclave locks backup
 done
-"$conclave" init
-"$conclave" status
+show conclave locks backup
 
-say "Three workers want the lock 'backup'. One holds it at a time; each grant's token is greater than the last."
-# shellcheck disable=SC2016  # for the shell that holds the lock
-worker='echo "  $1 holds backup, token $CONCLAVE_TOKEN"; sleep 0.4; echo "  $1 is done"'
-workers=()
-for each in first second third; do
-  "$conclave" lock backup --wait 30s -- sh -c "$worker" worker "$each" &
-  workers+=($!)
-done
-for each in "${workers[@]}"; do wait "$each"; done
-
-say "The leader is killed (kill -9) while somebody holds the lock."
-"$conclave" lock backup -- sh -c 'echo "  it is held, token $CONCLAVE_TOKEN"; sleep 2; echo "  it was held all along"' &
-holder=$!
-sleep 0.5
-victim=$(leader)
-[ -n "$victim" ] || { echo "there is no leader"; exit 1; }
-others=$(for name in n1 n2 n3; do [ "$name" = "$victim" ] || echo "127.0.0.1:${client[$name]}"; done | paste -sd,)
+heading "2. The leader is killed with kill -9, while the first job holds the lock."
 began=$(milliseconds)
-kill -9 "${pid[$victim]}"
-"$conclave" kv put after-the-kill yes --endpoints "$others" > "$directory/put"
-echo "  $victim, the leader, is gone; the next write was acknowledged $(($(milliseconds) - began)) ms later ($(cat "$directory/put"))"
-wait "$holder"
-"$conclave" status || true
+show conclave dev kill leader
+show conclave kv put greeting hello
+echo "  From before the kill to that acknowledgement: $(($(milliseconds) - began)) ms."
+show conclave locks
+show conclave dev resume
+touch go-on
+wait "${lock_jobs[@]}"
 
-say "It comes back, and catches up."
-start "$victim"
-for _ in $(seq 100); do
-  if "$conclave" kv get after-the-kill --endpoints "127.0.0.1:${client[$victim]}" > /dev/null 2>&1; then break; fi
-  sleep 0.05
+heading "3. An election. When the leader stops, the standby takes over."
+script scheduler 'echo "  $1 leads with token $CONCLAVE_TOKEN"; exec sleep 600'
+conclave elect scheduler --value host-a -- ./scheduler host-a 2> /dev/null &
+first_leader=$!
+await 1 host-a conclave elections scheduler
+conclave elect scheduler --value host-b -- ./scheduler host-b > standby 2> /dev/null &
+await 1 host-b conclave elections scheduler
+show conclave elections scheduler
+kill $first_leader
+await 1 leads cat standby
+cat standby
+
+heading "4. A group. Every watcher sees the same changes in the same order."
+conclave group join web w1 --value 10.0.0.1:80 -- sleep 600 > /dev/null 2>&1 &
+first_member=$!
+await 1 w1 conclave group view web
+conclave group watch web > views 2>&1 &
+await 1 w1 cat views
+conclave group join web w2 --value 10.0.0.2:80 -- sleep 600 > /dev/null 2>&1 &
+await 1 w2 cat views
+kill $first_member
+await 2 w1 cat views
+echo '$ conclave group watch web'
+cat views
+
+heading "5. A pool. Twelve shards are spread over three workers, and again over two when one crashes."
+show conclave pool create shards --shards 12
+for worker in w1 w2 w3; do
+  conclave pool serve shards --name $worker --ttl 3s -- sleep 600 > /dev/null 2>&1 &
 done
-"$conclave" kv get after-the-kill --endpoints "127.0.0.1:${client[$victim]}"
-"$conclave" status
+last_worker=$!
+await 3 '^w[123] +4 ' conclave pool status shards
+show conclave pool status shards
+echo "\$ kill -9 $last_worker   # w3"
+crash $last_worker
+await 2 '^w[12] +6 ' conclave pool status shards
+show conclave pool status shards
 
-say "To go on: README.md has three servers and a lock to type yourself; 'build/release/conclave --help' has the rest."
+heading "6. A queue. Each task goes to one worker, and a task that fails is tried again."
+for address in ann bob eve; do conclave queue put emails $address --task to-$address > /dev/null; done
+script send 'if [ "$CONCLAVE_VALUE $CONCLAVE_ATTEMPT" = "bob 1" ]; then code=1; else code=0; fi
+      echo "  task $CONCLAVE_TASK, attempt $CONCLAVE_ATTEMPT: exit code $code"; exit $code'
+conclave queue work emails -- ./send > sent 2> /dev/null &
+await 3 'exit code 0' cat sent
+cat sent
+
+heading "To go on"
+cat << END
+  $(command -v conclave) dev    starts a cluster of your own, with a web console
+  docs/getting-started.md takes you through it, and docs/recipes.md has complete programs.
+END
