@@ -51,6 +51,8 @@ if $with_tests; then
   need_command grpc_cpp_plugin protobuf-compiler-grpc
   need_command node nodejs
   need_command npm npm
+  need_command javac default-jdk-headless
+  need_command mvn maven
   # Clients of the web, and hosts of the tests' own.
   need_command curl curl
   need_command chromium chromium

@@ -1,0 +1,66 @@
+#!/usr/bin/python3
+"""The manual's test must notice a page that is wrong, and every link in the manual must lead somewhere."""
+import pathlib
+import re
+import tempfile
+import unittest
+
+import manual_test
+
+
+def verdict(text):
+    with tempfile.TemporaryDirectory() as directory:
+        path = pathlib.Path(directory, "page.md")
+        path.write_text(text)
+        return manual_test.check(path, None)[1].split()[0]
+
+
+def console(*lines):
+    return "\n".join(["```console", *lines, "```", ""])
+
+
+class Pages(unittest.TestCase):
+    def test_a_true_page_passes(self):
+        self.assertEqual(verdict(console("$ a=7", "$ printf 'x  %s y\\nmore\\n' $a", "x ... y", "...", "$ false", "$ echo $?", "1")), "ok")
+
+    def test_other_output_fails(self):
+        for shown in (["two"], [], ["one", "two"], ["o...x"]):
+            self.assertEqual(verdict(console("$ echo one", *shown)), "FAILED:", shown)
+
+    def test_a_failure_that_the_page_does_not_show_fails(self):
+        self.assertEqual(verdict(console("$ false")), "FAILED:")
+
+    def test_commands_cannot_hide_in_other_blocks(self):
+        self.assertEqual(verdict("```sh\nfalse\n```\n"), "FAILED:")
+        self.assertEqual(verdict("Type this:\n\n    false\n"), "FAILED:")
+
+    def test_a_marked_block_is_not_run(self):
+        self.assertEqual(verdict("<!-- needs another machine -->\n" + console("$ false")), "ok")
+
+
+def prose_of(path):
+    return re.sub(r"```.*?```", "", path.read_text(), flags=re.DOTALL)
+
+
+def anchors_of(path):
+    headings = re.findall(r"^#+ (.*)", prose_of(path), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+class Links(unittest.TestCase):
+    def test_every_link_has_a_target(self):
+        root = manual_test.ROOT
+        broken = []
+        links = [(path, target) for path in [*root.glob("*.md"), *(root / "docs").rglob("*.md")]
+                 for target in re.findall(r"\]\((?!\w+://)([^)\s]+)\)", prose_of(path))]
+        for path, target in links:
+            name, _, anchor = target.partition("#")
+            file = path.parent / name if name else path
+            if not file.exists() or (anchor and anchor not in anchors_of(file)):
+                broken.append(f"{path.relative_to(root)}: {target}")
+        self.assertGreater(len(links), 100)
+        self.assertEqual(broken, [])
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,184 @@
+#!/usr/bin/python3
+"""Writes the pages of docs/reference on configuration, metrics, errors and JSON, from a real server and the sources.
+
+With --check it changes nothing, and fails if a page is out of date.
+"""
+import argparse
+import difflib
+import json
+import pathlib
+import re
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(ROOT / "tests/interop"))
+import cluster  # noqa: E402
+
+NOTICE = "<!-- tools/reference.py writes this page. -->"
+
+
+def page(title: str, *parts: str) -> str:
+    return "\n\n".join([f"# {title}", NOTICE, *parts]) + "\n"
+
+
+def table(header: list[str], rows: list[list[str]]) -> str:
+    assert rows, f"nothing was found for the table of {header[0]}"
+    lines = [" | ".join(cell.replace("|", "\\|") for cell in row) for row in [header, *rows]]
+    return "\n".join([f"| {lines[0]} |", "|---" * len(header) + "|", *(f"| {line} |" for line in lines[1:])])
+
+
+def comment_text(lines: str) -> str:
+    return " ".join(line.strip().removeprefix("//").strip() for line in lines.splitlines()).strip()
+
+
+def configuration(conclave: str) -> str:
+    def output(*arguments: str) -> str:
+        return subprocess.run([conclave, *arguments], env={}, capture_output=True, text=True, check=True).stdout
+    help_text = output("start", "--help")
+    rows = []
+    for setting in json.loads(output("config", "show", "--effective", "-o", "json")):
+        flag = "--" + setting["name"].replace("_", "-")
+        # The description follows the flag's type after two spaces or on the next line.
+        found = re.search(rf"^  {flag}(?: \S+)*(?:  +|\n +)(.*)", help_text, re.MULTILINE)
+        assert found, f"the help does not describe {flag}"
+        rows.append([f"`{setting['name']}`", f"`{setting['value']}`" if setting["value"] else "", found[1]])
+    return page(
+        "Configuration",
+        "These are the settings of `conclave start`. The key `client_listen` of the TOML file is also the flag `--client-listen` and the\n"
+        "variable `CONCLAVE_CLIENT_LISTEN`. Flags override the environment, which overrides the file that `--config` names.",
+        table(["key", "default", "meaning"], rows),
+        "The quota, clock-lease reads and the hold on the feature level apply to the whole cluster. `conclave settings` shows them, and\n"
+        "`conclave setting` changes them.")
+
+
+def leader_metrics(conclave: str) -> str:
+    """Some metrics exist only on a leader that has peers and a certificate."""
+    servers = cluster.Cluster("conclave", 3, conclave, tls=True)
+    try:
+        servers.start()
+
+        def scrape() -> str:
+            url = f"https://{servers.leader().endpoint}/metrics"
+            with urllib.request.urlopen(url, timeout=10, context=servers.tls.context()) as answer:
+                text: str = answer.read().decode()
+            return text if "conclave_pool_items" in text and "conclave_failures_tolerated" in text else ""
+        return str(cluster.wait_until("the leader's metrics", scrape))
+    finally:
+        servers.close()
+
+
+def metrics(conclave: str) -> str:
+    text = leader_metrics(conclave)
+    meanings = dict(re.findall(r"^# HELP (\S+) (.*)", text, re.MULTILINE))
+    kinds = sorted(re.findall(r"^# TYPE (\S+) (\S+)", text, re.MULTILINE))
+    return page(
+        "Metrics",
+        "Each server has `/metrics` in Prometheus' format. Only the leader reports those of pools and queues, `failures_tolerated` and\n"
+        "`entries_behind`, so sums over all servers are right. [monitoring.md](../monitoring.md) has alerts and a dashboard.",
+        table(["metric", "type", "meaning"], [[f"`{name}`", kind, meanings[name]] for name, kind in kinds if name.startswith("conclave_")]),
+        "## With etcd's names",
+        "These have the same meaning as in etcd, so its dashboards and alerts keep working. [api.md](../internals/api.md#metrics) lists\n"
+        "the metrics of etcd that have no equivalent.",
+        table(["metric", "type"], [[f"`{name}`", kind] for name, kind in kinds if not name.startswith("conclave_")]))
+
+
+def errors() -> str:
+    parts = []
+    sections = re.split(r"// ---- (.*) ----", (ROOT / "src/client/include/conclave/reasons.h").read_text())
+    for title, source in zip(sections[1::2], sections[2::2], strict=True):
+        reasons = re.findall(r'((?:^//.*\n)+)inline constexpr char \w+\[\] = "(\w+)"', source, re.MULTILINE)
+        parts += [f"## {title}", table(["reason", "meaning"], [[f"`{name}`", comment_text(comment)] for comment, name in reasons])]
+    etcd_errors = re.findall(r'X\(\w+, k(\w+),[\s\\]*"(etcdserver: [^"]*)"', (ROOT / "src/keyspace/errors.h").read_text())
+    return page(
+        "Errors",
+        "An error of Conclave's own calls has a gRPC code, a stable reason for programs, and a message for people. Its text is\n"
+        "`REASON: message`, and the reason is also in its details, as a `google.rpc.ErrorInfo`. Some reasons arise only in the client\n"
+        "libraries. [command-line.md](command-line.md) has the exit codes.",
+        *parts,
+        "## Web pages",
+        table(["reason", "meaning"], [["`READ_ONLY`", "The server's [console](../console.md) is read-only or off."]]),
+        "## etcd's API",
+        "These calls fail with etcd's codes and texts.",
+        table(["text", "gRPC code"], [[f"`{text}`", code] for code, text in etcd_errors]))
+
+
+def snake_case(name: str) -> str:
+    return re.sub(r"(?<!^)([A-Z])", r"_\1", name).lower()
+
+
+def is_served(url: str) -> bool:
+    """A route answers a GET with 405, and anything else is not found."""
+    try:
+        urllib.request.urlopen(url, timeout=10).close()
+    except urllib.error.HTTPError as error:
+        return error.code == 405
+    return False
+
+
+def routes(server_url: str) -> list[str]:
+    parts = []
+    for path in sorted((ROOT / "proto/conclave/v1").glob("*.proto")):
+        service = re.search(r"^service (\w+) \{\n(.*?)^\}", path.read_text(), re.MULTILINE | re.DOTALL)
+        if not service:
+            continue
+        rows = []
+        for method, request, response in re.findall(r"rpc (\w+)\(([\w ]+)\) returns \(([\w ]+)\)", service[2]):
+            route = f"/v1/{service[1].lower().removesuffix('s')}/{snake_case(method)}"
+            if is_served(server_url + route):
+                rows.append([f"`{route}`", *(re.sub(r"(stream )?(\w+)", r"\1`\2`", name) for name in (request, response))])
+        parts += [f"## {service[1]}", f"The fields and errors are in [{path.name}](../../{path.relative_to(ROOT)}).",
+                  table(["route", "request", "response"], rows)]
+    return parts
+
+
+def json_api(conclave: str) -> str:
+    servers = cluster.Cluster("conclave", 1, conclave)
+    try:
+        servers.start()
+        own_routes = routes(f"http://{servers.servers[0].endpoint}")
+    finally:
+        servers.close()
+    etcd_routes = re.findall(r'\{"([\w/-]+)", Method::', (ROOT / "src/api/json.cc").read_text())
+    return page(
+        "The JSON API",
+        "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [connecting.md](../connecting.md#http-and-json) has an example.",
+        "- Responses use the field names of the protocol files, and requests may also use camelCase.\n"
+        "- Zero values are omitted, 64-bit numbers are strings, and bytes are base64.\n"
+        "- Unknown fields are ignored, but unknown enum names are refused.\n"
+        '- A response stream is one `{"result":...}` per line. A request stream is several objects in one body.\n'
+        "- `Grpc-Timeout`, `Grpc-Metadata-*` and `Authorization` work as in gRPC.\n"
+        '- An [error](errors.md) is `{"error","code","message","details"}`. In a stream it is\n'
+        '  `{"error":{"grpc_code","http_code","message","http_status","code","details"}}`. Old and new etcd clients can read both.\n'
+        "- A request may have 4 MiB, and a response 8 MiB before its conversion to JSON. Use gRPC for more.\n"
+        "- There is no WebSocket and no CORS.",
+        *own_routes,
+        "## etcd's routes",
+        "These are served below `/v3/` and `/v3beta/`, as by etcd's gateway:",
+        ", ".join(f"`{route}`" for route in etcd_routes) + ".")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"))
+    parser.add_argument("--check", action="store_true")
+    options = parser.parse_args()
+    pages = {"configuration.md": configuration(options.conclave), "metrics.md": metrics(options.conclave), "errors.md": errors(),
+             "json.md": json_api(options.conclave)}
+    is_current = True
+    for name, text in pages.items():
+        path = ROOT / "docs/reference" / name
+        if not options.check:
+            path.write_text(text)
+        elif path.read_text() != text:
+            is_current = False
+            print("\n".join(difflib.unified_diff(path.read_text().splitlines(), text.splitlines(), name, "what it should be", lineterm="")))
+    if not is_current:
+        print("reference: run tools/reference.py, and commit the result")
+    return 0 if is_current else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
