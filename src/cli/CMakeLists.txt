@@ -13,13 +13,15 @@ if(CONCLAVE_TESTS)
     COMMAND script --quiet --return --command "$<TARGET_FILE:cli_test> --gtest_filter=Children*:Guardians*" /dev/null)
   set_tests_properties(cli_test.in_a_terminal PROPERTIES TIMEOUT 60)
 endif()
+find_package(ZLIB REQUIRED)
 conclave_binary(conclave
-  SOURCES access.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc cluster_calls.cc
-          command_line.cc completion.cc dev.cc dev_cluster.cc dev_control.cc dev_faults.cc group.cc help.cc
-          help_texts.cc init.cc inspect.cc interventions.cc kv.cc listing.cc listings.cc lock.cc main.cc manual.cc
-          member.cc pool.cc queries.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc
-          status.cc
-  DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator
+  SOURCES access.cc archive.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc
+          cluster_calls.cc command_line.cc completion.cc debug.cc dev.cc dev_cluster.cc dev_control.cc dev_faults.cc
+          diagnosis.cc doctor.cc group.cc help.cc help_texts.cc http_get.cc import.cc import_changes.cc
+          import_comparison.cc import_leases.cc import_link.cc import_writer.cc init.cc inspect.cc interventions.cc
+          kv.cc kv_txn.cc listing.cc listings.cc lock.cc main.cc manual.cc member.cc pool.cc queries.cc queue.cc
+          quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc status.cc top.cc
+  DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB
   PRECOMPILES cli/common.h)
 add_test(NAME conclave.inspect
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/compat/golden/1/log

@@ -40,6 +40,7 @@ struct Arguments {
   int64_t nodes = 0;
   std::string directory;
   bool free_ports = false;
+  bool for_import = false;
   std::vector<std::string> stray_words;
   std::vector<std::string> command;
 };
@@ -231,7 +232,8 @@ Outcome<int> run_in(const std::string& directory, const Arguments& arguments) {
   guardian->set_schedule({.has_command = true});
   ASSIGN_OR_RETURN(DevCluster cluster, DevCluster::plan({.directory = directory,
                                                          .nodes = static_cast<size_t>(arguments.nodes),
-                                                         .avoids_default_ports = arguments.free_ports}));
+                                                         .avoids_default_ports = arguments.free_ports,
+                                                         .is_for_import = arguments.for_import}));
   return DevCommand(arguments, *guardian, std::move(cluster)).run(directory);
 }
 
@@ -259,6 +261,7 @@ void add_dev(const Command& top, std::vector<std::string> after_dashes) {
                "keep data and logs here, and continue with them next time (default: a temporary directory)");
   dev.add_switch("--free-ports", arguments->free_ports,
                  "leave the default ports alone; otherwise clients use 2379, 2479 and so on, where they are free");
+  dev.add_switch("--for-import", arguments->for_import, "start at a high revision, to rehearse `conclave import`");
   dev.add_words("CMD", arguments->stray_words,
                 "after --: a command to run with CONCLAVE_ENDPOINTS and ETCDCTL_ENDPOINTS set; the cluster ends with "
                 "it, and its exit code is passed on");

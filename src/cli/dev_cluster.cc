@@ -17,6 +17,8 @@
 
 #include <fmt/format.h>
 
+#include "server/empty_cluster.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -87,6 +89,13 @@ Outcome<DevCluster> DevCluster::plan(const DevOptions& options) {
     if (!peer || !client) return failed(kUnavailable, "no port on 127.0.0.1 can be used");
     cluster.servers_.push_back(
         {.name = fmt::format("n{}", i + 1), .client = std::move(*client), .peer = std::move(*peer)});
+  }
+  if (earlier.empty() && options.is_for_import) {
+    for (const DevServer& server : cluster.servers_) {
+      const auto made = server::make_empty_cluster(
+          {.data = options.directory + "/" + server.name, .name = server.name, .join = cluster.join_list()});
+      if (!made) return failed(kLocalIo, made.error().message);
+    }
   }
   if (earlier.empty()) {
     std::ofstream file(ports_file);

@@ -17,6 +17,7 @@ struct DevOptions {
   std::string directory;
   size_t nodes = 0;  // zero means as many as the directory has, or else three
   bool avoids_default_ports = false;
+  bool is_for_import = false;  // a new cluster starts at a high revision
 };
 
 struct DevServer {

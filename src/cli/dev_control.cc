@@ -48,10 +48,6 @@ void send(const Descriptor& connection, const std::string& message) {
 
 }  // namespace
 
-Descriptor::~Descriptor() {
-  if (number_ >= 0) ::close(number_);
-}
-
 std::optional<DevPort> DevPort::reserve(uint16_t port) {
   Descriptor control(::socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
   const ControlAddress name(port);

@@ -9,20 +9,9 @@
 #include <string>
 #include <utility>
 
+#include "cli/descriptor.h"
+
 namespace conclave::cli {
-
-// Owns a file descriptor.
-class Descriptor {
- public:
-  explicit Descriptor(int number) : number_(number) {}
-  Descriptor(Descriptor&& other) noexcept : number_(std::exchange(other.number_, -1)) {}
-  Descriptor& operator=(Descriptor&&) = delete;
-  ~Descriptor();
-  [[nodiscard]] int get() const { return number_; }
-
- private:
-  int number_;
-};
 
 // A port on 127.0.0.1 that is kept for one server, also while that server is down.
 class DevPort {

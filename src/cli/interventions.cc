@@ -28,7 +28,7 @@ struct Arguments {
 Outcome<> confirm(const Arguments& arguments, const std::string& question) {
   if (arguments.yes) return {};
   if (::isatty(STDIN_FILENO) != 1) {
-    return failed(kUsage, "there is no terminal to ask: " + question, "Add --yes to go ahead.");
+    return failed(kUsage, question, "Nothing was changed. Outside a terminal, answer with --yes.");
   }
   fmt::print(stderr, "{} [y/N] ", escape_controls(question));
   std::string answer;

@@ -134,7 +134,10 @@ int main(int argc, char** argv) {
   conclave::cli::add_dev(top, command);
   conclave::cli::add_start(app, exit_code);
   conclave::cli::add_init(app, exit_code);
+  conclave::cli::add_import(top);
   conclave::cli::add_status(app, exit_code);
+  conclave::cli::add_doctor(top);
+  conclave::cli::add_top(top);
   conclave::cli::add_member(app, exit_code);
   conclave::cli::add_leader(app, exit_code);
   conclave::cli::add_setting(app, exit_code);
@@ -144,6 +147,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_pool(app, exit_code, command);
   conclave::cli::add_queue(app, exit_code, std::move(command));
   conclave::cli::add_kv(app, exit_code);
+  conclave::cli::add_kv_txn(top);
   conclave::cli::add_listings(top);
   conclave::cli::add_access(app, exit_code);  // after kv, so that a bare `get` suggests `kv get`
   conclave::cli::add_bench(app, exit_code);
@@ -151,6 +155,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_inspect(app, exit_code);
   conclave::cli::add_recover(app, exit_code);
   conclave::cli::add_snapshot(app, exit_code);
+  conclave::cli::add_debug(top);
   conclave::cli::add_help(top);
   top.attach_help_texts();
   try {

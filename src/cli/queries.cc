@@ -215,7 +215,7 @@ Row pool_row(const v1::PoolDescription& pool) {
     reasons.push_back(describe_unserved(count.why()));
   }
   if (pool.settings().ends()) reasons.emplace_back("the pool is being deleted");
-  return {text_field("name", pool.name()), number_field("item_count", pool.items()),
+  return {text_field("name", pool.name()), number_field("size", pool.items()),
           number_field("moving", pool.asked_back()), number_field("unowned", unowned),
           text_field("why", fmt::format("{}", fmt::join(reasons, "; ")))};
 }

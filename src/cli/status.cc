@@ -9,10 +9,11 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/command_line.h"
 #include "cli/common.h"
 #include "cli/json.h"
+#include "cli/screen.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
 #include "conclave/v1/cluster.pb.h"
@@ -24,6 +25,7 @@ namespace {
 struct Arguments {
   ConnectionFlags common{.timeout = std::chrono::seconds(2)};
   bool json = false;
+  bool watches = false;
 };
 
 // One server's status, or the error from querying it.
@@ -131,7 +133,7 @@ std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now)
   return *first <= now ? "expired" : fmt::format("{} days", (*first - now) / 86'400);
 }
 
-void print_view(const v1::StatusResponse& view, int64_t now) {
+std::string view_text(const v1::StatusResponse& view, int64_t now) {
   Table table({"SERVER", "ROLE", "HEARD", ">BEHIND", ">DISK", "BUILD", "CERTIFICATE", "CLIENTS"});
   for (const v1::ServerStatus& server : view.servers()) {
     const v1::ServerCondition& condition = server.condition();
@@ -149,28 +151,30 @@ void print_view(const v1::StatusResponse& view, int64_t now) {
                condition.build().empty() ? "-" : condition.build(), certificate_expiry_text(server, now),
                clients.empty() ? "-" : fmt::format("{}", fmt::join(clients, ","))});
   }
-  fmt::print("{}", table.text());
+  std::string text = table.text();
   if (view.voters() > 0) {
     const auto alive = std::ranges::count_if(
         view.servers(), [](const v1::ServerStatus& server) { return server.role() != "learner" && !server.is_down(); });
-    fmt::print("{}: {} of {} members are there{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive, view.voters(),
-               view.has_quorum() ? fmt::format("; tolerates {} more failure{}", view.failures_tolerated(),
-                                               view.failures_tolerated() == 1 ? "" : "s")
-                                 : "");
+    text += fmt::format("{}: {} of {} members are there{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive,
+                        view.voters(),
+                        view.has_quorum() ? fmt::format("; tolerates {} more failure{}", view.failures_tolerated(),
+                                                        view.failures_tolerated() == 1 ? "" : "s")
+                                          : "");
   }
   if (!view.is_leaders_view()) {
     const bool is_led =
         std::ranges::any_of(view.servers(), [](const auto& server) { return server.role() == "leader"; });
-    fmt::print("as {} sees it: {}\n", view.seen_by(),
-               is_led ? "the leader did not answer, or runs an older build" : "no leader is known");
+    text += fmt::format("as {} sees it: {}\n", view.seen_by(),
+                        is_led ? "the leader did not answer, or runs an older build" : "no leader is known");
   }
   for (const v1::Finding& finding : view.findings()) {
-    fmt::print("{}: {}\n  {}\n", finding.severity(), finding.text(), finding.what_to_do());
+    text += fmt::format("{}: {}\n  {}\n", finding.severity(), finding.text(), finding.what_to_do());
   }
+  return text;
 }
 
 // This is the fallback for older servers that cannot report the whole cluster's status.
-void print_table(const Overview& overview) {
+std::string table_text(const Overview& overview) {
   Table table({"ENDPOINT", "NAME", "ID", "ROLE", ">TERM", ">INDEX", ">APPLIED", ">DB KIB", "VERSION"});
   for (const ServerStatus& server : overview.servers) {
     if (!server.reachable()) {
@@ -183,10 +187,10 @@ void print_table(const Overview& overview) {
                fmt::format("{}", status.raftappliedindex()), fmt::format("{}", (status.dbsize() + 1023) / 1024),
                status.version()});
   }
-  fmt::print("{}{}\n", table.text(), quorum_line(overview));
+  return fmt::format("{}{}\n", table.text(), quorum_line(overview));
 }
 
-void print_json(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
+std::string json_text(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
   JsonBuilder servers;
   for (const ServerStatus& server : overview.servers) {
     JsonBuilder fields;
@@ -208,41 +212,61 @@ void print_json(const Overview& overview, const std::optional<v1::StatusResponse
     }
     servers.add(fields.object());
   }
-  fmt::print(
+  return fmt::format(
       "{{\"servers\":{},\"members\":{},\"reachable_members\":{},\"quorum\":{},\"has_leader\":{},\"cluster\":{}}}\n",
       servers.array(), overview.voters, overview.reachable_voters, has_quorum(overview, view), overview.has_leader(),
       view ? json_message(*view) : "null");
+}
+
+// Returns what --watch compares outside a terminal. It leaves out times and log positions, which always change.
+std::string state_of(const v1::StatusResponse& view) {
+  std::string state = view.has_quorum() ? "quorum" : "no quorum";
+  for (const v1::ServerStatus& server : view.servers()) {
+    state += fmt::format(" {} {} {} {}", server.name(), server.role(), server.is_down(), server.condition().build());
+  }
+  for (const v1::Finding& finding : view.findings()) state += " " + finding.name();
+  return state;
+}
+
+Outcome<Frame> look(Endpoints& endpoints, const Arguments& arguments, bool& is_available) {
+  const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
+  if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return std::unexpected(*refusal);
+  // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
+  if (view && !arguments.json) {
+    is_available = view->has_quorum();
+    return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), state_of(*view)};
+  }
+  const Overview overview = query_servers(endpoints, arguments.common.timeout);
+  is_available = has_quorum(overview, view);
+  return Frame{arguments.json ? json_text(overview, view) : table_text(overview),
+               view ? state_of(*view) : quorum_line(overview)};
 }
 
 int run(const Arguments& arguments) {
   auto parsed = load_endpoints(arguments.common);
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
-  const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
-  if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return report(*refusal);
-  // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
-  if (view && !arguments.json) {
-    print_view(*view, endpoints.clock().wall_milliseconds() / 1000);
-    return view->has_quorum() ? kOk : kUnavailable;
-  }
-  const Overview overview = query_servers(endpoints, arguments.common.timeout);
-  if (arguments.json) {
-    print_json(overview, view);
-  } else {
-    print_table(overview);
-  }
-  return has_quorum(overview, view) ? kOk : kUnavailable;
+  bool is_available = false;
+  const auto next_frame = [&] { return look(endpoints, arguments, is_available); };
+  if (arguments.watches) return watch_frames(next_frame, arguments.json);
+  const Outcome<Frame> frame = next_frame();
+  if (!frame) return report(frame.error());
+  fmt::print("{}", frame->text);
+  return is_available ? kOk : kUnavailable;
 }
 
 }  // namespace
 
 void add_status(CLI::App& app, int& exit_code) {
-  CLI::App* verb =
-      app.add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
+  const Command verb =
+      Command(app, exit_code)
+          .add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
   const auto arguments = std::make_shared<Arguments>();
-  add_connection_flags(*verb, arguments->common);
-  add_output_flag(*verb, arguments->json);
-  verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
+  add_connection_flags(verb.app(), arguments->common);
+  add_output_flag(verb.app(), arguments->json);
+  verb.add_switch("-w,--watch", arguments->watches,
+                  "look every second; a terminal is redrawn, and a pipe gets each change");
+  verb.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

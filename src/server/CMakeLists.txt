@@ -8,6 +8,7 @@ add_custom_command(OUTPUT ${console_source} DEPENDS embed_console.cmake ${consol
 conclave_library(conclave_server
   SOURCES address_frames.cc admin_socket.cc audit.cc background_thread.cc bootstrap.cc build.cc certificates.cc
           client_ports.cc client_urls.cc cluster_formation.cc cluster_view.cc connection_limit_monitor.cc console.cc
+          empty_cluster.cc
           data_directory.cc descriptors.cc findings.cc generation.cc identity.cc local_storage.cc log.cc open_ports.cc
           peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recent_log.cc recover.cc
           restore.cc round_trips.cc server.cc service_manager.cc slow_write_monitor.cc small_file.cc startup_calls.cc

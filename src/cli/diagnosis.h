@@ -1,0 +1,24 @@
+// Finds what is wrong with a cluster: the servers' own findings, and what only a client can see.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "cli/cluster_calls.h"
+
+namespace conclave::cli {
+
+struct Diagnosis {
+  std::vector<v1::Finding> findings;  // the worst first
+  std::vector<std::string> checked;   // what could be examined, such as "servers: 3"
+  bool has_quorum = false;
+};
+
+inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);
+
+// A wait of `long_wait` or more, for a lock or in a queue, is a finding. Fails if access control refuses the user.
+[[nodiscard]] Outcome<Diagnosis> diagnose(ClusterCalls& cluster, Duration long_wait);
+[[nodiscard]] std::string as_text(const Diagnosis& diagnosis);
+[[nodiscard]] std::string as_json(const Diagnosis& diagnosis);
+
+}  // namespace conclave::cli

@@ -1,0 +1,191 @@
+#include "cli/import_leases.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "cli/cluster_calls.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
+constexpr Duration kKeeperInterval = 100ms;
+constexpr Duration kRenewalTimeout = 2s;
+// Leases are granted in batches, so that the first are renewed while the last are still being copied.
+constexpr size_t kGrantBatch = 256;
+// A key may arrive whose lease has already ended at the source. The copy needs some lease until the key's deletion
+// arrives too.
+constexpr int64_t kEndedLeaseSeconds = 5;
+// A longer TTL is renewed as if it were this one, which also keeps the arithmetic within a Duration.
+constexpr int64_t kRenewedSecondsMax = 86'400;
+
+template <class Request, class Ids>
+std::vector<std::string> requests_for(const Ids& ids) {
+  std::vector<std::string> requests;
+  for (const int64_t id : ids) {
+    Request request;
+    request.set_id(id);
+    requests.push_back(request.SerializeAsString());
+  }
+  return requests;
+}
+
+}  // namespace
+
+ImportLeases::ImportLeases(ImportLink& source, ImportLink& destination) : source_(source), destination_(destination) {
+  std::vector<Endpoint> endpoints;
+  for (size_t i = 0; i < destination.endpoints().size(); ++i) endpoints.push_back(destination.endpoints().at(i));
+  keeper_ = std::thread(&ImportLeases::keep_alive, this, std::move(endpoints));
+}
+
+ImportLeases::~ImportLeases() {
+  {
+    const std::lock_guard lock(mutex_);
+    is_stopping_ = true;
+  }
+  stopping_.notify_all();
+  keeper_.join();
+}
+
+Outcome<std::map<int64_t, int64_t>> ImportLeases::ttls_at_source(const std::vector<int64_t>& ids) {
+  ASSIGN_OR_RETURN(const auto answers, source_.call_all("/etcdserverpb.Lease/LeaseTimeToLive",
+                                                        requests_for<etcdserverpb::LeaseTimeToLiveRequest>(ids),
+                                                        net::grpc_code::kNotFound));
+  std::map<int64_t, int64_t> ttls;
+  for (size_t i = 0; i < ids.size(); ++i) {
+    etcdserverpb::LeaseTimeToLiveResponse response;
+    if (answers[i].status.ok() && !response.ParseFromString(answers[i].message)) {
+      return std::unexpected(source_.endpoints().unparsable_response_failure(answers[i].endpoint));
+    }
+    ttls[ids[i]] = response.grantedttl();
+  }
+  return ttls;
+}
+
+Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
+  std::vector<int64_t> missing;
+  {
+    const std::lock_guard lock(mutex_);
+    for (const int64_t id : ids) {
+      ended_.erase(id);  // The id may be in use again. If not, the next comparison finds it.
+      if (id != 0 && !copies_.contains(id)) missing.push_back(id);
+    }
+  }
+  while (!missing.empty()) {
+    const size_t rest = missing.size() - std::min(missing.size(), kGrantBatch);
+    ASSIGN_OR_RETURN(auto ttls, ttls_at_source({missing.begin() + static_cast<ptrdiff_t>(rest), missing.end()}));
+    missing.resize(rest);
+    std::vector<std::string> grants;
+    for (auto& [id, seconds] : ttls) {
+      if (seconds <= 0) seconds = kEndedLeaseSeconds;
+      etcdserverpb::LeaseGrantRequest grant;
+      grant.set_id(id);
+      grant.set_ttl(seconds);
+      grants.push_back(grant.SerializeAsString());
+    }
+    const Instant sent = source_.console().now();
+    // A repeated grant finds that the lease exists.
+    RETURN_IF_ERROR(
+        destination_.call_all("/etcdserverpb.Lease/LeaseGrant", grants, net::grpc_code::kFailedPrecondition));
+    const std::lock_guard lock(mutex_);
+    for (const auto& [id, seconds] : ttls) {
+      const Duration ttl = std::chrono::seconds(std::min(seconds, kRenewedSecondsMax));
+      copies_[id] = {.ttl = ttl, .renew_at = sent + ttl / 4};
+    }
+  }
+  return {};
+}
+
+Outcome<> ImportLeases::compare_with_source() {
+  ASSIGN_OR_RETURN(const std::set<int64_t> listed, source_.leases());
+  RETURN_IF_ERROR(copy(listed));
+  std::vector<int64_t> unlisted = due_by(kNever);
+  std::erase_if(unlisted, [&](int64_t id) { return listed.contains(id); });
+  // The list comes from one member, which may lag. The TTL comes from the leader.
+  ASSIGN_OR_RETURN(const auto ttls, ttls_at_source(unlisted));
+  for (const auto& [id, seconds] : ttls) {
+    if (seconds <= 0) ended_.insert(id);
+  }
+  return {};
+}
+
+Outcome<> ImportLeases::revoke(const std::set<int64_t>& ids) {
+  {
+    const std::lock_guard lock(mutex_);
+    for (const int64_t id : ids) copies_.erase(id);
+  }
+  RETURN_IF_ERROR(destination_.call_all("/etcdserverpb.Lease/LeaseRevoke",
+                                        requests_for<etcdserverpb::LeaseRevokeRequest>(ids),
+                                        net::grpc_code::kNotFound));
+  return {};
+}
+
+Outcome<> ImportLeases::revoke_ended() {
+  return revoke(std::exchange(ended_, {}));
+}
+
+Outcome<> ImportLeases::revoke_all() {
+  ASSIGN_OR_RETURN(const std::set<int64_t> ids, destination_.leases());
+  return revoke(ids);
+}
+
+Outcome<> ImportLeases::renew_all() {
+  const std::vector<int64_t> ids = due_by(kNever);
+  const Instant sent = source_.console().now();
+  ASSIGN_OR_RETURN(const auto answers,
+                   destination_.call_all(kKeepAlivePath, requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids)));
+  note_renewals(ids, answers, sent);
+  return check();
+}
+
+Outcome<> ImportLeases::check() {
+  const std::lock_guard lock(mutex_);
+  if (!std::exchange(has_lost_one_, false)) return {};
+  return failed(kLost, "a copied lease has ended at the destination before it could be renewed");
+}
+
+size_t ImportLeases::count() {
+  const std::lock_guard lock(mutex_);
+  return copies_.size();
+}
+
+std::vector<int64_t> ImportLeases::due_by(Instant time) {
+  const std::lock_guard lock(mutex_);
+  std::vector<int64_t> ids;
+  for (const auto& [id, lease] : copies_) {
+    if (lease.renew_at <= time) ids.push_back(id);
+  }
+  return ids;
+}
+
+void ImportLeases::note_renewals(const std::vector<int64_t>& ids, const std::vector<Answer>& answers, Instant sent) {
+  const std::lock_guard lock(mutex_);
+  for (size_t i = 0; i < ids.size(); ++i) {
+    const auto found = copies_.find(ids[i]);
+    etcdserverpb::LeaseKeepAliveResponse response;
+    if (found == copies_.end() || !answers[i].status.ok() || !response.ParseFromString(answers[i].message)) continue;
+    if (response.ttl() > 0) {
+      found->second.renew_at = sent + found->second.ttl / 4;
+    } else {
+      copies_.erase(found);
+      has_lost_one_ = true;
+    }
+  }
+}
+
+void ImportLeases::keep_alive(std::vector<Endpoint> endpoints) {
+  // A connection of its own keeps renewals from waiting behind large values.
+  Endpoints destination(std::move(endpoints));
+  while (true) {
+    const Instant now = destination.clock().now();
+    const std::vector<int64_t> ids = due_by(now);
+    const auto requests = requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids);
+    note_renewals(ids, call_many(destination, kKeepAlivePath, requests, kRenewalTimeout), now);
+    std::unique_lock lock(mutex_);
+    if (stopping_.wait_for(lock, kKeeperInterval, [this] { return is_stopping_; })) return;
+  }
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,121 @@
+// The connections of `conclave import` to its two clusters, and to the person who runs it.
+//
+// In all parts of the import, a failure with the code kLost means that the copy has a gap and must be made again.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "cli/endpoints.h"
+#include "cli/event_waiter.h"
+#include "cli/outcome.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+
+// Construct it before starting any thread.
+class ImportConsole {
+ public:
+  // Sleeps, and fails if a signal asks the process to end.
+  [[nodiscard]] Outcome<> pause(Duration duration);
+  // Set by SIGUSR1, or by typing "switch".
+  [[nodiscard]] bool wants_switch() const { return wants_switch_; }
+  // Prints the text, unless it is the same as the last or follows it within `interval`.
+  void show_progress(const std::string& text, Duration interval = std::chrono::seconds(2));
+  [[nodiscard]] Instant now() { return clock_.now(); }
+
+ private:
+  void read_terminal();
+
+  const EventWaiter waiter_;
+  env::PosixClock clock_;
+  bool wants_switch_ = false;
+  std::string last_text_;
+  Instant last_shown_ = clock_.now();
+};
+
+// Makes calls that are safe to repeat, and repeats them through outages.
+class ImportLink {
+ public:
+  enum class Side : uint8_t { kSource, kDestination };
+  // etcd takes no password with each call, so the source logs in with `login` instead, unless that is null.
+  ImportLink(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
+             Duration timeout, ImportConsole& console);
+
+  // Sets how long an outage may last. At first it is zero, so that a wrong address fails at once.
+  void set_patience(Duration patience) { patience_ = patience; }
+  [[nodiscard]] Outcome<> log_in();
+
+  template <class Response>
+  [[nodiscard]] Outcome<Response> call(std::string_view path, const google::protobuf::MessageLite& request) {
+    ASSIGN_OR_RETURN(const std::vector<Answer> answers, call_all(path, {request.SerializeAsString()}));
+    Response response;
+    if (!response.ParseFromString(answers.front().message)) {
+      return std::unexpected(endpoints_.unparsable_response_failure(answers.front().endpoint));
+    }
+    return response;
+  }
+  // Makes the calls concurrently until each has succeeded, or has failed with the gRPC code `acceptable`.
+  [[nodiscard]] Outcome<std::vector<Answer>> call_all(std::string_view path, const std::vector<std::string>& requests,
+                                                      uint32_t acceptable = net::grpc_code::kOk);
+  // Succeeds, after a pause or a login, if the failed call is worth repeating.
+  [[nodiscard]] Outcome<> recover_from(const Answer& answer);
+  void note_success();
+
+  // Returns the current revision, with a linearizable read.
+  [[nodiscard]] Outcome<int64_t> revision();
+  [[nodiscard]] Outcome<std::set<int64_t>> leases();
+  // Known after the first revision().
+  [[nodiscard]] uint64_t cluster_id() const { return cluster_id_; }
+
+  [[nodiscard]] Endpoints& endpoints() { return endpoints_; }
+  [[nodiscard]] Duration timeout() const { return timeout_; }
+  [[nodiscard]] ImportConsole& console() { return console_; }
+
+ private:
+  [[nodiscard]] const char* name() const { return side_ == Side::kSource ? "the source" : "the destination"; }
+  [[nodiscard]] Failure explain(const Answer& answer) const;
+  [[nodiscard]] Outcome<> wait_out(const Answer& answer);
+
+  const Side side_;
+  Endpoints endpoints_;
+  const std::shared_ptr<const net::Credentials> login_;
+  const Duration timeout_;
+  ImportConsole& console_;
+  Duration patience_{};
+  std::optional<Instant> failing_since_;
+  int logins_without_success_ = 0;
+  uint64_t cluster_id_ = 0;
+};
+
+// Reads all keys at one revision, in the order of the keys and a page at a time.
+class KeyReader {
+ public:
+  KeyReader(ImportLink& link, int64_t revision);
+  // Returns nullopt after the last key.
+  [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
+  // Known after the first next().
+  [[nodiscard]] int64_t total() const { return total_; }
+
+ private:
+  [[nodiscard]] Outcome<> read_page();
+
+  ImportLink& link_;
+  etcdserverpb::RangeRequest request_;
+  etcdserverpb::RangeResponse page_;
+  int position_ = 0;
+  int64_t total_ = 0;
+};
+
+// As a key this is the lowest one, and as the end of a range it means that there is no end.
+inline constexpr std::string_view kZeroByte("\0", 1);
+inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
+
+// Returns "1 key", "2 keys" and so on.
+[[nodiscard]] std::string count_of(size_t count, std::string_view noun);
+
+}  // namespace conclave::cli

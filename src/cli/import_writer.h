@@ -1,0 +1,50 @@
+// ImportWriter applies changes to the destination in order and exactly once, although it sends hundreds at a time and
+// repeats them after outages. Each transaction checks and advances a counter in kImportMarkerKey, so one that arrives
+// early, late or twice has no effect. The key also marks the cluster as unfinished, and stops a second import.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <optional>
+#include <string>
+
+#include "cli/import_link.h"
+
+namespace conclave::cli {
+
+inline constexpr std::string_view kImportMarkerKey = "/conclave-import/unfinished";
+
+class ImportWriter {
+ public:
+  explicit ImportWriter(ImportLink& destination) : destination_(destination) {}
+
+  // Returns the marker key, if the destination has one.
+  [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> read_marker();
+  // Takes over the marker as read_marker() returned it, and deletes all other keys.
+  [[nodiscard]] Outcome<> begin(const std::optional<mvccpb::KeyValue>& marker);
+  // Like begin(), but fails if another import has taken over.
+  [[nodiscard]] Outcome<> begin_again();
+
+  // Changes get a higher revision than all before them, unless `source_revision` is that of the previous change.
+  [[nodiscard]] Outcome<> put(mvccpb::KeyValue kv, int64_t source_revision);
+  [[nodiscard]] Outcome<> remove(const std::string& key, int64_t source_revision);
+  // Waits until all changes are applied.
+  [[nodiscard]] Outcome<> flush();
+  // Deletes the marker.
+  [[nodiscard]] Outcome<> finish();
+
+ private:
+  [[nodiscard]] Outcome<> add(etcdserverpb::RequestOp operation, int64_t source_revision);
+  [[nodiscard]] std::string marker_value(uint64_t position) const;
+  [[nodiscard]] Outcome<uint64_t> position_in(const std::optional<mvccpb::KeyValue>& marker) const;
+  [[nodiscard]] std::string guarded(etcdserverpb::TxnRequest changes, uint64_t position) const;
+
+  ImportLink& destination_;
+  std::string run_;        // distinguishes this copy from all others
+  uint64_t position_ = 0;  // the number of transactions that are known to be applied
+  std::deque<etcdserverpb::TxnRequest> pending_;
+  size_t pending_bytes_ = 0;
+  int64_t last_source_revision_ = 0;
+};
+
+}  // namespace conclave::cli

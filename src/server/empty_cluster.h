@@ -1,0 +1,22 @@
+// Creates the data directories of a cluster that has no keys, but whose revisions start high. `conclave import` needs
+// such a cluster, so that no fencing token or resource version of the imported etcd is issued again.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "base/error.h"
+
+namespace conclave::server {
+
+struct EmptyClusterOptions {
+  std::string data;  // the new directory; must not exist, or be empty
+  std::string name;  // the name of the server that will use it
+  std::string join;  // the cluster's --join list; empty for a single server
+  // The revisions start kRevisionGap (rebuild_cluster.h) above this one. It must be the same for all servers.
+  int64_t above = 0;
+};
+// Creates the directory of one server, and returns the cluster's revision.
+[[nodiscard]] Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options);
+
+}  // namespace conclave::server
