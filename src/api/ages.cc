@@ -1,6 +1,9 @@
 #include "api/ages.h"
 
-#include "layers/listing.h"
+#include <algorithm>
+#include <utility>
+
+#include "layers/shared_lock_queue.h"
 
 namespace conclave::api {
 
@@ -10,30 +13,41 @@ void Ages::turn_end(Instant now, Revision revision, bool is_current) {
     last_recorded_ = revision;
   }
   if (!is_catching_up_) return;
-  caught_up_at_ = revision;
+  catch_ups_.back().last = revision;
   is_catching_up_ = !is_current;
 }
 
-bool Ages::on_claim_deleted(const keyspace::View& view, ByteView name, Revision create, Revision deleted) {
-  const std::optional<keyspace::KeyValue> owner = layers::owner_of(view, name);
-  if (owner && owner->create < create) return false;
-  if (owner && layers::holder_limit_of(view, *owner) == 1) {
-    grants_by_name_.insert_or_assign(std::string(name), Grant{.token = owner->create, .granted = deleted});
+void Ages::begin_catching_up() {
+  if (std::exchange(is_catching_up_, true)) return;
+  if (catch_ups_.size() == kCatchUpsMax) {
+    // A lower bound is true of every revision, so the two oldest ranges can become one.
+    catch_ups_[1].after = catch_ups_[0].after;
+    catch_ups_.erase(catch_ups_.begin());
+  }
+  catch_ups_.push_back({.after = last_recorded_, .last = last_recorded_});
+}
+
+void Ages::on_holder_left(const keyspace::View& view, ByteView name, const std::optional<keyspace::KeyValue>& successor,
+                          Revision deleted) {
+  if (successor && layers::holder_limit_of(view, *successor) == 1) {
+    grants_by_name_.insert_or_assign(
+        std::string(name), Grant{.key = std::string(successor->key), .token = successor->create, .granted = deleted});
   } else if (const auto grant = grants_by_name_.find(name); grant != grants_by_name_.end()) {
     grants_by_name_.erase(grant);
   }
-  return true;
 }
 
 void Ages::forget_ended_grants(const keyspace::View& view) {
   std::erase_if(grants_by_name_, [&view](const auto& entry) {
-    const std::optional<keyspace::KeyValue> owner = layers::owner_of(view, entry.first);
-    return !owner || owner->create != entry.second.token;
+    const std::optional<keyspace::KeyValue> claim = view.get(entry.second.key);
+    return !claim || claim->create != entry.second.token;
   });
 }
 
 Ages::Age Ages::of_revision(Instant now, Revision revision) const {
-  return {.duration = times_.age_of(now, revision), .is_at_least = revision <= caught_up_at_};
+  const bool was_applied_late = std::ranges::any_of(
+      catch_ups_, [revision](const RevisionRange& range) { return range.after < revision && revision <= range.last; });
+  return {.duration = times_.age_of(now, revision), .is_at_least = was_applied_late};
 }
 
 Ages::Age Ages::of_claim(Instant now, ByteView name, Revision token) const {

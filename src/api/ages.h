@@ -3,7 +3,9 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "base/time.h"
 #include "keyspace/interface.h"
@@ -26,11 +28,12 @@ class Ages {
 
   // Call this at the end of each turn. `is_current` means that the server has applied all that is committed.
   void turn_end(Instant now, Revision revision, bool is_current);
-  // Call this when the server starts to apply entries or a snapshot that may be much older than they seem.
-  void begin_catching_up() { is_catching_up_ = true; }
+  // Call this when the entries or the snapshot that come next may be much older than they seem.
+  void begin_catching_up();
   [[nodiscard]] bool is_catching_up() const { return is_catching_up_; }
-  // Call this when the claim that was created at `create` has been deleted. Returns whether it was the oldest claim.
-  bool on_claim_deleted(const keyspace::View& view, ByteView name, Revision create, Revision deleted);
+  // Call this when the oldest claim on `name` was deleted at revision `deleted`. `successor` is now the oldest.
+  void on_holder_left(const keyspace::View& view, ByteView name, const std::optional<keyspace::KeyValue>& successor,
+                      Revision deleted);
   // Call this instead if an entry or a snapshot changed too many keys to report each.
   void forget_ended_grants(const keyspace::View& view);
 
@@ -41,14 +44,21 @@ class Ages {
 
  private:
   struct Grant {
+    std::string key;
     Revision token;
     Revision granted;
   };
+  struct RevisionRange {
+    Revision after;
+    Revision last;
+  };
+  static constexpr size_t kCatchUpsMax = 64;
 
   layers::RevisionTimes times_;
   Revision last_recorded_;
   bool is_catching_up_ = true;
-  Revision caught_up_at_;
+  // The revisions that were applied while catching up, oldest first.
+  std::vector<RevisionRange> catch_ups_{RevisionRange{}};
   // The locks whose holder had to wait. All other holders have held their lock since their claim was created.
   std::map<std::string, Grant, std::less<>> grants_by_name_;
 };

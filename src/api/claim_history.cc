@@ -18,12 +18,21 @@ constexpr uint64_t kEventsPerEntryMax = 1024;
 // When a whole fleet loses its sessions, the first few lines tell the story.
 constexpr uint32_t kExpiryLinesPerSecondMax = 10;
 
-// A claim's key ends with a lease id. During a lock delay that is not the id of its current lease.
+// Finding a lock's holder among older keys of nested names takes up to a millisecond.
+constexpr uint32_t kSearchesPerEntryMax = 2;
+// In a cluster, heartbeats cause turns much more often than this.
+constexpr Duration kPauseMin = std::chrono::seconds(1);
+// Within this time after an interruption, the missed entries have arrived or the server knows that it lags.
+constexpr Duration kCatchUpTime = std::chrono::seconds(1);
+
+// A claim's key names its lease. A lock delay moves the claim to another lease, so the version before that counts too.
 bool was_claim(const keyspace::Version& event) {
   if (!event.is_tombstone() || event.previous == nullptr || event.previous->lease() == 0) return false;
   const ByteView key = event.key->bytes();
-  const ByteView name = layers::name_of(key);
-  return !name.empty() && parse_hex(key.substr(name.size() + 1)).has_value();
+  const auto is_on_named_lease = [key](const keyspace::Version* version) {
+    return version != nullptr && key == layers::claim_key(layers::name_of(key), LeaseId(version->lease()));
+  };
+  return is_on_named_lease(event.previous) || is_on_named_lease(event.previous->previous);
 }
 
 }  // namespace
@@ -36,18 +45,30 @@ void ClaimHistory::on_applied() {
     has_missed_events_ = true;
     return;
   }
-  // Waiters may expire in the same entry as their holder, which is the oldest of them.
-  std::map<ByteView, const keyspace::Version*> expired_owners;
-  applied.events([this, kind, &expired_owners](const keyspace::Version& event) {
+  // Waiters may end in the same entry as their holder, which is the oldest of them.
+  std::map<ByteView, const keyspace::Version*> oldest_deletions;
+  applied.events([&oldest_deletions](const keyspace::Version& event) {
     if (!was_claim(event)) return;
-    const ByteView name = layers::name_of(event.key->bytes());
-    const bool was_owner = context_.ages().on_claim_deleted(keyspace::KeyspaceView(context_.keyspace()), name,
-                                                            Revision(event.previous->create), Revision(event.mod));
-    if (!was_owner || kind != CommandKind::kLeaseExpire) return;
-    const keyspace::Version*& oldest = expired_owners[name];
-    if (oldest == nullptr || event.previous->create < oldest->create) oldest = event.previous;
+    const keyspace::Version*& oldest = oldest_deletions[layers::name_of(event.key->bytes())];
+    if (oldest == nullptr || event.previous->create < oldest->previous->create) oldest = &event;
   });
-  for (const auto& [name, claim] : expired_owners) log_expired_owner(name, *claim);
+  const keyspace::KeyspaceView view(context_.keyspace());
+  uint32_t searches = 0;
+  for (const auto& [name, deletion] : oldest_deletions) {
+    const std::string prefix = layers::claim_prefix(name);
+    const std::string prefix_end = layers::claim_prefix_end(prefix);
+    std::optional<keyspace::KeyValue> owner = view.oldest(keyspace::KeyRange::of(prefix, prefix_end));
+    if (owner && !layers::is_claim(prefix, *owner)) {
+      if (++searches > kSearchesPerEntryMax) {
+        has_missed_events_ = true;
+        continue;
+      }
+      owner = layers::oldest_direct_claim(view, prefix, prefix_end);
+    }
+    if (owner && owner->create < Revision(deletion->previous->create)) continue;  // only a waiter has left
+    context_.ages().on_holder_left(view, name, owner, Revision(deletion->mod));
+    if (kind == CommandKind::kLeaseExpire) log_expired_owner(name, *deletion->previous);
+  }
 }
 
 void ClaimHistory::before_state_replaced() {
@@ -56,11 +77,18 @@ void ClaimHistory::before_state_replaced() {
 }
 
 void ClaimHistory::turn_end(Instant now) {
-  if (context_.keyspace().is_busy()) return;
   Ages& ages = context_.ages();
   const node::Replica& replica = context_.replica();
-  if (replica.is_lagging(now)) ages.begin_catching_up();
-  const bool is_current = ages.is_catching_up() && context_.role().has_leader() && !replica.is_lagging(now) &&
+  const bool was_paused =
+      last_turn_at_ != kNever && now - last_turn_at_ > kPauseMin && replica.raft().membership().members().size() > 1;
+  last_turn_at_ = now;
+  // A server that has just started has not had a leader yet, and is catching up anyway.
+  const bool has_lost_leader = !context_.role().has_leader() && context_.metrics().leader_changes > 0;
+  if (was_paused || has_lost_leader) uncertain_until_ = now + kCatchUpTime;
+  const bool may_be_behind = now < uncertain_until_ || replica.is_lagging(now);
+  if (may_be_behind) ages.begin_catching_up();
+  if (context_.keyspace().is_busy()) return;
+  const bool is_current = ages.is_catching_up() && !may_be_behind && context_.role().has_leader() &&
                           replica.applied_term() == context_.role().status().term &&
                           replica.applied() >= replica.raft().status().commit;
   ages.turn_end(now, context_.keyspace().revision(), is_current);

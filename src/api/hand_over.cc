@@ -13,6 +13,8 @@ namespace {
 
 using keyspace::GrpcCode;
 
+constexpr uint32_t kAttemptsMax = 20;
+
 class HandOverCall final : public ReadModifyWriteCall {
  public:
   using ReadModifyWriteCall::ReadModifyWriteCall;
@@ -27,10 +29,18 @@ class HandOverCall final : public ReadModifyWriteCall {
     }
   }
   bool run_step(uint32_t&) override {
+    // New keys of nested names fail a guard too, and may keep coming.
+    if (++attempts_ > kAttemptsMax) {
+      fail(native_error(keyspace::ErrorId::kTooManyRequests));
+      return true;
+    }
     const keyspace::KeyspaceView state = view();
     const layers::ElectionClaims claims = layers::election_claims_of(state, request_.name());
     if (!claims.owner || claims.owner->create.value() != request_.token()) {
       return refuse(GrpcCode::kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader");
+    }
+    if (!is_term(state, *claims.owner)) {
+      return refuse(GrpcCode::kFailedPrecondition, "NOT_OWNER", "the name is held as a lock, not as an election");
     }
     layers::CommandBuilder command;
     end_term(state, *claims.owner, command);
@@ -59,6 +69,12 @@ class HandOverCall final : public ReadModifyWriteCall {
   }
 
  private:
+  // In etcd's recipes, only the value tells an election's claim from a lock's.
+  [[nodiscard]] static bool is_term(const keyspace::View& state, const keyspace::KeyValue& claim) {
+    if (!layers::is_on_original_lease(claim)) return false;
+    if (state.session(layers::session_of(claim.lease)) == nullptr) return !claim.value.empty();
+    return layers::claim_record_of(state, claim.key).kind == layers::ClaimKind::kElection;
+  }
   // The leader learns of it in the same way as of a forced release.
   void end_term(const keyspace::View& state, const keyspace::KeyValue& claim, layers::CommandBuilder& command) {
     const v1::LockClaim leader = layers::lock_claim_of(state, claim);
@@ -75,6 +91,8 @@ class HandOverCall final : public ReadModifyWriteCall {
     const auto candidate = record == nullptr ? std::nullopt : layers::candidate_of(successor, *record);
     // The record of an ended session stays until its lease has been removed.
     if (!candidate || !state.lease(layers::lease_of(successor))) return false;
+    // If a plain key has the name of the candidate's claim, the command's guard would fail at every attempt.
+    if (state.get(layers::claim_key(request_.name(), layers::lease_of(successor)))) return false;
     const std::string prefix = layers::claim_prefix(request_.name());
     command.if_none_created_after(prefix, layers::claim_prefix_end(prefix), state.revision());
     layers::add_elect_candidate(command, state, request_.name(), *candidate);
@@ -87,6 +105,7 @@ class HandOverCall final : public ReadModifyWriteCall {
 
   v1::HandOverElection request_;
   std::string leader_description_;
+  uint32_t attempts_ = 0;
 };
 
 }  // namespace

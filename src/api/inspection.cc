@@ -346,8 +346,8 @@ class ListNamesCall : public InspectionCall {
   [[nodiscard]] virtual layers::NameScan::NameKind name_kind() const = 0;
   // Returns whether add() may leave out names.
   [[nodiscard]] virtual bool has_filter() const { return false; }
-  // Returns false if it leaves out the name.
-  virtual bool add(const FoundName& name, List& list) = 0;
+  enum class AddResult : uint8_t { kAdded, kLeftOut, kNeedsAnotherStep };
+  [[nodiscard]] virtual AddResult add(const FoundName& name, List& list) = 0;
   [[nodiscard]] const Request& request() const { return request_; }
 
   void on_request(ByteView message) final {
@@ -369,8 +369,10 @@ class ListNamesCall : public InspectionCall {
         return true;
       }
       if (has_found_names_left) {
-        spend_budget(units, kWorkUnitsPerClaim);
-        if (add((*found_names_)[next_name_++], list_)) ++added_count_;
+        const AddResult result = add((*found_names_)[next_name_], list_);
+        spend_budget(units, result == AddResult::kNeedsAnotherStep ? kKeysPerStep : kWorkUnitsPerClaim);
+        if (result != AddResult::kNeedsAnotherStep) ++next_name_;
+        if (result == AddResult::kAdded) ++added_count_;
       } else {
         scan_after(found_names_->back().name);
       }
@@ -403,13 +405,25 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
  protected:
   layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kLocks; }
   bool has_filter() const override { return request().only_waited_for(); }
-  bool add(const FoundName& name, v1::LockList& list) override {
-    if (has_filter() && name.claims < 2) return false;
+  AddResult add(const FoundName& name, v1::LockList& list) override {
+    if (has_filter() && name.claims < 2) return AddResult::kLeftOut;
+    if (claim_scan_ && !claim_scan_->step(view(), kKeysPerStep)) return AddResult::kNeedsAnotherStep;
     v1::LockDescription lock = layers::describe_lock(view(), name);
-    if (has_filter() && lock.waiting() == 0) return false;
+    if (claim_scan_) {
+      lock.set_waiting(claim_scan_->lock(view()).waiting());
+      claim_scan_.reset();
+    } else if (static_cast<size_t>(lock.holding()) == layers::kListedWaitersMax && lock.waiting() > 0) {
+      // The count of holders has reached its cap, so some of the other claims may be holders too.
+      claim_scan_.emplace(name.name);
+      return AddResult::kNeedsAnotherStep;
+    }
+    if (has_filter() && lock.waiting() == 0) return AddResult::kLeftOut;
     *list.add_locks() = with_ages(context(), std::move(lock));
-    return true;
+    return AddResult::kAdded;
   }
+
+ private:
+  std::optional<layers::ClaimScan> claim_scan_;
 };
 
 class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::ElectionList> {
@@ -418,11 +432,11 @@ class ListElectionsCall final : public ListNamesCall<v1::ListElections, v1::Elec
 
  protected:
   layers::NameScan::NameKind name_kind() const override { return layers::NameScan::NameKind::kElections; }
-  bool add(const FoundName& name, v1::ElectionList& list) override {
+  AddResult add(const FoundName& name, v1::ElectionList& list) override {
     v1::ElectionDescription election = layers::describe_election(view(), name);
     election.set_waiting(count_candidates(name.name));
     *list.add_elections() = with_leader_details(context(), std::move(election));
-    return true;
+    return AddResult::kAdded;
   }
 
  private:

@@ -24,6 +24,7 @@ Duration LongestWait::get() {
   }
   const auto claim = oldest_ ? keyspace::KeyspaceView(context_.keyspace()).get(oldest_->key) : std::nullopt;
   const bool still_waits = claim && claim->create == oldest_->create && is_waiting(*claim);
+  if (!scan_) last_holders_.clear();
   last_result_ = still_waits ? context_.ages().of_revision(now, claim->create).duration : Duration();
   return last_result_;
 }
@@ -38,6 +39,7 @@ bool LongestWait::run(uint32_t& units) {
   if (!is_complete) return false;
   oldest_ = std::exchange(oldest_in_scan_, std::nullopt);
   scan_.reset();
+  last_holders_.clear();
   return true;
 }
 
@@ -57,7 +59,12 @@ bool LongestWait::is_waiting(const keyspace::KeyValue& key) {
   const std::string prefix_end = layers::claim_prefix_end(prefix);
   const bool may_be_full = view.count(keyspace::KeyRange::of(prefix, prefix_end)) > holder_limit;
   if (!may_be_full && layers::holder_limit_of(view, *owner) == holder_limit) return false;
-  return !layers::holder_of(view, name, key.create.value());
+  const auto [known, is_new] = last_holders_.try_emplace(std::string(name));
+  if (is_new) {
+    const std::vector<keyspace::KeyValue> holders = layers::holders_of(view, name, SIZE_MAX);
+    if (!holders.empty()) known->second = holders.back().create;
+  }
+  return key.create > known->second;
 }
 
 }  // namespace conclave::api

@@ -3,6 +3,7 @@
 // once a minute; a waiter is then reported that much later.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 
@@ -33,7 +34,8 @@ class LongestWait final : private Job {
   std::optional<LeasedKeyScan> scan_;
   Instant next_scan_at_{};
   std::optional<Waiter> oldest_in_scan_;
-  std::optional<Waiter> oldest_;  // the result of the last complete scan
+  std::optional<Waiter> oldest_;                  // the result of the last complete scan
+  std::map<std::string, Revision> last_holders_;  // the newest holder of each shared lock that this scan has met
   Duration last_result_{};
 };
 

@@ -94,6 +94,61 @@ TEST(Ages, WhatAServerAppliesWhileCatchingUpHasOnlyALowerBound) {
   EXPECT_TRUE(ages.of_revision(start + 5s, Revision(60)).is_at_least);
   EXPECT_EQ(ages.of_revision(start + 5s, Revision(61)).duration, 3s);
   EXPECT_FALSE(ages.of_revision(start + 5s, Revision(61)).is_at_least);
+  ages.begin_catching_up();
+  ages.turn_end(start + 9s, Revision(70), true);
+  EXPECT_TRUE(ages.of_revision(start + 9s, Revision(62)).is_at_least);
+  EXPECT_FALSE(ages.of_revision(start + 9s, Revision(61)).is_at_least);
+}
+
+TEST(Ages, AServerThatWasCutOffKnowsOnlyALowerBound) {
+  Cluster cluster({.servers = 3});
+  const uint64_t leader = cluster.elect();
+  const uint64_t follower = cluster.follower();
+  cluster.server(follower).is_partitioned = true;
+  UnaryClient holder(cluster, 1, leader);
+  ASSERT_EQ(holder.open(kLongTtlMs), "OK");
+  holder.hold("orders");
+  cluster.advance(8s);
+  cluster.server(follower).is_partitioned = false;
+  cluster.advance(3s);
+  v1::DescribeLock request;
+  request.set_name("orders");
+  const auto owner_at = [&](uint64_t server) {
+    return cluster.call("/conclave.v1.Locks/Describe", request, server)->answer<v1::LockDescription>().owner();
+  };
+  EXPECT_FALSE(owner_at(leader).age_at_least());
+  EXPECT_TRUE(owner_at(follower).age_at_least());
+}
+
+TEST_F(OperatorsTest, ALockWithManyHoldersIsListedWithItsRealWaiters) {
+  SessionStream stream(cluster_);
+  for (int64_t session = 1; session <= 301; ++session) {
+    stream.ask(SessionStream::open_request(session, kLongTtlMs));
+    v1::SessionRequest request = SessionStream::acquire_request(session, 1, "slots");
+    request.mutable_acquire()->set_at_once(300);
+    stream.send_request(request);
+    (void)stream.take_responses();
+    if (session < 300) continue;
+    v1::ListLocks list;
+    EXPECT_EQ(ask<v1::LockList>("Locks/List", list).locks(0).waiting(), session - 300);
+    list.set_only_waited_for(true);
+    EXPECT_EQ(ask<v1::LockList>("Locks/List", list).locks_size(), session - 300);
+  }
+  (void)gauge("conclave_lock_longest_wait_seconds");
+  cluster_.advance(3s);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 3);
+}
+
+TEST_F(OperatorsTest, AHandOverRefusesALockAndACandidateWhoseKeyIsTaken) {
+  SessionStream stream(cluster_);
+  campaign(stream, 1, "chief");
+  campaign(stream, 2, "chief");
+  cluster_.put("chief/2", "a plain key");
+  EXPECT_EQ(hand_over("chief", election("chief").leader().token(), 2), "5 NO_CANDIDATE");
+  stream.ask(SessionStream::acquire_request(1, 2, "orders"));
+  stream.ask(SessionStream::acquire_request(2, 2, "orders"));
+  EXPECT_EQ(hand_over("orders", lock("orders").owner().token(), 2), "9 NOT_OWNER");
+  EXPECT_EQ(lock("orders").owner().lease(), 1);
 }
 
 TEST_F(OperatorsTest, ALockDelayIsShown) {

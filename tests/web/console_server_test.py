@@ -66,6 +66,8 @@ class OnLoopback(Asking, unittest.TestCase):
         before = self.post("/v1/cluster/log", {})[1]["lines"][-1]["number"]
         identity = {"session": "42", "secret": "MDEyMzQ1Njc4OWFiY2RlZg=="}
         self.assertEqual(self.post("/v1/session/open", {**identity, "ttl_ms": 3000})[0], 200)
+        # This is the key nodes/db. It ends like a claim, but is none.
+        self.assertEqual(self.post("/v3/kv/put", {"key": "bm9kZXMvZGI=", "lease": "42"})[0], 200)
         acquire = {"identity": {**identity, "incarnation": 1, "sequence": 1}, "acquire": {"names": ["nightly"]}}
         token = self.post("/v1/lock/acquire", acquire)[1]["claims"][0]["token"]
 
