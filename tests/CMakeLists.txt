@@ -15,11 +15,10 @@ add_subdirectory(web)
 add_subdirectory(start)
 add_subdirectory(oncall)
 add_subdirectory(access)
-foreach(folder commands console manual packages)
-  if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/CMakeLists.txt)
-    add_subdirectory(${folder})
-  endif()
-endforeach()
+add_subdirectory(commands)
+add_subdirectory(console)
+add_subdirectory(manual)
+add_subdirectory(packages)
 
 # A client's session against the server's own sessions, without a network between.
 conclave_test(session_core_test

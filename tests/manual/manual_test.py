@@ -62,6 +62,11 @@ def run(command, terminal, directory, may_fail):
             if file is None or not is_background:
                 code, file = terminal.type(command.text, COMMAND_LIMIT)
             output = file.read_text(errors="replace")
+            if is_background:
+                terminal.last_job = (file, len(output))
+            elif "wait $" in command.text and terminal.last_job:
+                job_file, read_so_far = terminal.last_job
+                output = job_file.read_text(errors="replace")[read_so_far:] + output
         if code is not None and (code == 0 or may_fail) and pages.matches(command.output, output, is_background):
             return f"$ {command.text}\n{output}"
         if code is None or time.monotonic() > give_up or not (is_background or REPEATED in command.text):

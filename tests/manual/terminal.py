@@ -20,6 +20,7 @@ class Terminal:
         self.scratch = pathlib.Path(scratch)
         self.count = 0
         self.last_code = 0
+        self.last_job = None  # the newest background command's output file, and how much of it the page has shown
         # The outer shell is process 1, which ignores signals that it has no handler for.
         self.shell = subprocess.Popen([*namespaces(), "bash", "-c", "ip link set lo up; bash; exit"], cwd=directory,
                                       env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
