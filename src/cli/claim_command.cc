@@ -10,6 +10,7 @@
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -59,7 +60,8 @@ class Claim {
   explicit Claim(client::Hold hold) : held_(std::move(hold)) {}
   explicit Claim(client::Term term) : held_(std::move(term)) {}
   [[nodiscard]] const client::Held& held() const {
-    return std::visit([](const client::Held& each) -> const client::Held& { return each; }, held_);
+    if (const auto* const hold = std::get_if<client::Hold>(&held_)) return *hold;
+    return std::get<client::Term>(held_);
   }
   [[nodiscard]] client::HeldEnd release() {
     auto* const hold = std::get_if<client::Hold>(&held_);
@@ -417,7 +419,7 @@ void ClaimCommand::release(Claim& claim) {
     }
     return;
   }
-  (void)session_->close();
+  std::ignore = session_->close();
 }
 
 }  // namespace

@@ -70,6 +70,7 @@ std::string command_cases(const CommandHelp& top, std::string (*entry)(const Wor
     std::vector<std::string> words;
     for (const Word& word : next_words(top, *command)) words.push_back(entry(word));
     std::vector<std::string> flags;
+    flags.reserve(command->flags.size());
     for (const OptionHelp& flag : command->flags) flags.push_back(entry({flag.names.back(), first_clause(flag.text)}));
     cases += fmt::format("    {})\n      next=({})\n      flags=({})\n{}      ;;\n", path_of(*command),
                          fmt::join(words, " "), fmt::join(flags, " "), value_cases(*command));

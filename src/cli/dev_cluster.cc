@@ -115,6 +115,7 @@ Outcome<> DevCluster::start(DevServer& server) const {
                                     "--data",          directory_ + "/" + server.name,
                                     "--client-listen", server.client.address()};
   std::vector<char*> arguments;
+  arguments.reserve(words.size() + 1);
   for (std::string& word : words) arguments.push_back(word.data());
   arguments.push_back(nullptr);
   // The user's variables are meant for a real server, and could send these to its directory or its ports.

@@ -1,6 +1,5 @@
 #include "cli/diagnosis.h"
 
-#include <algorithm>
 #include <future>
 #include <map>
 #include <set>
@@ -39,9 +38,12 @@ class Doctor {
       note_if_failed("pools", check_pools());
       note_if_failed("queues", check_queues());
     }
-    std::ranges::stable_sort(diagnosis_.findings, {}, [](const v1::Finding& finding) {
-      return finding.severity() == kCritical ? 0 : finding.severity() == kWarning ? 1 : 2;
-    });
+    const std::vector<v1::Finding> unsorted = std::exchange(diagnosis_.findings, {});
+    for (const char* severity : {kCritical, kWarning, kNote}) {
+      for (const v1::Finding& finding : unsorted) {
+        if (finding.severity() == severity) diagnosis_.findings.push_back(finding);
+      }
+    }
     return std::move(diagnosis_);
   }
 
@@ -63,6 +65,7 @@ class Doctor {
   Outcome<bool> check_endpoints() {
     Endpoints& endpoints = cluster_.endpoints();
     std::vector<std::future<Answer>> calls;
+    calls.reserve(endpoints.size());
     for (size_t i = 0; i < endpoints.size(); ++i) {
       calls.push_back(std::async(std::launch::async, [&, i] {
         return endpoints.call_at(i, "/conclave.v1.Cluster/Status", {}, cluster_.timeout());

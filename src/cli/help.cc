@@ -40,6 +40,7 @@ int print_help(const CommandHelp& top, const Arguments& arguments) {
     const auto found = std::ranges::find(command->subcommands, word, &CommandHelp::name);
     if (found == command->subcommands.end()) {
       std::vector<std::string> names;
+      names.reserve(command->subcommands.size());
       for (const CommandHelp& subcommand : command->subcommands) names.push_back(subcommand.name);
       const std::string meant = closest_match(word, names);
       return report({kUsage, fmt::format("there is no command '{} {}'", command->path, word),

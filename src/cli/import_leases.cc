@@ -36,6 +36,7 @@ std::vector<std::string> requests_for(const Ids& ids) {
 
 ImportLeases::ImportLeases(ImportLink& source, ImportLink& destination) : source_(source), destination_(destination) {
   std::vector<Endpoint> endpoints;
+  endpoints.reserve(destination.endpoints().size());
   for (size_t i = 0; i < destination.endpoints().size(); ++i) endpoints.push_back(destination.endpoints().at(i));
   keeper_ = std::thread(&ImportLeases::keep_alive, this, std::move(endpoints));
 }

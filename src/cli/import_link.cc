@@ -103,6 +103,7 @@ Outcome<std::vector<Answer>> ImportLink::call_all(std::string_view path, const s
   while (!open.empty()) {
     RETURN_IF_ERROR(console_.pause({}));
     std::vector<std::string> attempt;
+    attempt.reserve(open.size());
     for (const size_t i : open) attempt.push_back(requests[i]);
     std::vector<Answer> got = call_many(endpoints_, path, attempt, timeout_);
     for (size_t i = 0; i < open.size(); ++i) answers[open[i]] = std::move(got[i]);

@@ -150,6 +150,7 @@ Outcome<> ImportWriter::flush() {
   while (!pending_.empty()) {
     RETURN_IF_ERROR(destination_.console().pause({}));
     std::vector<std::string> requests;
+    requests.reserve(pending_.size());
     for (const TxnRequest& changes : pending_) requests.push_back(guarded(changes, position_ + requests.size()));
     const std::vector<Answer> answers = call_many(destination_.endpoints(), kTxnPath, requests, destination_.timeout());
     size_t applied = answers.size();

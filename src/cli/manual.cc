@@ -57,6 +57,7 @@ std::string meaning_of(const OptionHelp& option) {
 std::string synopsis_of(const CommandHelp& command) {
   if (command.needs_subcommand) {
     std::vector<std::string> names;
+    names.reserve(command.subcommands.size());
     for (const CommandHelp& subcommand : command.subcommands) names.push_back(subcommand.name);
     return fmt::format("{} {} ...", command.path, fmt::join(names, " | "));
   }

@@ -44,8 +44,8 @@ auto by_name(const Query& query) {
 }
 
 template <class Entry, class ToRow>
-Section section_of(std::string name, const Entries<Entry>& found, ToRow to_row) {
-  Section section{.name = std::move(name), .has_more = found.has_more};
+Section section_of(const char* name, const Entries<Entry>& found, ToRow to_row) {
+  Section section{.name = name, .has_more = found.has_more};
   for (const Entry& entry : found.entries) section.rows.push_back(to_row(entry));
   return section;
 }
@@ -94,10 +94,10 @@ Field token_field(int64_t token) {
 }
 
 template <class Strings>
-Field list_field(std::string name, const Strings& strings) {
+Field list_field(const char* name, const Strings& strings) {
   JsonBuilder list;
   for (const std::string& each : strings) list.add(json_string(each));
-  return {.name = std::move(name), .text = fmt::format("{}", fmt::join(strings, ",")), .json = list.array()};
+  return {.name = name, .text = fmt::format("{}", fmt::join(strings, ",")), .json = list.array()};
 }
 
 // ---- Locks and elections ----
@@ -195,6 +195,7 @@ Outcome<Listing> query_group(ClusterCalls& cluster, const std::string& name, con
             return true;
           })));
   std::vector<int64_t> leases;
+  leases.reserve(members.entries.size());
   for (const v1::GroupMember& member : members.entries) leases.push_back(member.session());
   const TimesLeft times(cluster, std::move(leases));
   Listing listing{.summary = {only_in_json(text_field("name", name))}, .is_missing = members.entries.empty()};
@@ -386,6 +387,7 @@ Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
   if (query.name) return query_lock(cluster, *query.name);
   ASSIGN_OR_RETURN(const auto locks, list_locks(cluster, query));
   std::vector<int64_t> leases;
+  leases.reserve(locks.entries.size());
   for (const v1::LockDescription& lock : locks.entries) leases.push_back(lock.owner().lease());
   const TimesLeft times(cluster, std::move(leases));
   const auto to_row = [&](const v1::LockDescription& lock) {

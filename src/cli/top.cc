@@ -1,6 +1,7 @@
 // Implements `conclave top`, which shows the servers and the busiest locks, pools and queues on one screen.
 #include <algorithm>
 #include <memory>
+#include <utility>
 
 #include <fmt/format.h>
 
@@ -25,8 +26,10 @@ std::string busiest(std::string_view title, Outcome<Listing> listing, std::strin
   if (!listing) return fmt::format("\n{}: {}\n", title, escape_controls(listing.error().message));
   Section& section = listing->sections.front();
   const size_t count = section.rows.size();
-  std::ranges::stable_sort(section.rows, std::ranges::greater(),
-                           [&](const Row& row) { return std::stoll(std::ranges::find(row, by, &Field::name)->text); });
+  // Equal numbers are ordered by name, so that rows do not jump between screens.
+  std::ranges::sort(section.rows, {}, [&](const Row& row) {
+    return std::pair(-std::stoll(std::ranges::find(row, by, &Field::name)->text), row.front().text);
+  });
   section.rows.resize(std::min(count, kRowsMax));
   return fmt::format("\n{}: {}{}\n{}", title, section.has_more ? "more than " : "", count, as_table(section));
 }
