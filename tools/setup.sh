@@ -65,6 +65,10 @@ if $with_tests; then
   need_command deb-systemd-helper init-system-helpers
   need_command openssl openssl
   need_file /usr/lib/python3/dist-packages/yaml/__init__.py python3-yaml
+  # The shells whose completion is tested, and the reader of the man page.
+  need_command zsh zsh
+  need_command fish fish
+  need_command man man-db
   # The linters.
   need_command shellcheck shellcheck
   /usr/bin/python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)

@@ -393,7 +393,12 @@ Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
   const auto to_row = [&](const v1::LockDescription& lock) {
     const v1::LockClaim& owner = lock.owner();
     Field holder = text_field("holder", client_of(owner));
-    if (lock.holding() > 1) holder.text = fmt::format("{} holders, the oldest is {}", lock.holding(), holder.text);
+    // A list counts the holders only up to this number.
+    constexpr int64_t kCountedHoldersMax = 100;
+    if (lock.holding() > 1) {
+      holder.text = fmt::format("{}{} holders, the oldest is {}", lock.holding(),
+                                lock.holding() == kCountedHoldersMax ? " or more" : "", holder.text);
+    }
     if (!owner.note().empty()) holder.text += fmt::format(" ({})", owner.note());
     return Row{text_field("name", lock.name()),
                token_field(owner.token()),
