@@ -1,4 +1,4 @@
-// Tests the helpers that need no server: durations, endpoints, JSON and tables.
+// Tests the helpers that need no real server: durations, endpoints and their failover, JSON and tables.
 #include <gtest/gtest.h>
 
 #include <netinet/in.h>
@@ -11,6 +11,7 @@
 #include "cli/json.h"
 #include "cli/prefix.h"
 #include "cli/table.h"
+#include "client/testing/fake_cluster.h"
 
 namespace conclave::cli {
 namespace {
@@ -141,7 +142,37 @@ class DeadPort {
   uint16_t port_ = 0;
 };
 
-TEST(UnaryCaller, ToADeadPortAreNotApplied) {
+// One server runs and the other is dead. The parameter says whether the dead one comes first among the endpoints.
+class FailoverTest : public testing::TestWithParam<bool> {
+ protected:
+  [[nodiscard]] std::vector<Endpoint> both_servers() const {
+    std::vector<Endpoint> both = {parse_endpoints(running_.endpoints())->front(), {"127.0.0.1", dead_.port()}};
+    if (GetParam()) std::swap(both[0], both[1]);
+    return both;
+  }
+
+  client::FakeCluster running_{1};
+  DeadPort dead_;
+};
+
+TEST_P(FailoverTest, ACallWaitsForTheElectionOfANewLeader) {
+  for (const RetryPolicy retry_policy : {RetryPolicy::kIdempotent, RetryPolicy::kNonIdempotent}) {
+    running_.refuse_unary_calls(3, {net::grpc_code::kUnavailable, "etcdserver: no leader"});
+    const Answer answer = Endpoints(both_servers()).call("/etcdserverpb.KV/Put", "", retry_policy, 60s);
+    EXPECT_TRUE(answer.status.ok()) << answer.status.message;
+  }
+}
+
+TEST_P(FailoverTest, TheErrorOfTheRunningServerIsReported) {
+  running_.refuse_unary_calls(1, {net::grpc_code::kResourceExhausted, "too many requests"});
+  const Answer answer = Endpoints(both_servers()).call("/etcdserverpb.KV/Range", "", RetryPolicy::kIdempotent, 60s);
+  EXPECT_EQ(answer.status.message, "too many requests");
+  EXPECT_EQ(answer.endpoint, GetParam() ? 1U : 0U);
+}
+
+INSTANTIATE_TEST_SUITE_P(EitherOrder, FailoverTest, testing::Bool());
+
+TEST(UnaryCaller, CallsToDeadPortsAreNotApplied) {
   const DeadPort one;
   const DeadPort two;
   Endpoints endpoints({{"127.0.0.1", one.port()}, {"127.0.0.1", two.port()}});

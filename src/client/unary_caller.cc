@@ -53,6 +53,13 @@ bool is_temporary_error(const net::GrpcStatus& status) {
          (status.message.starts_with("etcdserver:") || status.message.starts_with(reason::kNoQuorum));
 }
 
+// Ranks the errors of several servers by what they say about the cluster. An error from a running server says more
+// than a failed connection, and a temporary error even promises that a retry may succeed.
+int significance_of(const net::GrpcStatus& status) {
+  if (is_temporary_error(status)) return 2;
+  return is_not_applied(status) ? 1 : 0;
+}
+
 // A server without a leader would stall a write that another server could accept.
 bool has_no_leader(std::string_view status) {
   etcd::StatusResponse response;
@@ -84,7 +91,7 @@ struct UnaryCaller::Call {
   size_t servers_tried = 0;  // the number of servers tried in this round
   std::string token{};       // sent with the last attempt
   bool was_refused = false;
-  Answer last_answer;
+  Answer failure;  // the most significant error of this round
   AnswerCallback on_result;
 };
 
@@ -144,9 +151,9 @@ void UnaryCaller::start_call(std::string_view path, std::string request, RetryPo
       .end = loop_.now() + timeout,
       .attempt_timeout = endpoints_.size() == 1 ? timeout : std::max(kAttemptTimeoutMin, timeout / 2),
       .endpoint = endpoint,
-      .last_answer = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
-                      .message = {},
-                      .endpoint = endpoint},
+      .failure = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
+                  .message = {},
+                  .endpoint = endpoint},
       .on_result = std::move(on_result),
   });
   pending_calls_.insert(call);
@@ -204,10 +211,10 @@ void UnaryCaller::authorize_with(const std::string& header) {
 void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
-  if (left <= Duration::zero()) return finish(call, std::move(call->last_answer));
+  if (left <= Duration::zero()) return finish(call, std::move(call->failure));
   if (needs_login() && call->path != kLoginPath) return log_in_for(call);
   net::Channel& channel = *channels_[call->endpoint];
-  const bool may_lead = channel.is_connected() && call->last_answer.status.message != kNoLeaderMessage;
+  const bool may_lead = channel.is_connected() && call->failure.status.message != kNoLeaderMessage;
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
   channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
@@ -215,17 +222,14 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
     if (is_wrong_password(status)) return on_answer(call, status, response);
     const bool is_cut_off = status.ok() && has_no_leader(response);
     if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
-    call->last_answer = {
-        .status = is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status,
-        .message = {},
-        .endpoint = call->endpoint};
-    try_next_endpoint(call);
+    try_next_endpoint(
+        call, is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status);
   });
 }
 
 void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
-  if (left <= Duration::zero()) return finish(call, std::move(call->last_answer));
+  if (left <= Duration::zero()) return finish(call, std::move(call->failure));
   call->token = token_;
   channels_[call->endpoint]->call(
       call->path, call->request,
@@ -245,19 +249,20 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
     preferred_endpoint_ = call->endpoint;
     return finish(call, std::move(answer));
   }
-  if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) {
-    call->last_answer = std::move(answer);
-    return try_next_endpoint(call);
-  }
+  if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) return try_next_endpoint(call, status);
   answer.may_have_applied = true;
   finish(call, std::move(answer));
 }
 
-void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call) {
+void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error) {
+  // The order of the endpoints must not decide whether the call is retried, or which error it reports.
+  if (call->servers_tried == 0 || significance_of(error) >= significance_of(call->failure.status)) {
+    call->failure = {.status = error, .message = {}, .endpoint = call->endpoint};
+  }
   call->endpoint = (call->endpoint + 1) % endpoints_.size();
   if (++call->servers_tried < endpoints_.size()) return attempt(call);
-  if (!call->waits_for_server && !is_temporary_error(call->last_answer.status))
-    return finish(call, std::move(call->last_answer));
+  if (!call->waits_for_server && !is_temporary_error(call->failure.status))
+    return finish(call, std::move(call->failure));
   call->servers_tried = 0;
   loop_.call_at(std::min(loop_.now() + call->backoff, call->end), [this, call] { attempt(call); });
   call->backoff = std::min(2 * call->backoff, kBackoffMax);

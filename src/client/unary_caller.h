@@ -33,7 +33,7 @@ class UnaryCaller {
     kNonIdempotent  // retried only if it is known to have had no effect
   };
   using Done = std::move_only_function<void(std::expected<std::string, Error>)>;
-  // The result of the last attempt.
+  // The response or the error that ended a call.
   struct Answer {
     net::GrpcStatus status;
     std::string message;
@@ -82,7 +82,7 @@ class UnaryCaller {
   void attempt(const std::shared_ptr<Call>& call);
   void send_request(const std::shared_ptr<Call>& call);
   void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
-  void try_next_endpoint(const std::shared_ptr<Call>& call);
+  void try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error);
   void finish(const std::shared_ptr<Call>& call, Answer answer);
 
   net::Loop& loop_;

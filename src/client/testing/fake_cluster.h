@@ -178,6 +178,10 @@ class FakeCluster {
   void set_answer(const std::string& path, std::string answer) {
     run_on_loop([&] { answers_[path] = std::move(answer); });
   }
+  // Makes the next `count` unary calls fail with `status`.
+  void refuse_unary_calls(size_t count, const net::GrpcStatus& status) {
+    run_on_loop([&] { unary_refusals_.assign(count, status); });
+  }
   // Called in the cluster's thread for each request, before it is served.
   void on_request(std::function<void(const v1::SessionRequest&)> seen) {
     run_on_loop([&] { on_request_ = std::move(seen); });
@@ -266,6 +270,11 @@ class FakeCluster {
     void on_half_close() override {
       ++server_.cluster.counts_.unary[path_];
       if (server_.silent) return;
+      if (auto& refusals = server_.cluster.unary_refusals_; !refusals.empty()) {
+        const net::GrpcStatus status = refusals.back();
+        refusals.pop_back();
+        return call_.finish(status);
+      }
       const bool is_transaction = path_ == "/etcdserverpb.KV/Txn";
       answer_ = is_transaction ? server_.cluster.execute_transaction(request_) : server_.cluster.answers_[path_];
       if (is_transaction && server_.cluster.delays_transactions_) {
@@ -534,6 +543,7 @@ class FakeCluster {
   std::set<Unary*> delayed_transactions_;
   std::function<void()> on_transaction_delayed_;
   std::map<std::string, std::string> answers_;  // by path
+  std::vector<net::GrpcStatus> unary_refusals_;
   Counts counts_;
   std::function<void(const v1::SessionRequest&)> on_request_;
   std::vector<std::unique_ptr<FakeServer>> servers_;
