@@ -14,7 +14,7 @@ namespace conclave::api {
 
 class LeasedKeyScan {
  public:
-  // Subtracts the work done from `units`. Returns true when the scan is complete.
+  // Subtracts the work done from `units`, as `visit` may do too. Returns true when the scan is complete.
   template <class Visit>
   bool step(const keyspace::Keyspace& keyspace, uint32_t& units, Visit visit) {
     const keyspace::KeyspaceView view(keyspace);
@@ -24,22 +24,21 @@ class LeasedKeyScan {
       lease_ = lease->first;
       if (units == 0) return false;
       const std::vector<std::string> keys = view.lease_keys(lease_, next_key_, kKeysPerStep);
-      units -= std::min(units, static_cast<uint32_t>(1 + keys.size() * kWorkUnitsPerKey));
+      --units;
       for (const std::string& key : keys) {
+        units -= std::min(units, kWorkUnitsPerKey);
         if (const std::optional<keyspace::KeyValue> found = view.get(key)) visit(*found);
+        next_key_.assign(key).push_back('\0');
+        if (units == 0) return false;
       }
-      if (keys.size() < kKeysPerStep) {
-        ++lease;
-      } else {
-        next_key_ = keys.back() + '\0';
-      }
+      if (keys.size() < kKeysPerStep) ++lease;
     }
     return true;
   }
 
  private:
   static constexpr size_t kKeysPerStep = 32;
-  static constexpr size_t kWorkUnitsPerKey = 8;
+  static constexpr uint32_t kWorkUnitsPerKey = 8;
 
   LeaseId lease_{std::numeric_limits<int64_t>::min()};
   std::string next_key_;

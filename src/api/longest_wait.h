@@ -28,14 +28,16 @@ class LongestWait final : private Job {
     Revision create;
   };
   bool run(uint32_t& units) override;
-  [[nodiscard]] bool is_waiting(const keyspace::KeyValue& key);
+  // Subtracts the cost of searching for the lock's holders from `units`.
+  [[nodiscard]] bool is_waiting(const keyspace::KeyValue& key, uint32_t& units);
 
   Context& context_;
   std::optional<LeasedKeyScan> scan_;
   Instant next_scan_at_{};
   std::optional<Waiter> oldest_in_scan_;
-  std::optional<Waiter> oldest_;                  // the result of the last complete scan
-  std::map<std::string, Revision> last_holders_;  // the newest holder of each shared lock that this scan has met
+  std::optional<Waiter> oldest_;  // the result of the last complete scan
+  // Caches, during one scan, the token of the newest holder of each lock whose holders are costly to find.
+  std::map<std::string, Revision> newest_holders_;
   Duration last_result_{};
 };
 

@@ -187,6 +187,20 @@ TEST_F(OperatorsTest, WaitersAreFoundAmongManyLocks) {
   EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 20);
 }
 
+// The holder of each of these locks is found only after a search through thousands of older keys.
+TEST_F(OperatorsTest, AScrapeLeavesSearchesAmongNestedKeysToTheBackground) {
+  cluster_.grant(kLongTtlSeconds, 0xa);
+  cluster_.grant(kLongTtlSeconds, 0xb);
+  for (int i = 0; i < 3000; ++i) cluster_.put(fmt::format("n/n/n/n/data/{}", i), "");
+  for (const char* name : {"n", "n/n", "n/n/n", "n/n/n/n"}) cluster_.put(fmt::format("{}/a", name), "", 0xa);
+  cluster_.advance(10s);
+  cluster_.put("n/n/b", "", 0xb);
+  cluster_.advance(5s);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 0) << "the first scrape only starts the search";
+  cluster_.advance(20s);
+  EXPECT_EQ(gauge("conclave_lock_longest_wait_seconds"), 25) << "the older claims hold their locks";
+}
+
 TEST_F(OperatorsTest, CandidatesDoNotCountAsWaitersForALock) {
   cluster_.grant(kLongTtlSeconds, 0xa);
   cluster_.grant(kLongTtlSeconds, 0xb);
