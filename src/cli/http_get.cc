@@ -8,9 +8,9 @@
 #include <cerrno>
 #include <memory>
 #include <system_error>
+#include <utility>
 
 #include "cli/descriptor.h"
-#include "cli/json.h"
 
 namespace conclave::cli {
 namespace {
@@ -93,13 +93,10 @@ Result<std::string> http_get(const net::Endpoint& endpoint, const net::TlsFiles&
     ASSIGN_OR_RETURN(auto context, net::TlsContext::load(net::TlsRole::kClient, tls_files, {"http/1.1"}));
     tls = net::TlsSession::connect(std::move(context), endpoint.host);
   }
-  std::string request = fmt::format("GET {} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n", path,
+  std::string request = fmt::format("GET {} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", path,
                                     endpoint.host.contains(':') ? "localhost" : endpoint.host);
-  if (const auto& login = endpoint.credentials) {
-    request += fmt::format("Authorization: Basic {}\r\n", base64(login->user + ":" + login->password));
-  }
   ASSIGN_OR_RETURN(const Descriptor connection, connect_to(endpoint, timeout));
-  ASSIGN_OR_RETURN(const std::string response, exchange(connection, tls.get(), request + "\r\n"));
+  ASSIGN_OR_RETURN(const std::string response, exchange(connection, tls.get(), std::move(request)));
   const size_t head_end = response.find("\r\n\r\n");
   if (!response.starts_with("HTTP/1.1 200") || head_end == std::string::npos) {
     return fail(ErrorCode::kIo, "the server answered '{}'", response.substr(0, response.find('\r')));

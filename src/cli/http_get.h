@@ -10,7 +10,7 @@
 
 namespace conclave::cli {
 
-// Blocks for at most `timeout` at each step. `tls_files` are used if the endpoint has TLS.
+// Blocks for at most `timeout` at each step. `tls_files` are used if the endpoint has TLS. No password is sent.
 [[nodiscard]] Result<std::string> http_get(const net::Endpoint& endpoint, const net::TlsFiles& tls_files,
                                            const std::string& path, Duration timeout);
 
