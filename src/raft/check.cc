@@ -199,7 +199,7 @@ class MessageChecker {
     for (size_t i = 0; i < entries.size(); ++i) {
       const Entry& entry = entries[i];
       if (entry.index > through || entry.index > log.last_index()) break;
-      // The start position is compared too, because it is the only check for a batch that begins before the log.
+      // The log's start position is compared too. No other check covers a batch that begins before the log does.
       if (entry.index < log.start().index) continue;
       const Term here = log.term_at(entry.index);
       if (here.value() != 0 && here != entry.term) return true;
@@ -226,7 +226,7 @@ class MessageChecker {
     const bool comparable = prev.index >= log.start().index && prev.index <= log.last_contiguous_index();
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
     if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
-    // A leader must not overwrite entries that it sent in this term either (Leader Append-Only, dissertation 3.5).
+    // A leader must not overwrite entries that it sent earlier in its term (Leader Append-Only, dissertation 3.5).
     return conflicts(request.entries,
                      from_same_leader() ? std::max(known, raft_.follower_.leader_match_index()) : known)
                ? Refusal::kConflictsWithCommitted

@@ -158,7 +158,7 @@ class Decoder {
     get(watermark.term);
     get(watermark.last);
   }
-  // Decodes the entries into the decoder's vector. The message is pointed at them after decoding.
+  // Decodes the entries into the decoder's vector. After decoding, the message is made to point to that vector.
   void get_entries(LogIndex prev) {
     const uint64_t count = reader_.varint();
     // Each entry takes at least three bytes, so a false count cannot cause a large allocation.

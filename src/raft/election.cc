@@ -41,7 +41,7 @@ bool Election::can_campaign() const {
 }
 
 void Election::start() {
-  // The disk records that this server made promises not to vote, but not when they end. Assume the longest.
+  // The disk records that this server promised not to vote, but not until when, so assume a full election timeout.
   if (vote_.has_promised_not_to_vote) no_vote_after_restart_until_ = context_.now + options_.election_timeout;
   election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.startup_campaign_delay_max);
 }
@@ -71,7 +71,7 @@ void Election::on_link_broken(const LinkBroken& input) {
   leader_link_broken_ = true;
   if (can_campaign()) {
     REACHED(campaign_on_broken_link);
-    // An unwilling server waits long enough for a willing server to finish two rounds of messages.
+    // A server that is unwilling to lead waits longer, so that a willing one can finish two rounds of messages first.
     const Instant soon = context_.now +
                          context_.random.between(Duration::zero(), options_.link_broken_campaign_delay_max) +
                          extra_campaign_delay(3 * options_.link_broken_campaign_delay_max);
@@ -246,8 +246,8 @@ void Election::count_votes() {
   });
   if (pre_vote) {
     if (!is_blocked_by_stale_log()) return;
-    // Fetch the missing entries from a peer, but first wait for votes that may still arrive. The longer log may have
-    // holes that cannot be fetched, and its server's vote may not be needed.
+    // Fetch the missing entries from a peer, but first wait for votes that may still arrive. That peer's log may have
+    // holes that cannot be fetched, and this server may be able to win without that peer's vote.
     if (possible) {
       election_deadline_ = std::min(election_deadline_, context_.now + 2 * options_.heartbeat_interval);
     } else {

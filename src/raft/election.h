@@ -1,5 +1,5 @@
 // Leader election with pre-votes (dissertation 3.4, 4.2.3, 9.6). This class owns the server's role, the election
-// timer and the promises not to vote on which a leader's clock lease rests.
+// timer and its promises not to vote, which make a leader's clock lease safe.
 #pragma once
 
 #include "raft/peer_set.h"
@@ -58,9 +58,9 @@ class Election {
   // Returns true if this server and the peers accepted by counts(peer) form a quorum.
   template <class Counts>
   [[nodiscard]] bool has_campaign_quorum(Counts&& counts) const;
-  // Returns true if a quorum would have granted the pre-vote had this server's log been up to date.
+  // Returns true if the pre-vote lacks a quorum only because this server's log is not up to date.
   [[nodiscard]] bool is_blocked_by_stale_log() const;
-  // Returns the extra delay that makes an unwilling server campaign after the others, which wait at most `longest`.
+  // Returns the extra delay that makes a server unwilling to lead campaign last. The others wait at most `longest`.
   [[nodiscard]] Duration extra_campaign_delay(Duration longest) const {
     return willing_to_lead_ ? Duration::zero() : longest;
   }

@@ -108,7 +108,7 @@ void Follower::merge(const EntrySlices& entries) {
           if (same && last_of_gap && entry.index < log_.last_index()) state_.close_first_gap();
           if (entry.type == EntryType::kConfiguration) membership_changer_.adopt_configuration(log_.entry(entry.index));
         } else if (gap != nullptr && gap->from == entry.index) {
-          // The sender has the same entry after the gap, so the suffix belongs to this log (see log.h).
+          // The sender has the same entry after the gap, so the entries after the gap belong to this log (log.h).
           REACHED(suffix_behind_hole_proven);
           state_.close_first_gap();
         }

@@ -159,7 +159,7 @@ TEST_F(HostileTest, RejectsInvalidSnapshots) {
   expect_refused(from_leader(bad), Refusal::kUnexpectedResponse);
 }
 
-// Compacted entries cannot be compared, but the log's start position can. A batch that differs there is rejected.
+// Compacted entries cannot be compared, but a batch is rejected if it has another term at the log's start position.
 TEST_F(HostileTest, EntriesThatPassTheLogsStartWithAnotherTerm) {
   cluster.elect(3);
   for (const char* command : {"d", "e"}) cluster.propose(3, command);

@@ -41,7 +41,7 @@ void IdentityVerifier::handle(const Header& header, const Hello& hello) {
   Peer* peer = peers_.find_peer(header.from);
   if (!hello.answer) {
     Hello answer{.last = log_.last(), .answer = true};
-    // Report the watermark from the sender's earlier boots.
+    // Tell the sender how much it is known to have stored durably before its current boot.
     if (peer != nullptr)
       answer.watermark = peer->watermark.boot < header.boot ? peer->watermark : peer->earlier_boot_watermark;
     peers_.send(header.from, answer);
@@ -80,7 +80,7 @@ void IdentityVerifier::check_identity_proven() {
 }
 
 void IdentityVerifier::on_peers_changed() {
-  // The replies so far may form a quorum of the new configuration, or there may be new peers to greet.
+  // After a membership change, the Hello replies so far may form a quorum, or there may be new peers that need a Hello.
   if (identity_proven_) return;
   check_identity_proven();
   if (!identity_proven_ && hello_deadline_ == kNever && !peers_.empty()) hello_deadline_ = context_.now;

@@ -144,7 +144,7 @@ void Log::fill_first_gap(Entry entry) {
   ASSERT(entry.type != EntryType::kHole);
   entries_[deque_offset_of(entry.index)] = std::move(entry);
   ++gap.from;
-  // If no entries follow the filled gap, there is no suffix to prove.
+  // If no entries follow the filled gap, remove it. An empty gap only marks the entries after it as unproven.
   if (gap.from > last_index()) gaps_.erase(gaps_.begin());
 }
 

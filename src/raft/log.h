@@ -61,8 +61,8 @@ class Log {
   // Returns how many entries starting at `from` fit both limits, stopping at a gap. The first entry always fits.
   [[nodiscard]] size_t count_entries_within_limits(LogIndex from, size_t entries_max, size_t bytes_max) const;
 
-  // Returns the first position in or after the first gap whose term is known. Any log that contains it has the same
-  // prefix (Log Matching). It always exists, because the term of the last entry is known.
+  // Returns the first position that has a known term and lies in or after the first gap. One always exists, because the
+  // last entry's term is known. Any log that contains the position has the same prefix (Log Matching).
   [[nodiscard]] Position known_position_after_gap() const;
 
   // The entry must have index last_index() + 1, and its term must not decrease.

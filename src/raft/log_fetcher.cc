@@ -49,12 +49,12 @@ void LogFetcher::handle(const Header& header, const FetchRequest& request) {
                    .last = log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))};
   const bool repair = request.position_after_gap.index.value() != 0;
   if (request.prev.index < log_.start().index) {
-    // The entries are compacted, so send the snapshot. It holds only committed entries and needs no proof.
+    // The requested entries are compacted, so send the snapshot. It is committed, so the logs need not be compared.
     snapshots_.send_requested_chunk(header, request.id, state_.snapshot(), 0);
     return;
   }
   if (repair && !log_.matches(request.position_after_gap)) {
-    // This log may have a different prefix, so it cannot repair the hole.
+    // This log may differ from the requester's before that position, so it cannot be used to repair the hole.
     reply.prev = Position();
     peers_.send(header.from, reply);
     return;
@@ -145,7 +145,7 @@ void LogFetcher::postpone_repair() {
 }
 
 void LogFetcher::consider_catch_up_source(NodeId peer, Position last) {
-  // Fetch from the peer that is furthest ahead, because its log satisfies the other voters too.
+  // Fetch from the peer that is furthest ahead, because its log is also recent enough to win the other peers' votes.
   if (fetch_.target < last) {
     fetch_.target = last;
     fetch_.peer = peer;

@@ -118,7 +118,7 @@ void MembershipChanger::on_configuration_committed() {
     newest.membership.leave_joint().encode(payload);
     replicator_.append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
     replicator_.broadcast_appends();
-    // The new quorum may already confirm pending reads. If the leader is now alone, no reply would trigger this check.
+    // The new quorum may already confirm pending reads. Check now, because a leader without peers gets no replies.
     read_index_.finish_reads();
     return;
   }

@@ -33,7 +33,7 @@ struct Options {
   // Limits on the entries in one message. A single entry is sent even if it exceeds the byte limit.
   size_t entries_per_message_max = kEntriesPerMessageMax;
   size_t bytes_per_message_max = size_t{256} << 10;
-  // The limit on unacknowledged append messages per peer. The resulting 8 MiB saturate a fast disk over a long link.
+  // The limit on unacknowledged appends per peer. The default allows 8 MiB, which saturates a fast disk on a long link.
   size_t inflight_messages_max = 32;
   // Proposals are rejected while this many bytes are uncommitted.
   size_t uncommitted_bytes_max = size_t{64} << 20;
@@ -42,8 +42,8 @@ struct Options {
 
   // A leader transfers leadership if its own write takes this long while a quorum of peers has stored the entries.
   Duration disk_stall_threshold = std::chrono::milliseconds(500);
-  // The minimum time between transfers caused by a stalled disk. The new leader observes it too, so leadership does not
-  // rotate among replicas that share one slow disk.
+  // The minimum time between leadership transfers caused by a stalled disk. The new leader also waits this long, so
+  // leadership does not rotate among replicas that share one slow disk.
   Duration disk_stall_transfer_interval = std::chrono::seconds(10);
 };
 

@@ -77,7 +77,7 @@ void PersistentState::set_incarnation(Incarnation incarnation) {
 
 void PersistentState::record_promise_not_to_vote() {
   if (!vote_.has_promised_not_to_vote) {
-    // A restarted server must remember that it made promises. PeerSet::send() holds the reply until this is durable.
+    // The promise must survive a restart, so PeerSet::send() holds back the reply until this flag is durable.
     vote_.has_promised_not_to_vote = true;
     write_vote();
   }
@@ -150,7 +150,7 @@ void PersistentState::on(const Compact& input) {
 
 bool PersistentState::install_snapshot(const SnapshotMetadata& metadata) {
   const LogIndex index = metadata.last.index;
-  // Keep the entries after the snapshot unless they conflict. If that is unknown, mark them as unproven (log.h).
+  // Keep the entries after the snapshot unless they conflict with it. If in doubt, mark them as unproven (log.h).
   const bool inside = index > log_.start().index && index < log_.last_index();
   const Term here = inside ? log_.term_at(index) : Term();
   const bool keep = inside && (here == metadata.last.term || here.value() == 0);

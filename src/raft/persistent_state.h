@@ -12,7 +12,7 @@
 namespace conclave::raft {
 
 struct Configuration {
-  LogIndex index;  // of the configuration's log entry; for the oldest configuration, of the snapshot
+  LogIndex index;  // the index of the configuration's log entry, or the snapshot's index for the oldest configuration
   Membership membership;
 };
 

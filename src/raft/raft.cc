@@ -11,7 +11,7 @@
 namespace conclave::raft {
 namespace {
 
-// Points the outgoing messages at their entries, once the log can no longer change in this step.
+// Attaches the log entries to the outgoing messages. Runs once the log can no longer change in this step.
 void attach_entries(const Log& log, Output& output) {
   for (OutgoingMessage& outgoing : output.messages) {
     if (auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
@@ -87,7 +87,7 @@ Status Raft::status() const {
   const bool lost = !has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == context_.options.self) return state_.vote().incarnation == incarnation;
     const Peer* peer = peers_.find_peer(id);
-    // A peer that has sent nothing yet may still be intact.
+    // A peer that has sent nothing yet may still have its data, so it counts toward the quorum.
     return peer->boot.value() == 0 || peer->incarnation == incarnation;
   });
   return {.role = election_.role(),

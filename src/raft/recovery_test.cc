@@ -69,7 +69,7 @@ TEST_F(RecoveryTest, TermsOfHolesBetweenEqualTermsAreKnown) {
   EXPECT_EQ(log().last(), position(3, 6));
 }
 
-// Plays the example from the top of log.h.
+// Runs the example at the top of log.h, which shows why empty gaps are needed.
 TEST_F(RecoveryTest, TheSuffixBehindAFilledHoleIsNotTrustedUntilProven) {
   start({entry(1, 1), hole(2), entry(3, 2)}, 2);
   const std::vector<Entry> fill{entry(2, 1, "of another log")};

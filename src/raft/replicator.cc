@@ -202,7 +202,7 @@ void Replicator::send_append(Peer& peer, size_t count) {
       .commit = state_.commit(),
       .round = heartbeat_round_,
       .promise_duration = read_index_.uses_clock_lease() ? options_.election_timeout : Duration::zero(),
-      // Only the count matters here. The slice is taken again at the end of the step, when the log is final.
+      // Only the number of entries matters here. They are attached again at the end of the step, when the log is final.
       .entries = log_.slices(peer.next, count),
   };
   // Watermarks are piggybacked on heartbeats and on commit index updates.

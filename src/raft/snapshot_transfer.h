@@ -19,8 +19,8 @@ class SnapshotTransfer {
   SnapshotTransfer(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
                    Replicator& replicator, Follower& follower, LogFetcher& fetcher);
 
-  // Sends the next chunk. Only one chunk is in flight, so that bulk data does not delay commits. A transfer continues
-  // with the previous snapshot for as long as that is retained, because restarting each time might never finish.
+  // Sends the next chunk. Only one chunk is in flight, so that bulk data does not delay commits. A transfer keeps its
+  // snapshot while that file is retained, because restarting with every newer snapshot might never finish.
   void send_chunk(Peer& peer);
   // Sends a chunk to a peer that is fetching compacted entries.
   void send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata, uint64_t offset);
