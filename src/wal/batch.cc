@@ -41,7 +41,7 @@ Result<std::vector<DurableWatermark>> decode_watermarks(ByteView bytes) {
 
 Operation& Batch::add(ChangeKind kind, GroupId group) {
   ASSERT(group.is_set());
-  // Allow for the change's size in both copies of the head. Callers add the size of any payload.
+  // Count the space that this operation takes in both copies of the batch head. Callers add the size of any payload.
   bytes_ += 64;
   Operation& operation = operations_.emplace_back();
   operation.kind = kind;

@@ -116,7 +116,7 @@ ByteView BatchEncoder::encode(const BatchHead& head, std::span<const Operation> 
   store_le(trailer + 4, kTrailerMagic);
 
   if (head.is_idle_mark && encoded_head_.size() + kTrailerBytes <= kSectorPayloadBytes) {
-    // An idle mark has no body, so repeat its head in every sector for redundancy.
+    // An idle mark (an empty batch) has no body, so repeat its head in every sector for redundancy.
     for (uint32_t i = 0; i < head.sectors; ++i) {
       append_payload(encoded_head_);
       append_zeros(kSectorPayloadBytes - encoded_head_.size() - kTrailerBytes);

@@ -13,7 +13,7 @@ namespace conclave::wal {
 struct BatchLocation {
   uint64_t sequence = 0;  // the segment's sequence number
   uint32_t start_sector = 0;
-  uint32_t sectors = 0;  // zero if the batch was lost, in this segment or a later one
+  uint32_t sectors = 0;  // zero if the batch was lost; it was then in segment `sequence` or a later one
   friend bool operator==(const BatchLocation&, const BatchLocation&) = default;
 };
 

@@ -43,7 +43,7 @@ TEST(Sector, EachBitCounts) {
     rotten[bit / 8] = static_cast<char>(rotten[bit / 8] ^ static_cast<char>(1U << (bit % 8)));
     const SectorClassification found = classify_sector(rotten.data(), segment_identity, 9);
     const bool in_stamp = bit / 8 < kSlotOffset || bit / 8 >= kBackStampOffset;
-    // A flipped bit in one stamp is tolerated because of the other stamp. Any other flip is detected.
+    // A sector has two stamps, so a flipped bit in one of them is tolerated. Any other flip is detected.
     EXPECT_EQ(found.state, in_stamp ? SectorState::kGood : SectorState::kBad) << bit;
     EXPECT_EQ(found.number, 123U) << bit;
   }

@@ -19,8 +19,8 @@ struct TermStart {
   friend bool operator==(const TermStart&, const TermStart&) = default;
 };
 
-// The number of newest term rows in a batch head. There are rarely more than two, of about four bytes each. If more
-// terms begin within lost batches, recovery treats the uncommitted entries below the rows as lost (replay.h).
+// A batch head stores up to this many of the newest term rows (about four bytes each, rarely more than two). If more
+// terms begin within lost batches, recovery treats uncommitted entries before the oldest stored row as lost (replay.h).
 inline constexpr size_t kDirectoryTermStartsMax = 16;
 // The number of term rows in the first batch of a segment.
 inline constexpr size_t kBaseTermStartsMax = 64;
@@ -49,8 +49,8 @@ struct GroupState {
   bool terms_truncated = false;  // true if older rows were omitted
   StateCertainty certainty = StateCertainty::kCertain;
   Incarnation
-      uncertain_incarnation;  // the incarnation whose state became uncertain; a vote under a later one clears that
-  // These two fields are encoded, and are empty if unknown. Only the first batch of a segment repeats them.
+      uncertain_incarnation;  // whose state became uncertain; a vote by a later incarnation clears the uncertainty
+  // The next two fields hold encoded bytes, or are empty if unknown. Only the first batch of a segment repeats them.
   std::string membership;  // as of the newest snapshot
   std::string durable_watermarks;
 
@@ -58,9 +58,9 @@ struct GroupState {
   void apply(const Change& change);
   // Returns the term of the entry at `index`, or zero if it is unknown.
   [[nodiscard]] Term term_at(LogIndex index) const;
-  // Returns true if a snapshot at this position is a prefix of this log, because the index is committed or has the same
-  // term here. A snapshot that was received but not installed before a crash may not be. For example, the log may have
-  // uncommitted entries of term 2 up to index 100, which do not follow a snapshot at term 5, index 90.
+  // Returns true if a snapshot at this position is a prefix of this log, because its index is committed or has the same
+  // term here. That can be false for a snapshot that was received but not installed before a crash. For example,
+  // uncommitted entries of term 2 up to index 100 do not follow a snapshot at term 5, index 90.
   [[nodiscard]] bool includes_position(const Position& snapshot) const;
   // Marks the state as uncertain.
   void mark_uncertain(StateCertainty why);

@@ -15,7 +15,7 @@
 
 namespace conclave::wal {
 
-// With up to this many groups, every head lists all of them. With more, it lists those that the previous batch changed.
+// A head lists all groups if there are at most this many. Otherwise it lists those that the previous batch changed.
 inline constexpr size_t kDirectoryGroupsMax = 8;
 // The maximum size of a head. It is enough for thousands of groups and leaves room in a segment for the body.
 inline constexpr size_t kHeadBytesMax = size_t{4} << 20;

@@ -133,7 +133,7 @@ Status Log::write_idle_mark() {
 
 Status Log::write_empty_batch() {
   if (uint64_t{next_sector_} * kSectorBytes + kBlockBytes > manifest_.segment_bytes) {
-    // The idle mark does not fit. Sealing the segment also proves that the last write completed.
+    // The empty batch does not fit, so start a new segment. Sealing the old one also proves its last write completed.
     Status rolled = roll_segment(Urgency::kUrgent);
     if (!rolled && rolled.error().code == ErrorCode::kNoSpace) return {};
     return rolled;
@@ -195,8 +195,8 @@ Status Log::recycle_segments(std::span<const uint32_t> slots) {
     Status removed = disk_.remove(path);
     if (removed) continue;
     if (removed.error().code != ErrorCode::kNoSpace) return removed;
-    // On a copy-on-write file system even a deletion can fail for lack of space. Keep a full-size file as a spare. A
-    // truncated file is deleted at the next start.
+    // On a copy-on-write file system even a deletion can fail for lack of space. If the file has its full size, keep it
+    // as a spare. If it was truncated, it is deleted at the next start.
     REACHED(wal_no_space_to_remove);
     if (size == manifest_.segment_bytes) spare_slots_.push_back(slot);
   }

@@ -29,8 +29,8 @@
 
 namespace conclave::wal {
 
-// Large enough that switching segments, which takes several syncs, is rare. Small enough that a spare segment can be
-// created in about 100 ms.
+// The default segment size is large enough that switching segments, which takes several syncs, is rare. It is small
+// enough that a spare segment can be created in about 100 ms.
 inline constexpr uint64_t kSegmentBytesDefault = uint64_t{64} << 20;
 // The minimum size that holds a segment's first batch and one more. Simulations use small segments to switch often.
 inline constexpr uint64_t kSegmentBytesMin = uint64_t{16} << 10;
@@ -38,8 +38,8 @@ inline constexpr uint64_t kSegmentBytesMin = uint64_t{16} << 10;
 struct LogOptions {
   Owner owner;
   uint64_t segment_bytes = kSegmentBytesDefault;  // a multiple of kBlockBytes; ignored for an existing log
-  // The number of spare segments reserved for urgent batches when the disk is full. Votes and deletions may fill the
-  // first, and the second leaves room for the snapshot and release records that free space.
+  // The number of spare segments reserved for urgent batches when the disk is full. Votes and deletions may fill one
+  // segment, and the second leaves room for the snapshot and release records that free space.
   uint32_t reserve_segments = 2;
   WritePath write_path = WritePath::kBuffered;  // open() replaces this with the chosen path
   env::Clock* clock = nullptr;                  // needed only for WritePath::kProbe

@@ -69,8 +69,8 @@ struct ManifestReadResult {
 
 enum class ManifestOrder : uint8_t { kFirstCopyFirst, kSecondCopyFirst };
 
-// Writes and syncs the two files in turn. If only one is intact, `order` must put it last. Any error is fatal for the
-// log, except kNoSpace while the files are first created.
+// Writes and syncs the two manifest files in turn. If only one is intact, `order` must make it the last to be written.
+// Any error is fatal for the log, except kNoSpace while the files are first created.
 [[nodiscard]] Status write_manifests(env::Disk& disk, const Manifest& manifest,
                                      ManifestOrder order = ManifestOrder::kFirstCopyFirst);
 

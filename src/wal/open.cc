@@ -163,7 +163,7 @@ Status Log::recover(Recovery& recovery) {
       std::max(manifest_.segments.back().first_batch_number, highest_number) + manifest_.batches_per_segment();
   RETURN_IF_ERROR(choose_write_path(disk_, options_.clock, options_.write_path, recovery.write_path));
   RETURN_IF_ERROR(begin_after_recovery(replay, newest));
-  // If there was damage, the base batches may be affected too. Keep the old segments until a new base is written.
+  // Damage may extend to old segments' first batches, so keep the old segments until the new one has a first batch.
   if (recovery.findings.size() > (recovery.had_torn_tail ? 1U : 0U))
     first_trusted_sequence_ = manifest_.segments.back().sequence;
 
@@ -193,8 +193,8 @@ Status Log::find_spare_segments(bool& manifest_lost, uint64_t& highest_number) {
     ASSIGN_OR_RETURN(const auto file, disk_.open(path, {}));
     ASSIGN_OR_RETURN(const FirstBlockSummary first, examine_first_block(*file, checksum_seed_, newer));
     highest_number = std::max(highest_number, first.highest_number);
-    // Batches newer than the manifest mean that it was rolled back or that files were swapped. A single such sector is
-    // only a misdirected write. New batch numbers start above these, so the file can still become a spare.
+    // Batches newer than the manifest mean that it was rolled back or that files were swapped, but a single newer
+    // sector is only a misdirected write. New batches get still higher numbers, so the file can become a spare.
     if (first.newer_sector_count > 1) manifest_lost = true;
     if (std::ranges::find(manifest_.segments, *slot, &ManifestSegment::slot) != manifest_.segments.end()) continue;
     ASSIGN_OR_RETURN(const uint64_t size, file->size());
@@ -215,7 +215,7 @@ Status Log::start_empty(Recovery& recovery) {
   if (!made && made.error().code != ErrorCode::kAlreadyExists) return made;
   RETURN_IF_ERROR(disk_.sync_directory(""));
   ASSIGN_OR_RETURN(const auto names, disk_.list(kLogDirectory));
-  // Segments without a manifest are blank if the first start was interrupted. Otherwise the manifest has been lost.
+  // With no manifest, blank segments mean an interrupted first start, and used segments mean that the manifest is lost.
   ASSIGN_OR_RETURN(const bool is_new, are_segments_blank(disk_, names));
   if (!is_new) return fail(ErrorCode::kUnreadable, "segments exist, but no copy of the manifest can be read");
   for (const std::string& name : names) RETURN_IF_ERROR(disk_.remove(fmt::format("{}/{}", kLogDirectory, name)));

@@ -89,7 +89,7 @@ void Replay::drop_from(ReplayedGroup& group, LogIndex from) {
   group.index.truncate(from);
 }
 
-// Charges the holes against the unreadable bytes. Returns false if those bytes could not have held so many records.
+// Subtracts the holes' minimum size from the unreadable bytes. Returns false if those bytes cannot explain the holes.
 bool Replay::charge_holes_to_lost_bytes(LogIndex from, LogIndex to) {
   if (to - from >= unaccounted_lost_bytes_ / kRecordHeaderBytes) return false;
   unaccounted_lost_bytes_ -= (to - from + 1) * kRecordHeaderBytes;
@@ -109,8 +109,8 @@ void Replay::append_holes_if_plausible(ReplayedGroup& group, LogIndex from, LogI
 }
 
 void Replay::append_holes(ReplayedGroup& group, LogIndex from, LogIndex to) {
-  // Pin the segment with the first unreadable bytes until the holes are released or repaired, so that the next recovery
-  // finds the same holes.
+  // Keep the segment that has the first unreadable bytes on disk until the holes are released or repaired, so that the
+  // next recovery finds the same holes.
   group.index.append(from, to - from + 1, {.sequence = first_lossy_segment_sequence_});
   for (LogIndex index = from; index <= to; ++index) {
     const Term term = group.state.term_at(index);
@@ -123,7 +123,7 @@ void Replay::store_entry(ReplayedGroup& group, Entry entry, const std::optional<
   const LogIndex index = entry.index;
   if (group.entries.empty()) group.start = index;
   if (index != group.start + group.entries.size()) {
-    // The checksums are valid, but the log cannot have written this sequence.
+    // The checksums are valid, but the log never writes entries in this order.
     if (status_)
       status_ = fail(ErrorCode::kMalformed, "group {}: entry {} is out of sequence", group.state.group, index);
     return;
@@ -146,10 +146,10 @@ void Replay::reconcile_with_directory(const GroupState& reported, bool is_segmen
       REACHED(wal_reconciled);
       const size_t had = ours.entries.size();
       drop_from(ours, match.next());
-      // The dropped entries may come back as holes, so add them to the budget for holes.
+      // The dropped entries may come back as holes, so count them as lost bytes, which limit the number of holes.
       unaccounted_lost_bytes_ += (had - ours.entries.size()) * kRecordHeaderBytes;
     }
-    // Adopt the directory's terms so that the holes get terms. Keep the older rows that lie in the matching prefix.
+    // Take the term rows from the directory, so that holes get terms. Keep our older rows where the two logs match.
     std::vector<TermStart> rows;
     for (const TermStart& row : state.terms) {
       if (!reported.terms.empty() && row.first < reported.terms.front().first && row.first <= match)
@@ -221,7 +221,7 @@ void Replay::replay_records(const Change& change, BatchBody& body, uint32_t& ord
     drop_from(ours, change.index);
     const LogIndex missing = ours.entries.empty() ? expected : ours.start + ours.entries.size();
     if (change.index > missing) {
-      // This happens only after a gap for which no directory listed this group.
+      // Entries are missing here only if batches were unreadable and no later directory listed this group.
       REACHED(wal_entries_behind_untold_gap);
       append_holes_if_plausible(ours, missing, change.index.prev());
     }
@@ -264,7 +264,7 @@ void Replay::on_batch(const BatchHead& head, BatchBody& body, BatchVerdict verdi
   for (const GroupState& reported : head.directory) reconcile_with_directory(reported, head.is_segment_base);
   if (head.full || head.is_segment_base) {
     may_have_lost_groups_ = false;
-    // The directory lists every group, so the gap cannot hide any further state.
+    // The directory has the state of every group, so earlier unreadable batches cannot hide any further state.
     for (auto& [id, replayed] : groups_) replayed.is_followed_by_gap = false;
   }
   const BatchLocation location{.sequence = plan_.sequence, .start_sector = head.start_sector, .sectors = head.sectors};
@@ -304,8 +304,8 @@ void Replay::on_batch(const BatchHead& head, BatchBody& body, BatchVerdict verdi
                   : fmt::format("batch {}: the last one, perhaps acknowledged, damaged", head.number));
   if (verdict != BatchVerdict::kUncertain) return;
   for (const Change& change : head.changes) {
-    // Only lost appends cause uncertainty. A lost repair leaves a known hole, and configurations are restored from the
-    // head.
+    // Only lost appends make the state uncertain. If a repaired entry is lost, it is a known hole again, and a lost
+    // configuration is restored from the batch head.
     if (change.kind != ChangeKind::kEntries) continue;
     ReplayedGroup& ours = group(change.group);
     const auto lost = ours.holes.lower_bound(change.index);

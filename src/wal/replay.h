@@ -104,7 +104,7 @@ class Replay final : public ScanVisitor {
   uint64_t batch_count_ = 0;
   uint64_t record_count_ = 0;
   uint64_t last_batch_number_ = 0;
-  // The unreadable bytes that no hole accounts for yet, and the first segment with unreadable bytes.
+  // The unreadable bytes that are not yet attributed to a hole, and the first segment with unreadable bytes.
   uint64_t unaccounted_lost_bytes_ = 0;
   uint64_t first_lossy_segment_sequence_ = 0;
   Status status_;

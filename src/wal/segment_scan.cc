@@ -92,7 +92,7 @@ class SegmentScanner {
       highest = std::max(highest, finding.number);
     }
     if (lowest != highest) {
-      // There are remains of two batches, so the earlier batch must have been durable.
+      // Sectors of two batches were found. Batches are written one at a time, so the earlier one was durable.
       REACHED(wal_two_headless_batches);
       has_durable_gap = true;
       return TailVerdict::kUncertainUnreadable;

@@ -37,11 +37,11 @@ struct SnapshotName {
 // directory.
 [[nodiscard]] Status remove_unfinished_snapshots(env::Disk& disk);
 struct SnapshotSurvey;
-// Deletes partial transfers at startup, except each group's newest if it is ahead of the group's intact snapshots.
+// Deletes partial transfers at startup. A group's newest transfer is kept if it is ahead of its intact snapshots.
 [[nodiscard]] Status remove_abandoned_transfers(env::Disk& disk, const SnapshotSurvey& survey);
-// Deletes all but the last `kept` of the group's snapshots up to index `newest`. Returns the oldest remaining one, up
-// to which the log may be released, or kNotFound. Later snapshots are left alone: they are not installed yet, or date
-// from before the log was lost.
+// Of the group's snapshots up to index `newest`, deletes all but the last `kept`. Returns the oldest remaining snapshot
+// (the log may be released up to it), or kNotFound. Snapshots after `newest` are left alone: they are not installed
+// yet, or date from before the log was lost.
 [[nodiscard]] Result<SnapshotName> prune_snapshots(env::Disk& disk, GroupId group, LogIndex newest,
                                                    size_t kept = kSnapshotsKept);
 
