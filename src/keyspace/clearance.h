@@ -1,6 +1,6 @@
-// The half of access control that runs at apply (docs/internals/access.md). The server that proposed a command checked
-// it against users and roles, and wrote into its header what that check relied on. The state machine confirms that this
-// still holds. It compares numbers and ranges, and knows no roles or passwords.
+// The part of access control that runs when a command is applied (docs/internals/access.md). The proposing server has
+// checked the command against users and roles, and recorded in its header what that check relied on. The state machine
+// confirms that those facts still hold. It only compares numbers and ranges, and knows no roles or passwords.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +14,7 @@
 
 namespace conclave::keyspace {
 
-// Key of the record with the version of the access rules, which rises when they are enabled or a permission is revoked.
+// The key of the record with the access rules' version. Enabling the rules or revoking a permission raises it.
 inline constexpr std::string_view kAccessRulesVersionKey = "auth/rules";
 // Prefix of the records that map a session to its user's id. Each is attached to the session's lease.
 inline constexpr std::string_view kSessionUserRecordPrefix = "auth/session/";
@@ -22,14 +22,14 @@ inline constexpr std::string_view kSessionUserRecordPrefix = "auth/session/";
 inline constexpr std::string_view kTokenKeyRecordPrefix = "auth/key/";
 
 [[nodiscard]] std::string encode_number_record(uint64_t number);
-// Zero if the value is malformed.
+// Returns zero if the value is malformed.
 [[nodiscard]] uint64_t decode_number_record(ByteView value);
 
 [[nodiscard]] std::string session_user_key(SessionId session);
-// Zero if the session does not exist or was opened without a user.
+// Returns the id of the session's user, or zero if the session does not exist or was opened without a user.
 [[nodiscard]] uint64_t user_of_session(const Tables& tables, SessionId session);
 
-// Whether the cluster granted the lease to itself, as the timer of a token key or of a delayed task.
+// Returns whether the cluster created the lease for its own use, to time a token key or a delayed task.
 [[nodiscard]] bool is_cluster_lease(const Lease& lease);
 
 // Returns whether all keys attached to the lease are in `keys`. The ranges that cover them are added to `used`, which

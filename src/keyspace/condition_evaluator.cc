@@ -29,7 +29,7 @@ bool ConditionEvaluator::choose_branches(const ParsedTxn& program, uint32_t& uni
 
 bool ConditionEvaluator::evaluate_guards(std::span<const Guard> guards, uint32_t& units) {
   while (next_condition_index_ < guards.size()) {
-    // The unit is charged after the guard, so that even a budget of one unit makes progress.
+    // A guard's work unit is charged after it is evaluated, so that even a budget of one unit makes progress.
     const Guard& guard = guards[next_condition_index_];
     if (units == 0) return false;
     bool holds = false;

@@ -61,8 +61,8 @@ void Execution::begin(LogIndex index, Term term, const SharedBytes& command) {
 }
 
 ErrorId Execution::prepare(Term term) {
-  // A command that a leader decided on in another term has no effect, not even on its session
-  // (docs/internals/safety.md, rule 6).
+  // If a leader created the command for one term and it was logged in another, it has no effect, not even on its
+  // session (docs/internals/safety.md, rule 6).
   if (header_.term != Term() && header_.term != term) {
     REACHED(keyspace_past_term);
     return ErrorId::kPastTerm;
@@ -72,7 +72,7 @@ ErrorId Execution::prepare(Term term) {
     ErrorId error = prepare_session(session);
     if (error != ErrorId::kNone) return error;
   }
-  // Commands without an origin are the replica's own, such as expiries, and need no permission.
+  // A command without an origin comes from the replica itself (a lease expiry, for example) and needs no permission.
   if (header_.origin.is_set() && header_.rules_version != tables_.rules_version() &&
       header_.rules_version != kAnyRulesVersion) {
     REACHED(access_rules_changed_before_apply);
@@ -82,7 +82,7 @@ ErrorId Execution::prepare(Term term) {
   return error == ErrorId::kNone && header_.lease_keys ? check_lease_permissions() : error;
 }
 
-// A lease may have gained keys since the command was checked, or been unknown to the server that checked it.
+// Checks the leases' keys again. The proposer may not have known a lease, or the lease may have gained keys since.
 ErrorId Execution::check_lease_permissions() const {
   std::set<LeaseId> leases;
   for (const PutRequest& put : parsed_txn_.puts) leases.emplace(put.lease);
@@ -608,7 +608,7 @@ bool Execution::revoke(LeaseId id, uint32_t& units) {
       return false;
     }
     --units;
-    // The set may hold keys that this command has deleted or moved to another lease.
+    // The lease's key set may still hold keys that this command has deleted or moved to another lease.
     if (key->head->is_tombstone() || key->head->lease() != id.value()) return true;
     store_.tree().find(key->bytes(), path);
     (void)store_.delete_key(path, write_revision_);

@@ -17,7 +17,7 @@ class HistoryBudget {
   struct Options {
     // An hour lets a watcher resume after a long disconnection, and is a common setting for etcd.
     Duration age_max = std::chrono::minutes(60);
-    // About a million replaced values of 200 bytes.
+    // The default holds about a million replaced values of 200 bytes each.
     uint64_t bytes_max = uint64_t{256} << 20;
   };
   HistoryBudget() : HistoryBudget(Options{}) {}
@@ -31,7 +31,7 @@ class HistoryBudget {
     Instant at;
     Revision revision;
   };
-  static constexpr int kSampleCount = 32;  // so age_max is enforced to within 1/32
+  static constexpr int kSampleCount = 32;  // with 32 samples, age_max is enforced to within 1/32 of its value
 
   Options options_;
   std::deque<RevisionSample> samples_;

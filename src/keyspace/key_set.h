@@ -17,7 +17,7 @@ class KeySet {
   void add(const KeyRange& range);
   // Returns the range that contains `key`, as a view into the set.
   [[nodiscard]] std::optional<KeyRange> range_containing(ByteView key) const;
-  // An empty interval counts as its first key.
+  // Returns whether the set contains all of `range`. An empty interval is treated as the single key at its start.
   [[nodiscard]] bool covers(const KeyRange& range) const;
 
   // Encodes each range as its length-prefixed start and end. An unbounded range has an empty end.

@@ -94,7 +94,7 @@ void KeyTree::prefetch(std::span<const ByteView> keys) const {
       prefetch_heads(nodes[i]);
     }
   }
-  // Compare only the heads, because reading the full keys would stall on cache misses.
+  // Compare only the 8-byte key heads in the leaf, because reading the full keys would stall on cache misses.
   std::array<Key* const*, kPrefetchKeysMax> places{};
   for (size_t i = 0; i < keys.size(); ++i) {
     const Leaf* leaf = static_cast<const Leaf*>(nodes[i]);
@@ -456,7 +456,7 @@ void KeyTree::remove_child(Path& path, uint32_t level) {
     root_ = inner->children[0];
     free_inner(inner);
     --height_;
-    // A chain of nodes with one child each collapses as well.
+    // The new root may have only one child too, so keep removing such roots.
     while (height_ > 0 && static_cast<Inner*>(root_)->count == 1) {
       Inner* lone = static_cast<Inner*>(root_);
       root_ = lone->children[0];

@@ -11,7 +11,7 @@ namespace conclave::keyspace {
 
 struct KeyTree::Separator {
   uint32_t size;
-  // `size` bytes follow.
+  // The separator's `size` bytes follow this struct in memory.
   [[nodiscard]] ByteView bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }
 };
 
@@ -103,7 +103,7 @@ static uint32_t lower_bound_in_node(const Node& node, uint32_t first, ByteView k
   return search_node(node, first, key, false);
 }
 
-// The child of an inner node that holds `key`: the last whose separator is <= key.
+// Returns which child of an inner node holds `key`. It is the last child whose separator is <= key.
 template <class Inner>
 static uint32_t child_for(const Inner& node, ByteView key) {
   return search_node(node, 1, key, true) - 1;

@@ -44,7 +44,7 @@ TEST_F(KeyTreeTest, AgreesWithAMap) {
     KeyTree tree(pool_);
     std::map<std::string, Key*> map;
     int64_t create = 1;
-    uint64_t growing = seed % 2 == 0 ? 9 : 5;  // out of every ten steps
+    uint64_t growing = seed % 2 == 0 ? 9 : 5;  // how many steps in ten grow the tree
     for (int step = 0; step < 12'000; ++step) {
       if (step == 6'000) growing = 10 - growing;
       std::string bytes = random_key(random);

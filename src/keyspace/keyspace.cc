@@ -41,7 +41,7 @@ void Keyspace::skip(LogIndex index) {
 }
 
 void Keyspace::prefetch(std::span<const ByteView> commands) const {
-  // Clients encode the key first, as this tag followed by the length and the bytes.
+  // In a PutRequest, clients encode the key first: this tag, then the key's length and its bytes.
   constexpr uint8_t kKeyField = 1 << 3 | static_cast<uint8_t>(WireType::kBytes);
   std::array<ByteView, kPrefetchCommandsMax> keys;
   size_t count = 0;
@@ -86,7 +86,7 @@ std::vector<std::string> Keyspace::lease_keys(LeaseId id, ByteView from, size_t 
   const Lease* lease = tables_.visible_lease(id);
   if (lease == nullptr || count == 0) return out;
   lease->keys.for_each_from(from, [&](Key* key) {
-    // The set may not match the visible revision while a command is applied, so check each key.
+    // While a command is being applied, the lease's key set may not match the visible revision, so check each key.
     const Version* version = Store::version_at_revision(key, store_.visible_revision());
     if (version != nullptr && version->lease() == id.value()) out.emplace_back(key->bytes());
     return out.size() < count;

@@ -52,7 +52,7 @@ class Keyspace {
   [[nodiscard]] Reply& reply() { return execution_.reply(); }
   [[nodiscard]] const Effects& effects() const { return execution_.effects(); }
 
-  // The last entry whose command is done.
+  // Returns the index of the last log entry that has been completely applied.
   [[nodiscard]] LogIndex applied() const { return applied_index_; }
   [[nodiscard]] Revision revision() const { return Revision(store_.visible_revision()); }
   // Returns the compaction revision, below which reads fail, or -1 before the first compaction.

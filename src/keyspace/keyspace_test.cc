@@ -297,7 +297,7 @@ TEST(Keyspace, ASnapshotUnderWritesIsTheStateAtItsIndex) {
     ASSERT_TRUE(loader.finish().has_value());
     EXPECT_EQ(loaded.digest(), digest);
     EXPECT_EQ(loaded.applied(), index);
-    // Replay from the snapshot equals replay from the start, replies included.
+    // Replaying from the snapshot must give the same state and replies as replaying from the start.
     Keyspace from_start;
     uint64_t at = 0;
     for (const Step& step : script) {

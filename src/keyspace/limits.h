@@ -11,8 +11,8 @@ namespace conclave::keyspace {
 // This is etcd's default for max-txn-ops. It is not configurable, because all replicas must reject the same entries.
 inline constexpr uint32_t kTxnOperationsMax = 128;
 
-// Limits the operations and compares of a transaction, including nested ones. etcd limits each path only, so nesting
-// multiplies the total, and one request of 1.5 MiB could take seconds.
+// Limits the total operations and compares of a transaction, including nested ones. etcd limits only each path through
+// the nesting, so the total can multiply, and one request of 1.5 MiB could take seconds.
 inline constexpr size_t kTxnOperationsAndComparesMax = 8192;
 
 // Limits the response to one command. Without a limit, a transaction could return the whole keyspace 128 times. The

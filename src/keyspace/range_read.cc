@@ -148,8 +148,8 @@ bool RangeRead::scan_keys(uint32_t& units, std::string& out) {
   if (!backwards) {
     at = store_->tree().lower_bound(has_resume_key_ ? ByteView(resume_key_) : range_.begin);
   } else if (has_resume_key_) {
-    // The resume key may have been freed if it was deleted before the pinned revision. Continue at its predecessor
-    // then.
+    // The resume key may have been freed if it was deleted before the pinned revision. In that case, continue
+    // at the key before it.
     at = store_->tree().lower_bound(resume_key_);
     if (at.is_end() || KeyTree::key_at(at)->bytes() != resume_key_) at = store_->tree().last_before(resume_key_);
   } else if (range_.kind == KeyRange::Kind::kFrom) {

@@ -91,7 +91,7 @@ TEST(Validate, TheBudgetOfATransaction) {
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kNone);
   txn.add_success()->mutable_request_put()->set_key("one more");
   EXPECT_EQ(normalised(CommandKind::kTxn, txn.SerializeAsString()), ErrorId::kTooManyOperations);
-  // Each nesting level reduces the operation limit of the next by the length of its longest list.
+  // A nested transaction gets its parent's operation limit minus the length of the parent's longest list.
   txn.Clear();
   etcdserverpb::TxnRequest* inner = &txn;
   for (int i = 0; i < 127; ++i) inner = inner->add_success()->mutable_request_txn();
@@ -140,7 +140,7 @@ TEST(Validate, DuplicateKeys) {
   remove(txn.add_success(), "b", "d");
   put(txn.add_success(), "d");
   EXPECT_EQ(parse_result(txn), ErrorId::kNone);
-  // Both branches of one nested transaction may put a key; two nested ones may not.
+  // The two branches of one nested transaction may put the same key, but two different nested transactions may not.
   txn.Clear();
   put(txn.add_success()->mutable_request_txn()->add_success(), "a");
   put(txn.mutable_success(0)->mutable_request_txn()->add_failure(), "a");

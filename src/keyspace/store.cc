@@ -169,7 +169,7 @@ uint64_t Store::first_event_at_or_after(int64_t revision) const {
 }
 
 const Version* Store::version_before(const Version* event) const {
-  // The previous revision is compacted. The result must not depend on whether its versions have been freed yet.
+  // If the previous revision is compacted, return null, whether or not its versions have been freed yet.
   if (event->mod <= compaction_revision_) return nullptr;
   const Version* version = event->previous;
   while (version != nullptr && version->mod == event->mod) version = version->previous;

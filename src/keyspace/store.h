@@ -66,7 +66,7 @@ class Store {
 
   // Compacts at `revision`. The memory is released later by free_garbage_slice(), which respects pins.
   void set_compaction_revision(int64_t revision) { compaction_revision_ = revision; }
-  // Frees at most `units` events' worth. False if nothing was left to do.
+  // Frees the memory of at most `units` compacted events. Returns false if there was nothing to free.
   bool free_garbage_slice(uint32_t units);
   [[nodiscard]] bool has_garbage() const;
   // Returns the bytes used for history only: replaced versions, tombstones and the event log.

@@ -70,8 +70,8 @@ bool LeaseKeys::drop_up_to(size_t count) {
 bool Session::was_applied(uint64_t sequence) const {
   if (sequence > highest_sequence) return false;
   uint64_t age = highest_sequence - sequence;
-  // A sequence number older than the window counts as applied: the client must have had its response before it sent the
-  // newest one.
+  // A sequence number older than the window counts as applied, because the client must have received the response to
+  // that request before it sent the highest sequence number.
   return age >= kSessionDedupWindow || (window >> age & 1) != 0;
 }
 

@@ -37,7 +37,7 @@ class LeaseKeys {
     }
     return true;
   }
-  // Drops up to `count` entries; true when none are left. For freeing a large set in slices.
+  // Drops up to `count` keys, so that a large set can be freed in slices. Returns true when none are left.
   bool drop_up_to(size_t count);
 
  private:

@@ -152,7 +152,7 @@ ErrorId validate(const DeleteRangeRequest& request) {
 ErrorId validate(const ParsedTxn& program) {
   ErrorId error = check_txn_node(program, 0, kTxnOperationsMax);
   if (error != ErrorId::kNone) return error;
-  // Most transactions put one key and delete none: nothing can collide.
+  // Most transactions put at most one key and delete none, so their operations cannot conflict.
   if (program.puts.empty() || (program.puts.size() == 1 && program.deletes.empty())) return ErrorId::kNone;
   const TxnNode& root = program.txns[0];
   if (!is_free_of_conflicts(program, root.success)) return ErrorId::kDuplicateKey;

@@ -52,7 +52,7 @@ struct Key {
   Version* head;  // the newest version; never null while the key is in the tree
   uint32_t size;
   uint32_t padding;
-  // `size` bytes follow.
+  // The key's `size` bytes follow this struct in memory.
 
   [[nodiscard]] ByteView bytes() const { return {reinterpret_cast<const char*>(this + 1), size}; }
   [[nodiscard]] size_t allocated_bytes() const { return sizeof(Key) + size; }

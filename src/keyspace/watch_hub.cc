@@ -103,8 +103,8 @@ void WatchHub::unqueue_revision(Watcher* watcher, int64_t revision) {
   }
 }
 
-// Handles a revision that does not fit in the watcher's queue by removing its events again. If earlier events are
-// queued, the watcher is blocked until they are sent. Otherwise the revision alone is too large and is streamed.
+// Removes the queued events of a revision that does not fit in the watcher's queue. If earlier events are queued, the
+// watcher is blocked until they are sent. Otherwise the revision alone is too large and is streamed from the store.
 void WatchHub::handle_overflow(Watcher* watcher, int64_t revision) {
   unqueue_revision(watcher, revision);
   remove(watcher);
@@ -176,8 +176,8 @@ void WatchHub::remove(Watcher* watcher) {
   watcher->state = Watcher::State::kIdle;
 }
 
-// Lets waiting watchers join the catch-up scan if their next revision is in (last_caught_up_revision_, revision], since
-// they have missed nothing. The others keep waiting.
+// Adds to the catch-up scan the waiting watchers whose next revision is in (last_caught_up_revision_, revision],
+// because the scan has not passed any event that they need. The other watchers keep waiting.
 void WatchHub::join_catch_up(int64_t revision) {
   auto at = waiting_watchers_.lower_bound({last_caught_up_revision_ + 1, 0});
   while (at != waiting_watchers_.end() && at->first.first <= revision) {

@@ -49,7 +49,7 @@ void WatchStream::create(const WatchCreateParams& request) {
     refuse(error_text(ErrorId::kCompacted));
     return;
   }
-  // An empty key means the smallest, as in etcd.
+  // As in etcd, an empty key means the smallest possible key.
   ByteView key = request.key.empty() ? ByteView("\0", 1) : request.key;
   KeyRange range = KeyRange::of(key, request.range_end);
   if (range.kind == KeyRange::Kind::kInterval && range.begin >= range.end) {
@@ -180,8 +180,8 @@ bool WatchStream::next(uint32_t& units, WatchResponse& out) {
     append_int64_field(out.body, 2, -1);
     return true;
   }
-  // A progress request made during a dispatch is answered after it. The other causes of delay wake the stream
-  // themselves.
+  // If a progress request arrives while events are being dispatched, have the hub wake this stream afterwards. Anything
+  // else that delays a progress response wakes the stream when it ends.
   if (pending_progress_requests_ > 0 && !hub_.is_fully_dispatched()) hub_.await_complete_revision(this);
   return false;
 }

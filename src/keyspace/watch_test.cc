@@ -118,7 +118,7 @@ TEST_F(WatchTest, CompactedStartIsCreatedThenCanceled) {
   EXPECT_EQ(canceled.compact_revision(), 4);
   EXPECT_EQ(canceled.cancel_reason(), "");
   ASSERT_EQ(events.events_size(), 3);
-  EXPECT_FALSE(events.events(0).has_prev_kv());  // revision 3 is compacted, freed or not
+  EXPECT_FALSE(events.events(0).has_prev_kv());  // revision 3 is compacted, even if it is not freed yet
   EXPECT_TRUE(events.events(1).has_prev_kv());
 }
 
