@@ -47,7 +47,7 @@ void Applier::on(Instant now, StateLoaded& result) {
   const std::vector<RequestId> unknown = write_queue_.abandon_in_flight();
   context_.clients->before_state_replaced();
   state_.replace(std::move(result.keyspace), result.metadata.last.index);
-  // If this server was removed and added again, the snapshot may be the only evidence of that.
+  // If this server was removed, or removed and then added again, the snapshot may be the only evidence of it.
   state_.check_if_removed();
   is_mid_command_ = false;
   context_.clients->on_state_loaded();

@@ -30,7 +30,7 @@ class Applier {
   void on(Instant now, StateLoaded& result);
 
  private:
-  // Passes the next committed commands to the keyspace for prefetching. A single command would not benefit.
+  // Lets the keyspace prefetch the keys of the next committed commands. That helps only if there are several.
   void prefetch_committed(LogIndex commit) const;
   void finish_entry(Instant now, const Entry& entry);
   void advance_term(Term term);

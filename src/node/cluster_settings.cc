@@ -57,7 +57,7 @@ void ClusterSettings::raise_feature_level(Instant now) {
     host_.send(member.id, env::Lane::kForward, encode(FeatureQuery{.group = options_.raft.group, .term = term}));
   }
   if (!all_replied) return;
-  // Query again next time, because a member can be upgraded or downgraded at any moment.
+  // Discard the replies and ask again next time, because a member can be upgraded or downgraded at any moment.
   peer_feature_levels_.clear();
   if (level <= feature_level_) return;
   const keyspace::Record* record = state_.keyspace().system_record(kFeatureLevelRecordKey);

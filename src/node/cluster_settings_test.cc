@@ -61,7 +61,7 @@ TEST(ReplicaTest, AHeldFeatureLevelRisesOnceItIsLetGo) {
   group.advance(seconds(10));
   const uint64_t leader = group.elect();
   EXPECT_EQ(group.replica(leader).feature_level(), 1U);
-  // A downgrade works while the level is held.
+  // A server can be downgraded while the operator keeps the feature level from rising.
   group.member(1).feature_level_max = 1;
   group.crash(1);
   group.restart(1);

@@ -5,7 +5,7 @@
 namespace conclave::node {
 namespace {
 
-// Replicas apply an index at about the same time. A replica that lags further is compared at a later index.
+// Digests are kept for this many indexes. Replicas rarely lag further, and one that does is compared at a later index.
 constexpr size_t kIndexesKept = 8;
 // The limit on digests stored per index. It exceeds the maximum number of members.
 constexpr size_t kPeersPerIndexMax = 64;

@@ -37,8 +37,8 @@ Status Housekeeping::work(std::vector<StorageResult>& results) {
 
 // ---- Writing local snapshots ----
 
-// Deletes the older snapshot, which is only a fallback in case the newest is corrupt. That risk is smaller than the
-// risk that a server can never catch up, or never trim its log, for lack of space.
+// Frees space by deleting the older snapshot, which is needed only if the newest is corrupt. Losing that fallback is
+// less risky than a full disk, which could keep the server from ever catching up or trimming its log.
 Status Housekeeping::free_disk_space(GroupId group) {
   space_gauge_.set_snapshot_out_of_space(true);
   const auto marked = logged_snapshot_index_.find(group);

@@ -62,7 +62,7 @@ Status Journal::do_idle_work(bool quiet, std::vector<StorageResult>& results) {
 }
 
 void Journal::request_spare_segment() {
-  // While the disk is full, only do_idle_work() retries.
+  // While the disk is full, only do_idle_work() requests a spare segment.
   if (!log_->full()) request_spare_if_needed();
 }
 

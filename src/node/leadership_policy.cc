@@ -11,7 +11,7 @@ namespace {
 
 // The announcement is repeated because frames can be lost even while a link is up.
 constexpr Duration kAnnounceInterval = std::chrono::seconds(2);
-// How often an unwilling leader checks for a successor. Right after an election, no peer has responded yet.
+// How often a leader that wants to step down looks for a successor. Just after an election, no peer has responded yet.
 constexpr Duration kSuccessorCheckInterval = std::chrono::milliseconds(20);
 // The delay between transfer attempts, in election timeouts. It is short if a peer is known to be willing. Otherwise
 // the peers' disks may be full too, so the delay is longer and doubles with each attempt.

@@ -24,9 +24,9 @@ class LeadershipPolicy {
   void on_link_broken(Instant now, NodeId peer);
   void on_role_changed(Instant now);
   void announce_if_due(Instant now);
-  // Retries the transfer while this leader is unwilling. The previous target may be down, or may be an older build that
-  // does not announce its full disk, so the voters are tried in turn. The backoff persists across terms: if all disks
-  // are full, each new leader restarts the lease timers and so delays the expiries that free space.
+  // Retries the transfer while this leader is unwilling to lead. It tries the voters in turn, because the last target
+  // may be down, or be an older build that does not announce its full disk. The backoff persists across terms: if all
+  // disks are full, each new leader restarts the lease timers and so delays the expiries that free space.
   void transfer_if_due(Instant now);
 
  private:
@@ -45,7 +45,7 @@ class LeadershipPolicy {
   Instant announced_at_{};
   std::map<NodeId, bool> peer_willing_to_lead_;  // as announced by connected peers
   Instant transfer_at_ = kNever;
-  int transfer_attempts_ = 0;  // since the disk last had space; winning an election counts too
+  int transfer_attempts_ = 0;  // attempts since the disk last had space; winning an election counts as one
   NodeId last_transfer_target_;
 };
 

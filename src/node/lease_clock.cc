@@ -97,7 +97,7 @@ void LeaseClock::remove(LeaseTimer& state) {
 // ---- Leases ----
 
 Instant LeaseClock::deadline_with_drift_margin(int64_t ttl_ms, Instant from) {
-  // Add TTL * 1.021, clamped to avoid overflow: etcd allows TTLs of 285,000 years, but an Instant spans only 292.
+  // Add TTL * 1.021, clamped to avoid overflow: etcd allows TTLs of 285,000 years, but an Instant spans only 292 years.
   const int64_t limit_ms = to_milliseconds(kNever - from) / 2;
   const int64_t bounded = std::min(ttl_ms, limit_ms);
   return from + std::chrono::milliseconds(bounded) + std::chrono::microseconds(bounded * 21);

@@ -27,7 +27,7 @@ class LeaseClock {
 
   explicit LeaseClock(const Options& options) : options_(options) {}
 
-  // Called once this leader has applied the first entry of its term. The caller then inherits every existing lease.
+  // Called once this leader has applied the first entry of its term. The caller then passes every lease to inherit().
   void start_leading(Instant now);
   // Forgets all deadlines. Called when this server loses leadership.
   void stop();

@@ -75,7 +75,7 @@ TEST_F(LeaseClockTest, NoKeepAliveIsAcknowledgedOnceTheEndIsProposed) {
   EXPECT_TRUE(due_leases().empty());
 }
 
-// Without the refund, leases would expire late after a failed leadership transfer.
+// Requeuing must refund the rate limit's tokens, or leases would expire late after a failed leadership transfer.
 TEST_F(LeaseClockTest, RequeueRefundsTheRateLimit) {
   clock = LeaseClock({.expiries_per_second = 10, .inherited_expiries_per_second = 1});
   clock.start_leading(now);

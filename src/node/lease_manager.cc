@@ -14,9 +14,9 @@ namespace {
 
 // The delay before retrying an expiry that Raft rejected, for example during a leadership transfer.
 constexpr Duration kExpiryRetryDelay = std::chrono::milliseconds(10);
-// Expiring a session that holds locks with a lock delay takes tens of microseconds, so only this many expire per
-// turn.
-// The rest follow after the retry delay.
+// Expiring a session that holds locks with a lock delay takes tens of microseconds, so only this many such
+// sessions expire in one turn of the event loop. The remaining sessions expire after
+// kLockDelayExpiryRetryDelay.
 constexpr size_t kLockDelayExpiriesPerTurn = 64;
 constexpr Duration kLockDelayExpiryRetryDelay = std::chrono::milliseconds(1);
 // The limit on lease checkpoints proposed per turn.
@@ -105,7 +105,7 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal
     const bool has_checkpoint = state_.keyspace().system_record(checkpoint_key(lease)) != nullptr;
     if (!has_checkpoint && !checkpoints_.is_in_flight(lease)) return info->ttl_ms;
     REACHED(long_lease_renewed);
-    // Erase the checkpoint even if it is not applied yet, because an in-flight proposal may write it.
+    // Propose the erasure even if no checkpoint exists yet, because a proposal in flight may still write one.
     (void)propose_checkpoint(now, lease, std::nullopt);
     return kRenewalPending;
   }
@@ -117,7 +117,7 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal
 void LeaseManager::expire_due_leases(Instant now) {
   if (!is_active() || std::max(lease_clock_.next_deadline(), expiry_not_before_) > now) return;
   if (!expires_next_turn_) {
-    // Process one more turn of input first, which may contain a keep-alive (docs/internals/safety.md, rule 2).
+    // Before expiring, handle one more turn of input, which may hold a keep-alive (docs/internals/safety.md, rule 2).
     expires_next_turn_ = true;
     return;
   }

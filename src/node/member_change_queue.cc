@@ -77,7 +77,7 @@ void MemberChangeQueue::flush(Instant now) {
 
 void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame) {
   const Term term = raft_.term();
-  // Do not send a refusal, because this server may have accepted the change while it led that term.
+  // Ignore the request instead of refusing it: this server may have accepted it while leading the request's term.
   if (!driver_.is_leader() || frame.term != term) return;
   if (!raft_.membership().contains(from)) {
     ++context_.counters.frames_refused;
@@ -213,7 +213,7 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const Me
       const bool promotable = change.kind == MemberChangeKind::kAddPromotable;
       const bool has_learner = std::ranges::any_of(
           target.members(), [](const Member& member) { return member.role == MemberRole::kLearner; });
-      // Like etcd, allow only one learner. A forgotten learner costs every leader replication work.
+      // Like etcd, allow only one learner, because every leader has to keep replicating to a forgotten learner.
       if (!promotable && has_learner) return ChangeRefusal::kTooManyLearners;
       const MemberRole role = promotable ? MemberRole::kPromotable : MemberRole::kLearner;
       return target.set({.id = change.id, .role = role}) ? ChangeRefusal::kNone : ChangeRefusal::kTooManyMembers;

@@ -14,7 +14,7 @@ namespace conclave::node {
 namespace {
 
 // The commit index is persisted so that a restarted server knows which entries it may have served. It is added to other
-// writes at the first interval, and written by itself after the second.
+// writes every kCommitPiggybackInterval, and gets a write of its own after kCommitWriteDelayMax.
 constexpr Duration kCommitPiggybackInterval = std::chrono::milliseconds(50);
 constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
 
@@ -162,8 +162,8 @@ wal::Batch RaftDriver::make_batch(const raft::Write& write, Instant now) {
     commit_written_at_ = now;
     commit_unwritten_since_ = kNever;
   }
-  // Writes without entries may use the reserved disk space. So may a leader with a full disk, because it accepts only
-  // commands that free space.
+  // A write without entries may use the reserved disk space. A leader with a full disk may use it for entries too,
+  // because that leader accepts only commands that free space.
   if ((write.entries.empty() && write.repaired_entries.empty()) || (disk_full_ && is_leader())) {
     batch.set_urgency(wal::Urgency::kUrgent);
   }

@@ -40,7 +40,7 @@ void ReadQueue::read(Instant now, RequestId request_id) {
 
 void ReadQueue::read_local(Instant now, RequestId request_id) {
   if (!admit_read(request_id)) return;
-  // A linearizable read is sufficient, because everything served before the restart was committed.
+  // A linearizable read sees everything that this server served before its restart, because all of that was committed.
   new_reads_.push_back({.request_id = request_id, .deadline = std::max(now, catch_up_deadline_), .is_local = true});
 }
 
@@ -135,7 +135,7 @@ void ReadQueue::flush(Instant now) {
   ReadIndexRound round;
   if (lease_manager_.is_active()) {
     for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) {
-      // Keep-alives from peers were processed on arrival.
+      // A keep-alive from a peer was already processed when it arrived, so it only needs the read-index round.
       if (request.from.is_set() || renew_or_query_leases(now, request)) {
         round.keep_alives.push_back(std::move(request));
       } else {
@@ -154,7 +154,7 @@ void ReadQueue::flush(Instant now) {
     new_reads_.clear();
   }
   if (settings_.clock_lease_reads() && !round.reads.empty()) {
-    // Reads may use the leader's clock lease, but keep-alives always need a round (docs/internals/safety.md, rule 1).
+    // Reads may use the clock lease, but keep-alives always need a heartbeat round (docs/internals/safety.md, rule 1).
     REACHED(reads_apart_from_keep_alives);
     const uint64_t context = ++last_round_id_;
     rounds_.emplace(context, ReadIndexRound{.reads = std::exchange(round.reads, {})});
@@ -195,8 +195,8 @@ void ReadQueue::serve_ready_reads() {
 }
 
 void ReadQueue::expire(Instant now) {
-  // Requeue forwarded keep-alives that got no reply. This comes first so that they can time out below. Otherwise a
-  // leader whose replies are lost would receive retries forever, and the leases would never expire.
+  // Requeue forwarded keep-alives that got no reply. Do this first so that they can time out below. Otherwise, if the
+  // leader's replies are lost, it would receive retries forever and the leases would never expire.
   for (auto at = forwarded_keep_alives_.begin(); at != forwarded_keep_alives_.end();) {
     if (at->second.deadline > now && at->second.term == raft_.term()) {
       ++at;

@@ -43,8 +43,8 @@ class ReadQueue {
   // Starts one read-index round for all reads and keep-alives of this turn. A keep-alive extends its lease now, but is
   // acknowledged only after the round has confirmed this server's leadership.
   void flush(Instant now);
-  // Checks again the leases that were not found. Another server may have acknowledged a grant before this server
-  // applied it. Once the read index is applied, every grant that preceded the keep-alive is visible.
+  // Looks again for the leases that keep-alives did not find. Another server may have acknowledged a grant before this
+  // server applied it. Once the read index is applied, every grant that preceded the keep-alive is visible.
   void recheck_unknown_leases(Instant now);
   void serve_ready_reads();
   void expire(Instant now);

@@ -95,11 +95,11 @@ struct ReplicaOptions {
   size_t keep_alives_pending_max = 65'536;
   // Membership changes run one at a time, so a short queue is enough.
   size_t changes_pending_max = 16;
-  // The same as in etcd: 5 s plus two election timeouts.
+  // The default is the same as in etcd: 5 s plus two election timeouts.
   Duration request_timeout = std::chrono::seconds(7);
   // A forwarded command that has not been applied after this time is resent with the same sequence number.
   Duration forward_retry_interval = std::chrono::milliseconds(500);
-  // The limit on entries applied, and on commands proposed, per turn. Small entries take about 2 ms in total.
+  // The limit on entries applied, and on commands proposed, per turn. This many small entries take about 2 ms.
   uint32_t entries_per_turn = 2048;
   // The limit on command bytes per log write, unless a single command is larger. A write must fit into a segment, and a
   // large write delays the following ones.

@@ -53,7 +53,7 @@ TEST(ReplicaTest, ALeaderWhoseDiskIsFullHandsOver) {
   group.advance(milliseconds(500));
   ASSERT_NE(group.leader(), 0U);
   EXPECT_NE(group.leader(), full);
-  // A write through the full server succeeds, because only the leader's disk is checked.
+  // A write sent to the follower with the full disk succeeds, because only the leader's disk is checked.
   const RequestId put = group.put(full, "a");
   group.advance(milliseconds(100));
   EXPECT_EQ(group.kind(put), "applied");
@@ -327,7 +327,7 @@ TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
   EXPECT_FALSE(group.replica(slow).is_lagging(group.now));
 }
 
-// Without a leader, no server is known to be ahead, so moving clients elsewhere would not help.
+// Without a leader, no server reports that it lags. None is known to be ahead, so moving clients would not help.
 TEST(ReplicaLag, WithoutALeaderNobodyLags) {
   Group group(3);
   const uint64_t leader = group.elect();

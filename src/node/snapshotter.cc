@@ -29,7 +29,7 @@ Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedSta
 void Snapshotter::start_if_due(Instant now) {
   if (snapshot_in_progress_ || pending_install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
   if (!must_retake_snapshot_ && bytes_applied_since_snapshot_ < threshold_bytes()) return;
-  // A snapshot must record the membership, which a newly joined server does not know yet.
+  // A snapshot must record the membership, so a newly joined server cannot take one until it knows the membership.
   const Membership& membership = raft_.membership_at(state_.applied());
   if (membership.empty()) return;
   const SnapshotMetadata metadata{.last = {.term = state_.applied_term(), .index = state_.applied()},

@@ -30,8 +30,8 @@ Result<std::unique_ptr<keyspace::Keyspace>> load(env::Disk& disk, GroupId group,
   return load.take_keyspace();
 }
 
-// Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, this is
-// the older snapshot.
+// Loads the newest intact snapshot that the log continues from. If the snapshot recorded in the log is damaged, the
+// older snapshot is loaded instead.
 Result<RecoveredReplica> restore_replica(env::Disk& disk, ClusterId cluster, RecoveredState&& recovered,
                                          const wal::GroupState& log, const wal::SnapshotSurvey& survey) {
   const GroupId group = recovered.group;

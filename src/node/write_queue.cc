@@ -73,8 +73,8 @@ void WriteQueue::flush(Instant now) {
         REACHED(forward_sent_again);
         resend(now, oldest);
       } else {
-        // Either the pending writes are recent or the leader is out of contact. Keep the timer running: the leader may
-        // return in the same term, and a full queue may block the new writes that would reveal the gap to it.
+        // The pending writes are recent, or the leader is out of contact. Keep the retry timer running: the leader may
+        // return in the same term, and a full queue may block the new writes that would reveal a lost write to it.
         start_retry_timer(now);
       }
     }

@@ -48,8 +48,8 @@ class WriteQueue {
 
   // Proposes up to one turn's worth of queued writes, in batches that fit into a log write.
   void propose(Instant now, WriteLane lane);
-  // Proposes or refuses between one and `count` queued writes and returns their number. Returns nullopt if Raft
-  // currently accepts no proposals.
+  // Proposes or refuses at least one and at most `count` queued writes, and returns how many it handled. Returns
+  // nullopt if Raft currently accepts no proposals.
   std::optional<size_t> propose_batch(Instant now, WriteLane lane, size_t count);
   void refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal);
   void forward(Instant now, WriteLane lane);
