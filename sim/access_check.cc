@@ -31,8 +31,8 @@ const AccessCheck::SessionOwnership* AccessCheck::foreign_owner(const Caller& ca
 }
 
 bool AccessCheck::allows(const Caller& caller, const RequiredPermissions& required_permissions) const {
-  // Adopting a session does not change the rules. It justifies denying another user, but a server that has not applied
-  // it yet may still serve a user who knows the session's secret and may access the keys.
+  // When a user adopts a session, the rules do not change. Other users may be denied from then on, but a server that
+  // has not applied the adoption may still serve a user who knows the session's secret and may access the keys.
   if (const SessionOwnership* owner = foreign_owner(caller, required_permissions.session);
       owner != nullptr && !owner->adopted_session)
     return false;
@@ -165,7 +165,7 @@ void AccessCheck::check_entry(const NodeCheck::AppliedCommand& command) {
     return;
   }
   Call& call = *writer->second;
-  // A session's entry that changes nothing may only use up the sequence of a refused operation.
+  // A session's entry may change nothing because it only uses up the sequence number of a refused operation.
   const bool is_answer = command.error == keyspace::ErrorId::kNone && kind != CommandKind::kInternal;
   if (++call.applied_entry_count > 1 && kind != CommandKind::kInternal) ++result_.counts["writes proposed again"];
   if (!command.changed && !is_answer) return;

@@ -48,10 +48,10 @@ class AccessCheck final : public NodeCheck::Observer {
   struct Call {
     AccessRequest request;
     NodeId server;
-    // The applied index when the call began: the highest of any server, and that of the called server.
+    // When the call began: the highest index that any server had applied, and the called server's applied index.
     LogIndex start_index;
     LogIndex server_start_index;
-    // Whether some state since then allowed the call, and whether some state forbade it.
+    // Whether some state since the call began allowed the call, and whether some state forbade it.
     bool was_allowed = false;
     bool was_forbidden = false;
     uint64_t applied_entry_count = 0;
@@ -70,16 +70,16 @@ class AccessCheck final : public NodeCheck::Observer {
   void on_rules_changed(std::function<void()> callback) { on_rules_changed_ = std::move(callback); }
 
   // --- Calls.
-  // Entries do not name their caller. They are traced to it by their body, or by their session and sequence.
+  // A log entry does not name its caller, so it is matched to a call by its body, or by its session and sequence.
   [[nodiscard]] static std::string entry_name(const keyspace::CommandHeader& header, const std::string& body);
-  // Null if the request must not be sent, because its entry could be mistaken for that of an undecided call.
+  // Returns null if the request must not be sent, because its log entry could be mistaken for an undecided call's.
   [[nodiscard]] std::shared_ptr<Call> begin(AccessRequest request, NodeId server, LogIndex applied);
   void end(const std::shared_ptr<Call>& call, AccessOutcome outcome);
-  // The server sent an event of a watch when it had applied the log up to `applied`.
+  // Checks a watch event that the server sent when it had applied the log up to `applied`.
   void check_watch_event(const Call& watch, int64_t revision, LogIndex applied);
-  // The operator is about to give a user this password.
+  // Records that the operator is about to give a user this password.
   void note_password(const std::string& password) { passwords_.push_back(password); }
-  // A login succeeded. Returns the generation of its token, unless that changed during the call.
+  // Records a successful login. Returns its token's generation, or nullopt if the generation changed during the call.
   [[nodiscard]] std::optional<uint64_t> note_login(const Call& call, const std::string& name,
                                                    const std::string& password);
 
@@ -100,7 +100,7 @@ class AccessCheck final : public NodeCheck::Observer {
 
   // Returns the session's owner if the caller may not act for that user, and null otherwise.
   [[nodiscard]] const SessionOwnership* foreign_owner(const Caller& caller, int64_t session) const;
-  // The version in force at this index, and all later ones.
+  // Returns the version of the rules that is in force at this log index, and all later versions.
   [[nodiscard]] std::span<const RulesVersion> versions_since(LogIndex index) const;
   void evaluate_against_current_state(Call& call) const;
   void check_entry(const NodeCheck::AppliedCommand& command);

@@ -15,7 +15,7 @@ using Answer = AccessCluster::Answer;
 constexpr const char* kSessionSecret = "the secret of every session";
 constexpr uint64_t kOperationsPerSession = 8;
 constexpr size_t kPendingChangesMax = 4;
-// How many requests are drawn in search of one that the old and the new rules judge differently.
+// The number of random requests tried in order to find one that the old and the new rules judge differently.
 constexpr int kProbeAttempts = 32;
 
 void fill_session_identity(v1::SessionIdentity& identity, int64_t session, uint64_t sequence) {
@@ -64,7 +64,7 @@ Caller AccessClients::draw_caller(const std::string& user) {
   if (percent < 40 || tokens.empty()) return {.credentials = {.certificate = user}};
   Caller caller = percent < 45 ? tokens[random_.below(tokens.size())] : tokens.back();
   if (percent >= 98) {
-    // The last characters are spared, because an encoding may leave some of their bits unused.
+    // Corrupt the token, but not its last characters, because an encoding may leave some of their bits unused.
     char& character = caller.credentials.token[random_.below(caller.credentials.token.size() - 3)];
     character = character == '0' ? '1' : '0';
     caller.token_user.clear();
@@ -80,7 +80,7 @@ void AccessClients::renew_token() {
   const AccessRules::User* user = access_check_.rules().find(name);
   const std::vector<Caller>& tokens = tokens_by_user_[name];
   if (user == nullptr || (!tokens.empty() && tokens.back().token_generation == user->generation)) return;
-  // The last password may be outdated, while a server still remembers the login with it.
+  // Sometimes reuse the last password. It may be outdated while a server still remembers a login that used it.
   std::string& password = last_passwords_[name];
   if (password.empty() || random_.chance(2, 3)) password = user->password;
   log_in(cluster_.pick_server(), name, password);

@@ -18,7 +18,7 @@ class AccessClients {
  public:
   explicit AccessClients(AccessCluster& cluster);
   void start();
-  // The load stops. From now on root must be able to log in and to write through every server.
+  // Stops the load. From now on root must be able to log in and to write through every server.
   void begin_liveness_phase();
   [[nodiscard]] std::string describe_pending_work() const;
 

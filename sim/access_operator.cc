@@ -143,7 +143,7 @@ AccessRequest AccessOperator::change_permissions_of(const std::string& name) {
       return !has_permission(rules, name, permission);
     });
   }
-  // A grant over the same keys replaces the permission, so it can take a right away too.
+  // A grant replaces an existing permission for the same keys, so a grant can also take a right away.
   const bool replaces = held.size() > 1 && random_.coin();
   const auto type = static_cast<authpb::Permission::Type>(random_.below(3));
   const AccessRules::Permission permission{

@@ -23,7 +23,7 @@ namespace conclave::sim {
 // Returns one of a few key prefixes ("folders"), which also serve as lock names.
 [[nodiscard]] std::string draw_folder(Random& random);
 [[nodiscard]] KeySpan span_of_folder(const std::string& folder);
-// One key, part of a folder, a folder, several folders, or everything from a key on.
+// Returns a random span: one key, part of a folder, a folder, several folders, or all keys from some key on.
 [[nodiscard]] KeySpan draw_span(Random& random);
 
 class AccessRequests {

@@ -1,5 +1,5 @@
-// The rules of access control, written a second time and naively for the oracle of suite access. Nothing here uses the
-// product's checks.
+// A second, naive implementation of the access control rules, for the oracle of the `access` suite. It uses none of the
+// server's own checks.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@
 
 namespace conclave::sim {
 
-// As in etcd's requests: an empty end means one key, and "\0" means every key from `key` on.
+// A key range as in etcd's requests: an empty `end` means one key, and "\0" means every key from `key` on.
 struct KeySpan {
   std::string key;
   std::string end;
@@ -49,7 +49,7 @@ struct AccessRules {
   struct User {
     uint64_t id = 0;
     std::string password;
-    // A token is valid while this stays the same. It never repeats, even for a new user of the same name.
+    // A token is valid until its user's generation changes. No value is reused, even for a new user of the same name.
     uint64_t generation = 0;
     std::set<std::string> roles;
   };
@@ -62,7 +62,7 @@ struct AccessRules {
   [[nodiscard]] const User* find(const std::string& name) const;
   [[nodiscard]] const User* user_of(const Caller& caller) const;
   [[nodiscard]] bool is_root(const Caller& caller) const;
-  // Ignores leases and sessions, which the rules do not know.
+  // Returns whether the rules allow the call. It ignores leases and sessions, which are not part of the rules.
   [[nodiscard]] bool allows(const Caller& caller, const RequiredPermissions& required_permissions) const;
 };
 

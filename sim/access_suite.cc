@@ -22,8 +22,8 @@ NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
   return knobs;
 }
 
-// The nemesis seldom keeps a server down for so long that it learns the rules from a snapshot, so each run does it
-// once.
+// Takes one server down for long enough that it may have to learn the rules from a snapshot. Every run does this once,
+// because the nemesis seldom causes such a long outage.
 void schedule_outage(World& world, Duration time) {
   const size_t node = world.parameters().seed % world.size();
   world.scheduler().schedule(world.now() + time / 2, [&world, node] {

@@ -28,7 +28,7 @@ Instant NodeClock::to_true_time(Instant local) const {
   if (local <= base_local_time_) return base_simulated_time_;
   const Int128 wanted = (local - base_local_time_).count();
   const Int128 rate = kMillion + drift_ppm_;
-  // Rounded up: to_local_time rounds down, so this is the first instant that shows `wanted`.
+  // Round up, because to_local_time() rounds down. This gives the first instant at which the clock reads `local`.
   const Int128 passed = (wanted * kMillion + rate - 1) / rate;
   if (passed >= (kNever - base_simulated_time_).count()) return kNever;
   return base_simulated_time_ + Duration(static_cast<int64_t>(passed));

@@ -175,7 +175,7 @@ class SimDisk::Handle final : public env::File {
     return call;
   }
 
-  // An error if the file may not grow to `bytes`.
+  // Returns an error if the disk has no room for the file to grow to `bytes`.
   Status check_space(const Call& call, uint64_t bytes) {
     if (bytes <= inode_->size()) return {};
     const uint64_t used = disk_.used_bytes();
@@ -211,7 +211,7 @@ class SimDisk::Handle final : public env::File {
       fault.sector = first + detail.below(sectors);
       const uint64_t end = std::max(inode_->size(), offset + bytes.size());
       fault.misdirected_sector = detail.below((end + kSectorBytes - 1) / kSectorBytes);
-      // A target inside this same write would be overwritten, so treat the fault as a lost write.
+      // If the wrong sector lies within this same write, it gets overwritten, so treat the fault as a lost write.
       if (fault.misdirected_sector >= first && fault.misdirected_sector < first + sectors)
         fault.kind = FaultKind::kStaleSector;
       disk_.was_ever_damaged_ = true;

@@ -142,7 +142,7 @@ class SimDisk final : public env::Disk {
   // Reads the undamaged bytes, including unsynced writes. Fails with kNotFound or kOutOfRange.
   [[nodiscard]] Status read_undamaged(std::string_view path, uint64_t offset, std::span<char> into) const;
   [[nodiscard]] Result<uint64_t> undamaged_size(std::string_view path) const;
-  // Whether a sync that covered this sector was ever reported as done (and the time it takes had passed).
+  // Returns whether a sync that covered this sector ever reported success and completed in simulated time.
   [[nodiscard]] bool was_acknowledged(std::string_view path, uint64_t sector) const;
   // Returns whether the whole disk was lost or rolled back, which damage() does not report.
   [[nodiscard]] WholeDiskFault whole_disk_fault() const { return whole_disk_fault_; }

@@ -16,7 +16,7 @@ uint64_t sector_count_for(uint64_t bytes) {
 void Inode::set_size(std::vector<char>& image, uint64_t& size, uint64_t wanted) {
   const uint64_t kept = std::min(size, wanted);
   if (wanted < size) {
-    // The rest of the last sector is zero, so that growing again shows zeros.
+    // Zero the rest of the last sector, so that it reads as zeros if the file grows again.
     const uint64_t end = std::min<uint64_t>(image.size(), sector_count_for(wanted) * kSectorBytes);
     std::fill(image.begin() + static_cast<ptrdiff_t>(kept), image.begin() + static_cast<ptrdiff_t>(end), '\0');
   }
@@ -107,8 +107,8 @@ void Inode::apply_sector_write(const Operation& operation, uint64_t index) {
 void Inode::apply_completed_syncs(Instant now) {
   if (failed_sync_at_ <= now) before_failed_sync_.reset();
   if (pending_syncs_.empty()) return;
-  // Barriers are not sorted by time: a hung sync of a dead process can complete after the syncs of its successor. Each
-  // barrier covers everything written before it.
+  // Pending syncs are not sorted by time: a hung sync of a dead process can complete after the syncs of the next
+  // process. Each sync covers everything written before it.
   size_t done = 0;
   std::erase_if(pending_syncs_, [&](const PendingSync& barrier) {
     if (barrier.completes_at > now) return false;
@@ -233,7 +233,7 @@ void Inode::undo_failed_syncs_after(Instant at) {
 
 void Inode::drop_unsynced(Instant begins_at, CrashChooser& chooser) {
   auto before = std::make_shared<const Inode>(*this);
-  // The cache keeps the dropped data, which is why a successful second sync is misleading.
+  // Reads still see the dropped data in the cache, so a later sync that succeeds makes it look durable.
   std::vector<char> shown = cache_;
   const uint64_t shown_size = cache_size_;
   lose_power(Instant::max(), chooser);

@@ -111,8 +111,8 @@ void LayersCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   }
 }
 
-// Returns the operation that created a claim: the one in the command's header, or a campaign that another command
-// elected.
+// Returns the operation that created a claim. It is either the operation in the command's header, or an earlier
+// campaign whose candidate this command elected.
 uint64_t LayersCheck::find_creating_operation(const Session& session, int64_t id, const NodeCheck::Event& event) const {
   uint64_t by = 0;
   if (static_cast<int64_t>(current_command_.header.session.value()) == id) {
@@ -348,7 +348,7 @@ void LayersCheck::check_session_existed(int64_t id, const v1::SessionResponse& r
                                       session.end_revision, response.place().revision(), response.ShortDebugString()));
 }
 
-// The session may still exist, with its expiry proposed but not applied. Its client must no longer rely on it then.
+// A session that is reported gone may still exist until its expiry is applied, but its client must not rely on it.
 void LayersCheck::note_reported_gone(int64_t id) {
   const Session& session = sessions_.at(id);
   if (options_.unbounded_clock_drift || !session.exists || session.client_view == nullptr ||
@@ -373,7 +373,7 @@ void LayersCheck::check_reported_claim(int64_t id, const std::string& name, int6
     return;
   }
   const ClaimHistory::Owner owner = claims_.owner_at(name, revision);
-  // For a shared lock, the grant may be reported late to any holder but the oldest.
+  // Only the oldest claim must be reported as granted. Other holders of a shared lock may learn of their grant later.
   if (granted ? !claims_.holds_at(key, revision) : owner.key == key) {
     check_.report_violation(fmt::format(
         "{} was told at revision {} that {} with token {} is {}, and the oldest was '{}' of {}", session_label(id),

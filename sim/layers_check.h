@@ -181,11 +181,11 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   std::map<std::string, std::set<int64_t>> holders_by_name_;  // the sessions that hold each name
   std::map<std::string, HighestTokens> highest_tokens_;       // the highest token that a client has relied on, per name
   std::map<std::string, ClaimOrigin> claim_origins_;          // keyed by claim key
-  // maps a value to the (session, operation) that wrote it
+  // Maps a value to the (session, operation) that wrote it.
   std::map<std::string, std::pair<int64_t, uint64_t>> value_writers_;
   // Maps the (name, token) of an expired holder to the end of its lock delay.
   std::map<std::pair<std::string, int64_t>, Instant> lock_delay_deadlines_;
-  // claims deleted manually, or by revoking or killing their session
+  // The claims that were deleted manually, or by revoking or killing their session.
   std::set<std::pair<std::string, int64_t>> forcibly_removed_claims_;
   std::set<std::string> session_record_keys_;  // the keys of existing session records
   int64_t highest_reported_revision_ = 0;      // the highest revision in any response so far

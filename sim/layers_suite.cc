@@ -23,7 +23,7 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   Random random(parameters.knobs_seed ^ 0x7072696d);
   knobs.clients = 4;
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
-  // Many sessions expire here. At the lowest expiry rates, dead sessions would block the lock queues for minutes.
+  // Many sessions expire in this suite, so raise the expiry rates, or dead sessions would block locks for minutes.
   knobs.replica.leases.expiries_per_second = std::max<uint64_t>(knobs.replica.leases.expiries_per_second, 100);
   knobs.replica.leases.inherited_expiries_per_second =
       std::max<uint64_t>(knobs.replica.leases.inherited_expiries_per_second, 50);

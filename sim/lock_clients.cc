@@ -193,7 +193,7 @@ class LockClients::Client final : public WatchSink {
 
   void choose_lock() {
     lock_name_ = fmt::format("lock{}", random().below(parent_.knobs_.locks));
-    // Elections use the same recipe, so sometimes compete in one.
+    // Elections use the same recipe as locks, so sometimes compete in an election instead.
     if (parent_.knobs_.elections > 0 && random().chance(1, 4)) {
       lock_name_ = fmt::format("election{}", random().below(parent_.knobs_.elections));
     }

@@ -328,7 +328,7 @@ void MinimalLog::recover(const SectorScan& scan, const std::vector<SnapshotMetad
   }
   opened.damaged_sectors = damaged;
   const uint64_t kept = torn ? previous_batch : scan.newest;
-  // A misdirected sector of a later batch shows that this batch was written, so it may have been acknowledged.
+  // A misdirected sector of a later batch shows that the later batch was written, and it may have been acknowledged.
   uncertain = uncertain || scan.newest_misplaced_batch > kept || !directories.contains(kept);
   opened.torn = torn;
   if (torn) REACHED(sim_log_torn);
@@ -485,7 +485,7 @@ void MinimalLog::rebuild_term_runs() {
   directory_.term_runs.clear();
   Term term;
   for (const StoredEntry& each : entries_) {
-    // A hole may have an unknown term. Drop the earlier runs, which would otherwise appear to cover it.
+    // If a hole has an unknown term, drop the earlier term runs, which would otherwise appear to cover the hole.
     if (each.entry.term.value() == 0) {
       directory_.term_runs.clear();
       term = Term();

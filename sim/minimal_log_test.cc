@@ -107,7 +107,7 @@ TEST_F(MinimalLogTest, ALossOfPowerDuringABatchLeavesItWholeOrNotAtAll) {
   open();
   append(1, 2, 1);
   wait_for_disk();
-  append(2, 3, 2);  // replaces one, adds two; not durable yet
+  append(2, 3, 2);  // replaces one entry and adds two; the write is not durable yet
   size_t before = 0;
   size_t after = 0;
   const bool all = disk().for_each_crash_state(100'000, [&](const DiskImage& image) {

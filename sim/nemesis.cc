@@ -188,7 +188,7 @@ bool Nemesis::inject_process_fault(FaultKind kind, Random& detail, Duration last
     case FaultKind::kDrift:
     case FaultKind::kDriftBeyondBound: {
       const bool beyond = kind == FaultKind::kDriftBeyondBound;
-      // Each machine gets half the bound, so that the rates of any two differ by at most the bound.
+      // Each clock drifts by at most half the bound, so that the rates of any two differ by at most the bound.
       const int32_t most = beyond ? options.excessive_drift_ppm : kDriftBoundPpm / 2;
       const auto drift = static_cast<int32_t>(detail.below(2 * static_cast<uint64_t>(most) + 1)) - most;
       machine.clock.set_drift(drift);

@@ -55,7 +55,7 @@ struct NetworkCounters {
   uint64_t filtered = 0;
 };
 
-// Why a direction is closed.
+// The independent reasons for which one direction of a link can be closed.
 enum class CutLayer : uint8_t { kCut, kPartition, kGraph, kFlap };
 
 class SimNetwork {
@@ -92,7 +92,7 @@ class SimNetwork {
   void set_half_open(size_t from, size_t to, bool half_open) { link(from, to).half_open = half_open; }
   // Closes and reopens the link at exponentially distributed intervals until `until`.
   void flap(size_t from, size_t to, Duration phase_mean, Instant until, Random random);
-  // Clogs `links` directions in random order over `spread`, opens them in another random order after `hold`.
+  // Stalls `links` one-way links in random order over `spread`, and resumes them in another order after `hold`.
   void swizzle(size_t links, Duration spread, Duration hold, Random& random);
   // Ends all link faults between the selected nodes and releases their delayed frames. Other links are unchanged.
   void heal(const std::vector<bool>& among);

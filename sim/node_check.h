@@ -89,7 +89,7 @@ class NodeCheck {
   void note_lease_acknowledged(LeaseId lease, Instant sent, Duration ttl);
   // Records that a grant or renewal was sent. The lease's TTL may restart when it arrives.
   void note_requested(LeaseId lease, Instant sent, Duration ttl);
-  // A holder was told that its lease is gone.
+  // Records that a holder was told that its lease is gone, and checks that the lease's TTL had run out.
   void note_reported_gone(LeaseId lease, Instant now);
 
   // The first byte of values that the servers may write more than once.

@@ -493,8 +493,8 @@ void NodeCluster::change_membership(size_t leads) {
   call(node, [change = *change, done](NodeServer& server) { server.change_members(change, done); });
 }
 
-// Checks that an acknowledged change is in the membership of any leader of the same or a later term. No other change
-// has been requested since.
+// Checks that any leader of the same or a later term has an acknowledged change in its membership. This relies on no
+// other change having been requested in the meantime.
 void NodeCluster::check_membership_change(size_t answered, const node::MemberChange& change) {
   const auto raft_of = [this](size_t node) -> const raft::Raft* {
     NodeServer* server = machines_[node].server.get();
@@ -611,8 +611,8 @@ std::string NodeCluster::why_not_converged() {
   if (membership.is_joint()) return "a change of membership is in progress";
   if (leading.applied() != leading.raft().status().last.index) return first.describe();
   if (!leading.keyspace().leases(LeaseId(INT64_MIN), 1).empty()) return first.describe() + ": a lease has not ended";
-  // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
-  // up.
+  // A leader outside the healed machines can keep its quorum without reaching all of them. In that case only a
+  // quorum must catch up.
   const bool inside = healed_machines_.empty() || healed_machines_[leads];
   size_t even = 0;
   size_t voters = 0;

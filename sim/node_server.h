@@ -75,7 +75,7 @@ struct NodeKnobs {
   uint64_t queues = 0;
   uint64_t tasks = 0;  // distinct task names per queue
   Duration session_ttl_max = std::chrono::seconds(5);
-  // the mean time between faults of a session client; zero disables them
+  // The mean time between the faults injected into a session client. Zero disables these faults.
   Duration client_fault_interval = std::chrono::seconds(4);
   uint64_t watchers = 2;
   uint64_t keys = 8;
@@ -95,7 +95,7 @@ struct NodeKnobs {
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;
   std::vector<bool> is_spare;  // machines outside the first configuration
-  // Servers run the whole api::Service. Clients then call NodeServer::service(), and none of the other entry points.
+  // If set, servers run the whole api::Service, and clients must call it only through NodeServer::service().
   bool runs_full_api = false;
 };
 
@@ -241,7 +241,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   void watch(WatchSink& sink, const keyspace::WatchCreateParams& create);
   void read_transaction(Request::Kind kind, const std::string& body, NodeResponse& answer);
   [[nodiscard]] LockView read_lock_view(const Request& request);
-  // The create revision and key of the first claim in this range; zero if there is none.
+  // Returns the create revision and key of the first claim in this range. The revision is zero if there is no claim.
   [[nodiscard]] std::pair<int64_t, std::string> first_claim_in(const keyspace::RangeRequest& range);
 
   World& world_;
@@ -265,7 +265,7 @@ class NodeServer final : public env::NetworkReceiver, private node::ReplicaHost,
   std::map<layers::StreamId, std::shared_ptr<SessionSink>> session_sinks_;
   std::unique_ptr<api::GroupFeeds> group_feeds_;
   std::vector<std::shared_ptr<GroupCall>> group_calls_;
-  std::unique_ptr<ServiceHost> service_;  // takes the place of the context, sessions and groups
+  std::unique_ptr<ServiceHost> service_;  // if set, it replaces the API context, sessions and groups above
 
   bool turn_scheduled_ = false;
   EventHandle deadline_event_;

@@ -42,7 +42,7 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   knobs.storage.chunk_bytes = kChunks[random.below(3)];
   knobs.storage.compress_snapshots = random.coin();
   knobs.clients = random.between(uint64_t{16}, 40);
-  // About 170 operations a second if all are answered at once.
+  // This think time gives about 170 operations a second in total if every request is answered at once.
   knobs.mean_think_time = milliseconds(static_cast<int64_t>(knobs.clients) * 6);
   knobs.lease_clients = random.below(8);
   knobs.watchers = 1 + random.below(4);

@@ -69,7 +69,7 @@ Connectivity make_partition(FaultKind kind, size_t size, Random& random) {
       return graph;
     }
     case FaultKind::kPartitionPartial: {
-      // At least one node is left that both groups reach.
+      // Leave at least one node outside the two groups, so that both groups can reach it.
       const size_t first = 1 + random.below(size - 2);
       const size_t second = first + 1 + random.below(size - first - 1);
       cut_groups(0, first, first, second);

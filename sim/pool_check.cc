@@ -186,7 +186,7 @@ void PoolCheck::note_write(const std::string& pool, const std::string& item, int
 // ---- End-of-run checks ----
 
 std::string PoolCheck::describe_pending_assignment() const {
-  // each pool's active workers with their item counts
+  // Maps each pool to its active workers and the number of items that each of them owns.
   std::map<std::string, std::vector<std::pair<Name, size_t>>> serving;
   for (const auto& [worker, record] : workers_) {
     const auto lease = worker_leases_.find(worker);

@@ -36,7 +36,7 @@ class RaftCheck {
   void note_step(const raft::Raft& raft, const raft::Output& output);
   // Checks the vote in an outgoing message, which must be durable by now.
   void note_sent(const raft::Message& message);
-  // An entry was applied, or a snapshot loaded.
+  // Checks a server's state digest after it has applied an entry or loaded a snapshot.
   void note_state_digest(NodeId id, LogIndex index, uint64_t digest);
   void note_disk_damaged(NodeId id) { servers_[id].damaged = true; }
 

@@ -77,7 +77,7 @@ TEST_F(HistoryTest, DetectsAReadOfTheFuture) {
 }
 TEST_F(HistoryTest, DetectsAWriteBeforeOneThatHadReturned) {
   operations_[3].called_at = at(0);
-  operations_[3].returned_at = at(1);  // index 3, returned before index 2 was called
+  operations_[3].returned_at = at(1);  // the write at index 3 returns before the one at index 2 is called
   EXPECT_NE(verdict().find("had returned before it was called"), std::string::npos) << verdict();
 }
 TEST_F(HistoryTest, DetectsAWriteAtAnothersIndex) {

@@ -341,8 +341,8 @@ std::string RaftCluster::why_not_converged() const {
   const RaftServer& leader = *machines_[leads].server;
   const Membership& membership = leader.core()->membership();
   if (membership.is_joint()) return "a change of membership is in progress";
-  // An unhealed leader can keep its quorum without reaching all healed machines. In that case only a quorum must catch
-  // up.
+  // A leader outside the healed machines can keep its quorum without reaching all of them. In that case only a
+  // quorum must catch up.
   const bool inside = healed_machines_.empty() || healed_machines_[leads];
   size_t even = 0;
   size_t voters = 0;

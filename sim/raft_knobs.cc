@@ -25,7 +25,7 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   static constexpr size_t kBytes[] = {1, 64, 4096, 262144};
   options.bytes_per_message_max = kBytes[random.below(4)];
   options.inflight_messages_max = size_t{1} << random.below(6);
-  // Allow between a few uncommitted commands, so that some are rejected, and a few hundred, which still fit in the log.
+  // The limit ranges from a few uncommitted commands, so that some are rejected, to a few hundred, which fit the log.
   options.uncommitted_bytes_max = size_t{256} << random.below(6);
   // Make the replication window large enough for 400 entries a second, or clients would queue for the whole run.
   constexpr size_t kCommandBytes = 32;
@@ -64,7 +64,7 @@ RaftKnobs draw_knobs(const SwarmParameters& parameters) {
   static constexpr uint64_t kChunks[] = {37, 200, 512, 4096};
   knobs.chunk_bytes = kChunks[random.below(4)];
   knobs.clients = random.between(uint64_t{16}, 50);
-  // About 170 operations a second if all are answered at once.
+  // This think time gives about 170 operations a second in total if every request is answered at once.
   knobs.mean_think_time = milliseconds(static_cast<int64_t>(knobs.clients) * 6);
   knobs.operation_timeout =
       std::max<Duration>(random.between(milliseconds(500), Duration(milliseconds(3000))), 2 * options.election_timeout);

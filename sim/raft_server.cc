@@ -612,8 +612,8 @@ void RaftServer::applied(const Entry& entry, const ApplyResult& result) {
     if (index != entry.index) continue;  // a snapshot skipped this entry, so its outcome is unknown
     ClientReply answer{.client = proposal.client, .sequence = proposal.sequence, .index = index, .result = result};
     if (proposal.term != entry.term) {
-      // Another leader overwrote the proposal. Unless it was forwarded and so may have been duplicated, it can never
-      // take effect.
+      // Another leader overwrote the proposal. A local proposal can now never take effect, but a forwarded one still
+      // can, because the network may have duplicated it.
       if (proposal.origin.is_set()) continue;
       REACHED(sim_raft_proposal_overwritten);
       answer.kind = ClientReply::Kind::kRefused;

@@ -30,7 +30,7 @@ struct RangeOptions {
 
 // Returns the command line that reruns this seed.
 [[nodiscard]] std::string reproduction_command(const RangeOptions& options, uint64_t seed);
-// Commit this was built from, or "unknown".
+// Returns the git commit that this program was built from, or "unknown".
 [[nodiscard]] std::string_view build_commit();
 // Formats the report of a failed run: commit, seed, command and first violated invariant.
 [[nodiscard]] std::string failure_report(const RangeOptions& options, const RunResult& result);

@@ -66,7 +66,7 @@ struct RunResult {
   std::vector<uint64_t> marks;  // the hit count of each coverage mark, in the order of sorted_marks()
 };
 
-// False for a run that proves nothing: fewer than 50 operations a simulated second, or less than half acknowledged.
+// Returns false if the run had fewer than 50 operations a simulated second, or fewer than half were acknowledged.
 [[nodiscard]] bool has_enough_load(const RunResult& result);
 
 inline constexpr uint64_t kLongRangeSeeds = 1000;
@@ -78,7 +78,7 @@ struct Suite {
   // For --coverage: the kinds of fault that must fire, and path fragments of the files whose REACHED marks must be hit.
   FaultSet expected;
   std::vector<std::string> coverage_mark_files;
-  // Marks that only a long range must hit (kLongRangeSeeds seeds or more).
+  // Coverage marks that must be hit only if the range has at least kLongRangeSeeds seeds.
   std::vector<std::string> rare_coverage_marks;
   // Names in RunResult::counts whose sums must be above zero.
   std::vector<std::string> expected_counts;
@@ -103,7 +103,7 @@ struct RunPhases {
   std::function<Duration()> extra_liveness_time;
   // How often `violation` and `has_converged` are polled. Checks that must see every event belong in the harness.
   Duration poll_interval = std::chrono::milliseconds(50);
-  // The first violated invariant, or empty.
+  // Returns the first violated invariant, or "" if there is none.
   std::function<std::string()> violation;
   // Optional. Called right after healing, so that the harness can start its final operations.
   std::function<void(const std::vector<bool>& core)> on_healed;
@@ -116,7 +116,7 @@ struct RunPhases {
   // Optional. Returns true to end the run early and successfully, when continuing would prove nothing.
   std::function<bool()> should_stop_early;
 };
-// Runs the world through both phases. Sets verdict, message, digest, simulated, events.
+// Runs the safety and liveness phases, and stores the verdict, message, digest, simulated time and event count.
 void run_two_phases(World& world, Nemesis& nemesis, const RunPhases& phases, RunResult& result);
 
 // --- Building blocks of the `simulate` command, exposed for tests

@@ -112,7 +112,7 @@ TEST(Callback, OwnsWhatItCapturesSmallAndLarge) {
     small();
     moved();
     EXPECT_EQ(counted.use_count(), 3);
-    EXPECT_FALSE(static_cast<bool>(large));  // NOLINT(bugprone-use-after-move): that is what is asked
+    EXPECT_FALSE(static_cast<bool>(large));  // tests the moved-from state
   }
   EXPECT_EQ(*counted, 2);
   EXPECT_EQ(counted.use_count(), 1);

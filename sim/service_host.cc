@@ -9,7 +9,7 @@ namespace conclave::sim {
 namespace {
 
 constexpr Duration kAnswerDelay = std::chrono::microseconds(100);
-// Long enough that rules and passwords sometimes change while a password is hashed.
+// Hashing a password takes long enough that the rules or the password sometimes change in the meantime.
 constexpr Duration kPasswordHashMeanTime = std::chrono::milliseconds(20);
 
 }  // namespace

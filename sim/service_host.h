@@ -47,7 +47,7 @@ class ServiceHost final : private node::ReplicaClients {
               std::function<void()> wake);
   ~ServiceHost() override;
 
-  // The client chooses an id that is unique in the run. The other three ignore a call that has ended.
+  // The client chooses a call id that is unique in the run. send(), half_close() and cancel() ignore an ended call.
   void open(uint64_t id, ServiceCall call);
   void send(uint64_t id, const std::string& message);
   void half_close(uint64_t id);

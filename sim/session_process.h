@@ -89,7 +89,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   std::map<size_t, Instant> unreachable_until_;  // the true time until which each server is unreachable
   std::map<uint64_t, SentKeepAlive> pending_keep_alives_;
   uint64_t last_keep_alive_id_ = 0;
-  // unanswered requests that are safe to resend
+  // The unanswered requests that are safe to resend.
   std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_requests_;
   std::map<int64_t, uint64_t> session_incarnations_;  // the last incarnation of each attached session
   EventHandle timer_;

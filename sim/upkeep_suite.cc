@@ -19,7 +19,7 @@ using std::chrono::seconds;
 
 constexpr Duration kWarmUpTime = seconds(5);
 constexpr Duration kPollInterval = milliseconds(10);
-// Limits in election timeouts. They allow for detecting the lost leader and for one split vote.
+// Limits on stalls and response times, in election timeouts. They allow for detecting a lost leader and one split vote.
 constexpr int kStallTimeoutsMax = 3;
 constexpr int kResponseTimeoutsMax = 2;
 
@@ -39,7 +39,7 @@ class UpkeepScenario {
     cluster_.install();
     cluster_.start_clients();
     world_.run_for(kWarmUpTime);
-    // Stalls before this point do not count.
+    // Stalls during the warm-up do not count, so the longest stall is reset below.
     run_and_track_stalls(kPollInterval);
     began_at_ = world_.now();
     longest_stall_ = {};
@@ -70,7 +70,7 @@ class UpkeepScenario {
     knobs.storage.segment_bytes = wal::kSegmentBytesMin;
     knobs.value_bytes = 200;
     knobs.clients = 16;
-    // Long enough that a request without an answer is noticed.
+    // The clients' timeout is long, so that an unanswered request shows up as a high latency.
     knobs.operation_timeout = seconds(10);
     return knobs;
   }
@@ -130,7 +130,7 @@ class UpkeepScenario {
       run_and_track_stalls(seconds(5));
     }
     check_availability("when members were removed");
-    // This includes requests to a removed member, which must reject them immediately.
+    // The latency also covers requests to a removed member, which must reject them immediately.
     const Duration slowest = cluster_.max_latency(began_at_);
     if (slowest > kResponseTimeoutsMax * knobs_.replica.raft.election_timeout) {
       fail(Verdict::kLiveness,

@@ -45,7 +45,7 @@ struct Machine {
 
 class World {
  public:
-  // `decisions` must outlive the world. Enables the kinds the parameters turn on.
+  // Enables in `decisions` the kinds of fault that `parameters` selects. `decisions` must outlive the world.
   World(const SwarmParameters& parameters, Decisions& decisions);
   ~World();
   World(const World&) = delete;

@@ -276,7 +276,7 @@ void Appender::append() {
     is_writing_ = false;
     auto& machine = check_.machines_[node_];
     machine.acknowledged = record_count_;
-    // Do not take the maximum, because a machine that lost its log counts from zero again.
+    // Store this snapshot number even if it is lower, because a machine that lost its log counts from zero again.
     if (snapshot_ > 0) machine.snapshot = snapshot_;
     ++machine.appends_since_heal;
     ++check_.result_.operations_acknowledged;
@@ -321,7 +321,7 @@ void Appender::on_frame(NodeId from_id, ByteView frame) {
   const size_t pair = from * world.size() + node_;
   const FaultSet& enabled = world.parameters().enabled;
   const bool ordered = !enabled[FaultKind::kMessageReordered] && !enabled[FaultKind::kMessageReplayed];
-  if (reader.finished()) {  // a ping; an echo has one byte more
+  if (reader.finished()) {  // the frame is a ping, since an echo has one more byte
     if (ordered && number <= check_.last_ping_numbers_[pair]) {
       check_.report_violation(
           fmt::format("node {}: frame {} of {} after {}", node_, number, from, check_.last_ping_numbers_[pair]));
