@@ -116,7 +116,7 @@ class ClaimQueue final : public keyspace::Observer {
   std::unordered_map<WaiterId, Waiter> waiters_;             // sort before iterating, to stay deterministic
   std::unordered_map<std::string, KeyDependents, Hash, std::equal_to<>> dependents_by_key_;
   std::vector<Decision> decisions_;
-  // The current entry deleted the claims of these waiters and the owners of these locks.
+  // The waiters whose claim the current entry deleted, and the locks whose owner it deleted.
   std::vector<WaiterId> deleted_waiters_;
   std::vector<std::string> released_locks_;
   std::vector<WaiterId> waiters_to_recheck_;  // processed from the back

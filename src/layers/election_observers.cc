@@ -43,7 +43,7 @@ void ElectionObservers::start_read_round(Request request) {
   backend_.read(pending_.add(
       [this, request = std::move(request)](Instant now, BackendRequestId, const RequestResult& answer) mutable {
         if (answer.kind != RequestResult::Kind::kReady) {
-          // Observe has no sequence number under which the client could retry, so the server retries.
+          // The server retries the read round itself, because an Observe has no sequence number for a client's retry.
           REACHED(session_observer_asked_again);
           retries_.emplace_back(now + kRetryDelay, std::move(request));
         } else if (backend_.is_readable()) {

@@ -101,7 +101,7 @@ Plan ResignOrTransferOperation::plan(const OperationContext& context) {
   const SessionId to(transfers ? static_cast<uint64_t>(context.request.transfer().to()) : 0);
   if (leads && transfers && line.next && line.next->key == claim_key(name, lease_of(to))) {
     REACHED(term_transferred_to_the_bound);
-    // New claims queue behind the successor's, so it stays next as long as it exists.
+    // New claims queue behind the successor's claim, so it is enough to require that this claim still exists.
     command.if_create_revision(line.next->key, line.next->create);
     return command;
   }
@@ -137,8 +137,8 @@ Outcome ResignOrTransferOperation::on_applied(const OperationContext& context, b
   return finish_release(claims_, context, token_of(context.request));
 }
 
-// A repeated Transfer's sequence number was used either by the transfer itself or by the empty command that preceded
-// its refusal. Returns nullopt in the first case and the refusal in the second.
+// Handles a retried Transfer whose sequence number is already used. Returns nullopt if the transfer took effect, or a
+// refusal if the number was used by the empty command that is committed before a retry is refused.
 std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(const OperationContext& context) const {
   const v1::Transfer& transfer = context.request.transfer();
   const std::string prefix = claim_prefix(transfer.name());

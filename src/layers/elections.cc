@@ -50,8 +50,8 @@ ElectionClaims election_claims_of(const keyspace::View& view, ByteView name) {
   line.owner = oldest_direct_claim(view, prefix, prefix_end);
   const keyspace::KeyRange range = keyspace::KeyRange::of(prefix, prefix_end);
   line.claims = view.count(range);
-  // Keys of nested names belong to other elections. If there are too many to filter out, they count as foreign claims,
-  // which is harmless: a candidate merely gets its claim earlier.
+  // Keys of nested names (NAME/SUB/HEX) belong to other elections. If there are too many keys to filter, they count as
+  // etcd clients' claims. That is harmless, because a candidate merely gets its claim earlier.
   if (line.claims <= kClaimsScanMax) {
     line.claims = 0;
     for (const keyspace::KeyValue& each : view.oldest_keys(range, kClaimsScanMax)) {

@@ -121,7 +121,7 @@ class NameScan {
   [[nodiscard]] std::string scan_end_key_for(ByteView name) const;
 
   const Options options_;
-  // the claim count of each name; one extra name shows that another page follows
+  // The number of claims on each name. It holds one name more than a page, to detect whether another page follows.
   std::map<std::string, int64_t> claim_counts_by_name_;
   std::string scan_end_key_;  // the key at which the scan can stop once the page is full
   bool has_scanned_candidates_ = false;

@@ -8,7 +8,7 @@
 
 namespace conclave::layers {
 
-// Whether the session of this lease may be given items of the pool, or tasks of the queue, called `name`. It is asked
+// Returns whether the session with this lease may be given items or tasks of the pool or queue `name`. It is called
 // whenever the worker's record is read.
 using WorkerPermissionCheck = std::function<bool(LeaseId lease, ByteView name)>;
 

@@ -51,13 +51,13 @@ struct Queued {
   v1::SessionResponse response;
 };
 struct Replan {};
-// The result of an applied command. Operations adds the session and sequence number to a response.
+// The result of an applied command. The Operations class adds the session and sequence number to a response.
 using Outcome = std::variant<v1::SessionResponse, Queued, Refusal, Replan>;
 
 class Operation {
  public:
   virtual ~Operation() = default;
-  // Says why the request is invalid; empty if it is valid. Operations itself checks the names.
+  // Returns why the request is invalid, or an empty string if it is valid. The caller validates the names.
   [[nodiscard]] virtual std::string_view validate(const v1::SessionRequest& request) const = 0;
   [[nodiscard]] virtual std::vector<std::string> names_of(const v1::SessionRequest& request) const = 0;
   // Returns whether plan() reads keys. If so, planning is deferred while a large entry is being applied.

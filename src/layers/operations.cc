@@ -15,7 +15,7 @@ using keyspace::ErrorId;
 using enum keyspace::GrpcCode;
 
 constexpr size_t kNamesPerOperationMax = 128;
-// No key has this create revision.
+// The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
 constexpr Revision kRevisionOfEmptyKeyspace(1);
 
 std::string_view validate_cancel(const v1::SessionRequest& request) {
@@ -48,8 +48,8 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
   return std::nullopt;
 }
 
-// A client library abandons an operation on any reason that is not retryable. That is safe only for the first attempt
-// to get something new. The caller of a unary call decides about retries itself.
+// Returns whether the client may get a non-retryable error, which makes its library abandon the operation. That is safe
+// only for the first attempt to obtain something new, or for a unary call, whose caller decides about retries itself.
 bool may_give_up(const StreamRegistry::Stream* stream, const v1::SessionRequest& request) {
   if (stream != nullptr && stream->is_unary_call) return true;
   return !request.again() &&
@@ -82,7 +82,7 @@ void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& 
     known->is_withdrawn = false;
     if (known->request && request.again()) known->request->set_again(true);
     if (known->stage == Stage::kParked) {
-      // The client may have missed the notice that it is waiting. park() sends it only if no key is awaited yet.
+      // The client may have missed the "waiting" response. Clearing the awaited key makes park() send it again.
       known->awaited_key.clear();
       run(now, session, sequence);
       return;
@@ -245,8 +245,8 @@ void Operations::propose_command(SessionId session, uint64_t sequence, Entry& en
                          command.build());
 }
 
-// Refuses an operation without proposing it. An earlier attempt of a retried operation may still be in flight, so an
-// empty command first fences it, or reveals that it was applied.
+// Refuses an operation without proposing its command. If this is a retry, an earlier attempt may still be in flight, so
+// we first propose an empty command (a fence) that blocks that attempt or reveals that it was already applied.
 void Operations::refuse_without_proposing(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                           const Refusal& refusal) {
   if (!entry.request->again()) {
@@ -256,8 +256,8 @@ void Operations::refuse_without_proposing(Instant now, SessionId session, uint64
   REACHED(session_refusal_marked);
   entry.refusal = refusal;
   CommandBuilder fence;
-  // A retry that finds its sequence number used is answered as a success, unless it has claims to look for. So for all
-  // other operations the fence fails its guard, which records the incarnation and leaves the number unused.
+  // Only operations that queue claims may use up their sequence number here; a later retry of any other kind would take
+  // that for success. Those get a guard that always fails, which records the incarnation but leaves the number unused.
   if (!entry.kind->queues_claim()) fence.if_create_revision(entry.names.front(), kRevisionOfEmptyKeyspace);
   propose_command(session, sequence, entry, Stage::kFencingBeforeRefusal, fence);
 }
@@ -285,8 +285,8 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
     propose_claim_deletion(session, sequence, entry);
     return;
   }
-  // We do not know whether the target was applied. Using up its sequence number reveals that, and prevents it from
-  // being applied later.
+  // We do not know whether the cancelled operation was applied. An empty command with its sequence number tells us, and
+  // prevents the operation from being applied later.
   REACHED(session_cancel_marks);
   propose_command(session, sequence, entry, Stage::kFencingCancelledOperation, CommandBuilder(), target);
 }

@@ -19,9 +19,9 @@ constexpr uint32_t kEarlyLossSeconds = 60;
 constexpr uint32_t kEarlyOwnerLossesMax = 3;
 constexpr Duration kCrashLoopBackoffInitial = seconds(10);
 constexpr Duration kCrashLoopBackoffMax = std::chrono::minutes(10);
-// At most a tenth of the items are recalled at a time, but this many are always allowed.
+// At most a tenth of the items are recalled at a time, but that limit is never lower than this number.
 constexpr size_t kConcurrentMovesMin = 16;
-// The planner samples this many of a worker's items to find one that the worker has owned for long.
+// When choosing an item to move, the planner samples this many of the worker's items and takes the longest-owned one.
 constexpr size_t kItemSampleSize = 8;
 
 uint32_t seconds_of(Instant now) {
@@ -288,8 +288,8 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     if (before.state == ItemState::kUntracked && now < unknown_until + settings_.delay) {
       histories_[&entry].owner_lost_at = unknown_until;
     }
-    // A worker can get an item and expire in the same turn. This planner never saw it own the item, and the delay holds
-    // all the same.
+    // A worker can get an item and expire within one turn of the event loop. The planner then never sees the item as
+    // owned, but must still delay its reassignment.
     if (before.token != Revision() || cause == Cause::kExpired)
       record_owner_loss(now, entry, before, owner_before, cause);
     if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);

@@ -178,7 +178,7 @@ std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& r
 Plan GiveBackOperation::plan(const OperationContext& context) {
   const v1::GiveBack& back = context.request.give_back();
   const std::string key = ownership_key(back.pool(), back.item());
-  // The lease guard prevents a session from releasing another session's item with a known token.
+  // The lease guard keeps a session from releasing another session's item, even if it knows that item's token.
   return CommandBuilder()
       .if_create_revision(key, Revision(back.token()))
       .if_attached_to_lease(key, lease_of(context.session))

@@ -298,7 +298,7 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
     }
     std::string_view next;
     if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNoNextOwner : step.next->name;
-    // Keep the worker name in the ownership key, because a session can briefly have two names.
+    // Reuse the worker name that the ownership key already has, because a session can briefly have two names.
     const std::optional<keyspace::KeyValue> owned = view.get(key);
     const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);
     command.if_create_revision(key, step.token).put(key, encode_owner(owner, next), worker.lease);

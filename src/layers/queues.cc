@@ -376,7 +376,7 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
   if (line == available_consumers_.end() || !has_waiting_task(name)) return false;
   const LeaseId lease = line->second.begin()->second;
   Consumer& consumer = consumers_.at(lease);
-  // The consumer may also serve a queue of higher priority that has tasks.
+  // Take from the consumer's highest-priority queue that has a waiting task, which may not be the queue being planned.
   const std::string from = *std::ranges::find_if(consumer.record.queues,
                                                  [this](const std::string& queue) { return has_waiting_task(queue); });
   Queue& queue = queues_.find(from)->second;
@@ -394,7 +394,7 @@ bool Queues::assign_task(const keyspace::View& view, const std::string& name, Co
     out.builder.if_record_written_at(record, consumer.record_written_at);
     if (consumer.record.once) out.builder.erase_record(record);
   }
-  // A client that puts the task again meanwhile may have delayed it.
+  // Require that the task is unchanged, because a client may have written it again with a delay in the meantime.
   out.builder.if_create_revision(key, Revision())
       .if_mod_revision(task_key, found ? found->mod : task.created)
       .put(key, consumer.record.worker, lease);

@@ -41,8 +41,8 @@ namespace conclave::layers {
 // A claim is a key directly below the prefix that is attached to a lease. A key without a lease does not count, because
 // it would hold the lock for ever.
 [[nodiscard]] bool is_claim(ByteView prefix, const keyspace::KeyValue& key);
-// oldest_direct_claim() returns the owner of a native lock. It skips at most this many older keys of nested locks, such
-// as `orders/42` below `orders`. Beyond that it returns one of those keys, so that the caller waits, which is safe.
+// oldest_direct_claim() returns the owner of a native lock. It skips up to this many older keys of nested locks, such
+// as `orders/42` below `orders`. If there are more, it returns one of them, which safely makes the caller wait.
 inline constexpr size_t kNestedKeysScanMax = 4096;
 [[nodiscard]] std::optional<keyspace::KeyValue> oldest_direct_claim(const keyspace::View& view, ByteView prefix,
                                                                     ByteView prefix_end);

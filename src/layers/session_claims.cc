@@ -12,8 +12,8 @@
 namespace conclave::layers {
 void erase_claim(CommandBuilder& command, const keyspace::View& view, SessionId session, ByteView name) {
   const std::string key = claim_key(name, lease_of(session));
-  // Giving back needs no permission, and clients choose the numbers of their sessions. Without the lease, session
-  // 0x8f3a could delete anybody's key emails/8f3a by cancelling a claim on emails.
+  // With access control, delete the key only if it is on the session's lease. Releasing needs no permission and clients
+  // choose their session ids, so session 0x8f3a could otherwise delete anybody's key emails/8f3a by cancelling a claim.
   const bool has_access_control = view.system_record(keyspace::kAccessRulesVersionKey) != nullptr;
   command.erase(key, has_access_control ? lease_of(session) : LeaseId());
   for (const std::string& record : {claim_record_key(key), release_request_record_key(key)}) {
@@ -144,14 +144,14 @@ void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBu
   }
 }
 
-// A granted claim must never be withdrawn, because another server may already have notified the client. Each deletion
-// is therefore guarded by the earlier claims that keep this one waiting.
+// Deletes an operation's waiting claims. A granted claim must stay, because another server may already have notified
+// the client. Each deletion therefore requires that the earlier claims that block the waiting claim still exist.
 class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
  public:
   struct Name {
     std::string name;
     Revision token;  // zero if unknown or if the candidate has no claim yet
-    // An election claim may since have become a candidate record, or a new claim with another token.
+    // After `token` was read, an election claim may have become a candidate record, or a claim with another token.
     bool may_be_candidate = true;
   };
 
@@ -177,7 +177,7 @@ class SessionClaims::ClaimWithdrawal final : public AbandonedClaims {
       const std::string candidate = candidate_record_key(name, session_);
       const keyspace::Record* record = view.system_record(candidate);
       if (record == nullptr || !may_be_candidate) continue;
-      // Our candidate had a claim. A record that was not converted from a claim belongs to a later campaign.
+      // If our candidate had a claim, skip a record that was not converted from a claim: a later campaign wrote it.
       CandidateRecord decoded;
       if (token != Revision() && (!decode(record->value, decoded) || decoded.campaign_index == LogIndex())) continue;
       return CommandBuilder().if_record_written_at(candidate, record->last_write_index).erase_record(candidate);
@@ -260,7 +260,7 @@ void SessionClaims::list(Instant now, SessionId session, std::move_only_function
     return;
   }
   REACHED(session_listed_in_pieces);
-  // Only the first scan sees concurrent changes, so a scan that has to wait must restart from the beginning.
+  // Only the scan at the front of the queue sees concurrent changes, so any scan behind it must start over.
   if (!lease_scans_.empty()) scan.from.clear();
   lease_scans_.push_back(std::move(scan));
 }

@@ -57,7 +57,7 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
   propose_open(id, session, body, false);
 }
 
-// The caller is checked again after a read round if it was refused, and after the entry if the rules changed before it.
+// Checks access and proposes the Open. The check is repeated after a read round if it fails, or if the rules change.
 void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_state_current) {
   v1::SessionRequest request;
   request.mutable_open();
@@ -173,7 +173,7 @@ void SessionLifecycle::attach_after_read(Attachment attachment) {
       }));
 }
 
-// For a full Attach, a read round has confirmed that the state is no older than the request.
+// Before a full Attach gets here, a read round has confirmed that the state is no older than the request.
 void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachment) {
   const StreamId stream = attachment.stream;
   const SessionId session = attachment.session;
@@ -187,7 +187,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
     registry_.refuse(stream, session, 0, {kUnauthenticated, "WRONG_SECRET", "that is not the session's secret"});
     return;
   }
-  // A unary call is authorised per operation instead, because releasing needs only the session's secret.
+  // Skip the user check for a unary call. Its operation is checked instead, because a release needs only the secret.
   if (attachment.lists_claims && !check_user(stream, session)) return;
   const v1::Place& place = attachment.request.place();
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {

@@ -54,7 +54,7 @@ class SessionMembers {
   SessionsBackend& backend_;
   StreamRegistry& registry_;
   std::unordered_map<SessionId, std::set<std::string>> keys_by_session_;
-  // sort before iterating, to stay deterministic
+  // Sort the keys before iterating over this map, to stay deterministic.
   std::unordered_map<std::string, std::set<SessionId>, Hash, std::equal_to<>> sessions_by_key_;
   std::vector<std::string> changed_keys_;   // the tracked keys that the current entry changed
   std::vector<std::string> keys_to_check_;  // processed from the back

@@ -209,7 +209,7 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
 // ---- State changes ----
 
 void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
-  // Only the leader's own commands carry a term, so a lease that such a command ends has expired.
+  // A lease that the leader ends on its own initiative has expired. Only the leader's own commands carry a term.
   const keyspace::CommandHeader& header = applied.reply.header;
   const bool expired = header.term != Term() || header.kind == CommandKind::kLeaseExpire;
   for (const LeaseId lease : applied.effects.leases_ended) {
@@ -267,7 +267,7 @@ void Sessions::Impl::on_applied(Instant now, const keyspace::Applied& applied) {
   propose_queue_command(now);
 }
 
-// Passes the entry's events to pools and queues. While none exist, only an internal command can create one.
+// Passes the entry's events to pools and queues. If there are none, only internal commands matter: they can create one.
 void Sessions::Impl::update_pools_and_queues(const keyspace::Applied& applied, bool expired) {
   if (applied.event_count == 0) return;
   const bool needs_events = pools_.needs_events() || queues_.needs_events();

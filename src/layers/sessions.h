@@ -73,7 +73,7 @@ class Sessions {
   // ---- State changes ----
   // Call this for every applied entry, after on_written() if this server proposed the entry.
   void on_applied(Instant now, const keyspace::Applied& applied);
-  // The answers of SessionsBackend::may_work may have changed. Called before that entry's on_applied.
+  // Call this before on_applied() if the entry may have changed the results of SessionsBackend::may_work().
   void on_access_changed();
   // Call this when a snapshot has replaced the keyspace. All clients are asked to attach their sessions again.
   void before_state_replaced(Instant now);

@@ -45,14 +45,14 @@ class SessionsBackend {
                                                             bool /*is_state_current*/) {
     return std::nullopt;
   }
-  // Like write(), but the entry has no effect, with kAuthOldRevision, if a right was taken away in the meantime.
+  // Like write(), but the command fails with kAuthOldRevision if a permission is revoked before it is applied.
   virtual void write_checked(StreamId, BackendRequestId request_id, const keyspace::CommandHeader& header,
                              ByteView body) {
     write(request_id, header, body);
   }
-  // False once the session's user is deleted.
+  // Returns false if the session may no longer be renewed because its user was deleted.
   [[nodiscard]] virtual bool may_renew(StreamId, SessionId) { return true; }
-  // Whether the session may be given items of this pool, or tasks of this queue.
+  // Returns whether the session may be given items or tasks of the named pool or queue.
   [[nodiscard]] virtual bool may_work(SessionId, ByteView /*name*/) { return true; }
 };
 

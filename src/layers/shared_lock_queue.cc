@@ -126,7 +126,7 @@ bool SharedLockQueue::holds(const Claim& claim) const {
 }
 
 std::vector<SharedLockQueue::Claim> SharedLockQueue::blockers(const Claim& claim, uint32_t at_once) const {
-  // The claim is blocked as long as the number of earlier claims reaches the lowest holder limit among them and itself.
+  // Find the lowest holder limit among this claim and the earlier ones. That many earlier claims block this claim.
   uint32_t least = at_once;
   LimitByClaim::const_iterator strictest = claims_.end();
   for (LimitByClaim::const_iterator at = claims_.begin(); at != claims_.end() && at->first < claim; ++at) {

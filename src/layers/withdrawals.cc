@@ -49,8 +49,8 @@ void Withdrawals::run_withdrawal(Instant now, uint64_t withdrawal_id) {
             retries_.emplace(at + kRetryDelay, withdrawal_id);
             return;
           }
-          // kAlreadyApplied means that the operation had been applied. With any other result there is nothing to
-          // delete: the operation never took effect, or a later incarnation now owns its claims.
+          // If the command only used up the operation's sequence number, kAlreadyApplied means that the operation took
+          // effect. Otherwise nothing must be deleted: it never took effect, or a later incarnation owns its claims.
           if (marks) {
             Withdrawal& marked = withdrawals_.at(withdrawal_id);
             marked.may_be_in_flight = false;

@@ -1,5 +1,5 @@
-// Makes pools and queues read the records of their workers again after access rights changed, some in each turn. The
-// leader hands out nothing until the review is done, so a worker that lost its right gets nothing new.
+// After permissions change, makes pools and queues reread their workers' records, a batch per turn of the event loop.
+// The leader assigns nothing until this review is done, so a worker that lost its permission gets no new work.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +19,7 @@ class WorkerReview {
   void begin();
   [[nodiscard]] bool is_running() const { return !next_record_key_.empty(); }
   void work(Instant now, const keyspace::View& view, size_t records_max);
-  // Reviews one session at once, because it has just got a user.
+  // Reviews one session immediately. Call this when a session that had no user has been assigned one.
   void review_session(Instant now, const keyspace::View& view, LeaseId lease);
 
  private:
