@@ -190,7 +190,7 @@ TEST_F(AccessTest, ASessionFromBeforeKeepsItsLockAndBecomesItsFirstUsers) {
   EXPECT_FALSE(exists("a/5"));
 }
 
-// A client repeats a request whose response was lost. It must not hear that a refused task was stored.
+// When a client retries a refused request because the response was lost, the retry must not be reported as a success.
 TEST_F(AccessTest, ARepeatOfWhatWasRefusedIsRefusedAgain) {
   enable();
   open_session("ann", 5);

@@ -21,7 +21,7 @@ bool is_audited(Method method) {
     case Method::kLocksForceRelease:
     case Method::kElectionsHandOver:
       return true;
-    // These need root, but they only read, or are routine.
+    // These methods need root but are not audited, because they only read or are routine maintenance.
     case Method::kClusterLog:
     case Method::kCompact:
     case Method::kDefragment:

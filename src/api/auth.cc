@@ -14,7 +14,7 @@ namespace {
 using keyspace::ErrorId;
 using keyspace::KeyRange;
 
-// Waits for a read round first: a server that lags would accept an old password, or sign a token that is revoked.
+// Serves a login after a read round, because a lagging server could accept an old password or issue a revoked token.
 class AuthenticateCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
@@ -24,7 +24,7 @@ class AuthenticateCall final : public UnaryCall {
     etcdserverpb::AuthenticateRequest request;
     if (!parse(message, request)) return;
     login_ = {.user = request.name(), .password = request.password(), .client = wire().client()};
-    // A flood of guesses is refused before it costs the other servers anything.
+    // Throttle before the read round, so that a flood of password guesses puts no load on the other servers.
     if (rules().enabled() && !logins().is_login_cached(login_) && logins().throttle_if_overloaded(login_)) {
       fail(ErrorId::kTooManyRequests);
     } else {

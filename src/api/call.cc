@@ -255,7 +255,7 @@ void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
   check_and_propose({.kind = keyspace::CommandKind::kInternal}, body);
 }
 
-// A denial needs no read round here, because the state either has just admitted the request or is known to be fresh.
+// A denial here is final without a read round, because the state has just admitted the request or is known to be fresh.
 void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteView body) {
   Gate& gate = context().gate();
   access::Check check = recheck_access();

@@ -17,7 +17,7 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 using layers::ClaimQueue;
 
-// The state machine of one claim. It deletes itself when it finishes, so nothing may follow a call that can finish it.
+// The state machine of one claim. It deletes itself when done, so never use it after a call that may have finished it.
 class Claims::Claim final : public Waiter, public TimerTarget {
  public:
   Claim(Claims& claims, Id id, ClaimRequest request, Owner& owner)
@@ -109,7 +109,7 @@ std::optional<Permit> Claims::Claim::admit() {
   return std::nullopt;
 }
 
-// No lease is granted for a claim that would be refused.
+// Checks first that the claim would be admitted, so that no lease is granted for a claim that is then refused.
 void Claims::Claim::grant_lease() {
   const std::optional<Permit> permit = admit();
   if (!permit) return;

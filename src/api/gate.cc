@@ -33,7 +33,7 @@ Caller caller_by_password(std::string_view encoded) {
 
 }  // namespace
 
-// Until access control is first enabled this changes nothing, so servers of earlier builds can read the command.
+// The header stays unchanged until access control is first enabled, so that older builds can still read the command.
 void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
   header.rules_version = is_access_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
   header.user = lease_key_ranges_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
@@ -68,7 +68,7 @@ Caller Gate::identify(const net::ServerCall& wire) const {
     strip_auth_scheme(token, "bearer ");
   }
   if (!token.empty()) return tokens_.caller_of(token);
-  // Servers may be named like users, and a server called root must not be root.
+  // A cluster member's certificate never identifies a user. Otherwise a server named "root" would get root's rights.
   if (identity.certificate_name.empty() || identity.is_member) return {};
   return {.kind = Caller::Kind::kCertificate, .name = std::string(identity.certificate_name)};
 }
@@ -84,7 +84,7 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
     case Caller::Kind::kCertificate:
       return {tables, rules_.rights(caller.name), ErrorId::kPermissionDenied};
     case Caller::Kind::kPassword:
-      // Access control was enabled during the call. The password is verified when the client asks again.
+      // The password is unverified because access control was enabled during the call. The client's retry verifies it.
       return {tables, nullptr, ErrorId::kAuthOldRevision};
     case Caller::Kind::kVerifiedLogin:
       rights = rules_.rights(caller.user);
@@ -103,7 +103,7 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
 // ---- Writes ----
 
 Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal) {
-  // Access comes first, because a command that exceeds the quota raises an alarm.
+  // Check access before the quota, so that a caller without permission cannot raise the NOSPACE alarm.
   if (check.require_command(proposal.kind, proposal.canonical).allows()) {
     if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
   }
@@ -116,7 +116,7 @@ Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retrie
 
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
   QuotaClass quota_class = proposal.quota_class;
-  // Our own services build these commands, and they may write reserved keys.
+  // Internal and session-open commands are built by our own services, so they may write reserved keys.
   if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
     quota_class = QuotaClass::kCoordination;
   } else if (writes_reserved_keys(keyspace, proposal.kind, proposal.canonical)) {

@@ -15,7 +15,7 @@ size_t memory_bytes_of(ByteView message) {
 
 }  // namespace
 
-// The limits are checked last, so that a flood of unauthenticated requests cannot block a client with a cached login.
+// The queue limits are checked after run(), so that an unauthenticated flood cannot block a client with a cached login.
 void Call::HeldRequests::add(ByteView message) {
   size_t& bytes_of_all = call_.context().held_request_bytes();
   bytes_ += memory_bytes_of(message);

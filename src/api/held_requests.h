@@ -1,6 +1,6 @@
-// The requests of a call that could not be admitted at once. A request that this server's state refuses waits for a
-// read round, since the right may have been granted a moment ago through another server. A request with a password
-// waits until that is verified. Later requests of the call wait behind it, in order.
+// Holds the requests of a call that cannot pass the access check yet. A denied request is checked again after a read
+// round, because the permission may have just been granted through another server. A request with a password waits
+// until the password is verified. Later requests of the same call wait behind it, in order.
 #pragma once
 
 #include <deque>

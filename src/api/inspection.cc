@@ -27,7 +27,7 @@ constexpr uint32_t kKeysPerStep = 256;
 constexpr uint32_t kClaimsPerStep = 32;
 constexpr uint32_t kWorkUnitsPerClaim = 8;
 
-// Each of these sessions costs a round trip to the leader.
+// Limits a page of sessions with details, because each session's details cost a round trip to the leader.
 constexpr uint32_t kDetailedSessionsMax = 100;
 // A page ends early at this size, because gRPC clients accept only 4 MiB by default.
 constexpr size_t kPageBytesMax = size_t{1} << 20;
@@ -222,7 +222,7 @@ class KillSessionCall final : public InspectionCall {
 
 void add_age(Context& context, const std::string& name, v1::LockClaim& claim) {
   context.ages().of_claim(context.now(), name, Revision(claim.token())).write_to(claim);
-  // A lock delay moves the claim from the lease that its key names to another one.
+  // A claim is in its lock delay if it has been moved away from the lease whose id is in its key.
   const std::optional<keyspace::KeyValue> key = keyspace::KeyspaceView(context.keyspace()).get(claim.key());
   claim.set_is_delayed(key && key->version > 1 && !layers::is_on_original_lease(*key) &&
                        parse_hex(key->key.substr(layers::name_of(key->key).size() + 1)));

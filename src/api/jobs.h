@@ -7,7 +7,7 @@
 
 namespace conclave::api {
 
-// Work that runs in slices at the end of each turn. After kNormalPriorityUnitsMax of work it continues at low priority.
+// Work that runs in slices at the end of each event loop turn. It drops to low priority after kNormalPriorityUnitsMax.
 class Job {
  public:
   virtual ~Job() = default;

@@ -300,11 +300,11 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
 
   // ---- net::ServerCall ----
   [[nodiscard]] std::string_view path() const override { return path_; }
-  // gRPC's metadata travels as Grpc-Metadata-*, the token also as Authorization.
+  // HTTP clients send gRPC metadata as Grpc-Metadata-* headers. They may also send the token as Authorization.
   [[nodiscard]] std::string_view header(std::string_view name) const override {
     constexpr std::string_view kPrefix = "grpc-metadata-";
     for (const auto& [field, value] : header_fields_) {
-      // A page can set any Grpc-Metadata header, and must not be able to hide its Origin behind one.
+      // Ignore Grpc-Metadata-Origin, because a web page could set it to hide its real Origin header.
       if (name != "origin" && field.starts_with(kPrefix) && std::string_view(field).substr(kPrefix.size()) == name) {
         return value;
       }

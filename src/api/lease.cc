@@ -20,7 +20,7 @@ namespace {
 using keyspace::CommandKind;
 using keyspace::ErrorId;
 
-// The cluster uses leases of its own as timers. Renewing or revoking one would change when a delayed task becomes due.
+// Detects the leases that the cluster uses as timers. Clients must not renew or revoke them: that would alter a delay.
 bool is_internal_lease(const keyspace::Keyspace& keyspace, LeaseId id) {
   const keyspace::Lease* const lease = keyspace.tables().visible_lease(id);
   return lease != nullptr && keyspace::is_cluster_lease(*lease);

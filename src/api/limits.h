@@ -64,7 +64,7 @@ inline constexpr size_t kPendingAttachesPerStreamMax = 1024;
 inline constexpr size_t kSessionRequestsWaitingMax = 65'536;
 // Limits one stream's queued requests and unread responses. A single session's list of claims can take 2 MiB.
 inline constexpr size_t kSessionStreamBytesMax = size_t{64} << 20;
-// Smaller backlogs are not counted, because the transport does not report when they have drained.
+// A stream's backlog up to this size is not counted, because the transport does not report when it has drained.
 inline constexpr size_t kUncountedBacklogBytesMax = size_t{64} << 10;
 // Limits the backlog of all session streams. Beyond it, a stream that grows past kStreamBytesQueuedMax is closed.
 inline constexpr size_t kTotalSessionStreamBytesMax = size_t{512} << 20;

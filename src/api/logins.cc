@@ -10,7 +10,7 @@ namespace {
 
 using std::chrono::seconds;
 
-// At most 15 wrong passwords are tried in a second, however cheap a hash is.
+// Limits wrong passwords to 15 per second, even if the hashes are cheap to verify.
 constexpr Duration kGuessInterval = Duration(seconds(1)) / 15;
 constexpr Duration kInitialPenaltyDelay = seconds(1);
 constexpr Duration kPenaltyDelayMax = seconds(30);
@@ -32,7 +32,7 @@ constexpr size_t kWaitersPerAttemptMax = 16'384;
 constexpr size_t kPenaltiesMax = 65'536;
 constexpr size_t kCachedHostsMax = 262'144;
 constexpr size_t kFingerprintKeyBytes = 32;
-// New passwords queue as if they came from a host of this name.
+// Requests to hash a new password share the login queues, where they are filed under this made-up host name.
 constexpr std::string_view kNewPasswordPseudoHost = "(new passwords)";
 
 }  // namespace
@@ -58,8 +58,8 @@ bool Logins::matches_cached_login(const Attempt& attempt) const {
   return found != cached_logins_.end() && found->second.fingerprint == attempt.fingerprint;
 }
 
-// An immediate answer from the cache would let a guesser test passwords at any rate. A host that has tried other
-// passwords therefore gets one only if it has logged in successfully before.
+// Returns whether the login can be accepted from the cache without queueing. To keep guessing rate-limited, a host with
+// a penalty or queued attempts for this user is accepted only if it has already logged in with this password.
 bool Logins::is_login_cached(const Login& login) {
   const Attempt attempt = attempt_of(login);
   if (!matches_cached_login(attempt)) return false;
@@ -80,7 +80,7 @@ bool Logins::throttle_if_overloaded(const Login& login) {
              count_attempts_from(attempt.source) < kAttemptsPerSourceMax) {
     return false;
   }
-  // Record a penalty, so that is_login_cached() does not answer this source's next guess immediately.
+  // Record a penalty for this host and user, so that is_login_cached() does not answer their next guess immediately.
   if (count_attempts_from(attempt.source) == 0) {
     Penalty& penalty = penalty_of(attempt.source);
     penalty.blocked_until = std::max(penalty.blocked_until, context_.now() + kInitialPenaltyDelay);
@@ -218,7 +218,7 @@ void Logins::cache_login(const Attempt& attempt) {
 }
 
 Logins::Penalty& Logins::penalty_of(const HostAndUser& source) {
-  // A guesser who fills the table to get rid of its penalty pays 65,536 requests for one guess.
+  // Clearing a full table is safe: a guesser would need 65,536 requests to erase its penalty and gain one guess.
   if (penalties_.size() >= kPenaltiesMax) penalties_.clear();
   Penalty& penalty = penalties_[source];
   if (penalty.blocked_until + kPenaltyResetTime < context_.now()) penalty = {};

@@ -1,8 +1,8 @@
-// Verifies and hashes passwords, one at a time and off the loop, and limits how fast they can be guessed.
+// Verifies and hashes passwords one at a time, outside the event loop, and limits how fast they can be guessed.
 //
-// A verified login is remembered as an HMAC, so that a thousand clients that return after a failover cost no bcrypt.
-// Addresses take turns, so a flood from one delays the others little. After a wrong password, the next attempt of that
-// user from that address waits. No account is ever locked.
+// A verified login is cached as an HMAC, so a thousand clients that reconnect after a failover need no bcrypt run.
+// Client hosts are served round-robin, so a flood from one barely delays the others. After a wrong password, that
+// user's next attempt from the same host is delayed. No account is ever locked.
 #pragma once
 
 #include <cstdint>

@@ -10,7 +10,7 @@
 namespace conclave::api {
 namespace {
 
-// Polling for a leader costs no messages, so it is frequent: clients of a new cluster are waiting for the addresses.
+// The check for a leader is local and cheap, so it runs often: a new cluster's clients are waiting for its addresses.
 constexpr Duration kLeaderRetryDelay = std::chrono::milliseconds(20);
 constexpr std::string_view kUrlOverrideRecordPrefix = "member-moved/";
 

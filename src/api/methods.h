@@ -1,4 +1,4 @@
-// Every method served, by its path. A path that is not here is UNIMPLEMENTED.
+// Lists every method that the server implements, with its gRPC path. Any other path gets UNIMPLEMENTED.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +11,7 @@ class MethodDescriptor;
 
 namespace conclave::api {
 
-// Which file of this folder answers a method.
+// Identifies the source file in this folder that handles a method.
 enum class ServedBy : uint8_t {
   kKv,
   kWatch,
@@ -32,7 +32,7 @@ enum class ServedBy : uint8_t {
   kQueues,  // the operators' calls for queues
 };
 
-// A method is limited to these callers while access control is enabled.
+// Specifies who may call a method while access control is enabled.
 enum class Access : uint8_t {
   kOpen,  // anybody, though a session's secret may still be needed
   kUser,  // any user; a list shows only what that user may see

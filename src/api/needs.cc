@@ -171,8 +171,8 @@ Check& require_request_access(Check& check, Method method, ByteView message) {
     case Method::kQueuesDelete:
       return check.require_write_below(parse_message<v1::DeleteQueue>(message).name());
 
-    // These operations check key permissions when they are planned, because a retry of an applied one must still
-    // succeed.
+    // Key permissions for these operations are checked later, during planning, because the retry of an operation that
+    // was already applied must succeed even if the permission is gone.
     case Method::kLocksAcquire:
     case Method::kElectionsCampaign:
     case Method::kElectionsProclaim:

@@ -46,10 +46,10 @@ struct AuditEvent {
 };
 
 struct AccessOptions {
-  // Runs `work`, which hashes a password, off the loop, and later `done` on the loop, but not after the service is
-  // destroyed. The service submits one job at a time. If null, passwords are hashed on the loop.
+  // Runs `work` (a password hash) on another thread, and then `done` on the event loop unless the service has been
+  // destroyed. The service submits one job at a time. If this is null, passwords are hashed on the event loop.
   std::function<void(std::function<void()> work, std::function<void()> done)> run_in_background;
-  // Makes keys, salts and ids. If null, they come from OpenSSL; a simulation sets it to repeat its runs.
+  // Returns random bytes for keys, salts and ids. If null, OpenSSL is used. Simulations set it to be reproducible.
   std::function<std::string(size_t bytes)> random_bytes;
   // The bcrypt cost, at least 4. Hashing takes 66 ms at cost 10, and each increment doubles that.
   unsigned password_cost = 10;

@@ -1,5 +1,5 @@
-// Decides what a web page may do. net/origin_guard.h has already refused the pages of other servers, so this is about
-// the console.
+// Decides which calls a web page may make. In practice this applies only to our console, because net/origin_guard.h
+// has already refused pages from other servers.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@ enum class PageAccess : uint8_t {
   return access == PageAccess::kFull || (access == PageAccess::kFullWithAccessControl && is_access_control_enabled);
 }
 
-// A method that is not listed counts as one that changes something.
+// Returns whether the method is read-only. Any method that is not listed here counts as a write.
 [[nodiscard]] constexpr bool only_reads(Method method) {
   using enum Method;
   for (const Method listed :

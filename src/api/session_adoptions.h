@@ -1,5 +1,5 @@
-// A session that was opened before access control was enabled has no user. The first caller that shows both its secret
-// and valid credentials becomes its user, so that enabling ends nobody's locks.
+// A session that was opened before access control was enabled has no user. The first caller that presents its secret
+// and valid credentials becomes its user, so that enabling access control does not cost any client its locks.
 #pragma once
 
 #include <map>

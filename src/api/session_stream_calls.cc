@@ -111,7 +111,7 @@ class SessionStreamCall final : public SessionPushCall {
   }
 
  protected:
-  // A stream that began without access control ends once, so that its client logs in and attaches its sessions again.
+  // Enabling access control ends a stream that was opened without it, so that its client logs in and attaches again.
   bool is_still_authorized() override { return began_with_access_control_ || !rules().enabled(); }
   size_t queued_request_bytes() const override { return request_bytes_; }
   void on_closed() override {

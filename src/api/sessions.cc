@@ -317,7 +317,7 @@ class AcquireCall final : public AwaitGrantCall {
     if (!parse_request(message, from)) return;
     *request().mutable_acquire() = std::move(*from.mutable_acquire());
     answers_when_claimed_ = from.answer_when_claimed();
-    // No call would be left to report the timeout.
+    // With answer_when_claimed the call ends before the wait does, so it could not report a timeout.
     if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
       return fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
                                "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
@@ -411,8 +411,8 @@ class TakeTaskCall final : public SessionCall, public TimerTarget {
   }
 
  private:
-  // Waits until all queues have been listed. Before that, the Consume could still be refused or take effect after our
-  // response.
+  // Stops consuming after a task or a timeout, but only once every queue's task list has arrived. Until then, the
+  // Consume could still be refused, or take effect after our response.
   void stop_if_done() {
     const bool is_known =
         !listed_queues_.empty() && listed_queues_.size() == static_cast<size_t>(request().consume().queues_size());

@@ -127,9 +127,9 @@ layers::BackendRequestId SessionsHost::complete_request(node::RequestId request_
 }
 
 void SessionsHost::write(layers::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) {
-  // The leader's own commands have no caller, and only act on requests that were admitted earlier.
+  // Only commands that the leader issues itself carry a term. They act on requests that passed access control earlier.
   const bool is_decision = header.term.value() != 0;
-  // Everything else that comes this way closes a session or withdraws a claim.
+  // All other commands here close a session or withdraw a claim, which needs no permission.
   Gate& gate = context_.gate();
   propose(request_id,
           is_decision ? gate.admit_server_decision()
@@ -210,7 +210,7 @@ std::optional<layers::Refusal> SessionsHost::check_access(StreamId stream, const
     if (Call* const call = streams_.call_of(stream); call != nullptr && is_state_current) call->record_denial(check);
     return layers::refusal_of(check.error());
   }
-  // A request that names a session comes here only after its secret was shown.
+  // The caller may become the session's user, because a request gets here only after the session's secret was verified.
   if (check.rights() != nullptr && request.session() != 0) {
     adoptions_.adopt_if_unowned(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
   }
@@ -250,7 +250,7 @@ std::string SessionsHost::hash_of(ByteView secret) const {
 }
 
 void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
-  // A worker that lost its right still learns which items it has to give back, but not their values.
+  // A worker that lost its read permission still learns which items it must give back, but not their values.
   if (response.has_items() && !check_caller(stream).require_read_below(response.items().pool()).allows()) {
     for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
       item.clear_value();

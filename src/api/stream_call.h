@@ -4,8 +4,8 @@
 // refuse new streams during a short election, because clients reopen their watches right after a server dies and would
 // give up on that error.
 //
-// A stream outlives its token, but not its permissions. If it loses one, it ends with "leader changed", so that the
-// client reconnects and is refused only the forbidden part.
+// A stream stays open when its token becomes invalid, but not when it loses a permission that it needs. It then ends
+// with "leader changed", so that the client reconnects and only its forbidden requests are refused.
 #pragma once
 
 #include <functional>

@@ -33,7 +33,7 @@ void TokenKeys::turn_end(Instant now) {
   if (std::vector<LeaseId> used = tokens.take_used_keys(); !used.empty()) {
     context_.requests().keep_alive(context_.requests().register_waiter(*this), std::move(used));
   }
-  // The tokens that are still in use are verified again, and that renews their keys.
+  // Clearing the cache forces the tokens in use to be verified again, which renews the leases of their signing keys.
   if (now >= next_renewal_at_) {
     tokens.clear();
     next_renewal_at_ = now + kRenewalInterval;
@@ -56,7 +56,7 @@ void TokenKeys::on_applied(node::RequestId, const keyspace::Reply& reply) {
   on_published(reply.error);
 }
 
-// A renewal that failed is tried again in an hour, long before the key expires.
+// A failed renewal is ignored here, because the next one follows in an hour, long before the key expires.
 void TokenKeys::on_refused(node::RequestId request_id, keyspace::ErrorId error) {
   if (request_id == publish_request_id_) on_published(error);
 }

@@ -3,7 +3,7 @@
 namespace conclave::api {
 namespace {
 
-// A user gets one token per signing key. This is room for all users with seven servers and two keys each.
+// A user has one token per signing key. The cache has room for all users, given seven servers with two keys each.
 constexpr size_t kCachedTokensMax = 2 * 7 * access::kUsersMax;
 
 Caller login_of(const access::TokenClaims& claims) {

@@ -1,5 +1,5 @@
-// The tokens whose signatures this server has verified. A signature costs as much as twenty calls, so it is verified
-// once. Whether the token's user still exists, or was signed out, is checked on every call.
+// Caches the tokens whose signatures this server has verified, because verifying one costs as much as twenty calls.
+// Every call still checks that the token's user exists and has not been signed out.
 #pragma once
 
 #include <set>
