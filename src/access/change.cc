@@ -18,7 +18,7 @@ ErrorId Change::enable() {
   return ErrorId::kNone;
 }
 
-// etcd counts disabling as a revision, but not enabling.
+// As in etcd, disabling access control increments the auth revision, but enabling it does not.
 ErrorId Change::disable() {
   if (std::exchange(state_.enabled, false)) ++state_.revision;
   return ErrorId::kNone;

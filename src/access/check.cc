@@ -34,7 +34,7 @@ class Prefix {
   std::string end_;
 };
 
-// A user who may read REST or REST/ may also read /.conclave/KIND/REST, such as the owner of an item.
+// Reading /.conclave/KIND/NAME, such as an item's ownership key, is allowed for a user who may read NAME or NAME/.
 bool covers_reserved(const keyspace::KeySet& readable, KeyRange range) {
   if (!range.begin.starts_with(kReservedKeyPrefix)) return false;
   const size_t slash = range.begin.find('/', kReservedKeyPrefix.size());
@@ -158,7 +158,7 @@ void Check::require_delete(const keyspace::DeleteRangeRequest& request) {
   if (request.prev_kv) require_read(range);
 }
 
-// A program lists the parts of both branches and of all nested transactions together, so none can be missed.
+// `program` has flat lists that cover both branches and all nested transactions, so these loops miss no operation.
 void Check::require_transaction(const keyspace::ParsedTxn& program) {
   require_valid_credentials();
   for (const keyspace::Compare& compare : program.compares) require_read(KeyRange::of(compare.key, compare.range_end));

@@ -54,7 +54,7 @@ class Check {
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
   }
-  // Null if access control is disabled or the caller is no known user.
+  // Returns the caller's rights, or null if access control is disabled or the caller is not a known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
   // Returns the permitted key ranges that satisfied require_write_lease(), or nullopt if no lease was checked.
   [[nodiscard]] const std::optional<keyspace::KeySet>& lease_keys() const { return lease_key_ranges_; }

@@ -13,9 +13,9 @@ namespace conclave::access {
 
 inline constexpr size_t kSaltBytes = 16;
 
-// Refuses a password that bcrypt would cut short.
+// Returns an error for a password that bcrypt would truncate.
 [[nodiscard]] keyspace::ErrorId validate_password(std::string_view password);
-// Whether it is a bcrypt hash that takes about a second at most to verify.
+// Returns whether `hash` is a bcrypt hash whose cost lets it be verified in about a second or less.
 [[nodiscard]] bool is_password_hash(std::string_view hash);
 
 // Returns a bcrypt prefix with a cost and a salt. No password matches it, but verifying against it takes the usual

@@ -28,7 +28,7 @@ inline constexpr std::string_view kStateRecordKey = "auth/state";
 inline constexpr std::string_view kUserRecordPrefix = "auth/user/";
 inline constexpr std::string_view kRoleRecordPrefix = "auth/role/";
 
-// The name of the user that must exist, and of the role that allows everything.
+// "root" names both the user that must exist and the role that has all permissions.
 inline constexpr std::string_view kRoot = "root";
 
 // User ids are random, so that a token never matches another user, even after a restore. Zero means no user.

@@ -81,7 +81,7 @@ bool verify_token(std::string_view token, ByteView public_key) {
                         EVP_DigestVerifyInit(digest.get(), nullptr, nullptr, nullptr, key.get()) == 1 &&
                         EVP_DigestVerify(digest.get(), input_bytes(bytes) + signed_size, kSignatureBytes,
                                          input_bytes(bytes), signed_size) == 1;
-  // TLS on this thread would take an error left in OpenSSL's queue for its own.
+  // Clear OpenSSL's error queue, or TLS code on this thread would mistake a leftover error for its own.
   ERR_clear_error();
   return is_valid;
 }
