@@ -53,7 +53,7 @@ class Channel {
                     std::move_only_function<void(const GrpcStatus&, ByteView response)> done) = 0;
   // Starts a streaming call.
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
-  // Sets the one header of metadata that is sent with all later calls. An empty value sends none.
+  // Sets a metadata header for all later calls. Only one such header is kept, and an empty value removes it.
   virtual void set_metadata(std::string name, std::string value) = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
 };

@@ -9,7 +9,7 @@
 namespace conclave::net {
 namespace {
 
-// Above this a message is its own segment; below it, copying is cheaper than the allocation.
+// A message above this size gets its own segment in the send queue. A smaller one is cheaper to copy into a shared one.
 constexpr size_t kSegmentBytes = size_t{16} << 10;
 
 uint32_t load_be32(const char* at) {
@@ -227,7 +227,7 @@ namespace {
 
 constexpr Duration kPushbackMax = std::chrono::hours(1);
 
-// These two append a protobuf field. Like protobuf, they omit zero and empty values.
+// add_number_field() and the next function append a protobuf field. Like protobuf, they omit zero and empty values.
 void add_number_field(uint64_t field, uint64_t value, std::string& out) {
   if (value == 0) return;
   ByteWriter writer(out);

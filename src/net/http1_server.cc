@@ -120,7 +120,7 @@ class Http1Server final : public Protocol, private HttpResponder {
     exchange_.begin(service_, asked.request, *this);
   }
 
-  // This function and the next return true once `current_request_` holds a complete request.
+  // Returns true once `current_request_` holds a complete request. The function below returns the same.
   bool parse_next_request() {
     const Http1ParseResult next = parse_http1(input_, current_request_);
     if (next == Http1ParseResult::kNeedMoreInput) {

@@ -27,7 +27,7 @@ constexpr size_t kOutputBatchBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
 constexpr size_t kGoawayTextBytesMax = 200;
 constexpr Duration kConnectTimeout = std::chrono::seconds(5);
-// A server that acknowledges nothing for this long is gone.
+// The connection is closed if the server leaves sent data unacknowledged for this long.
 constexpr Duration kAckTimeout = std::chrono::seconds(20);
 
 nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) {

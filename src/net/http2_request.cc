@@ -123,7 +123,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   }
 
   void release_request() {
-    // Moved out to be freed: a string that is assigned an empty one keeps its memory.
+    // Move the request out to free its memory. Assigning an empty request would keep the strings' buffers.
     const HttpRequest freed = std::exchange(request_, {});
     (void)reserve_quota(0);
   }

@@ -84,7 +84,7 @@ struct Http2Server::Callbacks {
     nghttp2_session_callbacks_set_on_frame_send_callback(
         callbacks, [](nghttp2_session* session, const nghttp2_frame* frame, void* user_data) {
           if (frame->hd.type == NGHTTP2_HEADERS) self(user_data).ping_strikes_.reset();
-          // A client can provoke a reset with an invalid frame, so charge that like its own RST_STREAM.
+          // A client can make us reset a stream by sending an invalid frame, so our resets count toward its rate limit.
           if (frame->hd.type == NGHTTP2_RST_STREAM && frame->rst_stream.error_code != NGHTTP2_NO_ERROR) {
             self(user_data).charge(self(user_data).reset_limit_);
           }
@@ -241,7 +241,7 @@ void Http2Server::start_keep_alive_timer() {
 }
 
 void Http2Server::keep_alive() {
-  // Without streams, the next call restarts the timer. With an unanswered ping, the connection is about to time out.
+  // Let the timer stop if there are no streams (the next call restarts it) or if an unanswered ping is timing out.
   if (streams_ == nullptr || ping_deadline_ != kNever) return;
   const Instant now = loop_.now();
   if (now >= last_received_at_ + keep_alive_.interval) {

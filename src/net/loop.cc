@@ -23,7 +23,7 @@ constexpr size_t kCompletionsPerTurnMax = 512;
 constexpr Duration kSleepMax = std::chrono::seconds(60);
 
 // ---- Low-priority work ----
-// While the loop is busy, low-priority work gets one part in this many of its time.
+// While the loop is busy, low-priority work gets 1/N of its time, where N is this constant.
 constexpr int64_t kLowPriorityShareDivisor = 4;
 // The limit on both the saved and the overdrawn time credit.
 constexpr Duration kLowPriorityCreditMax = std::chrono::milliseconds(1);

@@ -21,7 +21,7 @@ constexpr Duration kBackoffMax = std::chrono::seconds(1);
 // The backoff after a permanent refusal, such as a wrong address or cluster.
 constexpr Duration kRefusedBackoff = std::chrono::seconds(5);
 constexpr Duration kConnectTimeout = std::chrono::seconds(2);
-// The connect timeout is extended this often during a DNS lookup, because a dead first name server delays every lookup.
+// The connect timeout is extended up to this many times during a DNS lookup, which a dead name server can slow down.
 constexpr int kTimeoutExtensionsMax = 15;
 // Drop a silent link early. After a partition heals, reconnecting is much faster than TCP's retransmission backoff.
 constexpr Duration kAckTimeout = std::chrono::seconds(3);
@@ -177,7 +177,7 @@ void PeerSender::refuse(PeerVerdict verdict) {
   ++link_state_.refusals;
   link_state_.refusal = verdict;
   link_state_.connect_error = std::nullopt;
-  // These three refusals are temporary. For example, a lagging peer learns of a new member late.
+  // The three verdicts below are temporary, so retry soon. For example, a lagging peer learns of a new member late.
   const bool for_long = verdict != PeerVerdict::kTooManyLinks && verdict != PeerVerdict::kStaleBoot &&
                         verdict != PeerVerdict::kUnknownMember;
   reconnect_after(for_long && !address_.alternate_address ? kRefusedBackoff : next_backoff());

@@ -22,15 +22,15 @@ bool is_valid_field_name(std::string_view name) {
 
 constexpr size_t kBlockBytes = 16;
 
-// Returns 0 or 1 without branching.
+// Returns 1 for a control character other than tab, and 0 otherwise. It has no branches, so that it can be vectorised.
 uint8_t is_control(char c) {
   const auto byte = static_cast<uint8_t>(c);
   return static_cast<uint8_t>((static_cast<uint8_t>(byte < 0x20) & static_cast<uint8_t>(byte != '\t')) |
                               static_cast<uint8_t>(byte == 0x7f));
 }
 
-// With access control every call carries a token of over 100 bytes. Compilers turn a loop into vector instructions at
-// -O2 only if it has a fixed length and no early exit.
+// Checks fixed-size blocks without an early exit, because compilers vectorise only such loops at -O2. Speed matters
+// because, with access control, every call carries a token of over 100 bytes.
 bool is_valid_field_value(std::string_view value) {
   if (value.size() < kBlockBytes) return std::ranges::none_of(value, [](char c) { return is_control(c) != 0; });
   std::array<uint8_t, kBlockBytes> found{};

@@ -165,7 +165,7 @@ class TcpServer final : public Server {
   void drain() override {
     if (listener_) closed_listener_failures_ = listener_->failures();
     listener_.reset();
-    // Backwards, because a connection that has said nothing yet closes at once and leaves the list.
+    // Iterate backwards, because a connection that has sent nothing yet closes immediately and leaves the list.
     for (size_t i = connections_.size(); i > 0; --i) connections_[i - 1]->drain();
   }
 
@@ -433,7 +433,7 @@ bool Connection::flush() {
     socket_->shutdown_write();
   }
   arm_timeout();
-  // Trickling in the first request does not protect a connection from eviction.
+  // Input counts as activity only after the first complete request, so sending it slowly cannot prevent eviction.
   const Activity now = activity();
   const bool is_heard = std::exchange(has_input_since_flush_, false) && now != Activity::kNoRequestYet;
   if (is_heard || now != listed_activity) server_.update_activity(*this, now);

@@ -105,7 +105,7 @@ class HttpResponder {
   virtual void begin(const HttpResponse& head) = 0;
   virtual void send(std::string_view piece) = 0;
   virtual void finish() = 0;
-  // These behave like the functions of ServerCall.
+  // These behave like the functions of the same names in ServerCall.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }

@@ -74,7 +74,7 @@ class Socket : public std::enable_shared_from_this<Socket> {
     set_option(native, IPPROTO_TCP, TCP_KEEPCNT, 3);
   }
 
-  // Asio only waits for the descriptor, so its class for TCP serves a Unix socket too.
+  // Asio's TCP socket class also works for a Unix socket, because we use Asio only to wait on the descriptor.
   void prepare_unix_socket() {
     is_local_ = true;
     asio::error_code ignored;

@@ -82,7 +82,7 @@ void TimerHeap::remove(size_t heap_index) {
 
 void TimerHeap::release(uint32_t slot) {
   slots_[slot].call = nullptr;
-  // Zero is skipped when the count wraps: no id is zero.
+  // Skip generation zero when the counter wraps, so that no timer id is ever zero.
   if (++slots_[slot].generation == 0) slots_[slot].generation = 1;
   free_slots_.push_back(slot);
 }

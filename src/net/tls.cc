@@ -165,7 +165,7 @@ std::string common_name_of(const X509* certificate) {
     unsigned char* bytes = nullptr;
     const int size = ASN1_STRING_to_UTF8(&bytes, X509_NAME_ENTRY_get_data(entry));
     if (size < 0) return {};
-    // Copied by its size, so that a name with a zero byte behind "root" does not become "root".
+    // Copy with the explicit size, so that a name such as "root\0x" is not truncated to "root".
     std::string name(reinterpret_cast<const char*>(bytes), static_cast<size_t>(size));
     OPENSSL_free(bytes);
     return name;
@@ -200,7 +200,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::load(TlsRole role, const T
   // Release empty buffers, because most connections are idle.
   SSL_CTX_set_mode(native, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   SSL_CTX_set_verify_depth(native, kChainDepthMax);
-  // A key with a passphrase is refused; asking the terminal would hang a server.
+  // Refuse a key that needs a passphrase. By default OpenSSL would prompt on the terminal and hang the server.
   SSL_CTX_set_default_passwd_cb(native, [](char*, int, int, void*) { return 0; });
   if (SSL_CTX_set_cipher_list(native, kTls12Ciphers) != 1) {
     return fail(ErrorCode::kInvalidArgument, "this OpenSSL has none of our ciphers");

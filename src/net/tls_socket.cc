@@ -26,7 +26,7 @@ Scratch& scratch() {
   return shared;
 }
 
-// Takes the next piece of at most kRecordBytes off the front; small ones are copied together into `coalesced`.
+// Removes and returns up to kRecordBytes from the front of `pieces`. Small pieces are joined in `coalesced`.
 ByteView take_record(std::span<const ByteView>& pieces, size_t& skip, std::string& coalesced) {
   coalesced.clear();
   while (!pieces.empty()) {

@@ -19,7 +19,7 @@ constexpr mode_t kOwnerOnly = 0600;
 // The signature of bind() and connect().
 using AddressCall = int (*)(int, const sockaddr*, socklen_t);
 
-// This and the next function return errno, or 0.
+// Returns 0 on success and errno on failure, as does call_with_path().
 int call_with_short_path(AddressCall call, int socket, const std::string& path) {
   sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
   if (path.size() >= sizeof(address.sun_path)) return ENAMETOOLONG;
@@ -28,12 +28,12 @@ int call_with_short_path(AddressCall call, int socket, const std::string& path) 
 }
 
 int call_with_path(AddressCall call, int socket, const std::string& path) {
-  // These would name an abstract socket, which has no permissions, or another file.
+  // An empty path or a zero byte would name an abstract socket, which has no permissions, or a different file.
   if (path.empty() || path.contains('\0')) return EINVAL;
   const int error = call_with_short_path(call, socket, path);
   const size_t slash = path.rfind('/');
   if (error != ENAMETOOLONG || slash == std::string::npos) return error;
-  // A descriptor gives the directory a short name. chdir() would do so too, but for all threads.
+  // The path is too long, so reach its directory through /proc/self/fd. chdir() would affect all threads.
   const int directory = ::open(path.substr(0, slash + 1).c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
   if (directory < 0) return errno;
   const int result =
@@ -55,7 +55,7 @@ bool is_stale_socket(const std::string& path) {
 }
 
 int bind_and_listen(int socket, const std::string& path) {
-  // Linux creates the file with the socket's mode. umask() would change the files of other threads too.
+  // Set the mode before bind(), which gives it to the new file on Linux. umask() would affect other threads too.
   if (::fchmod(socket, kOwnerOnly) != 0) return errno;
   if (is_stale_socket(path) && ::unlink(path.c_str()) != 0) return errno;
   if (const int error = call_with_path(::bind, socket, path); error != 0) return error;
@@ -75,7 +75,7 @@ Result<int> listen_unix(const std::string& path) {
 std::expected<int, CloseReason> connect_unix(const std::string& path) {
   const int socket = open_socket();
   if (socket < 0) return std::unexpected(CloseReason::kUnreachable);
-  // Unlike TCP, this succeeds or fails at once.
+  // Unlike a TCP connect, connecting to a Unix socket succeeds or fails immediately.
   const int error = call_with_path(::connect, socket, path);
   if (error == 0) return socket;
   ::close(socket);
