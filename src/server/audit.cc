@@ -7,11 +7,11 @@
 namespace conclave::server {
 namespace {
 
-// A key may have over a MiB, and a caller without any permission must not be able to fill the log with it.
+// Logged text is truncated, because a key can exceed a MiB and an unauthorised caller must not be able to fill the log.
 constexpr size_t kTextBytesMax = 1024;
 constexpr size_t kCharacterBytesMax = 4;
 
-// Zero if the bytes do not begin with a character of UTF-8.
+// Returns the size of the first UTF-8 character, or zero if the bytes do not start with a valid one.
 size_t first_character_size(ByteView bytes) {
   for (size_t size = 1; size <= kCharacterBytesMax; ++size) {
     if (is_utf8(bytes.substr(0, size))) return size;

@@ -12,8 +12,8 @@ namespace conclave::server {
 void log_audit(const api::AuditEvent& event);
 void log_forced_action(const api::ForcedAction& decision);
 
-// Turns a client's bytes into UTF-8, which a line of JSON must be. A backslash and each byte that is not part of a
-// character become \xNN, so different keys stay different. Only the first KiB is kept, followed by "...".
+// Escapes a client's bytes to valid UTF-8, as a JSON log line requires. Backslashes and bytes that are not valid UTF-8
+// become \xNN, so different keys stay different. Only the first KiB is kept, followed by "...".
 [[nodiscard]] std::string audit_text(ByteView bytes);
 
 }  // namespace conclave::server

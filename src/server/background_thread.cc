@@ -56,7 +56,7 @@ void BackgroundThread::run_worker_loop() noexcept {
   lower_own_priority();
   while (std::function<void()> work = wait_for_work()) {
     work();
-    // Dropped first, so that whatever it shares with `done` is destroyed on the loop.
+    // Destroy `work` before posting, so that any state it shares with `done` is destroyed on the loop's thread.
     work = nullptr;
     loop_.post([weak = std::weak_ptr<CallbackQueue>(completions_)] {
       if (const auto completions = weak.lock()) take_first (*completions)();

@@ -29,7 +29,7 @@ class ClientPorts {
   [[nodiscard]] std::vector<std::string> advertised_urls() const;
   void flush();
 
-  // These three cover the client port and the admin socket. Health checks are served until the process exits.
+  // The next three functions skip the health check port, which keeps serving until the process exits.
   void drain();
   void hang_up();
   [[nodiscard]] size_t connections() const { return server_->connections() + admin_socket_.connections(); }

@@ -12,7 +12,7 @@
 
 namespace conclave::server {
 bool is_loopback(std::string_view host) {
-  // A host name may also start with "127.".
+  // Check that the host is numeric, because a DNS name can also start with "127.".
   const bool is_address = host.find_first_not_of("0123456789.") == std::string_view::npos;
   return host == "localhost" || host == "::1" || (is_address && host.starts_with("127."));
 }

@@ -36,7 +36,7 @@ class ClusterFormation {
 
   // Called in the first turn of the loop.
   void start();
-  // Until the replica runs, these two receive the storage results and the news that a leader has sent a frame.
+  // Until the replica has started, storage results and contacts from a leader are reported to these two functions.
   void on_storage_result(const node::StorageResult& result);
   void on_leader_contact(NodeId leader);
 

@@ -15,7 +15,7 @@ namespace conclave::server {
 namespace {
 
 constexpr std::string_view kFolder = "/console/";
-// The browser then refuses to load anything from elsewhere, and to turn any text into markup or code.
+// This policy forbids the browser to load anything from other origins, or to interpret strings as markup or code.
 constexpr std::string_view kContentSecurityPolicy =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
@@ -62,7 +62,7 @@ net::HttpResponse file_response(std::string_view content_type, std::string conte
           .fields = {{"content-security-policy", std::string(kContentSecurityPolicy)},
                      {"x-content-type-options", "nosniff"},
                      {"referrer-policy", "no-referrer"},
-                     // After an upgrade, the browser must not mix old and new files.
+                     // The browser must revalidate each file, so that an upgrade never mixes old and new files.
                      {"cache-control", "no-cache"}}};
 }
 

@@ -53,7 +53,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
   DataDirectory directory;
   ASSIGN_OR_RETURN(directory.disk, env::PosixDisk::open_directory(path));
   env::Disk& disk = *directory.disk;
-  // The log takes this lock later. Checking it now keeps a second process from touching the files of a running server.
+  // Test the lock now, before the log takes it, so that a second process never touches a running server's files.
   if (const auto lock = disk.lock(); !lock) {
     if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
     return fail(ErrorCode::kLocked, "another server runs on the directory {}: stop it, or choose a different --data",
@@ -70,7 +70,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
                                      .write_path = wal::WritePath::kProbe};
   auto opened = node::Storage::open(disk, clock, options);
   if (!opened && was_blank && opened.error().code == ErrorCode::kForeign) {
-    // The blank log was created for the identity on an earlier command line.
+    // An earlier start with a different identity created this log. It has no records, so it can be discarded.
     RETURN_IF_ERROR(wal::Log::discard(disk));
     opened = node::Storage::open(disk, clock, options);
   }

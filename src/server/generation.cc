@@ -59,7 +59,7 @@ void Generation::announce_to(NodeId peer) {
   callbacks_.send(peer, std::move(frame));
 }
 
-// Zero is persisted too, because the file may still hold the generation of data that is gone.
+// Persists even a number of zero, because the file may still hold the generation of data that has been lost.
 void Generation::set_number(uint64_t number) {
   record_.number = number;
   callbacks_.persist(record_);
@@ -95,8 +95,8 @@ void Generation::poll() {
   for (const NodeId peer : callbacks_.peers()) announce_to(peer);
 }
 
-// Concurrent inits on two servers can draw two numbers. The number of a server that has seen an election wins, or else
-// the larger one. An empty server adopts a number when it receives data.
+// Concurrent inits on two servers can draw different generation numbers. A server that has seen an election wins the
+// conflict; otherwise the larger number wins. An empty server adopts a number only when it receives data.
 void Generation::resolve_conflict() {
   const BootstrapState own = callbacks_.state();
   if (own == BootstrapState::kEmpty) return;

@@ -115,7 +115,7 @@ TEST(GenerationTest, ConcurrentInitsAgree) {
     servers.at(2).begin(NodeId(), 81);
     servers.deliver_all();
     servers.at(3).begin(NodeId(1), 0);
-    // A majority may have a leader before the third hears of it.
+    // Two of the three servers may elect a leader before the remaining server hears of it.
     servers.set_state(1, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
     servers.set_state(3, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
     servers.set_state(2, BootstrapState::kInitialized);

@@ -32,7 +32,7 @@ class LocalStorage {
   void submit() { threads_.submit(); }
 
   [[nodiscard]] const Identity& identity() const { return identity_; }
-  // These three write a small file synchronously. A failure is only logged.
+  // Each of the next three functions writes a small file synchronously. A failure is only logged.
   void mark_removed();
   void mark_diverged(LogIndex index);
   void save_generation(const GenerationRecord& record);

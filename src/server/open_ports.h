@@ -1,5 +1,5 @@
-// The warnings about ports that other machines can use without a certificate. They are given at each start, because the
-// network around a server changes without it.
+// Warns about ports that other machines can use without a certificate. The warnings are repeated at each start, because
+// the network can change even if the server's configuration does not.
 #pragma once
 
 #include "server/plan.h"

@@ -34,7 +34,7 @@ class PeerDirectory {
   [[nodiscard]] bool is_known(NodeId id) const;
   // Returns the name that the member has published, or an empty string.
   [[nodiscard]] std::string name_of(NodeId id) const;
-  // Whether this server, or one that it links to, has this name.
+  // Returns whether this server or one of its peers has this name.
   [[nodiscard]] bool has_name(std::string_view name) const;
   // While a snapshot is loading, the applied state is older than every configuration that Raft still knows.
   [[nodiscard]] const Membership& applied_membership() const;

@@ -136,9 +136,9 @@ void PeerNetwork::log_lost_peers(Instant now) {
   }
 }
 
-// Detects that this server was removed while it was offline. Its last applied configuration was committed, so every
-// majority of its voters includes one that has that configuration. Such a voter refuses this server only if a later
-// committed configuration removed it.
+// Detects that this server was removed while it was offline. Its last applied configuration was committed, so any
+// majority of those voters includes one that knows this server as a member. That voter refuses the connection only if a
+// later committed configuration removed this server.
 bool PeerNetwork::is_refused_by_majority() const {
   if (directory_.is_member_with_leader()) return false;
   const Membership& membership = directory_.applied_membership();

@@ -46,7 +46,7 @@ class PeerNetwork {
   [[nodiscard]] std::vector<api::RoundTripMetrics> round_trip_metrics() const { return round_trips_.metrics(); }
   // Must only be called once the replica runs.
   [[nodiscard]] bool is_refused_by_majority() const;
-  // Each of these two logs at most once per process.
+  // Each of the next two functions logs at most once per process.
   void log_incompatible_peer();
   void log_refusal_as_non_member();
 

@@ -25,7 +25,7 @@ class RecentLog {
   uint64_t last_number_ = 0;
 };
 
-// The instance to which log.h adds its lines.
+// Returns the process-wide instance, which receives every line that is logged through log.h.
 [[nodiscard]] RecentLog& recent_log();
 
 }  // namespace conclave::server

@@ -43,8 +43,8 @@ namespace {
 constexpr Duration kDrainTimeout = std::chrono::seconds(2);
 // After draining, the time allowed for clients to read their last responses and disconnect.
 constexpr Duration kDisconnectTimeout = std::chrono::seconds(1);
-// A removed server keeps running for this long, so that its last messages are sent. If it is replaying its log and was
-// later added again under the same id, it also reaches that entry within this time.
+// A removed server keeps running for this long, so that its last messages are sent. A server that replays an old
+// removal from its log also gets this long to reach a later entry that added it again under the same id.
 constexpr Duration kRemovalGracePeriod = net::kRemovedPeerGracePeriod;
 
 constexpr Duration kMonitorInterval = std::chrono::milliseconds(500);
@@ -345,7 +345,7 @@ void ServerProcess::check_certificate_expiry() {
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
 }
 
-// The message comes from the event loop, so that systemd restarts a server whose loop is stuck.
+// The watchdog message is sent from the event loop, so that systemd restarts a server whose loop is stuck.
 void ServerProcess::feed_watchdog() {
   const std::optional<Duration> interval = service_manager_.watchdog_interval();
   if (!interval) return;
@@ -514,7 +514,7 @@ void ServerProcess::on_unsupported_feature_level(uint64_t level) {
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {
   if (call.path() == kInitPath) return make_init_call(call, loop_, *formation_);
   if (service_ != nullptr) return service_->open(call);
-  // A server without data knows no users, and its operator needs to see what it waits for.
+  // Status needs no login here: a server without data has no users, and its operator must see what it is waiting for.
   if (call.path() == api::kClusterStatusPath) return api::make_cluster_status_call(call, fetch_status_);
   return make_not_ready_call(call, formation_->waits_for());
 }
@@ -534,7 +534,7 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
     return;
   }
   const std::string_view path = std::string_view(request.target).substr(0, request.target.find('?'));
-  // An orchestrator restarts servers that are not alive: it must not do so while they wait for `conclave init`.
+  // Report the server as alive, so that an orchestrator does not restart it while it waits for `conclave init`.
   if (path.starts_with("/livez")) return answer({.body = "ok\n"});
   if (path == "/v1/cluster/status" && request.method == "POST") {
     return answer({.content_type = "application/json", .body = api::json_of(view())});
@@ -546,7 +546,7 @@ void ServerProcess::on_http(const net::HttpRequest& request, std::function<void(
 // ---- Running, reloading and shutdown ----
 
 void ServerProcess::run() {
-  // The server counts as ready without a quorum. Otherwise the first of three could never finish starting.
+  // Report readiness without waiting for a quorum. Otherwise a cluster's first server could never finish starting.
   service_manager_.notify("READY=1");
   loop_.post([this] { feed_watchdog(); });
   loop_.run();

@@ -11,7 +11,7 @@
 namespace conclave::server {
 namespace {
 
-// Several messages may be late or lost before systemd ends the server.
+// Several messages are sent per watchdog timeout, so that a late or lost one does not make systemd kill the server.
 constexpr int kMessagesPerWatchdogTimeout = 4;
 
 std::string_view variable(const char* name) {

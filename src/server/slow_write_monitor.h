@@ -12,7 +12,7 @@ namespace conclave::server {
 
 class SlowWriteMonitor {
  public:
-  // This is ten heartbeats or more, so other servers notice the delay.
+  // A write is slow if it takes this long. That is at least ten heartbeat intervals, so other servers notice it.
   static constexpr Duration kSlowThreshold = std::chrono::seconds(1);
 
   // Returns a log line if there is something to report.
