@@ -111,7 +111,7 @@ class ClaimCommand {
     while (true) {
       const int code = run_once();
       const bool restarts = arguments_.candidacy && arguments_.candidacy->restarts;
-      if (!restarts || !was_lost_ || was_told_to_stop_ || has_guardian_died()) return code;
+      if (!restarts || !was_lost_ || got_termination_signal_ || has_guardian_died()) return code;
       print_progress(fmt::format("campaigning for '{}' again", arguments_.name));
       session_.reset();
     }
@@ -187,8 +187,8 @@ class ClaimCommand {
   const Instant connect_deadline_;     // the deadline for the first response from a server
   bool has_reported_waiting_ = false;
   bool was_lost_ = false;
-  bool was_told_to_stop_ = false;     // a termination signal was passed on to the command
-  bool has_reached_cluster_ = false;  // a server of the cluster has answered
+  bool got_termination_signal_ = false;  // a termination signal was passed on to the command
+  bool has_reached_cluster_ = false;     // a server of the cluster has answered
   client::Client client_;
   std::optional<client::Session> session_;
 };
@@ -379,7 +379,7 @@ int ClaimCommand::run_command(const client::Held& hold) {
       child.signal(SIGKILL);
     }
     const Wakeup wakeup = waiter_.wait(killed ? kNever : terminated ? kill_at : terminate_at);
-    if (is_termination_signal(wakeup.signal)) was_told_to_stop_ = true;
+    if (is_termination_signal(wakeup.signal)) got_termination_signal_ = true;
     if (wakeup.signal == SIGCONT) child.offer_terminal();
     if (wakeup.signal != 0 && wakeup.signal != SIGCHLD) child.signal(wakeup.signal);
   }
@@ -399,12 +399,12 @@ void ClaimCommand::kill_leftover_processes(Child& child, const client::Held& hol
     child.signal(SIGTERM);
     const Instant end = std::min(now() + kLeftoverProcessGrace, deadline_of(hold) - signal_lead_times_.margin);
     while (child.has_descendants() && now() < end) {
-      if (is_termination_signal(waiter_.wait(std::min(end, now() + 10ms)).signal)) was_told_to_stop_ = true;
+      if (is_termination_signal(waiter_.wait(std::min(end, now() + 10ms)).signal)) got_termination_signal_ = true;
       (void)child.ended();
     }
     while (child.has_descendants() && now() < end + kLeftoverProcessGrace) {
       child.signal(SIGKILL);
-      if (is_termination_signal(waiter_.wait(now() + 10ms).signal)) was_told_to_stop_ = true;
+      if (is_termination_signal(waiter_.wait(now() + 10ms).signal)) got_termination_signal_ = true;
       (void)child.ended();
     }
   }

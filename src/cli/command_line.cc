@@ -9,7 +9,7 @@
 namespace conclave::cli {
 namespace {
 
-bool any_command(const CLI::App*) {
+bool match_any_command(const CLI::App*) {
   return true;
 }
 
@@ -47,7 +47,7 @@ CommandHelp describe_command(const CLI::App& app) {
     const bool is_hidden = option->get_group().empty();
     if (!is_hidden) (option->get_positional() ? help.arguments : help.flags).push_back(describe_option(*option));
   }
-  for (const CLI::App* subcommand : app.get_subcommands(any_command)) {
+  for (const CLI::App* subcommand : app.get_subcommands(match_any_command)) {
     help.subcommands.push_back(describe_command(*subcommand));
   }
   return help;
@@ -57,7 +57,7 @@ void attach_footers(CLI::App& app) {
   const std::string own = app.get_footer();
   const std::string added = help_footer(path_of(app));
   app.footer(own.empty() || added.empty() ? own + added : own + "\n\n" + added);
-  for (CLI::App* subcommand : app.get_subcommands(std::function<bool(CLI::App*)>(any_command))) {
+  for (CLI::App* subcommand : app.get_subcommands(std::function<bool(CLI::App*)>(match_any_command))) {
     attach_footers(*subcommand);
   }
 }
@@ -90,12 +90,13 @@ void Command::add_optional(const std::string& name, std::optional<std::string>& 
   app_.add_option_function<std::string>(name, [&target](const std::string& value) { target = value; }, text);
 }
 
-void Command::add_words(const std::string& name, std::vector<std::string>& target, const std::string& text) const {
+void Command::add_string_list(const std::string& name, std::vector<std::string>& target,
+                              const std::string& text) const {
   app_.add_option(name, target, text);
 }
 
-void Command::add_text(const std::string& name, const std::string& placeholder, std::string& target,
-                       const std::string& text) const {
+void Command::add_string(const std::string& name, const std::string& placeholder, std::string& target,
+                         const std::string& text) const {
   app_.add_option(name, target, text)->type_name(placeholder);
 }
 
@@ -131,7 +132,7 @@ CommandHelp Command::describe() const {
 
 void Command::attach_help_texts() const {
   attach_footers(app_);
-  for (CLI::App* subcommand : app_.get_subcommands(std::function<bool(CLI::App*)>(any_command))) {
+  for (CLI::App* subcommand : app_.get_subcommands(std::function<bool(CLI::App*)>(match_any_command))) {
     subcommand->group(std::string(help_heading(subcommand->get_name())));
   }
 }

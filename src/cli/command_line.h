@@ -34,10 +34,10 @@ class Command {
   // A name that starts with a dash declares a flag, and any other name a positional argument.
   void add_required(const std::string& name, std::string& target, const std::string& text) const;
   void add_optional(const std::string& name, std::optional<std::string>& target, const std::string& text) const;
-  void add_words(const std::string& name, std::vector<std::string>& target, const std::string& text) const;
+  void add_string_list(const std::string& name, std::vector<std::string>& target, const std::string& text) const;
   // `placeholder` stands for the value in the help, as in "--dir DIR".
-  void add_text(const std::string& name, const std::string& placeholder, std::string& target,
-                const std::string& text) const;
+  void add_string(const std::string& name, const std::string& placeholder, std::string& target,
+                  const std::string& text) const;
   // The flag may be given several times, with one value each time.
   void add_repeated(const std::string& name, const std::string& placeholder, std::vector<std::string>& target,
                     const std::string& text) const;

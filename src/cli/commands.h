@@ -14,7 +14,7 @@ void add_dev(const Command& top, std::vector<std::string> after_dashes);
 // `conclave elect NAME [-- CMD ...]` runs a command while this process is the leader.
 void add_elect(const Command& top, std::vector<std::string> after_dashes);
 // `conclave locks|elections|groups|pools|queues|sessions|members` show who has what.
-void add_listings(const Command& top);
+void add_list_commands(const Command& top);
 // `conclave kv txn` changes several keys at once. Call add_kv() first.
 void add_kv_txn(const Command& top);
 // `conclave import` copies an etcd.

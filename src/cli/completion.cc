@@ -29,14 +29,14 @@ std::string first_clause(const std::string& text) {
   return text.substr(0, std::min(text.find("; "), text.find(" (")));
 }
 
-struct Word {
+struct Completion {
   std::string name;
   std::string text;
 };
 
 // Returns the words that may follow the command, apart from flags.
-std::vector<Word> next_words(const CommandHelp& top, const CommandHelp& command) {
-  std::vector<Word> words;
+std::vector<Completion> completions_after(const CommandHelp& top, const CommandHelp& command) {
+  std::vector<Completion> words;
   for (const CommandHelp& subcommand : (command.name == "help" ? top : command).subcommands) {
     words.push_back({subcommand.name, first_clause(subcommand.text)});
   }
@@ -64,11 +64,11 @@ std::string value_cases(const CommandHelp& command) {
 }
 
 // Returns the branches of a `case` over the command. `entry` formats one element of the arrays.
-std::string command_cases(const CommandHelp& top, std::string (*entry)(const Word& word)) {
+std::string command_cases(const CommandHelp& top, std::string (*entry)(const Completion& word)) {
   std::string cases;
   for (const CommandHelp* command : all_commands(top)) {
     std::vector<std::string> words;
-    for (const Word& word : next_words(top, *command)) words.push_back(entry(word));
+    for (const Completion& word : completions_after(top, *command)) words.push_back(entry(word));
     std::vector<std::string> flags;
     flags.reserve(command->flags.size());
     for (const OptionHelp& flag : command->flags) flags.push_back(entry({flag.names.back(), first_clause(flag.text)}));
@@ -78,7 +78,7 @@ std::string command_cases(const CommandHelp& top, std::string (*entry)(const Wor
   return cases;
 }
 
-std::string fish_word(const std::string& text) {
+std::string fish_quote(const std::string& text) {
   std::string quoted = "'";
   for (const char letter : text) {
     if (letter == '\'' || letter == '\\') quoted += '\\';
@@ -115,7 +115,8 @@ _conclave() {{
 }}
 complete -o default -F _conclave conclave
 )script",
-                     fmt::join(all_paths(top), "|"), command_cases(top, [](const Word& word) { return word.name; }));
+                     fmt::join(all_paths(top), "|"),
+                     command_cases(top, [](const Completion& word) { return word.name; }));
 }
 
 std::string zsh_completion(const CommandHelp& top) {
@@ -147,8 +148,9 @@ _conclave() {{
 # The file is either loaded from $fpath, as the body of the function, or sourced.
 if [[ ${{funcstack[1]}} == _conclave ]]; then _conclave "$@"; else compdef _conclave conclave; fi
 )script",
-                     fmt::join(all_paths(top), "|"),
-                     command_cases(top, [](const Word& word) { return shell_word(word.name + ":" + word.text); }));
+                     fmt::join(all_paths(top), "|"), command_cases(top, [](const Completion& word) {
+                       return shell_quote(word.name + ":" + word.text);
+                     }));
 }
 
 std::string fish_completion(const CommandHelp& top) {
@@ -165,8 +167,8 @@ end
                                    fmt::join(all_paths(top), " "));
   for (const CommandHelp* command : all_commands(top)) {
     const std::string start = fmt::format("complete -c conclave -n '__conclave_at {}'", path_of(*command));
-    for (const Word& word : next_words(top, *command)) {
-      script += fmt::format("{} -f -a {} -d {}\n", start, word.name, fish_word(word.text));
+    for (const Completion& word : completions_after(top, *command)) {
+      script += fmt::format("{} -f -a {} -d {}\n", start, word.name, fish_quote(word.text));
     }
     for (const OptionHelp& flag : command->flags) {
       script += start;
@@ -178,7 +180,7 @@ end
       } else if (!flag.placeholder.empty()) {
         script += " -r";
       }
-      script += fmt::format(" -d {}\n", fish_word(first_clause(flag.text)));
+      script += fmt::format(" -d {}\n", fish_quote(first_clause(flag.text)));
     }
   }
   return script;

@@ -10,11 +10,11 @@
 #include <fmt/format.h>
 
 #include "cli/archive.h"
+#include "cli/cluster_queries.h"
 #include "cli/commands.h"
 #include "cli/diagnosis.h"
 #include "cli/http_get.h"
 #include "cli/json.h"
-#include "cli/queries.h"
 #include "server/build.h"
 
 namespace conclave::cli {
@@ -26,7 +26,7 @@ struct Arguments {
 };
 
 // Cuts a text after "HOST pid PID", where `conclave lock` and `conclave elect` go on with their command.
-std::string without_command(std::string text) {
+std::string strip_command_line(std::string text) {
   constexpr std::string_view kPid = " pid ";
   for (size_t at = text.find(kPid); at != std::string::npos; at = text.find(kPid, at + 1)) {
     const size_t end = text.find_first_not_of("0123456789", at + kPid.size());
@@ -39,7 +39,7 @@ void redact(Row& row) {
   std::erase_if(row, [](const Field& field) { return field.name.starts_with("value") || field.name == "note"; });
   for (Field& field : row) {
     if (field.name == "holder" || field.name == "leader" || field.name == "client") {
-      field = text_field(field.name, without_command(field.text));
+      field = text_field(field.name, strip_command_line(field.text));
     }
   }
 }
@@ -48,9 +48,9 @@ std::string log_text(const v1::LogResponse& log) {
   std::string text;
   for (const v1::LogLine& line : log.lines()) {
     std::string entry = fmt::format("{:%FT%T}.{:03}Z {} {}: {}", fmt::gmtime(line.time_ms() / 1000),
-                                    line.time_ms() % 1000, line.level(), line.event(), without_command(line.text()));
+                                    line.time_ms() % 1000, line.level(), line.event(), strip_command_line(line.text()));
     for (const v1::LogField& field : line.fields()) {
-      entry += fmt::format(" {}={}", field.name(), without_command(field.value()));
+      entry += fmt::format(" {}={}", field.name(), strip_command_line(field.value()));
     }
     text += escape_controls(entry) + '\n';
   }
@@ -58,7 +58,7 @@ std::string log_text(const v1::LogResponse& log) {
 }
 
 // Names come from the servers, and must not decide where an unpacked file lands.
-std::string file_name_for(std::string name) {
+std::string sanitize_file_name(std::string name) {
   std::ranges::replace_if(
       name, [](char letter) { return std::isalnum(static_cast<unsigned char>(letter)) == 0 && letter != '-'; }, '_');
   return name.substr(0, 56);
@@ -77,19 +77,19 @@ class Bundle {
     if (view.has_quorum()) {
       collect_lists();
     } else {
-      miss("settings and lists", "there is no quorum");
+      record_missing("settings and lists", "there is no quorum");
     }
-    if (!missing_.empty()) add("missing.txt", missing_);
+    if (!missing_report_.empty()) add("missing.txt", missing_report_);
     return {};
   }
   [[nodiscard]] const std::map<std::string, std::string>& files() const { return files_; }
 
  private:
   void add(const std::string& name, std::string content) { files_["conclave-debug/" + name] = std::move(content); }
-  void miss(const std::string& what, const std::string& why) {
+  void record_missing(const std::string& what, const std::string& why) {
     const std::string line = fmt::format("{}: {}", what, why);
     print_progress("the bundle lacks " + line);
-    missing_ += escape_controls(line) + '\n';
+    missing_report_ += escape_controls(line) + '\n';
   }
 
   // The user's endpoints come first, because the addresses that servers advertise may be unreachable from here.
@@ -100,14 +100,14 @@ class Bundle {
     };
     for (size_t i = 0; i < cluster_.endpoints().size(); ++i) collect_once(cluster_.endpoints().at(i));
     for (const v1::ServerStatus& server : view.servers()) {
-      if (collected_.contains(server.name()) || server.client_urls().empty()) continue;
+      if (collected_servers_.contains(server.name()) || server.client_urls().empty()) continue;
       ConnectionFlags flags = common_;
       flags.endpoints = server.client_urls(0);
       const auto endpoints = load_endpoints(flags);
       if (!endpoints) {
-        miss("server " + server.name(), endpoints.error().message);
+        record_missing("server " + server.name(), endpoints.error().message);
       } else if (cluster_.endpoints().at(0).tls && !endpoints->front().tls) {
-        miss("server " + server.name(), "it advertises an address without TLS");
+        record_missing("server " + server.name(), "it advertises an address without TLS");
       } else {
         collect_once(endpoints->front());
       }
@@ -123,7 +123,7 @@ class Bundle {
     };
     v1::StatusResponse status;
     if (const std::string error = ask("/conclave.v1.Cluster/Status", status); !error.empty()) {
-      return miss("server " + endpoint.text(), error);
+      return record_missing("server " + endpoint.text(), error);
     }
     v1::LogResponse log;
     const std::string log_error = ask("/conclave.v1.Cluster/Log", log);
@@ -132,25 +132,25 @@ class Bundle {
     for (const v1::ServerStatus& each : view.servers()) {
       if (!each.client_urls().empty() && each.client_urls(0).ends_with("/" + name)) name = each.name();
     }
-    collected_.insert(name);
-    const std::string directory = "servers/" + file_name_for(name);
+    collected_servers_.insert(name);
+    const std::string directory = "servers/" + sanitize_file_name(name);
     add(directory + "/status.json", json_message(status) + '\n');
     if (log_error.empty()) {
       add(directory + "/log.txt", log_text(log));
     } else {
-      miss("the log of " + name, log_error);
+      record_missing("the log of " + name, log_error);
     }
     if (auto metrics = http_get(endpoint, tls_files(common_), "/metrics", common_.timeout)) {
       add(directory + "/metrics.txt", std::move(*metrics));
     } else {
-      miss("the metrics of " + name, metrics.error().message);
+      record_missing("the metrics of " + name, metrics.error().message);
     }
   }
 
   void collect_diagnosis() {
     Outcome<Diagnosis> diagnosis = diagnose(cluster_, kDefaultLongWait);
-    if (!diagnosis) return miss("doctor.txt", diagnosis.error().message);
-    for (v1::Finding& finding : diagnosis->findings) finding.set_text(without_command(finding.text()));
+    if (!diagnosis) return record_missing("doctor.txt", diagnosis.error().message);
+    for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(finding.text()));
     add("doctor.txt", as_text(*diagnosis));
   }
 
@@ -159,7 +159,7 @@ class Bundle {
             cluster_.read<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest())) {
       add("settings.json", json_message(*settings) + '\n');
     } else {
-      miss("settings.json", settings.error().message);
+      record_missing("settings.json", settings.error().message);
     }
     const std::map<std::string, decltype(&query_locks)> lists = {
         {"locks.json", query_locks}, {"elections.json", query_elections}, {"groups.json", query_groups},
@@ -167,7 +167,7 @@ class Bundle {
     for (const auto& [name, query] : lists) {
       Outcome<Listing> listing = query(cluster_, {});
       if (!listing) {
-        miss(name, listing.error().message);
+        record_missing(name, listing.error().message);
         continue;
       }
       for (Row& row : listing->sections.front().rows) redact(row);
@@ -178,8 +178,8 @@ class Bundle {
   const ConnectionFlags& common_;
   ClusterCalls& cluster_;
   std::map<std::string, std::string> files_;
-  std::set<std::string> collected_;  // the names of servers
-  std::string missing_;
+  std::set<std::string> collected_servers_;  // the names of servers
+  std::string missing_report_;
 };
 
 Outcome<> run(const Arguments& arguments) {

@@ -41,7 +41,7 @@ struct Arguments {
   std::string directory;
   bool free_ports = false;
   bool for_import = false;
-  std::vector<std::string> stray_words;
+  std::vector<std::string> unexpected_arguments;
   std::vector<std::string> command;
 };
 
@@ -132,7 +132,7 @@ class DevCommand {
     if (!arguments_.command.empty()) return run_command();
     print_welcome(directory);
     while (guardian_.is_alive() && !is_termination_signal(waiter_.wait(now() + kPollInterval).signal)) {
-      supervise(reap_children());
+      handle_exits_and_requests(reap_children());
     }
     return kOk;
   }
@@ -140,25 +140,25 @@ class DevCommand {
  private:
   Outcome<> wait_until_ready() {
     Endpoints endpoints(*parse_endpoints(cluster_.endpoints()));
-    bool has_begun = false;
+    bool is_initialized = false;
     for (const Instant end = now() + kStartTimeout; now() < end;) {
       const int signal = guardian_.is_alive() ? waiter_.wait(now() + kPollInterval).signal : SIGTERM;
       if (is_termination_signal(signal)) return failed(static_cast<ExitCode>(128 + signal), "");
-      if (const auto exits = cluster_.note_exits(reap_children()); !exits.empty()) {
+      if (const auto exits = cluster_.record_exits(reap_children()); !exits.empty()) {
         return failed(kUnavailable, exits.front());
       }
-      if (!has_begun) {
+      if (!is_initialized) {
         const Answer answer = endpoints.call_at(0, "/conclave.v1.Cluster/Init", {}, 2s);
-        has_begun = answer.status.ok() || client::is_access_refusal(answer.status);
+        is_initialized = answer.status.ok() || client::is_access_refusal(answer.status);
       }
-      if (has_begun && is_ready(endpoints)) return {};
+      if (is_initialized && is_ready(endpoints)) return {};
     }
     return failed(kUnavailable, "the servers did not form a cluster within " + describe(kStartTimeout),
                   "With --dir, their logs are kept.");
   }
 
-  void supervise(const std::map<pid_t, int>& exit_codes) {
-    for (const std::string& exit : cluster_.note_exits(exit_codes)) print_progress(exit);
+  void handle_exits_and_requests(const std::map<pid_t, int>& exit_codes) {
+    for (const std::string& exit : cluster_.record_exits(exit_codes)) print_progress(exit);
     cluster_.serve_requests();
   }
 
@@ -207,7 +207,7 @@ class DevCommand {
       }
       std::map<pid_t, int> others;
       code = child->ended(&others);
-      supervise(others);
+      handle_exits_and_requests(others);
     }
     cluster_.kill_all();
     child->signal(SIGTERM);
@@ -238,8 +238,9 @@ Outcome<int> run_in(const std::string& directory, const Arguments& arguments) {
 }
 
 int run(const Arguments& arguments) {
-  if (!arguments.stray_words.empty()) {
-    return report({kUsage, fmt::format("there is no 'dev {}', but kill, pause and resume", arguments.stray_words[0]),
+  if (!arguments.unexpected_arguments.empty()) {
+    return report({kUsage,
+                   fmt::format("there is no 'dev {}', but kill, pause and resume", arguments.unexpected_arguments[0]),
                    "A command to run against a new cluster goes after two dashes: conclave dev -- COMMAND ..."});
   }
   const Outcome<std::string> directory = make_directory(arguments.directory);
@@ -257,14 +258,15 @@ void add_dev(const Command& top, std::vector<std::string> after_dashes) {
   arguments->command = std::move(after_dashes);
   const Command dev = top.add_subcommand("dev", "run a throw-away cluster on this machine, to learn and to test");
   dev.add_number("--nodes", arguments->nodes, {1, kNodesMax}, "the number of servers, from 1 to 7 (default 3)");
-  dev.add_text("--dir", "DIR", arguments->directory,
-               "keep data and logs here, and continue with them next time (default: a temporary directory)");
+  dev.add_string("--dir", "DIR", arguments->directory,
+                 "keep data and logs here, and continue with them next time (default: a temporary directory)");
   dev.add_switch("--free-ports", arguments->free_ports,
                  "leave the default ports alone; otherwise clients use 2379, 2479 and so on, where they are free");
   dev.add_switch("--for-import", arguments->for_import, "start at a high revision, to rehearse `conclave import`");
-  dev.add_words("CMD", arguments->stray_words,
-                "after --: a command to run with CONCLAVE_ENDPOINTS and ETCDCTL_ENDPOINTS set; the cluster ends with "
-                "it, and its exit code is passed on");
+  dev.add_string_list(
+      "CMD", arguments->unexpected_arguments,
+      "after --: a command to run with CONCLAVE_ENDPOINTS and ETCDCTL_ENDPOINTS set; the cluster ends with "
+      "it, and its exit code is passed on");
   dev.on_run([arguments] { return run(*arguments); });
   add_dev_faults(dev);
 }

@@ -26,7 +26,7 @@ constexpr size_t kDefaultNodes = 3;
 constexpr size_t kFirstClientPort = 2379;
 constexpr size_t kPortStep = 100;
 
-std::string this_program() {
+std::string executable_path() {
   std::error_code error;
   const std::filesystem::path path = std::filesystem::read_symlink("/proc/self/exe", error);
   // A bare container may have no /proc.
@@ -60,44 +60,47 @@ std::string last_line_of(const std::string& path) {
 
 }  // namespace
 
-DevCluster::DevCluster(std::string directory) : directory_(std::move(directory)), program_(this_program()) {}
+DevCluster::DevCluster(std::string directory) : directory_(std::move(directory)), program_(executable_path()) {}
 
 Outcome<DevCluster> DevCluster::plan(const DevOptions& options) {
   const std::string ports_file = options.directory + "/peer-ports";
-  std::vector<uint16_t> earlier;
+  std::vector<uint16_t> saved_peer_ports;
   std::ifstream stored(ports_file);
-  for (uint16_t port = 0; stored >> port;) earlier.push_back(port);
+  for (uint16_t port = 0; stored >> port;) saved_peer_ports.push_back(port);
   std::error_code error;
-  if (earlier.empty() && !std::filesystem::is_empty(options.directory, error)) {
+  if (saved_peer_ports.empty() && !std::filesystem::is_empty(options.directory, error)) {
     return failed(kUsage, fmt::format("{} is not empty, and `conclave dev` did not make it", options.directory));
   }
-  if (!earlier.empty() && options.nodes != 0 && options.nodes != earlier.size()) {
-    return failed(kUsage, fmt::format("{} holds a cluster of {}", options.directory, earlier.size()),
+  if (!saved_peer_ports.empty() && options.nodes != 0 && options.nodes != saved_peer_ports.size()) {
+    return failed(kUsage, fmt::format("{} holds a cluster of {}", options.directory, saved_peer_ports.size()),
                   "Leave out --nodes, or choose another --dir.");
   }
-  const size_t nodes = !earlier.empty() ? earlier.size() : options.nodes != 0 ? options.nodes : kDefaultNodes;
+  const size_t nodes = !saved_peer_ports.empty() ? saved_peer_ports.size()
+                       : options.nodes != 0      ? options.nodes
+                                                 : kDefaultNodes;
   DevCluster cluster(options.directory);
   for (size_t i = 0; i < nodes; ++i) {
     const size_t preferred = kFirstClientPort + i * kPortStep;
-    auto peer = earlier.empty() ? choose_port(preferred + 1, options) : DevPort::reserve(earlier[i]);
-    if (!peer && !earlier.empty()) {
-      return failed(kUnavailable,
-                    fmt::format("the cluster in {} needs port {}, which is in use", options.directory, earlier[i]),
-                    "Is that cluster running already?");
+    auto peer = saved_peer_ports.empty() ? choose_port(preferred + 1, options) : DevPort::reserve(saved_peer_ports[i]);
+    if (!peer && !saved_peer_ports.empty()) {
+      return failed(
+          kUnavailable,
+          fmt::format("the cluster in {} needs port {}, which is in use", options.directory, saved_peer_ports[i]),
+          "Is that cluster running already?");
     }
     auto client = choose_port(preferred, options);
     if (!peer || !client) return failed(kUnavailable, "no port on 127.0.0.1 can be used");
     cluster.servers_.push_back(
         {.name = fmt::format("n{}", i + 1), .client = std::move(*client), .peer = std::move(*peer)});
   }
-  if (earlier.empty() && options.is_for_import) {
+  if (saved_peer_ports.empty() && options.is_for_import) {
     for (const DevServer& server : cluster.servers_) {
       const auto made = server::make_empty_cluster(
           {.data = options.directory + "/" + server.name, .name = server.name, .join = cluster.join_list()});
       if (!made) return failed(kLocalIo, made.error().message);
     }
   }
-  if (earlier.empty()) {
+  if (saved_peer_ports.empty()) {
     std::ofstream file(ports_file);
     for (const DevServer& server : cluster.servers_) file << server.peer.number() << '\n';
     if (!file.flush()) return failed(kLocalIo, ports_file + " cannot be written");
@@ -186,7 +189,7 @@ void DevCluster::serve_requests() {
   }
 }
 
-std::vector<std::string> DevCluster::note_exits(const std::map<pid_t, int>& exit_codes) {
+std::vector<std::string> DevCluster::record_exits(const std::map<pid_t, int>& exit_codes) {
   std::vector<std::string> descriptions;
   for (DevServer& server : servers_) {
     const auto found = exit_codes.find(server.pid);

@@ -43,7 +43,7 @@ class DevCluster {
   // address, "running", "paused" or "down", and 1 if it was stopped as the leader. A failure starts with "!".
   void serve_requests();
   // Takes the exit codes of reaped processes, and returns a description of each server among them.
-  [[nodiscard]] std::vector<std::string> note_exits(const std::map<pid_t, int>& exit_codes);
+  [[nodiscard]] std::vector<std::string> record_exits(const std::map<pid_t, int>& exit_codes);
 
   [[nodiscard]] const std::vector<DevServer>& servers() const { return servers_; }
   [[nodiscard]] std::string endpoints() const;

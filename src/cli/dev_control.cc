@@ -26,7 +26,7 @@ struct ControlAddress {
   socklen_t size = 0;
 };
 
-bool is_trusted(const Descriptor& connection) {
+bool is_same_user_or_root(const Descriptor& connection) {
   ucred peer{};
   socklen_t size = sizeof(peer);
   return ::getsockopt(connection.get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 &&
@@ -78,12 +78,12 @@ void DevPort::serve(const std::function<std::string(const std::string& request)>
   while (true) {
     const Descriptor connection(::accept4(control_.get(), nullptr, nullptr, SOCK_CLOEXEC));
     if (connection.get() < 0) return;
-    if (!is_trusted(connection)) continue;
+    if (!is_same_user_or_root(connection)) continue;
     if (const auto request = receive(connection, 5)) send(connection, answer(*request));
   }
 }
 
-std::optional<std::string> ask_dev(uint16_t port, const std::string& request) {
+std::optional<std::string> send_dev_request(uint16_t port, const std::string& request) {
   const Descriptor connection(::socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0));
   const ControlAddress name(port);
   if (::connect(connection.get(), name.get(), name.size) != 0) return std::nullopt;

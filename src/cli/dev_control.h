@@ -34,6 +34,6 @@ class DevPort {
 };
 
 // Returns the answer of the `conclave dev` that has this port, or nullopt if there is none.
-[[nodiscard]] std::optional<std::string> ask_dev(uint16_t port, const std::string& request);
+[[nodiscard]] std::optional<std::string> send_dev_request(uint16_t port, const std::string& request);
 
 }  // namespace conclave::cli

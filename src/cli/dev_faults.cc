@@ -34,9 +34,9 @@ struct Server {
 };
 
 // One `conclave dev`, as its control socket describes it.
-class Supervisor {
+class DevControlClient {
  public:
-  explicit Supervisor(const ConnectionFlags& common) : common_(common) {}
+  explicit DevControlClient(const ConnectionFlags& common) : common_(common) {}
 
   [[nodiscard]] Outcome<> connect() {
     auto endpoints = load_endpoints(common_);
@@ -51,7 +51,7 @@ class Supervisor {
   }
 
   [[nodiscard]] Outcome<> send(const std::string& request) {
-    const std::optional<std::string> answer = ask_dev(port_, request);
+    const std::optional<std::string> answer = send_dev_request(port_, request);
     if (!answer) return failed(kUnavailable, "`conclave dev` does not answer");
     if (answer->starts_with('!')) return failed(kLocalIo, answer->substr(1));
     servers_.clear();
@@ -92,7 +92,7 @@ class Supervisor {
   }
 
   // Waits until the server answers and, if there can be a leader, knows it.
-  [[nodiscard]] Outcome<> wait_for(const Server& server) const {
+  [[nodiscard]] Outcome<> wait_until_ready(const Server& server) const {
     for (const auto end = std::chrono::steady_clock::now() + common_.timeout; std::chrono::steady_clock::now() < end;) {
       const auto status = status_of(server);
       // A refusal by access control is an answer too.
@@ -103,7 +103,7 @@ class Supervisor {
   }
 
   // Without --endpoints or the variable, commands ask only the first server, and would now seem to show an outage.
-  void warn_if_cut_off() const {
+  void warn_if_no_endpoint_runs() const {
     std::string all;
     for (const Server& server : servers_) {
       all += (all.empty() ? "" : ",") + server.address;
@@ -138,19 +138,19 @@ class Supervisor {
 };
 
 Outcome<> stop_server(const Arguments& arguments, const std::string& verb) {
-  Supervisor supervisor(arguments.common);
-  RETURN_IF_ERROR(supervisor.connect());
+  DevControlClient control(arguments.common);
+  RETURN_IF_ERROR(control.connect());
   const bool is_leader = arguments.server == "leader";
-  ASSIGN_OR_RETURN(const Server server, is_leader ? supervisor.find_leader() : supervisor.find(arguments.server));
+  ASSIGN_OR_RETURN(const Server server, is_leader ? control.find_leader() : control.find(arguments.server));
   if (server.state == "down" || (verb == "pause" && !server.is_running())) {
     return failed(kNegativeResult, fmt::format("{} is {} already", server.name, server.state),
                   fmt::format("`conclave dev resume {}` brings it back.", server.name));
   }
-  RETURN_IF_ERROR(supervisor.send(fmt::format("{} {} {}", verb, server.name, is_leader ? "leader" : "")));
+  RETURN_IF_ERROR(control.send(fmt::format("{} {} {}", verb, server.name, is_leader ? "leader" : "")));
   fmt::print("{} {}{}\n", verb == "kill" ? "killed" : "paused", server.name, is_leader ? ", the leader" : "");
   std::fflush(stdout);
-  if (supervisor.has_majority()) {
-    supervisor.warn_if_cut_off();
+  if (control.has_majority()) {
+    control.warn_if_no_endpoint_runs();
   } else {
     print_progress("no majority of the servers runs, so the cluster stands still until `conclave dev resume`");
   }
@@ -158,24 +158,24 @@ Outcome<> stop_server(const Arguments& arguments, const std::string& verb) {
 }
 
 Outcome<> resume_servers(const Arguments& arguments) {
-  Supervisor supervisor(arguments.common);
-  RETURN_IF_ERROR(supervisor.connect());
+  DevControlClient control(arguments.common);
+  RETURN_IF_ERROR(control.connect());
   const std::optional<std::string>& word = arguments.server_to_resume;
-  std::vector<Server> chosen = supervisor.servers();
+  std::vector<Server> chosen = control.servers();
   std::string if_none = "all servers are running";
   if (word == "leader") {
     std::erase_if(chosen, [](const Server& server) { return !server.was_stopped_as_leader; });
     if_none = "no server was stopped as the leader";
   } else if (word) {
-    ASSIGN_OR_RETURN(const Server server, supervisor.find(*word));
+    ASSIGN_OR_RETURN(const Server server, control.find(*word));
     chosen = {server};
     if_none = server.name + " is running already";
   }
   std::erase_if(chosen, [](const Server& server) { return server.is_running(); });
   if (chosen.empty()) print_progress(if_none);
-  for (const Server& server : chosen) RETURN_IF_ERROR(supervisor.send("resume " + server.name));
+  for (const Server& server : chosen) RETURN_IF_ERROR(control.send("resume " + server.name));
   for (const Server& server : chosen) {
-    RETURN_IF_ERROR(supervisor.wait_for(server));
+    RETURN_IF_ERROR(control.wait_until_ready(server));
     fmt::print("{} {}\n", server.state == "down" ? "restarted" : "resumed", server.name);
   }
   return {};

@@ -8,8 +8,8 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "cli/cluster_queries.h"
 #include "cli/json.h"
-#include "cli/queries.h"
 #include "cli/quoting.h"
 #include "server/build.h"
 
@@ -34,9 +34,9 @@ class Doctor {
       check_servers(view);
     }
     if (diagnosis_.has_quorum) {
-      note_if_failed("locks", check_locks());
-      note_if_failed("pools", check_pools());
-      note_if_failed("queues", check_queues());
+      warn_if_check_failed("locks", check_locks());
+      warn_if_check_failed("pools", check_pools());
+      warn_if_check_failed("queues", check_queues());
     }
     const std::vector<v1::Finding> unsorted = std::exchange(diagnosis_.findings, {});
     for (const char* severity : {kCritical, kWarning, kNote}) {
@@ -55,7 +55,7 @@ class Doctor {
     finding.set_text(text);
     finding.set_what_to_do(what_to_do);
   }
-  void note_if_failed(const char* what, const Outcome<>& outcome) {
+  void warn_if_check_failed(const char* what, const Outcome<>& outcome) {
     if (outcome) return;
     add(kWarning, "not_checked", fmt::format("the {} could not be checked: {}", what, outcome.error().message),
         outcome.error().hint.empty() ? "Try again." : outcome.error().hint);
@@ -113,7 +113,7 @@ class Doctor {
     if (cluster_.endpoints().size() == 1 && urls.size() > 1) {
       add(kNote, "one_endpoint", "only one server is named as an endpoint, so commands fail while it is down",
           fmt::format("Unless it is a load balancer: `export CONCLAVE_ENDPOINTS={}`.",
-                      shell_word(fmt::format("{}", fmt::join(urls, ",")))));
+                      shell_quote(fmt::format("{}", fmt::join(urls, ",")))));
     }
     if (!versions.empty() && !versions.contains(std::string(server::build_version()))) {
       add(kNote, "client_version_differs",
@@ -124,15 +124,16 @@ class Doctor {
   }
 
   Outcome<> check_locks() {
-    ASSIGN_OR_RETURN(const auto locks, list_locks(cluster_, {.limit = kContendedLocksMax, .only_waited_for = true}));
+    ASSIGN_OR_RETURN(const auto locks, list_locks(cluster_, {.limit = kContendedLocksMax, .only_contended = true}));
     for (const v1::LockDescription& listed : locks.entries) {
       ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster_, listed.name()));
       if (lock.waiters().empty() || lock.waiters(0).age_ms() < long_wait_ms_) continue;
       add(kWarning, "long_wait",
           fmt::format("a client has waited {} for the lock '{}', which is held by {}",
-                      short_time(lock.waiters(0).age_ms()), lock.name(), client_of(lock.owner())),
+                      format_short_duration(lock.waiters(0).age_ms()), lock.name(),
+                      describe_claim_client(lock.owner())),
           fmt::format("If it is not a standby, and the holder hangs: `conclave locks break --token {} {}`.",
-                      lock.owner().token(), last_argument(lock.name())));
+                      lock.owner().token(), quote_final_argument(lock.name())));
     }
     diagnosis_.checked.push_back(
         fmt::format("locks with waiters: {}{}", locks.has_more ? "the first " : "", locks.entries.size()));
@@ -142,16 +143,16 @@ class Doctor {
   Outcome<> check_pools() {
     ASSIGN_OR_RETURN(const auto pools, list_pools(cluster_, {.limit = 0}));
     for (const v1::PoolDescription& pool : pools.entries) {
-      const std::string name = last_argument(pool.name());
+      const std::string name = quote_final_argument(pool.name());
       for (const v1::UnservedCount& count : pool.unserved()) {
         if (pool.settings().ends() || count.why() == v1::BEING_PLACED || count.why() == v1::BEING_LOOKED_AT) continue;
         const bool needs_worker = count.why() == v1::NO_WORKERS || count.why() == v1::NO_ROOM;
-        const bool mends_itself = count.why() == v1::DELAYED || count.why() == v1::KEPT;
-        add(mends_itself ? kNote : kWarning, "items_without_owner",
+        const bool is_temporary = count.why() == v1::DELAYED || count.why() == v1::KEPT;
+        add(is_temporary ? kNote : kWarning, "items_without_owner",
             fmt::format("the pool '{}' has {} without an owner: {}", pool.name(),
                         count.items() == 1 ? "1 item" : fmt::format("{} items", count.items()),
                         describe_unserved(count.why())),
-            needs_worker ? fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_word(pool.name()))
+            needs_worker ? fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_quote(pool.name()))
                          : fmt::format("`conclave pools {}` shows which.", name));
       }
     }
@@ -166,13 +167,14 @@ class Doctor {
         add(kWarning, "dead_tasks",
             fmt::format("the queue '{}' has {} dead task{}", queue.name(), queue.dead(), queue.dead() == 1 ? "" : "s"),
             fmt::format("`conclave queue status {}` shows why they failed. Then: `conclave queue retry --all {}`.",
-                        last_argument(queue.name()), last_argument(queue.name())));
+                        quote_final_argument(queue.name()), quote_final_argument(queue.name())));
       }
       if (queue.waiting() > 0 && queue.oldest_ms() >= long_wait_ms_) {
         add(kWarning, "tasks_wait",
-            fmt::format("a task has waited {} in the queue '{}', which has {}", short_time(queue.oldest_ms()),
-                        queue.name(), queue.workers() == 0 ? "no worker" : "too few workers"),
-            fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_word(queue.name())));
+            fmt::format("a task has waited {} in the queue '{}', which has {}",
+                        format_short_duration(queue.oldest_ms()), queue.name(),
+                        queue.workers() == 0 ? "no worker" : "too few workers"),
+            fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
       }
     }
     diagnosis_.checked.push_back(fmt::format("queues: {}", queues.entries.size()));

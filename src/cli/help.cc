@@ -64,7 +64,8 @@ int print_version(const std::string& output) {
 void add_help(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command help = top.add_subcommand("help", "explain a command, with examples");
-  help.add_words("COMMAND", arguments->words, "the command, such as kv put; without one, all commands are listed");
+  help.add_string_list("COMMAND", arguments->words,
+                       "the command, such as kv put; without one, all commands are listed");
   help.add_switch("--man", arguments->man, "print the man page");
   help.add_switch("--markdown", arguments->markdown, "print the reference of all commands as Markdown");
   help.forbid_together("--man", "--markdown");

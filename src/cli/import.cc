@@ -24,15 +24,15 @@ namespace {
 using namespace std::chrono_literals;
 
 // Without --follow, nobody may be watching, so an outage ends the import after this time.
-constexpr Duration kPatience = 1min;
+constexpr Duration kOutageTimeout = 1min;
 // The copy is made at most this often before the import gets to follow the source or to finish.
-constexpr int kCopiesMax = 5;
+constexpr int kCopyAttemptsMax = 5;
 constexpr Duration kPollInterval = 20ms;
 // The switch waits until the source has taken no put for this long.
-constexpr Duration kQuietTime = 1s;
+constexpr Duration kQuietTimeBeforeSwitch = 1s;
 // If changes that are known to exist do not arrive within this time, the watch is opened again.
 constexpr Duration kStalledWatchTime = 10s;
-constexpr int64_t kAboveMax = int64_t{1} << 60;
+constexpr int64_t kAboveFlagMax = int64_t{1} << 60;
 
 struct Arguments {
   ConnectionFlags common{.timeout = 30s};
@@ -46,7 +46,7 @@ struct Arguments {
 
 class Import {
  public:
-  Import(const Arguments& arguments, ImportLink& source, ImportLink& destination)
+  Import(const Arguments& arguments, ImportConnection& source, ImportConnection& destination)
       : arguments_(arguments),
         console_(source.console()),
         source_(source),
@@ -56,20 +56,20 @@ class Import {
 
   Outcome<> run() {
     ASSIGN_OR_RETURN(const auto marker, check_clusters());
-    for (ImportLink* link : {&source_, &destination_})
-      link->set_patience(arguments_.follows ? Duration::max() : kPatience);
+    for (ImportConnection* link : {&source_, &destination_})
+      link->set_outage_timeout(arguments_.follows ? Duration::max() : kOutageTimeout);
     has_written_ = true;
     RETURN_IF_ERROR(writer_.begin(marker));
     if (marker) RETURN_IF_ERROR(leases_.revoke_all());
     while (true) {
       Outcome<> outcome = copy_and_finish();
       if (outcome || outcome.error().code != kLost) return outcome;
-      if (++failed_copies_ == kCopiesMax) {
-        return failed(kUnavailable, fmt::format("{}; that was attempt {}", outcome.error().message, kCopiesMax),
+      if (++failed_copies_ == kCopyAttemptsMax) {
+        return failed(kUnavailable, fmt::format("{}; that was attempt {}", outcome.error().message, kCopyAttemptsMax),
                       "If the cause is compaction, let the source keep its history for longer.");
       }
       print_progress(outcome.error().message + "; copying everything again");
-      RETURN_IF_ERROR(writer_.begin_again());
+      RETURN_IF_ERROR(writer_.restart());
     }
   }
   [[nodiscard]] bool has_written() const { return has_written_; }
@@ -88,13 +88,13 @@ class Import {
 
   const Arguments& arguments_;
   ImportConsole& console_;
-  ImportLink& source_;
-  ImportLink& destination_;
+  ImportConnection& source_;
+  ImportConnection& destination_;
   ImportWriter writer_;
   ImportLeases leases_;
-  int64_t first_revision_ = 0;   // the destination's revision before the import
-  int64_t copied_revision_ = 0;  // the destination has the source's state at this revision
-  Instant last_put_;             // when the last put arrived from the source
+  int64_t initial_destination_revision_ = 0;  // the destination's revision before the import
+  int64_t copied_revision_ = 0;               // the destination has the source's state at this revision
+  Instant last_put_at_;                       // when the last put arrived from the source
   int failed_copies_ = 0;
   bool has_written_ = false;
 };
@@ -105,7 +105,7 @@ Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
   ASSIGN_OR_RETURN(const int64_t revision, source_.revision());
   // This fails early for a user who may read only some keys.
   RETURN_IF_ERROR(KeyReader(source_, 0).next());
-  ASSIGN_OR_RETURN(first_revision_, destination_.revision());
+  ASSIGN_OR_RETURN(initial_destination_revision_, destination_.revision());
   if (source_.cluster_id() == destination_.cluster_id()) {
     return failed(kUsage, "the source and the destination are the same cluster",
                   "--from names the etcd, and --endpoints or CONCLAVE_ENDPOINTS the new cluster.");
@@ -116,11 +116,11 @@ Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
                   "--start-over deletes all its keys and leases, and copies again.");
   }
   if (!marker) RETURN_IF_ERROR(check_empty());
-  if (first_revision_ <= revision) {
+  if (initial_destination_revision_ <= revision) {
     return failed(
         kNegativeResult,
         fmt::format("the destination is at revision {} and the source at {}, so fencing tokens would go back",
-                    first_revision_, revision),
+                    initial_destination_revision_, revision),
         fmt::format("Start new servers on directories from `conclave import prepare --above {}`, or rehearse with "
                     "`conclave dev --for-import`.",
                     revision));
@@ -133,10 +133,11 @@ Outcome<> Import::check_empty() {
   RETURN_IF_ERROR(keys.next());
   ASSIGN_OR_RETURN(const auto leases, destination_.leases());
   if (keys.total() == 0 && leases.empty()) return {};
-  return failed(kNegativeResult,
-                fmt::format("the destination is not empty: it has {} and {}",
-                            count_of(static_cast<size_t>(keys.total()), "key"), count_of(leases.size(), "lease")),
-                "An import needs a cluster that no client uses yet. --endpoints names it.");
+  return failed(
+      kNegativeResult,
+      fmt::format("the destination is not empty: it has {} and {}",
+                  format_count(static_cast<size_t>(keys.total()), "key"), format_count(leases.size(), "lease")),
+      "An import needs a cluster that no client uses yet. --endpoints names it.");
 }
 
 Outcome<int64_t> Import::source_revision() {
@@ -145,9 +146,9 @@ Outcome<int64_t> Import::source_revision() {
     return failed(kNegativeResult,
                   fmt::format("the source went back from revision {} to {}", copied_revision_, revision));
   }
-  if (revision >= first_revision_) {
-    return failed(kNegativeResult,
-                  fmt::format("the source has reached revision {}, where the destination began", first_revision_));
+  if (revision >= initial_destination_revision_) {
+    return failed(kNegativeResult, fmt::format("the source has reached revision {}, where the destination began",
+                                               initial_destination_revision_));
   }
   return revision;
 }
@@ -190,13 +191,13 @@ Outcome<> Import::copy_keys() {
     if (i % 100 == 99) console_.show_progress(fmt::format("wrote {} of {} keys", i + 1, keys.size()));
   }
   RETURN_IF_ERROR(writer_.flush());
-  print_progress(fmt::format("copied {} and {} as of revision {}", count_of(keys.size(), "key"),
-                             count_of(leases_.count(), "lease"), copied_revision_));
+  print_progress(fmt::format("copied {} and {} as of revision {}", format_count(keys.size(), "key"),
+                             format_count(leases_.count(), "lease"), copied_revision_));
   return {};
 }
 
 Outcome<> Import::apply_changes(ImportChanges& changes) {
-  RETURN_IF_ERROR(leases_.check());
+  RETURN_IF_ERROR(leases_.check_none_expired());
   ASSIGN_OR_RETURN(std::vector<mvccpb::Event> events, changes.take());
   if (events.empty()) return console_.pause(kPollInterval);
   const int64_t last = events.back().kv().mod_revision();
@@ -209,7 +210,7 @@ Outcome<> Import::apply_changes(ImportChanges& changes) {
       RETURN_IF_ERROR(writer_.remove(event.kv().key(), revision));
     } else {
       RETURN_IF_ERROR(writer_.put(std::move(*event.mutable_kv()), revision));
-      last_put_ = console_.now();
+      last_put_at_ = console_.now();
     }
   }
   RETURN_IF_ERROR(writer_.flush());
@@ -219,7 +220,7 @@ Outcome<> Import::apply_changes(ImportChanges& changes) {
 
 // Brings keys and leases up to the state that the source has now.
 Outcome<> Import::catch_up(ImportChanges& changes) {
-  RETURN_IF_ERROR(leases_.compare_with_source());
+  RETURN_IF_ERROR(leases_.refresh_from_source());
   ASSIGN_OR_RETURN(const int64_t target, source_revision());
   Instant last_advance = console_.now();
   while (copied_revision_ < target) {
@@ -241,7 +242,7 @@ Outcome<> Import::catch_up(ImportChanges& changes) {
 
 Outcome<> Import::follow() {
   ImportChanges changes(source_, copied_revision_);
-  last_put_ = console_.now();
+  last_put_at_ = console_.now();
   RETURN_IF_ERROR(catch_up(changes));
   failed_copies_ = 0;
   print_progress(fmt::format("following the source. To switch, stop its clients, then {}run: kill -USR1 {}",
@@ -250,17 +251,17 @@ Outcome<> Import::follow() {
     // Listing the leases burdens the source in proportion to their number.
     const Duration interval = 1s + static_cast<int64_t>(leases_.count()) * 100us;
     const Instant start = console_.now();
-    while (console_.now() - start < (console_.wants_switch() ? kQuietTime / 4 : interval)) {
+    while (console_.now() - start < (console_.is_switch_requested() ? kQuietTimeBeforeSwitch / 4 : interval)) {
       RETURN_IF_ERROR(apply_changes(changes));
     }
     RETURN_IF_ERROR(catch_up(changes));
-    if (!console_.wants_switch()) {
+    if (!console_.is_switch_requested()) {
       console_.show_progress(fmt::format("in step with the source at revision {}", copied_revision_), 10s);
       continue;
     }
     // Deletes do not delay the switch, because the leases of the stopped clients keep expiring.
-    const Instant put_before = last_put_;
-    if (console_.now() - put_before < kQuietTime) {
+    const Instant put_before = last_put_at_;
+    if (console_.now() - put_before < kQuietTimeBeforeSwitch) {
       console_.show_progress(fmt::format(
           "the switch waits until no client writes to the source, which is at revision {}", copied_revision_));
       continue;
@@ -268,7 +269,7 @@ Outcome<> Import::follow() {
     const int64_t compared_revision = copied_revision_;
     ASSIGN_OR_RETURN(const size_t keys, compare());
     RETURN_IF_ERROR(catch_up(changes));
-    if (last_put_ == put_before) return finish(keys, compared_revision);
+    if (last_put_at_ == put_before) return finish(keys, compared_revision);
     print_progress("a client wrote to the source during the comparison, so the switch waits");
   }
 }
@@ -282,12 +283,12 @@ Outcome<size_t> Import::compare() {
 
 Outcome<> Import::finish(size_t keys, int64_t compared_revision) {
   RETURN_IF_ERROR(writer_.finish());
-  fmt::print("equal: {} and {}, compared with the source at revision {}\n", count_of(keys, "key"),
-             count_of(leases_.count(), "lease"), compared_revision);
+  fmt::print("equal: {} and {}, compared with the source at revision {}\n", format_count(keys, "key"),
+             format_count(leases_.count(), "lease"), compared_revision);
   if (copied_revision_ > compared_revision) {
     fmt::print("the deletes up to revision {} are copied too\n", copied_revision_);
   }
-  fmt::print("all revisions in the destination are above {}\n", first_revision_);
+  fmt::print("all revisions in the destination are above {}\n", initial_destination_revision_);
   std::fflush(stdout);
   if (leases_.count() > 0)
     print_progress("move the clients now: each lease expires unless it is renewed within its TTL");
@@ -323,8 +324,8 @@ Outcome<> run(const Arguments& arguments) {
   if (!to) return std::unexpected(usage_failure(to.error()));
   ImportConsole console;
   const Duration timeout = arguments.common.timeout;
-  ImportLink source(ImportLink::Side::kSource, std::move(*from), std::move(login), timeout, console);
-  ImportLink destination(ImportLink::Side::kDestination, std::move(*to), nullptr, timeout, console);
+  ImportConnection source(ImportConnection::Side::kSource, std::move(*from), std::move(login), timeout, console);
+  ImportConnection destination(ImportConnection::Side::kDestination, std::move(*to), nullptr, timeout, console);
   Import job(arguments, source, destination);
   Outcome<> outcome = job.run();
   if (!outcome && job.has_written()) {
@@ -345,8 +346,8 @@ Outcome<> prepare(const server::EmptyClusterOptions& options) {
              escape_controls(options.name), *revision);
   std::fflush(stdout);
   print_progress(options.join.empty()
-                     ? fmt::format("start it: conclave start --name {} --data {}", shell_word(options.name),
-                                   shell_word(options.data))
+                     ? fmt::format("start it: conclave start --name {} --data {}", shell_quote(options.name),
+                                   shell_quote(options.data))
                      : "prepare the other servers, then start all with the same --join; they need no `conclave init`");
   return {};
 }
@@ -358,30 +359,32 @@ void add_import(const Command& top) {
   const Command command =
       top.add_subcommand("import", "copy the keys and leases of a running etcd into an empty cluster");
   add_connection_flags(command.app(), arguments->common);
-  command.add_text("--from", "LIST", arguments->from, "the etcd to copy, HOST:PORT,https://HOST:PORT (required)");
+  command.add_string("--from", "LIST", arguments->from, "the etcd to copy, HOST:PORT,https://HOST:PORT (required)");
   command.add_switch("--follow", arguments->follows,
                      "keep copying changes until you type `switch` or send SIGUSR1; then compare, and exit");
   command.add_switch("--start-over", arguments->starts_over,
                      "if the destination holds an unfinished import, delete all its keys and leases first");
-  command.add_text("--from-cacert", "FILE", arguments->from_tls.ca, "TLS: the CA of etcd (default: the system's)");
-  command.add_text("--from-cert", "FILE", arguments->from_tls.certificate, "TLS: the client certificate for etcd");
-  command.add_text("--from-key", "FILE", arguments->from_tls.key, "TLS: its key");
-  command.add_text("--from-user", "NAME", arguments->from_user, "a user of etcd who may read all keys");
-  command.add_text("--from-password-file", "FILE", arguments->from_password_file,
-                   "the password of --from-user; - is the standard input (default: ask on the terminal)");
+  command.add_string("--from-cacert", "FILE", arguments->from_tls.ca, "TLS: the CA of etcd (default: the system's)");
+  command.add_string("--from-cert", "FILE", arguments->from_tls.certificate, "TLS: the client certificate for etcd");
+  command.add_string("--from-key", "FILE", arguments->from_tls.key, "TLS: its key");
+  command.add_string("--from-user", "NAME", arguments->from_user, "a user of etcd who may read all keys");
+  command.add_string("--from-password-file", "FILE", arguments->from_password_file,
+                     "the password of --from-user; - is the standard input (default: ask on the terminal)");
   command.on_run([arguments] { return exit_code_of(run(*arguments)); });
 
   const auto options = std::make_shared<server::EmptyClusterOptions>(server::EmptyClusterOptions{.name = "default"});
-  const Command preparing = command.add_subcommand(
+  const Command prepare_command = command.add_subcommand(
       "prepare", "create the data directory of one server of an empty cluster whose revisions start above etcd's");
-  preparing.add_text("--data", "DIR", options->data, "the new directory; must not exist, or be empty");
-  preparing.require("--data");
-  preparing.add_text("--name", "NAME", options->name, "the server that will use the directory (default: default)");
-  preparing.add_text("--join", "LIST", options->join,
-                     "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
-  preparing.add_number("--above", options->above, {0, kAboveMax},
-                       "start a trillion revisions above this one, the same on all servers (default 0)");
-  preparing.on_run([options] { return exit_code_of(prepare(*options)); });
+  prepare_command.add_string("--data", "DIR", options->data, "the new directory; must not exist, or be empty");
+  prepare_command.require("--data");
+  prepare_command.add_string("--name", "NAME", options->name,
+                             "the server that will use the directory (default: default)");
+  prepare_command.add_string(
+      "--join", "LIST", options->join,
+      "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
+  prepare_command.add_number("--above", options->above, {0, kAboveFlagMax},
+                             "start a trillion revisions above this one, the same on all servers (default 0)");
+  prepare_command.on_run([options] { return exit_code_of(prepare(*options)); });
 }
 
 }  // namespace conclave::cli

@@ -11,7 +11,7 @@ constexpr int kFailuresMax = 10;
 
 }  // namespace
 
-ImportChanges::ImportChanges(ImportLink& source, int64_t after_revision)
+ImportChanges::ImportChanges(ImportConnection& source, int64_t after_revision)
     : source_(source), received_revision_(after_revision) {
   reopen();
 }

@@ -14,7 +14,7 @@ namespace conclave::cli {
 
 class ImportChanges {
  public:
-  ImportChanges(ImportLink& source, int64_t after_revision);
+  ImportChanges(ImportConnection& source, int64_t after_revision);
   ImportChanges(const ImportChanges&) = delete;
   ImportChanges& operator=(const ImportChanges&) = delete;
   ~ImportChanges();
@@ -27,7 +27,7 @@ class ImportChanges {
  private:
   void on_events(const etcdserverpb::WatchResponse& response);
 
-  ImportLink& source_;
+  ImportConnection& source_;
   int failures_in_a_row_ = 0;
   // These are used on the loop's thread.
   std::unique_ptr<WatchFeed> feed_;

@@ -15,7 +15,7 @@ namespace {
 constexpr size_t kShownDifferencesMax = 10;
 
 // The create revisions of one key.
-struct Creation {
+struct CreateRevisions {
   int64_t at_source;
   int64_t at_destination;
   std::string key;
@@ -32,10 +32,11 @@ class Differences {
   size_t count_ = 0;
 };
 
-void compare_order(std::vector<Creation> creations, Differences& differences) {
-  std::ranges::sort(creations, {}, [](const Creation& each) { return std::tie(each.at_source, each.at_destination); });
+void check_creation_order(std::vector<CreateRevisions> creations, Differences& differences) {
+  std::ranges::sort(creations, {},
+                    [](const CreateRevisions& each) { return std::tie(each.at_source, each.at_destination); });
   for (size_t i = 1; i < creations.size(); ++i) {
-    const Creation& earlier = creations[i - 1];
+    const CreateRevisions& earlier = creations[i - 1];
     if (earlier.at_source < creations[i].at_source && earlier.at_destination >= creations[i].at_destination) {
       differences.add(creations[i].key, fmt::format("should have been created after '{}'", earlier.key));
     }
@@ -44,14 +45,14 @@ void compare_order(std::vector<Creation> creations, Differences& differences) {
 
 }  // namespace
 
-Outcome<size_t> compare_clusters(ImportLink& source, int64_t source_revision, ImportLink& destination) {
+Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revision, ImportConnection& destination) {
   ASSIGN_OR_RETURN(const int64_t destination_revision, destination.revision());
   KeyReader originals(source, source_revision);
   KeyReader copies(destination, destination_revision);
   ASSIGN_OR_RETURN(auto original, originals.next());
   ASSIGN_OR_RETURN(auto copy, copies.next());
   Differences differences;
-  std::vector<Creation> creations;
+  std::vector<CreateRevisions> creations;
   while (original || copy) {
     const bool takes_original = original && (!copy || original->key() <= copy->key());
     const bool takes_copy = copy && (!original || copy->key() <= original->key());
@@ -76,10 +77,10 @@ Outcome<size_t> compare_clusters(ImportLink& source, int64_t source_revision, Im
     }
   }
   const size_t keys = creations.size();
-  compare_order(std::move(creations), differences);
+  check_creation_order(std::move(creations), differences);
   if (differences.count() == 0) return keys;
   return failed(kNegativeResult,
-                fmt::format("NOT EQUAL: {}; do not move any client", count_of(differences.count(), "difference")),
+                fmt::format("NOT EQUAL: {}; do not move any client", format_count(differences.count(), "difference")),
                 "Does a client write to the destination already?");
 }
 

@@ -11,15 +11,15 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
-constexpr Duration kKeeperInterval = 100ms;
+constexpr Duration kRenewalPollInterval = 100ms;
 constexpr Duration kRenewalTimeout = 2s;
 // Leases are granted in batches, so that the first are renewed while the last are still being copied.
-constexpr size_t kGrantBatch = 256;
+constexpr size_t kGrantBatchSize = 256;
 // A key may arrive whose lease has already ended at the source. The copy needs some lease until the key's deletion
 // arrives too.
-constexpr int64_t kEndedLeaseSeconds = 5;
+constexpr int64_t kEndedLeaseTtlSeconds = 5;
 // A longer TTL is renewed as if it were this one, which also keeps the arithmetic within a Duration.
-constexpr int64_t kRenewedSecondsMax = 86'400;
+constexpr int64_t kRenewalTtlSecondsMax = 86'400;
 
 template <class Request, class Ids>
 std::vector<std::string> requests_for(const Ids& ids) {
@@ -34,11 +34,12 @@ std::vector<std::string> requests_for(const Ids& ids) {
 
 }  // namespace
 
-ImportLeases::ImportLeases(ImportLink& source, ImportLink& destination) : source_(source), destination_(destination) {
+ImportLeases::ImportLeases(ImportConnection& source, ImportConnection& destination)
+    : source_(source), destination_(destination) {
   std::vector<Endpoint> endpoints;
   endpoints.reserve(destination.endpoints().size());
   for (size_t i = 0; i < destination.endpoints().size(); ++i) endpoints.push_back(destination.endpoints().at(i));
-  keeper_ = std::thread(&ImportLeases::keep_alive, this, std::move(endpoints));
+  renewal_thread_ = std::thread(&ImportLeases::keep_alive, this, std::move(endpoints));
 }
 
 ImportLeases::~ImportLeases() {
@@ -47,7 +48,7 @@ ImportLeases::~ImportLeases() {
     is_stopping_ = true;
   }
   stopping_.notify_all();
-  keeper_.join();
+  renewal_thread_.join();
 }
 
 Outcome<std::map<int64_t, int64_t>> ImportLeases::ttls_at_source(const std::vector<int64_t>& ids) {
@@ -70,17 +71,17 @@ Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
   {
     const std::lock_guard lock(mutex_);
     for (const int64_t id : ids) {
-      ended_.erase(id);  // The id may be in use again. If not, the next comparison finds it.
+      ended_at_source_.erase(id);  // The id may be in use again. If not, the next comparison finds it.
       if (id != 0 && !copies_.contains(id)) missing.push_back(id);
     }
   }
   while (!missing.empty()) {
-    const size_t rest = missing.size() - std::min(missing.size(), kGrantBatch);
+    const size_t rest = missing.size() - std::min(missing.size(), kGrantBatchSize);
     ASSIGN_OR_RETURN(auto ttls, ttls_at_source({missing.begin() + static_cast<ptrdiff_t>(rest), missing.end()}));
     missing.resize(rest);
     std::vector<std::string> grants;
     for (auto& [id, seconds] : ttls) {
-      if (seconds <= 0) seconds = kEndedLeaseSeconds;
+      if (seconds <= 0) seconds = kEndedLeaseTtlSeconds;
       etcdserverpb::LeaseGrantRequest grant;
       grant.set_id(id);
       grant.set_ttl(seconds);
@@ -92,22 +93,22 @@ Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
         destination_.call_all("/etcdserverpb.Lease/LeaseGrant", grants, net::grpc_code::kFailedPrecondition));
     const std::lock_guard lock(mutex_);
     for (const auto& [id, seconds] : ttls) {
-      const Duration ttl = std::chrono::seconds(std::min(seconds, kRenewedSecondsMax));
+      const Duration ttl = std::chrono::seconds(std::min(seconds, kRenewalTtlSecondsMax));
       copies_[id] = {.ttl = ttl, .renew_at = sent + ttl / 4};
     }
   }
   return {};
 }
 
-Outcome<> ImportLeases::compare_with_source() {
+Outcome<> ImportLeases::refresh_from_source() {
   ASSIGN_OR_RETURN(const std::set<int64_t> listed, source_.leases());
   RETURN_IF_ERROR(copy(listed));
-  std::vector<int64_t> unlisted = due_by(kNever);
+  std::vector<int64_t> unlisted = leases_due_by(kNever);
   std::erase_if(unlisted, [&](int64_t id) { return listed.contains(id); });
   // The list comes from one member, which may lag. The TTL comes from the leader.
   ASSIGN_OR_RETURN(const auto ttls, ttls_at_source(unlisted));
   for (const auto& [id, seconds] : ttls) {
-    if (seconds <= 0) ended_.insert(id);
+    if (seconds <= 0) ended_at_source_.insert(id);
   }
   return {};
 }
@@ -124,7 +125,7 @@ Outcome<> ImportLeases::revoke(const std::set<int64_t>& ids) {
 }
 
 Outcome<> ImportLeases::revoke_ended() {
-  return revoke(std::exchange(ended_, {}));
+  return revoke(std::exchange(ended_at_source_, {}));
 }
 
 Outcome<> ImportLeases::revoke_all() {
@@ -133,17 +134,17 @@ Outcome<> ImportLeases::revoke_all() {
 }
 
 Outcome<> ImportLeases::renew_all() {
-  const std::vector<int64_t> ids = due_by(kNever);
+  const std::vector<int64_t> ids = leases_due_by(kNever);
   const Instant sent = source_.console().now();
   ASSIGN_OR_RETURN(const auto answers,
                    destination_.call_all(kKeepAlivePath, requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids)));
-  note_renewals(ids, answers, sent);
-  return check();
+  record_renewals(ids, answers, sent);
+  return check_none_expired();
 }
 
-Outcome<> ImportLeases::check() {
+Outcome<> ImportLeases::check_none_expired() {
   const std::lock_guard lock(mutex_);
-  if (!std::exchange(has_lost_one_, false)) return {};
+  if (!std::exchange(has_expired_copy_, false)) return {};
   return failed(kLost, "a copied lease has ended at the destination before it could be renewed");
 }
 
@@ -152,7 +153,7 @@ size_t ImportLeases::count() {
   return copies_.size();
 }
 
-std::vector<int64_t> ImportLeases::due_by(Instant time) {
+std::vector<int64_t> ImportLeases::leases_due_by(Instant time) {
   const std::lock_guard lock(mutex_);
   std::vector<int64_t> ids;
   for (const auto& [id, lease] : copies_) {
@@ -161,7 +162,7 @@ std::vector<int64_t> ImportLeases::due_by(Instant time) {
   return ids;
 }
 
-void ImportLeases::note_renewals(const std::vector<int64_t>& ids, const std::vector<Answer>& answers, Instant sent) {
+void ImportLeases::record_renewals(const std::vector<int64_t>& ids, const std::vector<Answer>& answers, Instant sent) {
   const std::lock_guard lock(mutex_);
   for (size_t i = 0; i < ids.size(); ++i) {
     const auto found = copies_.find(ids[i]);
@@ -171,7 +172,7 @@ void ImportLeases::note_renewals(const std::vector<int64_t>& ids, const std::vec
       found->second.renew_at = sent + found->second.ttl / 4;
     } else {
       copies_.erase(found);
-      has_lost_one_ = true;
+      has_expired_copy_ = true;
     }
   }
 }
@@ -181,11 +182,11 @@ void ImportLeases::keep_alive(std::vector<Endpoint> endpoints) {
   Endpoints destination(std::move(endpoints));
   while (true) {
     const Instant now = destination.clock().now();
-    const std::vector<int64_t> ids = due_by(now);
+    const std::vector<int64_t> ids = leases_due_by(now);
     const auto requests = requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids);
-    note_renewals(ids, call_many(destination, kKeepAlivePath, requests, kRenewalTimeout), now);
+    record_renewals(ids, call_many(destination, kKeepAlivePath, requests, kRenewalTimeout), now);
     std::unique_lock lock(mutex_);
-    if (stopping_.wait_for(lock, kKeeperInterval, [this] { return is_stopping_; })) return;
+    if (stopping_.wait_for(lock, kRenewalPollInterval, [this] { return is_stopping_; })) return;
   }
 }
 

@@ -32,7 +32,7 @@ bool is_outage(const net::GrpcStatus& status) {
 
 }  // namespace
 
-std::string count_of(size_t count, std::string_view noun) {
+std::string format_count(size_t count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }
 
@@ -41,7 +41,7 @@ Outcome<> ImportConsole::pause(Duration duration) {
   do {
     const int signal = waiter_.wait(end).signal;
     if (is_termination_signal(signal)) return failed(static_cast<ExitCode>(128 + signal), "the import was interrupted");
-    if (signal == SIGUSR1) wants_switch_ = true;
+    if (signal == SIGUSR1) is_switch_requested_ = true;
   } while (now() < end);
   read_terminal();
   return {};
@@ -55,7 +55,7 @@ void ImportConsole::read_terminal() {
   const ssize_t size = ::read(STDIN_FILENO, line.data(), line.size());
   if (size <= 0) return;
   if (std::string_view(line.data(), static_cast<size_t>(size)) == "switch\n") {
-    wants_switch_ = true;
+    is_switch_requested_ = true;
   } else {
     print_progress("type `switch` to finish, or Ctrl-C to give up");
   }
@@ -68,11 +68,12 @@ void ImportConsole::show_progress(const std::string& text, Duration interval) {
   last_shown_ = now();
 }
 
-ImportLink::ImportLink(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
-                       Duration timeout, ImportConsole& console)
+ImportConnection::ImportConnection(Side side, std::vector<Endpoint> endpoints,
+                                   std::shared_ptr<const net::Credentials> login, Duration timeout,
+                                   ImportConsole& console)
     : side_(side), endpoints_(std::move(endpoints)), login_(std::move(login)), timeout_(timeout), console_(console) {}
 
-Outcome<> ImportLink::log_in() {
+Outcome<> ImportConnection::log_in() {
   if (!login_) return {};
   const auto use_token = [this](const std::string& token) {
     endpoints_.run_on_loop([&] {
@@ -91,12 +92,12 @@ Outcome<> ImportLink::log_in() {
       use_token(response.token());
       return {};
     }
-    RETURN_IF_ERROR(wait_out(answer));
+    RETURN_IF_ERROR(pause_before_retry(answer));
   }
 }
 
-Outcome<std::vector<Answer>> ImportLink::call_all(std::string_view path, const std::vector<std::string>& requests,
-                                                  uint32_t acceptable) {
+Outcome<std::vector<Answer>> ImportConnection::call_all(std::string_view path, const std::vector<std::string>& requests,
+                                                        uint32_t acceptable) {
   std::vector<Answer> answers(requests.size());
   std::vector<size_t> open(requests.size());
   std::iota(open.begin(), open.end(), 0);
@@ -109,38 +110,38 @@ Outcome<std::vector<Answer>> ImportLink::call_all(std::string_view path, const s
     for (size_t i = 0; i < open.size(); ++i) answers[open[i]] = std::move(got[i]);
     const size_t done =
         std::erase_if(open, [&](size_t i) { return answers[i].status.ok() || answers[i].status.code == acceptable; });
-    if (done > 0) note_success();
+    if (done > 0) record_success();
     if (!open.empty()) RETURN_IF_ERROR(recover_from(answers[open.front()]));
   }
   return answers;
 }
 
-void ImportLink::note_success() {
+void ImportConnection::record_success() {
   if (failing_since_) print_progress(fmt::format("{} answers again", name()));
   failing_since_.reset();
   logins_without_success_ = 0;
 }
 
-Outcome<> ImportLink::recover_from(const Answer& answer) {
+Outcome<> ImportConnection::recover_from(const Answer& answer) {
   const bool is_token_old =
       client::is_unauthenticated(answer.status) || answer.status.message.ends_with("revision of auth store is old");
   if (login_ && is_token_old && ++logins_without_success_ <= 3) return log_in();
-  return wait_out(answer);
+  return pause_before_retry(answer);
 }
 
-Outcome<> ImportLink::wait_out(const Answer& answer) {
+Outcome<> ImportConnection::pause_before_retry(const Answer& answer) {
   const Instant now = console_.now();
-  if (!is_outage(answer.status) || now - failing_since_.value_or(now) >= patience_) {
-    return std::unexpected(explain(answer));
+  if (!is_outage(answer.status) || now - failing_since_.value_or(now) >= outage_timeout_) {
+    return std::unexpected(failure_for(answer));
   }
   if (!failing_since_) {
     failing_since_ = now;
-    print_progress(explain(answer).message + "; trying again");
+    print_progress(failure_for(answer).message + "; trying again");
   }
   return console_.pause(kRetryPause);
 }
 
-Failure ImportLink::explain(const Answer& answer) const {
+Failure ImportConnection::failure_for(const Answer& answer) const {
   Failure failure = endpoints_.failure_from_status(answer);
   const std::string& cause = answer.status.message;
   failure.message = fmt::format("{} at {}: {}", name(), endpoints_.at(answer.endpoint).text(), cause);
@@ -161,7 +162,7 @@ Failure ImportLink::explain(const Answer& answer) const {
   return failure;
 }
 
-Outcome<int64_t> ImportLink::revision() {
+Outcome<int64_t> ImportConnection::revision() {
   etcdserverpb::RangeRequest request;
   request.set_key(std::string(kZeroByte));
   request.set_count_only(true);
@@ -173,7 +174,7 @@ Outcome<int64_t> ImportLink::revision() {
   return response.header().revision();
 }
 
-Outcome<std::set<int64_t>> ImportLink::leases() {
+Outcome<std::set<int64_t>> ImportConnection::leases() {
   ASSIGN_OR_RETURN(const auto response, call<etcdserverpb::LeaseLeasesResponse>("/etcdserverpb.Lease/LeaseLeases",
                                                                                 etcdserverpb::LeaseLeasesRequest()));
   std::set<int64_t> ids;
@@ -181,7 +182,7 @@ Outcome<std::set<int64_t>> ImportLink::leases() {
   return ids;
 }
 
-KeyReader::KeyReader(ImportLink& link, int64_t revision) : link_(link) {
+KeyReader::KeyReader(ImportConnection& link, int64_t revision) : link_(link) {
   request_.set_key(std::string(kZeroByte));
   request_.set_range_end(std::string(kZeroByte));
   request_.set_revision(revision);
@@ -204,7 +205,7 @@ Outcome<> KeyReader::read_page() {
       if (!page_.ParseFromString(answer.message)) {
         return std::unexpected(link_.endpoints().unparsable_response_failure(answer.endpoint));
       }
-      link_.note_success();
+      link_.record_success();
       position_ = 0;
       total_ = std::max(total_, page_.count());
       if (page_.kvs_size() > 0) request_.set_key(page_.kvs(page_.kvs_size() - 1).key() + '\0');

@@ -23,7 +23,7 @@ class ImportConsole {
   // Sleeps, and fails if a signal asks the process to end.
   [[nodiscard]] Outcome<> pause(Duration duration);
   // Set by SIGUSR1, or by typing "switch".
-  [[nodiscard]] bool wants_switch() const { return wants_switch_; }
+  [[nodiscard]] bool is_switch_requested() const { return is_switch_requested_; }
   // Prints the text, unless it is the same as the last or follows it within `interval`.
   void show_progress(const std::string& text, Duration interval = std::chrono::seconds(2));
   [[nodiscard]] Instant now() { return clock_.now(); }
@@ -33,21 +33,21 @@ class ImportConsole {
 
   const EventWaiter waiter_;
   env::PosixClock clock_;
-  bool wants_switch_ = false;
+  bool is_switch_requested_ = false;
   std::string last_text_;
   Instant last_shown_ = clock_.now();
 };
 
 // Makes calls that are safe to repeat, and repeats them through outages.
-class ImportLink {
+class ImportConnection {
  public:
   enum class Side : uint8_t { kSource, kDestination };
   // etcd takes no password with each call, so the source logs in with `login` instead, unless that is null.
-  ImportLink(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
-             Duration timeout, ImportConsole& console);
+  ImportConnection(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
+                   Duration timeout, ImportConsole& console);
 
   // Sets how long an outage may last. At first it is zero, so that a wrong address fails at once.
-  void set_patience(Duration patience) { patience_ = patience; }
+  void set_outage_timeout(Duration outage_timeout) { outage_timeout_ = outage_timeout; }
   [[nodiscard]] Outcome<> log_in();
 
   template <class Response>
@@ -64,7 +64,7 @@ class ImportLink {
                                                       uint32_t acceptable = net::grpc_code::kOk);
   // Succeeds, after a pause or a login, if the failed call is worth repeating.
   [[nodiscard]] Outcome<> recover_from(const Answer& answer);
-  void note_success();
+  void record_success();
 
   // Returns the current revision, with a linearizable read.
   [[nodiscard]] Outcome<int64_t> revision();
@@ -78,15 +78,15 @@ class ImportLink {
 
  private:
   [[nodiscard]] const char* name() const { return side_ == Side::kSource ? "the source" : "the destination"; }
-  [[nodiscard]] Failure explain(const Answer& answer) const;
-  [[nodiscard]] Outcome<> wait_out(const Answer& answer);
+  [[nodiscard]] Failure failure_for(const Answer& answer) const;
+  [[nodiscard]] Outcome<> pause_before_retry(const Answer& answer);
 
   const Side side_;
   Endpoints endpoints_;
   const std::shared_ptr<const net::Credentials> login_;
   const Duration timeout_;
   ImportConsole& console_;
-  Duration patience_{};
+  Duration outage_timeout_{};
   std::optional<Instant> failing_since_;
   int logins_without_success_ = 0;
   uint64_t cluster_id_ = 0;
@@ -95,7 +95,7 @@ class ImportLink {
 // Reads all keys at one revision, in the order of the keys and a page at a time.
 class KeyReader {
  public:
-  KeyReader(ImportLink& link, int64_t revision);
+  KeyReader(ImportConnection& link, int64_t revision);
   // Returns nullopt after the last key.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
   // Known after the first next().
@@ -104,7 +104,7 @@ class KeyReader {
  private:
   [[nodiscard]] Outcome<> read_page();
 
-  ImportLink& link_;
+  ImportConnection& link_;
   etcdserverpb::RangeRequest request_;
   etcdserverpb::RangeResponse page_;
   int position_ = 0;
@@ -116,6 +116,6 @@ inline constexpr std::string_view kZeroByte("\0", 1);
 inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 
 // Returns "1 key", "2 keys" and so on.
-[[nodiscard]] std::string count_of(size_t count, std::string_view noun);
+[[nodiscard]] std::string format_count(size_t count, std::string_view noun);
 
 }  // namespace conclave::cli

@@ -37,7 +37,7 @@ void put_marker(TxnRequest& txn, const std::string& value) {
   put.set_value(value);
 }
 
-etcdserverpb::RequestOp deletion(std::string_view key, std::string_view range_end = {}) {
+etcdserverpb::RequestOp delete_operation(std::string_view key, std::string_view range_end = {}) {
   etcdserverpb::RequestOp operation;
   operation.mutable_request_delete_range()->set_key(std::string(key));
   operation.mutable_request_delete_range()->set_range_end(std::string(range_end));
@@ -52,14 +52,14 @@ bool has_succeeded(const Answer& answer) {
 }  // namespace
 
 std::string ImportWriter::marker_value(uint64_t position) const {
-  return run_ + std::to_string(position);
+  return attempt_id_ + std::to_string(position);
 }
 
-Outcome<uint64_t> ImportWriter::position_in(const std::optional<mvccpb::KeyValue>& marker) const {
+Outcome<uint64_t> ImportWriter::parse_marker_position(const std::optional<mvccpb::KeyValue>& marker) const {
   uint64_t position = 0;
-  if (marker && marker->value().starts_with(run_)) {
+  if (marker && marker->value().starts_with(attempt_id_)) {
     const std::string& value = marker->value();
-    std::from_chars(value.data() + run_.size(), value.data() + value.size(), position);
+    std::from_chars(value.data() + attempt_id_.size(), value.data() + value.size(), position);
     if (position >= position_ && position <= position_ + pending_.size()) return position;
   }
   return failed(kNegativeResult,
@@ -76,7 +76,7 @@ Outcome<std::optional<mvccpb::KeyValue>> ImportWriter::read_marker() {
 
 Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
   std::random_device random;
-  run_ = fmt::format("{:08x}{:08x} ", random(), random());
+  attempt_id_ = fmt::format("{:08x}{:08x} ", random(), random());
   position_ = 0;
   pending_.clear();
   pending_bytes_ = 0;
@@ -87,15 +87,15 @@ Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
   RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
   TxnRequest& clearing = pending_.emplace_back();
   if (marker) {
-    *clearing.add_success() = deletion(kZeroByte, kImportMarkerKey);
-    *clearing.add_success() = deletion(std::string(kImportMarkerKey) + '\0', kZeroByte);
+    *clearing.add_success() = delete_operation(kZeroByte, kImportMarkerKey);
+    *clearing.add_success() = delete_operation(std::string(kImportMarkerKey) + '\0', kZeroByte);
   }
   return flush();
 }
 
-Outcome<> ImportWriter::begin_again() {
+Outcome<> ImportWriter::restart() {
   ASSIGN_OR_RETURN(const auto marker, read_marker());
-  RETURN_IF_ERROR(position_in(marker));
+  RETURN_IF_ERROR(parse_marker_position(marker));
   return begin(marker);
 }
 
@@ -122,7 +122,7 @@ Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
 }
 
 Outcome<> ImportWriter::remove(const std::string& key, int64_t source_revision) {
-  return add(deletion(key), source_revision);
+  return add(delete_operation(key), source_revision);
 }
 
 Outcome<> ImportWriter::add(etcdserverpb::RequestOp operation, int64_t source_revision) {
@@ -140,7 +140,7 @@ Outcome<> ImportWriter::add(etcdserverpb::RequestOp operation, int64_t source_re
   return {};
 }
 
-std::string ImportWriter::guarded(TxnRequest changes, uint64_t position) const {
+std::string ImportWriter::serialize_with_marker_check(TxnRequest changes, uint64_t position) const {
   compare_marker(changes, Compare::VALUE).set_value(marker_value(position));
   put_marker(changes, marker_value(position + 1));
   return changes.SerializeAsString();
@@ -151,15 +151,16 @@ Outcome<> ImportWriter::flush() {
     RETURN_IF_ERROR(destination_.console().pause({}));
     std::vector<std::string> requests;
     requests.reserve(pending_.size());
-    for (const TxnRequest& changes : pending_) requests.push_back(guarded(changes, position_ + requests.size()));
+    for (const TxnRequest& changes : pending_)
+      requests.push_back(serialize_with_marker_check(changes, position_ + requests.size()));
     const std::vector<Answer> answers = call_many(destination_.endpoints(), kTxnPath, requests, destination_.timeout());
     size_t applied = answers.size();
     if (!std::ranges::all_of(answers, has_succeeded)) {
       ASSIGN_OR_RETURN(const auto marker, read_marker());
-      ASSIGN_OR_RETURN(const uint64_t position, position_in(marker));
+      ASSIGN_OR_RETURN(const uint64_t position, parse_marker_position(marker));
       applied = position - position_;
     }
-    if (applied > 0) destination_.note_success();
+    if (applied > 0) destination_.record_success();
     position_ += applied;
     pending_.erase(pending_.begin(), pending_.begin() + static_cast<ptrdiff_t>(applied));
     if (applied < answers.size() && !answers[applied].status.ok()) {
@@ -174,7 +175,7 @@ Outcome<> ImportWriter::finish() {
   RETURN_IF_ERROR(flush());
   TxnRequest txn;
   compare_marker(txn, Compare::VALUE).set_value(marker_value(position_));
-  *txn.add_success() = deletion(kImportMarkerKey);
+  *txn.add_success() = delete_operation(kImportMarkerKey);
   RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
   ASSIGN_OR_RETURN(const auto marker, read_marker());
   if (marker) return failed(kNegativeResult, "another import has taken over the destination");

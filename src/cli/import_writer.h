@@ -16,14 +16,14 @@ inline constexpr std::string_view kImportMarkerKey = "/conclave-import/unfinishe
 
 class ImportWriter {
  public:
-  explicit ImportWriter(ImportLink& destination) : destination_(destination) {}
+  explicit ImportWriter(ImportConnection& destination) : destination_(destination) {}
 
   // Returns the marker key, if the destination has one.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> read_marker();
   // Takes over the marker as read_marker() returned it, and deletes all other keys.
   [[nodiscard]] Outcome<> begin(const std::optional<mvccpb::KeyValue>& marker);
   // Like begin(), but fails if another import has taken over.
-  [[nodiscard]] Outcome<> begin_again();
+  [[nodiscard]] Outcome<> restart();
 
   // Changes get a higher revision than all before them, unless `source_revision` is that of the previous change.
   [[nodiscard]] Outcome<> put(mvccpb::KeyValue kv, int64_t source_revision);
@@ -36,12 +36,12 @@ class ImportWriter {
  private:
   [[nodiscard]] Outcome<> add(etcdserverpb::RequestOp operation, int64_t source_revision);
   [[nodiscard]] std::string marker_value(uint64_t position) const;
-  [[nodiscard]] Outcome<uint64_t> position_in(const std::optional<mvccpb::KeyValue>& marker) const;
-  [[nodiscard]] std::string guarded(etcdserverpb::TxnRequest changes, uint64_t position) const;
+  [[nodiscard]] Outcome<uint64_t> parse_marker_position(const std::optional<mvccpb::KeyValue>& marker) const;
+  [[nodiscard]] std::string serialize_with_marker_check(etcdserverpb::TxnRequest changes, uint64_t position) const;
 
-  ImportLink& destination_;
-  std::string run_;        // distinguishes this copy from all others
-  uint64_t position_ = 0;  // the number of transactions that are known to be applied
+  ImportConnection& destination_;
+  std::string attempt_id_;  // distinguishes this copy from all others
+  uint64_t position_ = 0;   // the number of transactions that are known to be applied
   std::deque<etcdserverpb::TxnRequest> pending_;
   size_t pending_bytes_ = 0;
   int64_t last_source_revision_ = 0;

@@ -29,15 +29,15 @@ struct Arguments {
   std::string output;
 };
 
-struct Pair {
+struct KeyValueArgument {
   std::string key;
   std::string value;
 };
 
-Outcome<Pair> split(std::string_view flag, const std::string& text) {
+Outcome<KeyValueArgument> split_key_value(std::string_view flag, const std::string& text) {
   const size_t sign = text.find('=');
   if (sign == std::string::npos) return failed(kUsage, fmt::format("{}: '{}' has no = after the key", flag, text));
-  return Pair{text.substr(0, sign), text.substr(sign + 1)};
+  return KeyValueArgument{text.substr(0, sign), text.substr(sign + 1)};
 }
 
 Outcome<int64_t> parse_revision(std::string_view flag, const std::string& text) {
@@ -61,21 +61,21 @@ Outcome<etcdserverpb::TxnRequest> make_request(const Arguments& arguments) {
   for (const std::string& key : arguments.if_exists) compare(key, Compare::VERSION, Compare::GREATER)->set_version(0);
   for (const std::string& key : arguments.if_missing) compare(key, Compare::VERSION)->set_version(0);
   for (const std::string& text : arguments.if_value) {
-    ASSIGN_OR_RETURN(const Pair pair, split("--if-value", text));
+    ASSIGN_OR_RETURN(const KeyValueArgument pair, split_key_value("--if-value", text));
     compare(pair.key, Compare::VALUE)->set_value(pair.value);
   }
   for (const std::string& text : arguments.if_created) {
-    ASSIGN_OR_RETURN(const Pair pair, split("--if-created", text));
+    ASSIGN_OR_RETURN(const KeyValueArgument pair, split_key_value("--if-created", text));
     ASSIGN_OR_RETURN(const int64_t revision, parse_revision("--if-created", pair.value));
     compare(pair.key, Compare::CREATE)->set_create_revision(revision);
   }
   for (const std::string& text : arguments.if_modified) {
-    ASSIGN_OR_RETURN(const Pair pair, split("--if-modified", text));
+    ASSIGN_OR_RETURN(const KeyValueArgument pair, split_key_value("--if-modified", text));
     ASSIGN_OR_RETURN(const int64_t revision, parse_revision("--if-modified", pair.value));
     compare(pair.key, Compare::MOD)->set_mod_revision(revision);
   }
   for (const std::string& text : arguments.puts) {
-    ASSIGN_OR_RETURN(const Pair pair, split("--put", text));
+    ASSIGN_OR_RETURN(const KeyValueArgument pair, split_key_value("--put", text));
     etcdserverpb::PutRequest* put = txn.add_success()->mutable_request_put();
     put->set_key(pair.key);
     put->set_value(pair.value);

@@ -50,12 +50,13 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
   add_grace_flag(verb, claim.grace);
   add_duration_flag(verb.app(), "--lock-delay", claim.lock_delay,
                     "keep the lock unavailable for this long if the holder's session expires (default 0s)");
-  verb.add_text("--note", "TEXT", claim.note, "tells operators why the lock is held");
+  verb.add_string("--note", "TEXT", claim.note, "tells operators why the lock is held");
   verb.add_number("-E", arguments->not_acquired_code, {0, 255}, "the exit code for 'not acquired' instead of 75");
-  verb.add_words("CMD", claim.command,
-                 "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
-                 "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
-                 "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
+  verb.add_string_list(
+      "CMD", claim.command,
+      "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
+      "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
+      "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
   verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)] {
     ClaimArguments lock = arguments->claim;
     // This is only a warning, because existing scripts may rely on the behaviour.
@@ -76,8 +77,8 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
   arguments->candidacy.value = server::machine_name();
   add_connection_flags(verb.app(), claim.common);
   verb.add_required("NAME", claim.name, "the election's name; etcd clients may campaign in it too");
-  verb.add_text("--value", "TEXT", arguments->candidacy.value,
-                "what the leader publishes, such as its address (default: the host's name)");
+  verb.add_string("--value", "TEXT", arguments->candidacy.value,
+                  "what the leader publishes, such as its address (default: the host's name)");
   verb.add_number("--priority", arguments->priority,
                   {std::numeric_limits<int32_t>::min(), std::numeric_limits<int32_t>::max()},
                   "the highest candidate is elected next, but never deposes a leader (default 0)");
@@ -86,10 +87,11 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
   add_duration_flag(verb.app(), "--ttl", claim.ttl, "how long the term outlives a leader that is gone (default 15s)");
   add_duration_flag(verb.app(), "--wait", claim.wait, "give up after this time, with exit code 75 (default: never)");
   add_grace_flag(verb, claim.grace);
-  verb.add_words("CMD", claim.command,
-                 "after --: the command, with the same environment as under `conclave lock`; without one, the token "
-                 "is printed and the term lasts until a signal or the end of standard input, where that is a pipe or "
-                 "terminal");
+  verb.add_string_list(
+      "CMD", claim.command,
+      "after --: the command, with the same environment as under `conclave lock`; without one, the token "
+      "is printed and the term lasts until a signal or the end of standard input, where that is a pipe or "
+      "terminal");
   verb.on_run([arguments, command = std::move(after_dashes)] {
     ClaimArguments election = arguments->claim;
     if (!election.command.empty()) {

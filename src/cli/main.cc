@@ -148,7 +148,7 @@ int main(int argc, char** argv) {
   conclave::cli::add_queue(app, exit_code, std::move(command));
   conclave::cli::add_kv(app, exit_code);
   conclave::cli::add_kv_txn(top);
-  conclave::cli::add_listings(top);
+  conclave::cli::add_list_commands(top);
   conclave::cli::add_access(app, exit_code);  // after kv, so that a bare `get` suggests `kv get`
   conclave::cli::add_bench(app, exit_code);
   conclave::cli::add_cert(app, exit_code);

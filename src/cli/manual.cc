@@ -25,7 +25,7 @@ bool is_connection_flag(const OptionHelp& flag) {
   return std::ranges::count(kConnectionFlags, flag.names.back()) > 0;
 }
 
-bool connects(const CommandHelp& command) {
+bool takes_connection_flags(const CommandHelp& command) {
   return std::ranges::any_of(command.flags, [](const OptionHelp& flag) { return flag.names.back() == "--endpoints"; });
 }
 
@@ -40,7 +40,8 @@ std::vector<OptionHelp> connection_flags(const CommandHelp& top) {
 std::vector<OptionHelp> own_options(const CommandHelp& command) {
   std::vector<OptionHelp> options = command.arguments;
   for (const OptionHelp& flag : command.flags) {
-    if (flag.names.back() != "--help" && !(connects(command) && is_connection_flag(flag))) options.push_back(flag);
+    if (flag.names.back() != "--help" && !(takes_connection_flags(command) && is_connection_flag(flag)))
+      options.push_back(flag);
   }
   return options;
 }
@@ -66,7 +67,7 @@ std::string synopsis_of(const CommandHelp& command) {
     if (flag.is_required) line += " " + label_of(flag);
   }
   if (command.flags.size() > 1) line += " [FLAGS]";
-  if (connects(command)) line += " [CONNECTION FLAGS]";
+  if (takes_connection_flags(command)) line += " [CONNECTION FLAGS]";
   for (const OptionHelp& argument : command.arguments) {
     const std::string& name = argument.names.front();
     const std::string word = fmt::format("{}{}{}", name == "CMD" ? "-- " : "", name, argument.is_repeated ? "..." : "");
@@ -88,7 +89,7 @@ std::vector<Example> printed_examples(const CommandHelp& command) {
 // ---- The man page ----
 
 // Escapes one line of text, so that roff neither interprets it nor replaces characters that users would copy.
-std::string roff(std::string_view text) {
+std::string roff_escape(std::string_view text) {
   std::string out = text.starts_with('.') ? "\\&" : "";
   bool is_code = false;
   for (const char letter : text) {
@@ -108,13 +109,13 @@ std::string roff(std::string_view text) {
 }
 
 std::string roff_item(std::string_view term, std::string_view meaning) {
-  return fmt::format(".TP\n\\fB{}\\fR\n{}\n", roff(term), meaning.empty() ? "\\&" : roff(meaning));
+  return fmt::format(".TP\n\\fB{}\\fR\n{}\n", roff_escape(term), meaning.empty() ? "\\&" : roff_escape(meaning));
 }
 
 std::string roff_examples(const std::vector<Example>& examples) {
   std::string out;
   for (const Example& example : examples) {
-    out += fmt::format(".PP\n{}:\n.RS 4\n.nf\n{}\n.fi\n.RE\n", roff(example.purpose), roff(example.line));
+    out += fmt::format(".PP\n{}:\n.RS 4\n.nf\n{}\n.fi\n.RE\n", roff_escape(example.purpose), roff_escape(example.line));
   }
   return out;
 }
@@ -166,14 +167,14 @@ std::string man_page(const CommandHelp& top, std::string_view version) {
       ".SH NAME\nconclave \\- coordination service with locks, elections, groups, pools and queues\n"
       ".SH SYNOPSIS\n\\fBconclave\\fR \\fICOMMAND\\fR [\\fIFLAGS\\fR] [\\fIARGUMENTS\\fR]\n"
       ".SH DESCRIPTION\n{}\n.PP\n{}\n{}",
-      roff(version), roff(top.text), roff(kIntroduction), roff_examples(examples_of(top.path)));
+      roff_escape(version), roff_escape(top.text), roff_escape(kIntroduction), roff_examples(examples_of(top.path)));
   out += fmt::format(".SH \"CONNECTION FLAGS\"\n{}\n", kConnectionIntroduction);
   for (const OptionHelp& flag : connection_flags(top)) out += roff_item(label_of(flag), flag.text);
   out += ".SH COMMANDS\n";
   for (const CommandHelp* command : all_commands(top)) {
     if (command == &top) continue;
-    out += fmt::format(".SS \"{}\"\n\\fB{}\\fR\n.PP\n{}\n", roff(command->path), roff(synopsis_of(*command)),
-                       roff(as_sentence(command->text)));
+    out += fmt::format(".SS \"{}\"\n\\fB{}\\fR\n.PP\n{}\n", roff_escape(command->path),
+                       roff_escape(synopsis_of(*command)), roff_escape(as_sentence(command->text)));
     for (const OptionHelp& option : own_options(*command)) out += roff_item(label_of(option), meaning_of(option));
     out += roff_examples(printed_examples(*command));
   }

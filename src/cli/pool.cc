@@ -89,7 +89,7 @@ class ServeCommand {
                                                  .told = [](const std::string& text) { print_progress(text); },
                                                  .on_error =
                                                      [this](const client::Error&) {
-                                                       is_refused_ = true;
+                                                       is_access_denied_ = true;
                                                        waiter_.notify();
                                                      }});
     if (!worker) return report_pool_error(worker.error());
@@ -99,14 +99,14 @@ class ServeCommand {
       const Instant next =
           children_.enforce_deadlines(boot_clock_now(), Instant(worker->deadline().time_since_epoch()));
       if (is_draining_ && children_.count() == 0 && worker->items() == 0) break;
-      if (is_refused_ && children_.count() == 0) break;
+      if (is_access_denied_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
       // Poll while draining, because no event signals that the last returned item was confirmed.
       const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
       if (is_termination_signal(wakeup.signal)) drain_or_kill(*worker);
     }
     guardian_.set_schedule({});
-    return is_refused_ ? kPermission : kOk;
+    return is_access_denied_ ? kPermission : kOk;
   }
 
  private:
@@ -190,7 +190,7 @@ class ServeCommand {
   std::map<std::string, client::WorkItem>
       items_to_start_;  // items that were assigned again before their old process exited
   bool is_draining_ = false;
-  std::atomic<bool> is_refused_ = false;
+  std::atomic<bool> is_access_denied_ = false;
   std::mutex mutex_;
   std::deque<ItemEvent> item_events_;  // guarded by the mutex
 };

@@ -118,7 +118,7 @@ class WorkCommand {
                                                        .told = [](const std::string& text) { print_progress(text); },
                                                        .on_error =
                                                            [this](const client::Error&) {
-                                                             is_refused_ = true;
+                                                             is_access_denied_ = true;
                                                              waiter_.notify();
                                                            }});
     if (!consumer) return report_queue_error(consumer.error());
@@ -129,13 +129,13 @@ class WorkCommand {
       const Instant next =
           children_.enforce_deadlines(boot_clock_now(), Instant(consumer->deadline().time_since_epoch()));
       if (is_draining_ && children_.count() == 0) break;
-      if (is_refused_ && children_.count() == 0) break;
+      if (is_access_denied_ && children_.count() == 0) break;
       if (!guardian_.is_alive()) break;
       const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
       if (is_termination_signal(wakeup.signal)) drain_or_kill(*consumer);
     }
     guardian_.set_schedule({});
-    return is_refused_ ? kPermission : kOk;
+    return is_access_denied_ ? kPermission : kOk;
   }
 
  private:
@@ -214,7 +214,7 @@ class WorkCommand {
   ChildSupervisor children_;  // by queue and task
   std::map<std::string, client::Task> tasks_;
   bool is_draining_ = false;
-  std::atomic<bool> is_refused_ = false;
+  std::atomic<bool> is_access_denied_ = false;
 };
 
 int run_work(const Arguments& arguments) {

@@ -7,7 +7,7 @@
 
 namespace conclave::cli {
 
-std::string shell_word(std::string_view text) {
+std::string shell_quote(std::string_view text) {
   const auto is_plain = [](char letter) {
     return std::isalnum(static_cast<unsigned char>(letter)) != 0 || std::string_view("-_./:,=@+").contains(letter);
   };
@@ -27,9 +27,9 @@ std::string shell_word(std::string_view text) {
   return escape_controls(quoted) + "'";
 }
 
-std::string last_argument(std::string_view name) {
+std::string quote_final_argument(std::string_view name) {
   const bool is_ambiguous = name.starts_with('-') || name == "break" || name == "ask" || name == "transfer";
-  return (is_ambiguous ? "-- " : "") + shell_word(name);
+  return (is_ambiguous ? "-- " : "") + shell_quote(name);
 }
 
 }  // namespace conclave::cli

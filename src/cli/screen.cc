@@ -48,11 +48,11 @@ bool can_redraw() {
   return ::isatty(STDOUT_FILENO) == 1 && terminal != nullptr && std::string_view(terminal) != "dumb";
 }
 
-int watch_frames(const std::function<Outcome<Frame>()>& look, bool is_for_programs) {
-  const bool redraws = !is_for_programs && can_redraw();
+int watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable) {
+  const bool redraws = !is_machine_readable && can_redraw();
   std::optional<std::string> last;
   do {
-    const Outcome<Frame> frame = look();
+    const Outcome<Frame> frame = render_frame();
     // A failure at the start more likely means wrong endpoints than an outage.
     if (!frame && (!last || frame.error().code != kUnavailable)) return report(frame.error());
     const std::string text = frame ? frame->text : escape_controls(frame.error().message) + '\n';
@@ -63,7 +63,7 @@ int watch_frames(const std::function<Outcome<Frame>()>& look, bool is_for_progra
     } else if (state != last && !frame) {
       print_progress(frame.error().message);
     } else if (state != last) {
-      output = (last && !is_for_programs ? "\n" : "") + text;
+      output = (last && !is_machine_readable ? "\n" : "") + text;
     }
     last = state;
     std::fwrite(output.data(), 1, output.size(), stdout);

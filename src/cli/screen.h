@@ -14,9 +14,9 @@ struct Frame {
   std::string fingerprint{};
 };
 
-// Calls `look` every second until a signal ends the process. A terminal is redrawn, unless `is_for_programs` is set. An
-// outage is shown and outlasted. Returns the exit code after any other failure.
-[[nodiscard]] int watch_frames(const std::function<Outcome<Frame>()>& look, bool is_for_programs);
+// Calls `look` every second until a signal ends the process. A terminal is redrawn, unless `is_machine_readable` is
+// set. An outage is shown and outlasted. Returns the exit code after any other failure.
+[[nodiscard]] int watch_frames(const std::function<Outcome<Frame>()>& render_frame, bool is_machine_readable);
 // Returns whether standard output is a terminal that can be redrawn.
 [[nodiscard]] bool can_redraw();
 

@@ -219,7 +219,7 @@ std::string json_text(const Overview& overview, const std::optional<v1::StatusRe
 }
 
 // Returns what --watch compares outside a terminal. It leaves out times and log positions, which always change.
-std::string state_of(const v1::StatusResponse& view) {
+std::string fingerprint_of(const v1::StatusResponse& view) {
   std::string state = view.has_quorum() ? "quorum" : "no quorum";
   for (const v1::ServerStatus& server : view.servers()) {
     state += fmt::format(" {} {} {} {}", server.name(), server.role(), server.is_down(), server.condition().build());
@@ -228,18 +228,18 @@ std::string state_of(const v1::StatusResponse& view) {
   return state;
 }
 
-Outcome<Frame> look(Endpoints& endpoints, const Arguments& arguments, bool& is_available) {
+Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bool& is_available) {
   const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
   if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return std::unexpected(*refusal);
   // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
   if (view && !arguments.json) {
     is_available = view->has_quorum();
-    return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), state_of(*view)};
+    return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), fingerprint_of(*view)};
   }
   const Overview overview = query_servers(endpoints, arguments.common.timeout);
   is_available = has_quorum(overview, view);
   return Frame{arguments.json ? json_text(overview, view) : table_text(overview),
-               view ? state_of(*view) : quorum_line(overview)};
+               view ? fingerprint_of(*view) : quorum_line(overview)};
 }
 
 int run(const Arguments& arguments) {
@@ -247,7 +247,7 @@ int run(const Arguments& arguments) {
   if (!parsed) return report(usage_failure(parsed.error()));
   Endpoints endpoints(std::move(*parsed));
   bool is_available = false;
-  const auto next_frame = [&] { return look(endpoints, arguments, is_available); };
+  const auto next_frame = [&] { return render_frame(endpoints, arguments, is_available); };
   if (arguments.watches) return watch_frames(next_frame, arguments.json);
   const Outcome<Frame> frame = next_frame();
   if (!frame) return report(frame.error());

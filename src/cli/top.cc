@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 
+#include "cli/cluster_queries.h"
 #include "cli/commands.h"
-#include "cli/queries.h"
 #include "cli/screen.h"
 
 namespace conclave::cli {
@@ -22,7 +22,7 @@ struct Arguments {
 };
 
 // Shows the rows that have the highest numbers in the field `by`.
-std::string busiest(std::string_view title, Outcome<Listing> listing, std::string_view by) {
+std::string busiest_rows_table(std::string_view title, Outcome<Listing> listing, std::string_view by) {
   if (!listing) return fmt::format("\n{}: {}\n", title, escape_controls(listing.error().message));
   Section& section = listing->sections.front();
   const size_t count = section.rows.size();
@@ -46,16 +46,16 @@ std::string servers_table(const v1::StatusResponse& view) {
   return as_table(servers);
 }
 
-class Top {
+class TopScreen {
  public:
-  explicit Top(ClusterCalls& cluster) : cluster_(cluster) {}
+  explicit TopScreen(ClusterCalls& cluster) : cluster_(cluster) {}
 
-  Outcome<Frame> look() {
+  Outcome<Frame> render_frame() {
     ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
     std::string text = view.has_quorum() ? fmt::format("quorum; tolerates {} more failure{}", view.failures_tolerated(),
                                                        view.failures_tolerated() == 1 ? "" : "s")
                                          : "NO QUORUM";
-    if (view.has_leader_for_ms()) text += "; the same leader for " + short_time(view.leader_for_ms());
+    if (view.has_leader_for_ms()) text += "; the same leader for " + format_short_duration(view.leader_for_ms());
     if (view.has_usage()) text += "\n" + describe_usage(view.usage());
     text += "\n\n" + servers_table(view);
     for (const v1::Finding& finding : view.findings()) {
@@ -63,10 +63,10 @@ class Top {
     }
     if (view.has_quorum()) {
       const Query query{.limit = kExaminedRowsMax};
-      text += busiest("Locks with waiters", query_locks(cluster_, {.limit = query.limit, .only_waited_for = true}),
-                      "waiters");
-      text += busiest("Pools", query_pools(cluster_, query), "unowned");
-      text += busiest("Queues", query_queues(cluster_, query), "waiting");
+      text += busiest_rows_table("Locks with waiters",
+                                 query_locks(cluster_, {.limit = query.limit, .only_contended = true}), "waiters");
+      text += busiest_rows_table("Pools", query_pools(cluster_, query), "unowned");
+      text += busiest_rows_table("Queues", query_queues(cluster_, query), "waiting");
     }
     return Frame{.text = std::move(text)};
   }
@@ -95,9 +95,9 @@ class Top {
 int run(const Arguments& arguments) {
   Outcome<ClusterCalls> cluster = ClusterCalls::open(arguments.common);
   if (!cluster) return report(cluster.error());
-  Top top(*cluster);
-  if (!arguments.once && can_redraw()) return watch_frames([&] { return top.look(); }, false);
-  const Outcome<Frame> frame = top.look();
+  TopScreen top(*cluster);
+  if (!arguments.once && can_redraw()) return watch_frames([&] { return top.render_frame(); }, false);
+  const Outcome<Frame> frame = top.render_frame();
   if (!frame) return report(frame.error());
   fmt::print("{}", frame->text);
   return kOk;

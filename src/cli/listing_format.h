@@ -15,22 +15,22 @@ struct Field {
   std::string text;
   std::string json;
   bool is_in_table = true;
-  bool is_time = false;  // it changes as time passes, even if nothing happens
+  bool changes_with_time = false;  // it changes as time passes, even if nothing happens
 };
 using Row = std::vector<Field>;
 
 [[nodiscard]] Field text_field(std::string name, std::string_view bytes);
 [[nodiscard]] Field number_field(std::string name, int64_t number);
-[[nodiscard]] Field flag_field(std::string name, bool value);
+[[nodiscard]] Field bool_field(std::string name, bool value);
 // A session or a lease, in hexadecimal as everywhere on the command line. Zero means none.
 [[nodiscard]] Field id_field(std::string name, int64_t id);
 // The name must end with "_ms".
-[[nodiscard]] Field time_field(std::string name, std::optional<int64_t> milliseconds);
+[[nodiscard]] Field duration_field(std::string name, std::optional<int64_t> milliseconds);
 // Adds "age_ms" and "age_at_least" to the JSON. Older servers report no age, which arrives as zero.
 [[nodiscard]] Field age_field(int64_t milliseconds, bool is_lower_bound);
 [[nodiscard]] Field only_in_json(Field field);
 // Formats a time for a table, such as "8s", "3m20s" or "2d4h".
-[[nodiscard]] std::string short_time(int64_t milliseconds);
+[[nodiscard]] std::string format_short_duration(int64_t milliseconds);
 
 struct Section {
   std::string name;  // the key in JSON
@@ -43,8 +43,8 @@ struct Listing {
   std::vector<Section> sections{};
   // Lines for `-o value`. If unset, they are the first column of the first section.
   std::optional<std::vector<std::string>> values{};
-  std::string remark{};     // explains an empty or incomplete listing to people
-  bool is_missing = false;  // the thing that the user named does not exist, or is free
+  std::string notice{};             // explains an empty or incomplete listing to people
+  bool is_missing_or_free = false;  // the thing that the user named does not exist, or is free
 };
 
 [[nodiscard]] std::string as_table(const Section& section);

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "cli/cluster_calls.h"
-#include "cli/listing.h"
+#include "cli/listing_format.h"
 #include "conclave/v1/session.pb.h"
 
 namespace conclave::cli {
@@ -15,8 +15,8 @@ namespace conclave::cli {
 struct Query {
   std::optional<std::string> name{};  // describe this one instead of listing all
   std::string prefix{};
-  int64_t limit = 10'000;        // the most rows of a list; zero means no limit
-  bool only_waited_for = false;  // for locks
+  int64_t limit = 10'000;       // the most rows of a list; zero means no limit
+  bool only_contended = false;  // for locks
 };
 
 [[nodiscard]] Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query);
@@ -28,13 +28,13 @@ struct Query {
 [[nodiscard]] Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query);
 
 template <class Entry>
-struct Entries {
+struct ListResult {
   std::vector<Entry> entries;
   bool has_more = false;  // the limit has cut the list
 };
-[[nodiscard]] Outcome<Entries<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Entries<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Entries<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query);
 
 [[nodiscard]] Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name);
 [[nodiscard]] Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name);
@@ -43,9 +43,9 @@ struct Entries {
 [[nodiscard]] Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster);
 
 // Parses a session's id, which is hexadecimal.
-[[nodiscard]] Outcome<int64_t> parse_session(const std::string& text);
+[[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
 // Says who has the claim: its session's description, or else that it is an etcd client.
-[[nodiscard]] std::string client_of(const v1::LockClaim& claim);
+[[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
 // Explains in a few words why an item has no owner.
 [[nodiscard]] std::string describe_unserved(v1::Unserved why);
 

@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/listings.h"
+#include "cli/list_commands.h"
 #include "cli/quoting.h"
 
 namespace conclave::cli {
@@ -21,12 +21,12 @@ struct Arguments {
   std::string reason;
   std::string successor;
   int64_t token = 0;
-  bool now = false;
-  bool yes = false;
+  bool skips_grace_period = false;
+  bool skips_confirmation = false;
 };
 
 Outcome<> confirm(const Arguments& arguments, const std::string& question) {
-  if (arguments.yes) return {};
+  if (arguments.skips_confirmation) return {};
   if (::isatty(STDIN_FILENO) != 1) {
     return failed(kUsage, question, "Nothing was changed. Outside a terminal, answer with --yes.");
   }
@@ -46,7 +46,8 @@ Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& argum
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
   if (!lock.has_owner()) return failed(kNegativeResult, fmt::format("nobody holds '{}'", name));
-  const std::string hint = fmt::format("`conclave locks {}` shows the holders and their tokens.", last_argument(name));
+  const std::string hint =
+      fmt::format("`conclave locks {}` shows the holders and their tokens.", quote_final_argument(name));
   if (arguments.token == 0 && lock.holding() > 1) {
     return failed(kUsage, fmt::format("'{}' has {} holders: choose one with --token", name, lock.holding()), hint);
   }
@@ -60,21 +61,21 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
-                                                 client_of(holder), holder.token())));
+                                                 describe_claim_client(holder), holder.token())));
   Duration grace{};
-  if (!arguments.now && holder.is_session() && !holder.is_delayed()) {
+  if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
     // The session may have ended meanwhile, and then the server has nobody to wait for.
     if (const auto session = describe_session(cluster, holder.lease())) {
       grace = std::chrono::milliseconds(session->ttl_ms());
       print_progress(fmt::format("the holder is asked to release '{}', and has {} to do so; --now does not wait", name,
-                                 short_time(session->ttl_ms())));
+                                 format_short_duration(session->ttl_ms())));
     }
   }
   v1::ForceReleaseLock request;
   request.set_name(name);
   request.set_token(holder.token());
   request.set_reason(arguments.reason);
-  request.set_now(arguments.now);
+  request.set_now(arguments.skips_grace_period);
   ASSIGN_OR_RETURN(const auto released, cluster.write<v1::Released>("/conclave.v1.Locks/ForceRelease", request, grace));
   if (!released.held()) {
     return failed(kNegativeResult, fmt::format("token {} had given up '{}' already", holder.token(), name));
@@ -83,10 +84,10 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
   return {};
 }
 
-Outcome<> ask_holder(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<> request_release(ClusterCalls& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
-  RETURN_IF_ERROR(confirm(arguments, fmt::format("Ask {} to release '{}'?", client_of(holder), name)));
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("Ask {} to release '{}'?", describe_claim_client(holder), name)));
   v1::RequestReleaseOfLock request;
   request.set_name(name);
   request.set_token(holder.token());
@@ -97,7 +98,7 @@ Outcome<> ask_holder(ClusterCalls& cluster, const Arguments& arguments) {
 }
 
 Outcome<> kill_session(ClusterCalls& cluster, const Arguments& arguments) {
-  ASSIGN_OR_RETURN(const int64_t id, parse_session(*arguments.name));
+  ASSIGN_OR_RETURN(const int64_t id, parse_session_id(*arguments.name));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, id));
   const std::string client = session.description().empty() ? "" : " of " + session.description();
   RETURN_IF_ERROR(
@@ -112,7 +113,7 @@ Outcome<> kill_session(ClusterCalls& cluster, const Arguments& arguments) {
 
 Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
-  ASSIGN_OR_RETURN(const int64_t successor, parse_session(arguments.successor));
+  ASSIGN_OR_RETURN(const int64_t successor, parse_session_id(arguments.successor));
   ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
   if (election.leader().token() == 0) return failed(kNegativeResult, fmt::format("nobody leads '{}'", name));
   if (election.leader().lease() == successor) {
@@ -123,7 +124,7 @@ Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments)
                                              [&](const v1::Candidate& each) { return each.session() == successor; });
   if (!is_listed && election.waiting() == election.candidates_size() && election.claims_waiting() == 0) {
     return failed(kNegativeResult, fmt::format("session {:x} is no candidate in '{}'", successor, name),
-                  fmt::format("`conclave elections {}` shows the candidates.", last_argument(name)));
+                  fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(name)));
   }
   const std::string& leader = election.leader_description();
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Make session {:x} the leader of '{}'? {} may still be working.",
@@ -139,62 +140,64 @@ Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments)
   return {};
 }
 
-struct Intervention {
+struct OperatorCommand {
   const char* noun;
   const char* verb;
-  Outcome<> (*act)(ClusterCalls& cluster, const Arguments& arguments);
+  Outcome<> (*execute)(ClusterCalls& cluster, const Arguments& arguments);
 };
 
-Outcome<> run(const Intervention& what, const ListingArguments& noun, const Arguments& arguments) {
+Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun, const Arguments& arguments) {
   if (noun.query.name) {
-    return failed(kUsage, fmt::format("the name goes after the verb: conclave {} {} NAME", what.noun, what.verb));
+    return failed(kUsage,
+                  fmt::format("the name goes after the verb: conclave {} {} NAME", operation.noun, operation.verb));
   }
-  if (!arguments.name && what.act == kill_session) return failed(kUsage, "ID is required");
+  if (!arguments.name && operation.execute == kill_session) return failed(kUsage, "ID is required");
   if (!arguments.name) {
-    return failed(kUsage, "NAME is required",
-                  fmt::format("To look at the one that is named {1}: conclave {0} -- {1}", what.noun, what.verb));
+    return failed(
+        kUsage, "NAME is required",
+        fmt::format("To look at the one that is named {1}: conclave {0} -- {1}", operation.noun, operation.verb));
   }
-  if (what.act == transfer_leadership && arguments.successor.empty()) {
+  if (operation.execute == transfer_leadership && arguments.successor.empty()) {
     return failed(kUsage, "--to is required",
-                  fmt::format("`conclave elections {}` shows the candidates.", last_argument(*arguments.name)));
+                  fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(*arguments.name)));
   }
   if (!is_utf8(*arguments.name)) return failed(kUsage, "a name must be text in UTF-8");
   if (arguments.reason.size() > kReasonBytesMax || !is_utf8(arguments.reason)) {
     return failed(kUsage, "--reason must be text of at most 256 bytes");
   }
   ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(noun.common));
-  return what.act(cluster, arguments);
+  return operation.execute(cluster, arguments);
 }
 
 }  // namespace
 
-void add_interventions(const Command& top, const std::shared_ptr<ListingArguments>& noun) {
+void add_operator_commands(const Command& top, const std::shared_ptr<ListCommandArguments>& noun) {
   const auto arguments = std::make_shared<Arguments>();
-  const auto add = [&](const Intervention& what, const std::string& text, const std::string& argument,
+  const auto add = [&](const OperatorCommand& operation, const std::string& text, const std::string& argument,
                        const std::string& argument_text) {
-    const Command command = top.subcommand(what.noun).add_subcommand(what.verb, text);
+    const Command command = top.subcommand(operation.noun).add_subcommand(operation.verb, text);
     add_connection_flags(command.app(), noun->common);
     // run() requires the name, so that it can give a better hint than CLI11.
     command.add_optional(argument, arguments->name, argument_text + " (required)");
-    command.add_text("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
-    command.add_switch("-y,--yes", arguments->yes, "do not ask first; needed outside a terminal");
-    command.on_run([what, noun, arguments] { return exit_code_of(run(what, *noun, *arguments)); });
+    command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
+    command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");
+    command.on_run([operation, noun, arguments] { return exit_code_of(run(operation, *noun, *arguments)); });
     return command;
   };
-  const Command breaking =
+  const Command break_command =
       add({"locks", "break", break_lock}, "take a lock from its holder, after giving it one TTL to release it", "NAME",
           "the lock");
-  breaking.add_switch("--now", arguments->now, "do not give the holder any time");
-  const Command asking =
-      add({"locks", "ask", ask_holder}, "ask a lock's holder to release it, which it may ignore", "NAME", "the lock");
-  for (const Command& command : {breaking, asking}) {
+  break_command.add_switch("--now", arguments->skips_grace_period, "do not give the holder any time");
+  const Command ask_command = add({"locks", "ask", request_release},
+                                  "ask a lock's holder to release it, which it may ignore", "NAME", "the lock");
+  for (const Command& command : {break_command, ask_command}) {
     command.add_number("--token", arguments->token, {1, std::numeric_limits<int64_t>::max()},
                        "only the holder with this token; needed if there are several");
   }
   (void)add({"sessions", "kill", kill_session}, "end a session as if it had expired", "ID", "the session");
   add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate", "NAME",
       "the election")
-      .add_text("--to", "SESSION", arguments->successor, "the candidate's session, in hexadecimal (required)");
+      .add_string("--to", "SESSION", arguments->successor, "the candidate's session, in hexadecimal (required)");
 }
 
 }  // namespace conclave::cli

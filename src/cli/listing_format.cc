@@ -1,4 +1,4 @@
-#include "cli/listing.h"
+#include "cli/listing_format.h"
 
 #include <algorithm>
 #include <cctype>
@@ -39,7 +39,7 @@ Field number_field(std::string name, int64_t number) {
   return {.name = std::move(name), .text = std::to_string(number), .json = json_number(number)};
 }
 
-Field flag_field(std::string name, bool value) {
+Field bool_field(std::string name, bool value) {
   return {.name = std::move(name), .text = value ? "yes" : "no", .json = value ? "true" : "false"};
 }
 
@@ -48,15 +48,15 @@ Field id_field(std::string name, int64_t id) {
   return text_field(std::move(name), fmt::format("{:x}", static_cast<uint64_t>(id)));
 }
 
-Field time_field(std::string name, std::optional<int64_t> milliseconds) {
+Field duration_field(std::string name, std::optional<int64_t> milliseconds) {
   return {.name = std::move(name),
-          .text = milliseconds ? short_time(*milliseconds) : "",
+          .text = milliseconds ? format_short_duration(*milliseconds) : "",
           .json = milliseconds ? json_number(*milliseconds) : "null",
-          .is_time = true};
+          .changes_with_time = true};
 }
 
 Field age_field(int64_t milliseconds, bool is_lower_bound) {
-  Field age = time_field("age_ms", milliseconds > 0 || is_lower_bound ? std::optional(milliseconds) : std::nullopt);
+  Field age = duration_field("age_ms", milliseconds > 0 || is_lower_bound ? std::optional(milliseconds) : std::nullopt);
   if (is_lower_bound) age.text.insert(0, ">");
   age.json += fmt::format(",\"age_at_least\":{}", is_lower_bound);
   return age;
@@ -67,7 +67,7 @@ Field only_in_json(Field field) {
   return field;
 }
 
-std::string short_time(int64_t milliseconds) {
+std::string format_short_duration(int64_t milliseconds) {
   const int64_t seconds = milliseconds / 1000;
   if (seconds < 60) return fmt::format("{}s", seconds);
   if (seconds < 3600) return fmt::format("{}m{}s", seconds / 60, seconds % 60);
@@ -94,7 +94,7 @@ std::string as_table(const Section& section) {
 
 std::string as_tables(const Listing& listing) {
   std::string text;
-  if (!listing.is_missing && std::ranges::any_of(listing.summary, &Field::is_in_table)) {
+  if (!listing.is_missing_or_free && std::ranges::any_of(listing.summary, &Field::is_in_table)) {
     text = as_table({.rows = {listing.summary}});
   }
   for (const Section& section : listing.sections) {
@@ -130,10 +130,10 @@ std::string as_values(const Listing& listing) {
 }
 
 std::string fingerprint(Listing listing) {
-  const auto is_time = [](const Field& field) { return field.is_time; };
-  std::erase_if(listing.summary, is_time);
+  const auto changes_with_time = [](const Field& field) { return field.changes_with_time; };
+  std::erase_if(listing.summary, changes_with_time);
   for (Section& section : listing.sections) {
-    for (Row& row : section.rows) std::erase_if(row, is_time);
+    for (Row& row : section.rows) std::erase_if(row, changes_with_time);
   }
   return as_json(listing);
 }

@@ -4,12 +4,12 @@
 #include <memory>
 #include <string>
 
+#include "cli/cluster_queries.h"
 #include "cli/command_line.h"
-#include "cli/queries.h"
 
 namespace conclave::cli {
 
-struct ListingArguments {
+struct ListCommandArguments {
   ConnectionFlags common;
   Query query;
   std::string output = "table";
@@ -17,6 +17,6 @@ struct ListingArguments {
 };
 
 // Adds `conclave locks break|ask`, `conclave sessions kill` and `conclave elections transfer`.
-void add_interventions(const Command& top, const std::shared_ptr<ListingArguments>& noun);
+void add_operator_commands(const Command& top, const std::shared_ptr<ListCommandArguments>& noun);
 
 }  // namespace conclave::cli

@@ -1,4 +1,4 @@
-#include "cli/queries.h"
+#include "cli/cluster_queries.h"
 
 #include <algorithm>
 #include <charconv>
@@ -20,9 +20,9 @@ constexpr uint32_t kPageSize = 1000;
 // Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
 // `continue_after` sets the request up for the page that follows an entry. It returns whether the entry is wanted.
 template <class Entry, class Page, class Request, class EntriesOf, class ContinueAfter>
-Outcome<Entries<Entry>> read_pages(ClusterCalls& cluster, std::string_view path, Request request, const Query& query,
-                                   EntriesOf entries_of, ContinueAfter continue_after) {
-  Entries<Entry> found;
+Outcome<ListResult<Entry>> read_pages(ClusterCalls& cluster, std::string_view path, Request request, const Query& query,
+                                      EntriesOf entries_of, ContinueAfter continue_after) {
+  ListResult<Entry> found;
   while (true) {
     ASSIGN_OR_RETURN(const Page page, cluster.read<Page>(path, request));
     for (const Entry& entry : entries_of(page)) {
@@ -36,7 +36,7 @@ Outcome<Entries<Entry>> read_pages(ClusterCalls& cluster, std::string_view path,
 }
 
 // The `continue_after` of lists that are sorted by name. Not every list can filter by prefix on the server.
-auto by_name(const Query& query) {
+auto continue_after_name(const Query& query) {
   return [&query](auto& request, const auto&, const auto& entry) {
     request.set_after(entry.name());
     return entry.name().starts_with(query.prefix);
@@ -44,7 +44,7 @@ auto by_name(const Query& query) {
 }
 
 template <class Entry, class ToRow>
-Section section_of(const char* name, const Entries<Entry>& found, ToRow to_row) {
+Section section_of(const char* name, const ListResult<Entry>& found, ToRow to_row) {
   Section section{.name = name, .has_more = found.has_more};
   for (const Entry& entry : found.entries) section.rows.push_back(to_row(entry));
   return section;
@@ -53,7 +53,7 @@ Section section_of(const char* name, const Entries<Entry>& found, ToRow to_row) 
 Listing listing_of(Section section, const Query& query) {
   Listing listing;
   if (section.rows.empty()) {
-    listing.remark = fmt::format("there are no {}{}{}", section.name, query.only_waited_for ? " with waiters" : "",
+    listing.notice = fmt::format("there are no {}{}{}", section.name, query.only_contended ? " with waiters" : "",
                                  query.prefix.empty() ? "" : fmt::format(" that begin with '{}'", query.prefix));
   }
   listing.sections.push_back(std::move(section));
@@ -61,9 +61,9 @@ Listing listing_of(Section section, const Query& query) {
 }
 
 // The time that each of several leases has left. A lease that has ended, or that the user may not see, has none.
-class TimesLeft {
+class RemainingTtls {
  public:
-  TimesLeft(ClusterCalls& cluster, std::vector<int64_t> leases) {
+  RemainingTtls(ClusterCalls& cluster, std::vector<int64_t> leases) {
     std::ranges::sort(leases);
     leases.erase(std::unique(leases.begin(), leases.end()), leases.end());
     std::vector<std::string> requests;
@@ -82,7 +82,7 @@ class TimesLeft {
   }
   [[nodiscard]] Field field(int64_t lease) const {
     const auto found = milliseconds_.find(lease);
-    return time_field("ttl_left_ms", found == milliseconds_.end() ? std::nullopt : std::optional(found->second));
+    return duration_field("ttl_left_ms", found == milliseconds_.end() ? std::nullopt : std::optional(found->second));
   }
 
  private:
@@ -102,7 +102,7 @@ Field list_field(const char* name, const Strings& strings) {
 
 // ---- Locks and elections ----
 
-Row claim_row(const v1::LockClaim& claim, bool holds, const TimesLeft& times) {
+Row claim_row(const v1::LockClaim& claim, bool holds, const RemainingTtls& times) {
   const std::string limit = claim.at_once() <= 1                 ? "exclusive"
                             : claim.at_once() == client::kShared ? "shared"
                                                                  : fmt::format("{} at once", claim.at_once());
@@ -114,7 +114,7 @@ Row claim_row(const v1::LockClaim& claim, bool holds, const TimesLeft& times) {
           times.field(claim.lease()),
           id_field("session", claim.lease()),
           text_field("mode", limit),
-          text_field("client", client_of(claim)),
+          text_field("client", describe_claim_client(claim)),
           text_field("note", claim.note()),
           only_in_json(text_field("key", claim.key()))};
 }
@@ -124,12 +124,12 @@ Outcome<Listing> query_lock(ClusterCalls& cluster, const std::string& name) {
   std::vector<int64_t> leases;
   for (const v1::LockClaim& claim : lock.holders()) leases.push_back(claim.lease());
   for (const v1::LockClaim& claim : lock.waiters()) leases.push_back(claim.lease());
-  const TimesLeft times(cluster, std::move(leases));
+  const RemainingTtls times(cluster, std::move(leases));
   Listing listing{
       .summary = {only_in_json(text_field("name", name)), only_in_json(number_field("holders", lock.holding())),
                   only_in_json(number_field("waiters", lock.waiting()))},
       .values = std::vector<std::string>(),
-      .is_missing = !lock.has_owner()};
+      .is_missing_or_free = !lock.has_owner()};
   Section claims{.name = "claims"};
   for (const v1::LockClaim& claim : lock.holders()) {
     claims.rows.push_back(claim_row(claim, true, times));
@@ -138,15 +138,15 @@ Outcome<Listing> query_lock(ClusterCalls& cluster, const std::string& name) {
   for (const v1::LockClaim& claim : lock.waiters()) claims.rows.push_back(claim_row(claim, false, times));
   claims.has_more = lock.holding() + lock.waiting() > std::ssize(claims.rows);
   if (claims.has_more) {
-    listing.remark =
+    listing.notice =
         fmt::format("of {} holders and {} waiters, only the first are shown", lock.holding(), lock.waiting());
   }
-  if (listing.is_missing) listing.remark = fmt::format("nobody holds '{}'", name);
+  if (listing.is_missing_or_free) listing.notice = fmt::format("nobody holds '{}'", name);
   listing.sections.push_back(std::move(claims));
   return listing;
 }
 
-Row election_row(const v1::ElectionDescription& election, const TimesLeft& times) {
+Row election_row(const v1::ElectionDescription& election, const RemainingTtls& times) {
   const v1::Leadership& leader = election.leader();
   return {text_field("name", election.name()),
           token_field(leader.token()),
@@ -165,13 +165,13 @@ Outcome<Listing> query_election(ClusterCalls& cluster, const std::string& name) 
     candidates.rows.push_back({id_field("session", each.session()), number_field("priority", each.priority()),
                                text_field("value", each.value()), text_field("candidate", each.description())});
   }
-  Listing listing{.summary = election_row(election, TimesLeft(cluster, {election.leader().lease()})),
+  Listing listing{.summary = election_row(election, RemainingTtls(cluster, {election.leader().lease()})),
                   .values = std::vector<std::string>(),
-                  .is_missing = election.leader().token() == 0};
+                  .is_missing_or_free = election.leader().token() == 0};
   if (candidates.has_more)
-    listing.remark = fmt::format("of {} candidates, only the first are shown", election.waiting());
-  if (listing.is_missing) {
-    listing.remark = fmt::format("nobody leads '{}'", name);
+    listing.notice = fmt::format("of {} candidates, only the first are shown", election.waiting());
+  if (listing.is_missing_or_free) {
+    listing.notice = fmt::format("nobody leads '{}'", name);
   } else {
     listing.values->push_back(election.leader().value());
   }
@@ -197,14 +197,14 @@ Outcome<Listing> query_group(ClusterCalls& cluster, const std::string& name, con
   std::vector<int64_t> leases;
   leases.reserve(members.entries.size());
   for (const v1::GroupMember& member : members.entries) leases.push_back(member.session());
-  const TimesLeft times(cluster, std::move(leases));
-  Listing listing{.summary = {only_in_json(text_field("name", name))}, .is_missing = members.entries.empty()};
+  const RemainingTtls times(cluster, std::move(leases));
+  Listing listing{.summary = {only_in_json(text_field("name", name))}, .is_missing_or_free = members.entries.empty()};
   listing.sections.push_back(section_of("members", members, [&](const v1::GroupMember& member) {
     return Row{text_field("member", member.name()), age_field(member.age_ms(), member.age_at_least()),
                times.field(member.session()), id_field("session", member.session()),
                text_field("value", member.value())};
   }));
-  if (listing.is_missing) listing.remark = fmt::format("the group '{}' has no members", name);
+  if (listing.is_missing_or_free) listing.notice = fmt::format("the group '{}' has no members", name);
   return listing;
 }
 
@@ -244,7 +244,7 @@ Outcome<Listing> query_pool(ClusterCalls& cluster, const std::string& name, cons
                                          })));
   std::vector<int64_t> leases;
   for (const v1::WorkerDescription& worker : pool.workers()) leases.push_back(worker.session());
-  const TimesLeft times(cluster, std::move(leases));
+  const RemainingTtls times(cluster, std::move(leases));
   Section workers{.name = "workers"};
   for (const v1::WorkerDescription& worker : pool.workers()) {
     const char* const state = worker.is_drained() ? "drained" : "serving";
@@ -263,7 +263,7 @@ Row queue_row(const v1::QueueDescription& queue) {
           number_field("later", queue.later()),
           number_field("dead", queue.dead()),
           number_field("workers", queue.workers()),
-          time_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt)};
+          duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt)};
 }
 
 Row task_row(const v1::TaskDescription& task) {
@@ -274,7 +274,7 @@ Row task_row(const v1::TaskDescription& task) {
                                                           : "waiting"),
           text_field("worker", task.worker()),
           token_field(task.token()),
-          time_field("running_for_ms", is_running ? std::optional(task.for_ms()) : std::nullopt),
+          duration_field("running_for_ms", is_running ? std::optional(task.for_ms()) : std::nullopt),
           number_field("failures", task.attempts()),
           text_field("error", task.error()),
           only_in_json(id_field("session", task.session()))};
@@ -306,8 +306,8 @@ Row session_row(const v1::SessionDescription& session) {
   };
   const int64_t held = std::ranges::count_if(session.claims(), [](const v1::Claim& claim) { return claim.granted(); });
   return {id_field("session", session.session()),
-          time_field("ttl_ms", session.ttl_ms()),
-          time_field("ttl_left_ms", has_details ? std::optional(session.remaining_ms()) : std::nullopt),
+          duration_field("ttl_ms", session.ttl_ms()),
+          duration_field("ttl_left_ms", has_details ? std::optional(session.remaining_ms()) : std::nullopt),
           count("holds", held),
           count("waits", session.claims_size() - held),
           text_field("address", session.address()),
@@ -315,7 +315,7 @@ Row session_row(const v1::SessionDescription& session) {
 }
 
 Outcome<Listing> query_session(ClusterCalls& cluster, const std::string& id) {
-  ASSIGN_OR_RETURN(const int64_t number, parse_session(id));
+  ASSIGN_OR_RETURN(const int64_t number, parse_session_id(id));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, number));
   Section claims{.name = "claims"};
   for (const v1::Claim& claim : session.claims()) {
@@ -328,29 +328,29 @@ Outcome<Listing> query_session(ClusterCalls& cluster, const std::string& id) {
 
 }  // namespace
 
-Outcome<Entries<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query) {
   v1::ListLocks request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
-  request.set_only_waited_for(query.only_waited_for);
+  request.set_only_waited_for(query.only_contended);
   return read_pages<v1::LockDescription, v1::LockList>(
       cluster, "/conclave.v1.Locks/List", request, query, [](const auto& page) -> auto& { return page.locks(); },
       [&](v1::ListLocks& next, const auto&, const v1::LockDescription& lock) {
         next.set_after(lock.name());
-        return !query.only_waited_for || lock.waiting() > 0;  // An older server ignores the filter.
+        return !query.only_contended || lock.waiting() > 0;  // An older server ignores the filter.
       });
 }
 
-Outcome<Entries<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query) {
   return read_pages<v1::PoolDescription, v1::PoolList>(
       cluster, "/conclave.v1.Pools/List", v1::ListPools(), query,
-      [](const auto& page) -> auto& { return page.pools(); }, by_name(query));
+      [](const auto& page) -> auto& { return page.pools(); }, continue_after_name(query));
 }
 
-Outcome<Entries<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query) {
   return read_pages<v1::QueueDescription, v1::QueueList>(
       cluster, "/conclave.v1.Queues/List", v1::ListQueues(), query,
-      [](const auto& page) -> auto& { return page.queues(); }, by_name(query));
+      [](const auto& page) -> auto& { return page.queues(); }, continue_after_name(query));
 }
 
 Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name) {
@@ -389,10 +389,10 @@ Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
   std::vector<int64_t> leases;
   leases.reserve(locks.entries.size());
   for (const v1::LockDescription& lock : locks.entries) leases.push_back(lock.owner().lease());
-  const TimesLeft times(cluster, std::move(leases));
+  const RemainingTtls times(cluster, std::move(leases));
   const auto to_row = [&](const v1::LockDescription& lock) {
     const v1::LockClaim& owner = lock.owner();
-    Field holder = text_field("holder", client_of(owner));
+    Field holder = text_field("holder", describe_claim_client(owner));
     // A list counts the holders only up to this number.
     constexpr int64_t kCountedHoldersMax = 100;
     if (lock.holding() > 1) {
@@ -418,9 +418,10 @@ Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
   v1::ListElections request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
-  ASSIGN_OR_RETURN(auto elections, (read_pages<v1::ElectionDescription, v1::ElectionList>(
-                                       cluster, "/conclave.v1.Elections/List", request, query,
-                                       [](const auto& page) -> auto& { return page.elections(); }, by_name(query))));
+  ASSIGN_OR_RETURN(auto elections,
+                   (read_pages<v1::ElectionDescription, v1::ElectionList>(
+                       cluster, "/conclave.v1.Elections/List", request, query,
+                       [](const auto& page) -> auto& { return page.elections(); }, continue_after_name(query))));
   // The list does not count the candidates.
   std::vector<std::string> requests;
   for (const v1::ElectionDescription& election : elections.entries) {
@@ -435,7 +436,7 @@ Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
     if (answers[i].status.ok() && described.ParseFromString(answers[i].message)) elections.entries[i] = described;
     leases.push_back(elections.entries[i].leader().lease());
   }
-  const TimesLeft times(cluster, std::move(leases));
+  const RemainingTtls times(cluster, std::move(leases));
   return listing_of(section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }),
                     query);
 }
@@ -445,9 +446,10 @@ Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query) {
   v1::ListGroups request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
-  ASSIGN_OR_RETURN(const auto groups, (read_pages<v1::GroupSummary, v1::GroupList>(
-                                          cluster, "/conclave.v1.Groups/List", request, query,
-                                          [](const auto& page) -> auto& { return page.groups(); }, by_name(query))));
+  ASSIGN_OR_RETURN(const auto groups,
+                   (read_pages<v1::GroupSummary, v1::GroupList>(
+                       cluster, "/conclave.v1.Groups/List", request, query,
+                       [](const auto& page) -> auto& { return page.groups(); }, continue_after_name(query))));
   const auto to_row = [](const v1::GroupSummary& group) {
     return Row{text_field("name", group.name()), number_field("members", group.members())};
   };
@@ -464,7 +466,7 @@ Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query) {
   if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
   Listing listing = listing_of(section_of("queues", queues, queue_row), query);
-  if (queues.entries.empty()) listing.remark += "; a queue is listed once it has had a worker";
+  if (queues.entries.empty()) listing.notice += "; a queue is listed once it has had a worker";
   return listing;
 }
 
@@ -496,16 +498,16 @@ Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query) {
          list_field("client_urls", server.client_urls()), text_field("build", server.condition().build())});
   }
   Listing listing = listing_of(std::move(members), query);
-  listing.is_missing = query.name && listing.sections.front().rows.empty();
-  if (listing.is_missing) {
-    listing.remark = fmt::format("no member has the name or the id '{}'", *query.name);
+  listing.is_missing_or_free = query.name && listing.sections.front().rows.empty();
+  if (listing.is_missing_or_free) {
+    listing.notice = fmt::format("no member has the name or the id '{}'", *query.name);
   } else if (!view.is_leaders_view()) {
-    listing.remark = fmt::format("this is how {} sees it, because no leader answered", view.seen_by());
+    listing.notice = fmt::format("this is how {} sees it, because no leader answered", view.seen_by());
   }
   return listing;
 }
 
-Outcome<int64_t> parse_session(const std::string& text) {
+Outcome<int64_t> parse_session_id(const std::string& text) {
   int64_t id = 0;
   const char* const end = text.data() + text.size();
   const auto parsed = std::from_chars(text.data(), end, id, 16);
@@ -514,7 +516,7 @@ Outcome<int64_t> parse_session(const std::string& text) {
                 "Ids are hexadecimal, as `conclave sessions` shows them.");
 }
 
-std::string client_of(const v1::LockClaim& claim) {
+std::string describe_claim_client(const v1::LockClaim& claim) {
   if (claim.is_delayed()) return "an expired session, until its lock delay has passed";
   if (!claim.description().empty()) return claim.description();
   return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",
