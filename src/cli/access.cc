@@ -52,7 +52,7 @@ KeyRangeArgument key_range_of(const Arguments& arguments) {
   return {key, ""};
 }
 
-// Writes the keys as they are typed, so that the output can be given to `role revoke`.
+// Formats a key range as command-line arguments, so that the output can be passed to `role revoke`.
 std::string key_range_text(const KeyRangeArgument& keys) {
   const std::string key = keys.key.empty() || keys.key == kZeroKey ? "''" : keys.key;
   if (keys.end.empty()) return key.ends_with('/') ? key + " --exact" : key;
@@ -147,7 +147,8 @@ class AccessCommands {
     request.set_name(arguments_.user);
     request.mutable_options()->set_no_password(arguments_.no_password);
     if (!arguments_.no_password) {
-      // etcdctl reads NAME:PASSWORD here. Taken as a name, the password would end up in lists and logs.
+      // etcdctl accepts NAME:PASSWORD for this argument. If that were taken as a name, the password would end up in
+      // user lists and logs.
       if (arguments_.user.contains(':')) {
         return report({kUsage, "give only the user's name, without ':'",
                        "The password is read from the terminal or from --new-password-file."});

@@ -80,7 +80,8 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   return context.meter().operations == 0 ? kUnavailable : kOk;
 }
 
-// Logs in once, so that the load sends a token as client libraries do. Without a user, finds out whether one is needed.
+// Logs in once, so that the load sends a token as client libraries do. If no user is given, it fails if the cluster
+// requires a login, and otherwise returns an empty token.
 std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Duration timeout) {
   const auto credentials = servers.front().credentials;
   for (Endpoint& server : servers) server.credentials = nullptr;

@@ -90,7 +90,7 @@ class QueueLoad final : public BenchLoad {
         std::move(ready));
   }
 
-  // The first task comes once the servers have read the queue.
+  // Starts consuming on every worker. The first task arrives once the servers have loaded the queue.
   void consume() {
     for (size_t i = 0; i < workers_.size(); ++i) {
       v1::SessionRequest request = operation_of(workers_[i]);

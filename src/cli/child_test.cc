@@ -199,7 +199,7 @@ TEST(Guardians, EndAsTheWrapperDoesAndPassSignalsOn) {
   close(ready[1]);
 }
 
-// Whichever of the two processes survives must kill the command and its detached descendants.
+// Whichever survives, the guardian or the wrapper that it forked, must kill the command and its detached descendants.
 TEST(Guardians, EitherEndsTheCommandWhenTheOtherIsKilled) {
   // Repeat the test, because a detached process may be reparented during the scan.
   for (int round = 0; round < 20; ++round) {

@@ -48,7 +48,7 @@ constexpr Duration kLockDelayMax = 60s;
 constexpr size_t kNoteBytesMax = 256;
 constexpr size_t kValueBytesMax = size_t{64} << 10;
 
-// How long before the session's deadline the command is signalled.
+// How long before the session's deadline the child command gets SIGTERM and SIGKILL.
 struct SignalLeadTimes {
   Duration grace;   // for SIGTERM
   Duration margin;  // for SIGKILL; covers clock drift during one TTL, and scheduling delay

@@ -18,7 +18,8 @@ std::vector<Answer> call_many(Endpoints& endpoints, std::string_view path, const
   for (size_t first = 0; first < requests.size(); first += kConcurrentCallsMax) {
     const size_t end = std::min(requests.size(), first + kConcurrentCallsMax);
     size_t unanswered = end - first;
-    // The loop's thread shares the promise, because it may still be inside set_value() when this thread goes on.
+    // The event-loop thread co-owns the promise, because it may still be inside set_value() when this thread stops
+    // waiting.
     const auto done = std::make_shared<std::promise<void>>();
     const std::future<void> all_answered = done->get_future();
     endpoints.run_on_loop([&] {

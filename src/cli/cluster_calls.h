@@ -1,4 +1,5 @@
-// ClusterCalls makes a command's calls with the user's connection flags.
+// ClusterCalls makes blocking gRPC calls to the cluster, with the endpoints, credentials and timeout from the
+// connection flags.
 #pragma once
 
 #include <memory>
@@ -12,7 +13,7 @@
 
 namespace conclave::cli {
 
-// Makes the calls concurrently, and returns their answers in the order of the requests. They must be safe to repeat.
+// Makes the calls concurrently, and returns their answers in the order of the requests. The calls must be idempotent.
 [[nodiscard]] std::vector<Answer> call_many(Endpoints& endpoints, std::string_view path,
                                             const std::vector<std::string>& requests, Duration timeout);
 
@@ -24,7 +25,8 @@ class ClusterCalls {
   [[nodiscard]] Outcome<Response> read(std::string_view path, const google::protobuf::MessageLite& request) {
     return call<Response>(path, request, RetryPolicy::kIdempotent, timeout_);
   }
-  // `extra_time` is for calls that wait on purpose.
+  // Makes a call that is not idempotent. `extra_time` extends the timeout, for calls that the server answers only after
+  // a deliberate wait.
   template <class Response>
   [[nodiscard]] Outcome<Response> write(std::string_view path, const google::protobuf::MessageLite& request,
                                         Duration extra_time = {}) {

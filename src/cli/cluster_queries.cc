@@ -18,7 +18,8 @@ namespace {
 constexpr uint32_t kPageSize = 1000;
 
 // Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
-// `continue_after` sets the request up for the page that follows an entry. It returns whether the entry is wanted.
+// `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
+// include that entry in the result.
 template <class Entry, class Page, class Request, class EntriesOf, class ContinueAfter>
 Outcome<ListResult<Entry>> read_pages(ClusterCalls& cluster, std::string_view path, Request request, const Query& query,
                                       EntriesOf entries_of, ContinueAfter continue_after) {
@@ -35,7 +36,8 @@ Outcome<ListResult<Entry>> read_pages(ClusterCalls& cluster, std::string_view pa
   }
 }
 
-// The `continue_after` of lists that are sorted by name. Not every list can filter by prefix on the server.
+// Returns the `continue_after` callback of read_pages() for lists that are sorted by name. It also filters by prefix,
+// because the server cannot do that for every list.
 auto continue_after_name(const Query& query) {
   return [&query](auto& request, const auto&, const auto& entry) {
     request.set_after(entry.name());
@@ -60,7 +62,8 @@ Listing listing_of(Section section, const Query& query) {
   return listing;
 }
 
-// The time that each of several leases has left. A lease that has ended, or that the user may not see, has none.
+// Fetches the remaining TTLs of several leases. A lease that has ended, or that the user may not see, gets an empty
+// field.
 class RemainingTtls {
  public:
   RemainingTtls(ClusterCalls& cluster, std::vector<int64_t> leases) {
@@ -298,7 +301,7 @@ Outcome<Listing> query_queue(ClusterCalls& cluster, const std::string& name, con
 
 // ---- Sessions ----
 
-// An older server lists sessions without their time left and their claims.
+// Older servers report neither the remaining TTL nor the claims of a listed session.
 Row session_row(const v1::SessionDescription& session) {
   const bool has_details = session.remaining_ms() > 0 || !session.claims().empty();
   const auto count = [&](std::string name, int64_t number) {
@@ -379,7 +382,7 @@ Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t 
 
 Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster) {
   if (auto view = cluster.endpoints().view(cluster.timeout())) return std::move(*view);
-  // This tells why there is none.
+  // No server returned a view. Make an ordinary call, whose error explains why.
   return cluster.read<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest());
 }
 
@@ -393,7 +396,7 @@ Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
   const auto to_row = [&](const v1::LockDescription& lock) {
     const v1::LockClaim& owner = lock.owner();
     Field holder = text_field("holder", describe_claim_client(owner));
-    // A list counts the holders only up to this number.
+    // The server stops counting a lock's holders at this number when it lists locks.
     constexpr int64_t kCountedHoldersMax = 100;
     if (lock.holding() > 1) {
       holder.text = fmt::format("{}{} holders, the oldest is {}", lock.holding(),
@@ -422,7 +425,7 @@ Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
                    (read_pages<v1::ElectionDescription, v1::ElectionList>(
                        cluster, "/conclave.v1.Elections/List", request, query,
                        [](const auto& page) -> auto& { return page.elections(); }, continue_after_name(query))));
-  // The list does not count the candidates.
+  // The List call does not report the number of candidates, so describe each election too.
   std::vector<std::string> requests;
   for (const v1::ElectionDescription& election : elections.entries) {
     v1::DescribeElection describe;

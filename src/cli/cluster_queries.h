@@ -1,4 +1,5 @@
-// Reads who has what from a cluster, through all pages. Fields that an older server does not report stay empty.
+// Reads locks, elections, groups, pools, queues, sessions and members from a cluster, following pagination. Fields that
+// an older server does not report stay empty.
 #pragma once
 
 #include <cstdint>
@@ -13,10 +14,10 @@
 namespace conclave::cli {
 
 struct Query {
-  std::optional<std::string> name{};  // describe this one instead of listing all
+  std::optional<std::string> name{};  // if set, describe only the object with this name
   std::string prefix{};
-  int64_t limit = 10'000;       // the most rows of a list; zero means no limit
-  bool only_contended = false;  // for locks
+  int64_t limit = 10'000;       // the maximum number of rows; zero means no limit
+  bool only_contended = false;  // list only locks that have waiters
 };
 
 [[nodiscard]] Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query);
@@ -30,7 +31,7 @@ struct Query {
 template <class Entry>
 struct ListResult {
   std::vector<Entry> entries;
-  bool has_more = false;  // the limit has cut the list
+  bool has_more = false;  // Query::limit truncated the list
 };
 [[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query);
 [[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query);
@@ -39,14 +40,14 @@ struct ListResult {
 [[nodiscard]] Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name);
 [[nodiscard]] Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name);
 [[nodiscard]] Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t session);
-// Returns the leader's view if there is one.
+// Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
 [[nodiscard]] Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster);
 
 // Parses a session's id, which is hexadecimal.
 [[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
-// Says who has the claim: its session's description, or else that it is an etcd client.
+// Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.
 [[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
-// Explains in a few words why an item has no owner.
+// Explains in a few words why a pool item has no owner.
 [[nodiscard]] std::string describe_unserved(v1::Unserved why);
 
 }  // namespace conclave::cli

@@ -1,5 +1,5 @@
 // Command declares a subcommand and its flags. It keeps CLI11, which takes half a minute to compile, out of the files
-// that implement commands. Every target must live until the command has run.
+// that implement commands. The `target` variables that receive parsed values must live until the command has run.
 #pragma once
 
 #include <cstdint>
@@ -45,7 +45,7 @@ class Command {
   void add_choice(const std::string& name, std::string& target, const std::vector<std::string>& choices,
                   const std::string& text) const;
   void add_switch(const std::string& name, bool& target, const std::string& text) const;
-  // These two refer to flags and arguments that have been added.
+  // require() and forbid_together() take the names of flags or arguments that were already added.
   void require(const std::string& name) const;
   void forbid_together(const std::string& name, const std::string& other) const;
 
@@ -54,7 +54,7 @@ class Command {
   // Adds the examples and exit codes of help_texts.h to the help of all commands. Call it on the complete tree.
   void attach_help_texts() const;
 
-  // For the functions of common.h.
+  // Exposes the CLI11 object, for helpers such as add_connection_flags() in common.h.
   [[nodiscard]] CLI::App& app() const { return app_; }
 
  private:

@@ -1,5 +1,5 @@
-// Each function here registers subcommands through Command (command_line.h). verbs.h has those that use CLI11 itself.
-// `after_dashes` has the unparsed words after "--".
+// Each function here registers subcommands through Command (command_line.h). verbs.h declares the functions that take a
+// CLI11 app directly. `after_dashes` has the unparsed words after "--".
 #pragma once
 
 #include <string>
@@ -13,13 +13,13 @@ namespace conclave::cli {
 void add_dev(const Command& top, std::vector<std::string> after_dashes);
 // `conclave elect NAME [-- CMD ...]` runs a command while this process is the leader.
 void add_elect(const Command& top, std::vector<std::string> after_dashes);
-// `conclave locks|elections|groups|pools|queues|sessions|members` show who has what.
+// `conclave locks|elections|groups|pools|queues|sessions|members` list those objects, or describe one of them.
 void add_list_commands(const Command& top);
-// `conclave kv txn` changes several keys at once. Call add_kv() first.
+// `conclave kv txn` changes several keys in one transaction. Call add_kv() first.
 void add_kv_txn(const Command& top);
-// `conclave import` copies an etcd.
+// `conclave import` copies the keys and leases of a running etcd cluster.
 void add_import(const Command& top);
-// `conclave doctor` finds problems.
+// `conclave doctor` checks a cluster for problems and suggests fixes.
 void add_doctor(const Command& top);
 // `conclave top` shows the cluster's activity.
 void add_top(const Command& top);

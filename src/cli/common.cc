@@ -30,7 +30,7 @@ constexpr std::string_view kPasswordSourcesHint =
 
 std::string flag_or_variable(const std::string& typed, const char* variable) {
   if (!typed.empty()) return typed;
-  const char* const value = std::getenv(variable);  // NOLINT(concurrency-mt-unsafe): nobody sets any
+  const char* const value = std::getenv(variable);  // NOLINT(concurrency-mt-unsafe): no thread calls setenv()
   return value == nullptr ? "" : value;
 }
 
@@ -53,8 +53,8 @@ Result<std::shared_ptr<const net::Credentials>> load_credentials(const Connectio
 
 }  // namespace
 
-// CLI11's environment support is not used here. It would apply to every subcommand, and since they share their targets,
-// a variable would override the flag.
+// CLI11's environment support is not used here. It would apply to every subcommand, and because subcommands parse into
+// the same fields, an environment variable would override the flag.
 void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
   verb.add_option_function<std::string>(
           "--endpoints",
@@ -83,7 +83,8 @@ void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
   verb.add_option("--password-file", common.password_file,
                   "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, or the terminal)")
       ->type_name("FILE");
-  // etcdctl has this flag. If it were unknown here, the error would repeat the password.
+  // Declare a hidden --password, which etcdctl has, only to reject it. The error for an unknown flag would print the
+  // password.
   verb.add_option_function<std::string>(
           "--password",
           [](const std::string&) { throw CLI::ValidationError("--password", std::string(kPasswordSourcesHint)); })

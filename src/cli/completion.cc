@@ -11,7 +11,8 @@
 namespace conclave::cli {
 namespace {
 
-// All three scripts first work out which command the cursor is in. They write it as a path: conclave/kv/put.
+// Returns the command as a path, such as conclave/kv/put. The bash, zsh and fish scripts use this form to track which
+// command is being completed.
 std::string path_of(const CommandHelp& command) {
   std::string path = command.path;
   std::ranges::replace(path, ' ', '/');
@@ -24,7 +25,7 @@ std::vector<std::string> all_paths(const CommandHelp& top) {
   return paths;
 }
 
-// A menu has room for the first clause of a description only.
+// Shortens a description to its first clause, which is all that fits into a completion menu.
 std::string first_clause(const std::string& text) {
   return text.substr(0, std::min(text.find("; "), text.find(" (")));
 }
@@ -46,8 +47,8 @@ std::vector<Completion> completions_after(const CommandHelp& top, const CommandH
   return words;
 }
 
-// Returns the branches of a `case` over the previous word, which bash and zsh share. Without choices, the shell offers
-// file names.
+// Returns a shell `case` on the previous word, for bash and zsh, that completes the values of flags. For a flag without
+// fixed choices, the shell offers file names.
 std::string value_cases(const CommandHelp& command) {
   std::string cases;
   std::vector<std::string> others;
@@ -63,7 +64,8 @@ std::string value_cases(const CommandHelp& command) {
   return cases.empty() ? "" : fmt::format("      case $previous in\n{}      esac\n", cases);
 }
 
-// Returns the branches of a `case` over the command. `entry` formats one element of the arrays.
+// Returns one shell `case` branch for each command, which sets the arrays of possible next words and flags. `entry`
+// formats one array element.
 std::string command_cases(const CommandHelp& top, std::string (*entry)(const Completion& word)) {
   std::string cases;
   for (const CommandHelp* command : all_commands(top)) {

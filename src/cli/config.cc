@@ -71,7 +71,8 @@ void refuse_unknown_keys(const ConfigFile& file, const std::vector<CLI::Option*>
   }
 }
 
-// Kubernetes sets such variables for every service, so also for one named "conclave" or "conclave-peer".
+// Kubernetes injects variables such as NAME_SERVICE_HOST and NAME_PORT for every service. For a service named
+// "conclave" or "conclave-peer", they look like Conclave's settings.
 bool is_kubernetes_service_variable(std::string_view name) {
   static const std::regex kLink("(.*_)?(SERVICE_(HOST|PORT)(_.*)?|PORT(_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)");
   return std::regex_match(name.begin(), name.end(), kLink);

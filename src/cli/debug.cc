@@ -25,7 +25,8 @@ struct Arguments {
   std::optional<std::string> file;
 };
 
-// Cuts a text after "HOST pid PID", where `conclave lock` and `conclave elect` go on with their command.
+// Truncates the text after "HOST pid PID". In the session descriptions of `conclave lock` and `conclave elect`, the
+// child's command line follows there.
 std::string strip_command_line(std::string text) {
   constexpr std::string_view kPid = " pid ";
   for (size_t at = text.find(kPid); at != std::string::npos; at = text.find(kPid, at + 1)) {
@@ -57,7 +58,7 @@ std::string log_text(const v1::LogResponse& log) {
   return text;
 }
 
-// Names come from the servers, and must not decide where an unpacked file lands.
+// Makes a server's name safe as a file name. The name is untrusted, and must not control where a file is unpacked.
 std::string sanitize_file_name(std::string name) {
   std::ranges::replace_if(
       name, [](char letter) { return std::isalnum(static_cast<unsigned char>(letter)) == 0 && letter != '-'; }, '_');
@@ -92,7 +93,8 @@ class Bundle {
     missing_report_ += escape_controls(line) + '\n';
   }
 
-  // The user's endpoints come first, because the addresses that servers advertise may be unreachable from here.
+  // Collects from every server. It tries the user's endpoints first, because the addresses that servers advertise may
+  // be unreachable from here.
   void collect_servers(const v1::StatusResponse& view) {
     std::set<std::string> tried;
     const auto collect_once = [&](const Endpoint& endpoint) {
@@ -127,7 +129,7 @@ class Bundle {
     }
     v1::LogResponse log;
     const std::string log_error = ask("/conclave.v1.Cluster/Log", log);
-    // An older server does not say its name.
+    // Older servers do not include their name in the log response, so fall back to the endpoint.
     std::string name = log.server().empty() ? endpoint.text() : log.server();
     for (const v1::ServerStatus& each : view.servers()) {
       if (!each.client_urls().empty() && each.client_urls(0).ends_with("/" + name)) name = each.name();

@@ -55,7 +55,8 @@ std::vector<pid_t> scan_descendants(pid_t except) {
       if (process.parent == family[i]) family.push_back(process.pid);
     }
   }
-  // Zombies are dropped only now, because their children may still have been listed under them.
+  // Zombies are removed from the result only after the tree walk, because live processes may still have been listed as
+  // their children.
   std::erase_if(all, [](const Process& process) { return !process.has_ended; });
   std::erase_if(family, [&](pid_t pid) {
     return pid == ::getpid() || pid == except || std::ranges::find(all, pid, &Process::pid) != all.end();

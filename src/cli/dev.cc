@@ -1,5 +1,5 @@
-// Implements `conclave dev`, which runs a throw-away cluster. Like `conclave lock`, it runs as a guardian and a wrapper
-// (guardian.h), so that its processes end if either of the two is killed.
+// Implements `conclave dev`, which runs a throw-away cluster. Like `conclave lock`, it runs as two processes, a
+// watchdog and its child (guardian.h), so that the servers are killed if either process is.
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -50,8 +50,8 @@ Instant now() {
   return clock.now();
 }
 
-// Starts a process that removes the directory once this process and its forks are gone, even if they were killed. It is
-// no descendant of theirs and has its own session, so that no signal for them reaches it.
+// Starts a process that removes the directory once this process and its forks are gone, even if they were killed. The
+// cleanup process is daemonized (double fork and setsid), so that signals sent to the others do not reach it.
 void remove_after_exit(const std::string& directory) {
   int ends[2];
   if (::pipe2(ends, O_CLOEXEC) != 0) return;
@@ -65,7 +65,7 @@ void remove_after_exit(const std::string& directory) {
   ::closefrom(STDIN_FILENO + 1);
   char ignored = 0;
   (void)!::read(STDIN_FILENO, &ignored, 1);
-  // A dying server may still create a file.
+  // Retry the removal, because a dying server may still create a file.
   std::error_code error;
   for (int attempt = 0; attempt < 100; ++attempt) {
     std::filesystem::remove_all(directory, error);
@@ -104,7 +104,8 @@ std::map<pid_t, int> reap_children() {
   return exit_codes;
 }
 
-// Returns whether every server can serve every command. Pools and queues need the feature level to have risen.
+// Returns whether all servers are ready for every kind of request. Pools and queues work only after the new cluster has
+// raised its feature level.
 bool is_ready(Endpoints& endpoints) {
   for (size_t i = 0; i < endpoints.size(); ++i) {
     const Answer answer = endpoints.call_at(i, "/conclave.v1.Cluster/GetSettings", {}, 1s);
@@ -115,7 +116,8 @@ bool is_ready(Endpoints& endpoints) {
   }
   const std::optional<v1::StatusResponse> view = endpoints.view(1s);
   if (!view) return endpoints.view_access_failure().has_value();
-  // Otherwise the first `conclave status` would have gaps.
+  // Wait until each live server has reported its condition and client URLs, or the first `conclave status` would have
+  // empty columns.
   return std::ranges::all_of(view->servers(), [](const v1::ServerStatus& server) {
     return server.is_down() || (server.has_condition() && !server.client_urls().empty());
   });
@@ -187,7 +189,8 @@ class DevCommand {
   Outcome<int> run_command() {
     std::vector<std::string> environment = {"CONCLAVE_ENDPOINTS=" + cluster_.endpoints(),
                                             "ETCDCTL_ENDPOINTS=" + cluster_.endpoints()};
-    // These belong to another cluster, and would make the command speak TLS to this one.
+    // The user's TLS and login variables are meant for another cluster, and would make the command use TLS with this
+    // plaintext one.
     for (const char* name : {"CONCLAVE_CACERT", "CONCLAVE_CERT", "CONCLAVE_KEY", "CONCLAVE_USER", "ETCDCTL_CACERT",
                              "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER"}) {
       ::unsetenv(name);  // NOLINT(concurrency-mt-unsafe): no other thread is running
@@ -199,7 +202,8 @@ class DevCommand {
     while (!code) {
       const int signal = waiter_.wait(now() + kPollInterval).signal;
       if (signal == SIGCONT) child->offer_terminal();
-      // Child::signal() would reach the servers too, which the command may need while it shuts down.
+      // Signal only the command's process group. Child::signal() would also reach the servers, which the command may
+      // need while it shuts down.
       if (signal != 0 && signal != SIGCHLD) ::kill(-child->pid(), signal);
       if (!guardian_.is_alive()) {
         cluster_.kill_all();

@@ -121,7 +121,8 @@ Outcome<> DevCluster::start(DevServer& server) const {
   arguments.reserve(words.size() + 1);
   for (std::string& word : words) arguments.push_back(word.data());
   arguments.push_back(nullptr);
-  // The user's variables are meant for a real server, and could send these to its directory or its ports.
+  // Drop the user's CONCLAVE_ variables and NOTIFY_SOCKET. They are meant for a real server, and could make the dev
+  // servers use its directory or ports.
   std::vector<char*> environment;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view variable = *entry;

@@ -1,5 +1,5 @@
-// DevCluster owns the server processes of `conclave dev`. The kernel kills them when the thread that started them
-// exits, so use it on the main thread.
+// DevCluster owns the server processes of `conclave dev`. The kernel kills the servers when the thread that started
+// them exits, so use this class on the main thread.
 #pragma once
 
 #include <sys/types.h>
@@ -15,7 +15,7 @@ namespace conclave::cli {
 
 struct DevOptions {
   std::string directory;
-  size_t nodes = 0;  // zero means as many as the directory has, or else three
+  size_t nodes = 0;  // zero means the size of the cluster already in the directory, or else three
   bool avoids_default_ports = false;
   bool is_for_import = false;  // a new cluster starts at a high revision
 };
@@ -31,18 +31,20 @@ struct DevServer {
 
 class DevCluster {
  public:
-  // Chooses the ports. A directory of an earlier run keeps its peer ports, because its members know them.
+  // Chooses the ports. A directory from an earlier run reuses its peer ports, because they are stored in the cluster's
+  // membership.
   [[nodiscard]] static Outcome<DevCluster> plan(const DevOptions& options);
   DevCluster(DevCluster&&) noexcept = default;
   ~DevCluster() { kill_all(); }
 
   [[nodiscard]] Outcome<> start_all();
   void kill_all();
-  // Answers the waiting requests of `conclave dev kill|pause|resume`. A request is "list", or a verb and a server's
-  // name, followed by "leader" if the user named it so. The answer has a line for each server: its name, its client
-  // address, "running", "paused" or "down", and 1 if it was stopped as the leader. A failure starts with "!".
+  // Answers the pending requests of `conclave dev kill|pause|resume`. A request is "list" or "VERB SERVER", with
+  // "leader" appended if the user selected the server by that word. The answer has a line for each server: its name,
+  // its client address, "running", "paused" or "down", and 1 if it was stopped as the leader. An error answer starts
+  // with "!".
   void serve_requests();
-  // Takes the exit codes of reaped processes, and returns a description of each server among them.
+  // Marks each server whose pid is in `exit_codes` as down, and returns a message about each such exit.
   [[nodiscard]] std::vector<std::string> record_exits(const std::map<pid_t, int>& exit_codes);
 
   [[nodiscard]] const std::vector<DevServer>& servers() const { return servers_; }

@@ -1,6 +1,6 @@
-// The control socket of `conclave dev`. Each port of a throw-away cluster has a socket of the same number in Linux's
-// abstract namespace. So `conclave dev kill` finds the cluster by the endpoints that every other command would use, and
-// no file can be left behind. It serves only its own user and root.
+// The control sockets of `conclave dev`. For each TCP port of a throw-away cluster there is a Unix socket named after
+// that port, in Linux's abstract namespace. So `conclave dev kill` finds the cluster from the usual endpoints, and no
+// socket file can be left behind. Only the same user and root are served.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 
 namespace conclave::cli {
 
-// A port on 127.0.0.1 that is kept for one server, also while that server is down.
+// A port on 127.0.0.1 that is reserved for one server, even while that server is down.
 class DevPort {
  public:
   // Returns nullopt if another program listens there, or if another `conclave dev` has reserved the port.
@@ -33,7 +33,8 @@ class DevPort {
   Descriptor control_;
 };
 
-// Returns the answer of the `conclave dev` that has this port, or nullopt if there is none.
+// Sends a request to the `conclave dev` process that has reserved `port`, and returns its answer, or nullopt if there
+// is none.
 [[nodiscard]] std::optional<std::string> send_dev_request(uint16_t port, const std::string& request);
 
 }  // namespace conclave::cli

@@ -19,7 +19,7 @@ namespace {
 using namespace std::chrono_literals;
 
 struct Arguments {
-  // An election or a restart must fit into this time on a busy machine.
+  // The default timeout is long enough for a leader election or a server restart on a busy machine.
   ConnectionFlags common{.timeout = 30s};
   std::string server;
   std::optional<std::string> server_to_resume;
@@ -33,7 +33,7 @@ struct Server {
   [[nodiscard]] bool is_running() const { return state == "running"; }
 };
 
-// One `conclave dev`, as its control socket describes it.
+// Talks to a running `conclave dev` over its control socket, and keeps the server list from the latest answer.
 class DevControlClient {
  public:
   explicit DevControlClient(const ConnectionFlags& common) : common_(common) {}
@@ -91,18 +91,20 @@ class DevControlClient {
     return failed(kUnavailable, "no leader was elected within " + describe(common_.timeout));
   }
 
-  // Waits until the server answers and, if there can be a leader, knows it.
+  // Waits until the server responds. If a majority of the servers is running, it also waits until the server knows the
+  // leader.
   [[nodiscard]] Outcome<> wait_until_ready(const Server& server) const {
     for (const auto end = std::chrono::steady_clock::now() + common_.timeout; std::chrono::steady_clock::now() < end;) {
       const auto status = status_of(server);
-      // A refusal by access control is an answer too.
+      // status_of() fails if access control refuses the call, which also shows that the server is up.
       if (!status || (status->has_header() && (status->leader() != 0 || !has_majority()))) return {};
       std::this_thread::sleep_for(20ms);
     }
     return failed(kUnavailable, fmt::format("{} is not back after {}", server.name, describe(common_.timeout)));
   }
 
-  // Without --endpoints or the variable, commands ask only the first server, and would now seem to show an outage.
+  // Prints a hint if none of the user's endpoints is running. Without --endpoints or CONCLAVE_ENDPOINTS, commands
+  // contact only the first server, so stopping it would look like an outage.
   void warn_if_no_endpoint_runs() const {
     std::string all;
     for (const Server& server : servers_) {

@@ -19,7 +19,7 @@ namespace {
 constexpr const char* kCritical = "critical";
 constexpr const char* kWarning = "warning";
 constexpr const char* kNote = "note";
-// Waiters are examined for this many locks.
+// The maximum number of contended locks that are checked for long waits.
 constexpr int64_t kContendedLocksMax = 200;
 
 class Doctor {
@@ -98,7 +98,8 @@ class Doctor {
     return is_reachable;
   }
 
-  // The servers report it themselves if their builds differ from each other.
+  // Adds the servers' own findings, and checks the client's endpoints and version against the servers. Version
+  // differences between servers are already among their findings.
   void check_servers(const v1::StatusResponse& view) {
     diagnosis_.has_quorum = view.has_quorum();
     diagnosis_.findings.insert(diagnosis_.findings.end(), view.findings().begin(), view.findings().end());

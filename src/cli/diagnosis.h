@@ -1,4 +1,4 @@
-// Finds what is wrong with a cluster: the servers' own findings, and what only a client can see.
+// Diagnoses a cluster. It combines the problems that the servers report with those that only a client can detect.
 #pragma once
 
 #include <string>
@@ -16,7 +16,8 @@ struct Diagnosis {
 
 inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);
 
-// A wait of `long_wait` or more, for a lock or in a queue, is a finding. Fails if access control refuses the user.
+// Runs all checks. A lock waiter or a queued task that has waited `long_wait` or longer is reported as a finding. Fails
+// if access control refuses the user.
 [[nodiscard]] Outcome<Diagnosis> diagnose(ClusterCalls& cluster, Duration long_wait);
 [[nodiscard]] std::string as_text(const Diagnosis& diagnosis);
 [[nodiscard]] std::string as_json(const Diagnosis& diagnosis);

@@ -15,7 +15,8 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
-// The timeout for each of several servers. It exceeds the time that a server waits for its leader's view.
+// The timeout for each server when view() has several to try. It exceeds the time that a server waits for its leader's
+// view.
 constexpr Duration kClusterViewTimeout = 1500ms;
 // The timeout for fetching the cluster's status to explain an error.
 constexpr Duration kDiagnosisTimeout = 1s;

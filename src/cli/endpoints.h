@@ -33,7 +33,8 @@ using Answer = client::UnaryCaller::Answer;
 // Describes a critical problem of the whole cluster in one line, or returns an empty string.
 [[nodiscard]] std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view);
 
-// Exit code 77, with a hint that fits the reason, which is UNAUTHENTICATED or PERMISSION_DENIED.
+// Returns an access-control failure (exit code 77) with a hint that fits `reason`, which is UNAUTHENTICATED or
+// PERMISSION_DENIED.
 [[nodiscard]] Failure access_failure(std::string_view reason, std::string message);
 
 // One thread creates and uses this object. The calls themselves run on an internal loop thread.

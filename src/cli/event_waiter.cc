@@ -59,7 +59,8 @@ void EventWaiter::notify() const {
 
 namespace {
 
-// Files and /dev/null reach their end immediately, so their end is not a request to stop.
+// Returns whether EOF on standard input should count as a request to stop. It does not for files and /dev/null, which
+// reach EOF immediately.
 bool stdin_can_end() {
   struct stat input{};
   return ::fstat(STDIN_FILENO, &input) == 0 &&

@@ -1,5 +1,5 @@
 // EventWaiter lets a command's main thread wait for any of: a signal, a notification from another thread, a deadline on
-// the clock that counts suspend, or the end of standard input.
+// CLOCK_BOOTTIME, or the end of standard input.
 #pragma once
 
 #include <sys/types.h>

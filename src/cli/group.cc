@@ -248,7 +248,8 @@ class JoinCommand {
     return {};
   }
 
-  // A command that is already running continues outside the group.
+  // Stops trying to join after `error`. A child command that is already running keeps running, without being a member
+  // of the group.
   std::optional<int> give_up(const client::Error& error) {
     if (!child_) return report_error(error);
     print_progress(fmt::format("'{}' cannot join: {}", arguments_.member, error.message));

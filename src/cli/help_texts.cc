@@ -180,7 +180,7 @@ constexpr Definition kVariables[] = {
     {"CONCLAVE_*", "any flag of conclave start, such as CONCLAVE_CLIENT_LISTEN for --client-listen"},
 };
 
-// Each list has a space before and after every name.
+// Maps each heading of `conclave --help` to its subcommands. Every name needs a space before and after it.
 constexpr Definition kHeadings[] = {
     {"Run servers", " dev start config init cert import "},
     {"Coordinate", " lock elect group pool queue kv "},

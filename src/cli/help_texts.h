@@ -1,4 +1,5 @@
-// The parts of the help that no command declares itself: examples, exit codes, variables and headings.
+// The help content that is kept here and not in the commands' declarations: examples, exit codes, environment variables
+// and headings.
 #pragma once
 
 #include <span>

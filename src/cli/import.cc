@@ -23,12 +23,13 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Without --follow, nobody may be watching, so an outage ends the import after this time.
+// Without --follow the import may run unattended, so it fails if a cluster is unreachable for this long.
 constexpr Duration kOutageTimeout = 1min;
-// The copy is made at most this often before the import gets to follow the source or to finish.
+// The maximum number of attempts at the full copy. The count is reset once the import has caught up and follows the
+// source.
 constexpr int kCopyAttemptsMax = 5;
 constexpr Duration kPollInterval = 20ms;
-// The switch waits until the source has taken no put for this long.
+// With --follow, the cutover (`switch`) waits until the source has received no put for this long.
 constexpr Duration kQuietTimeBeforeSwitch = 1s;
 // If changes that are known to exist do not arrive within this time, the watch is opened again.
 constexpr Duration kStalledWatchTime = 10s;
@@ -93,17 +94,18 @@ class Import {
   ImportWriter writer_;
   ImportLeases leases_;
   int64_t initial_destination_revision_ = 0;  // the destination's revision before the import
-  int64_t copied_revision_ = 0;               // the destination has the source's state at this revision
+  int64_t copied_revision_ = 0;               // the source revision that has been copied so far
   Instant last_put_at_;                       // when the last put arrived from the source
   int failed_copies_ = 0;
   bool has_written_ = false;
 };
 
-// Returns the marker of an earlier import that is to be replaced.
+// Checks that the source can be imported into the destination. Returns the marker key of an earlier, unfinished import
+// that --start-over will replace, if there is one.
 Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
   RETURN_IF_ERROR(source_.log_in());
   ASSIGN_OR_RETURN(const int64_t revision, source_.revision());
-  // This fails early for a user who may read only some keys.
+  // Read the first page of keys now, to fail early if the user may not read all keys.
   RETURN_IF_ERROR(KeyReader(source_, 0).next());
   ASSIGN_OR_RETURN(initial_destination_revision_, destination_.revision());
   if (source_.cluster_id() == destination_.cluster_id()) {
@@ -182,7 +184,7 @@ Outcome<> Import::copy_keys() {
     if (keys.size() % 1000 == 0) console_.show_progress(fmt::format("read {} of {} keys", keys.size(), reader.total()));
   }
   std::ranges::sort(keys, {}, [](const mvccpb::KeyValue& kv) { return kv.create_revision(); });
-  // Leases that were lost before this copy are found and granted again.
+  // Renewing detects copied leases that have expired at the destination, so that copy() grants them again.
   if (const Outcome<> renewed = leases_.renew_all(); !renewed && renewed.error().code != kLost) return renewed;
   RETURN_IF_ERROR(leases_.copy(leases));
   for (size_t i = 0; i < keys.size(); ++i) {
@@ -248,7 +250,8 @@ Outcome<> Import::follow() {
   print_progress(fmt::format("following the source. To switch, stop its clients, then {}run: kill -USR1 {}",
                              ::tcgetpgrp(STDIN_FILENO) == ::getpgrp() ? "type `switch` here, or " : "", ::getpid()));
   while (true) {
-    // Listing the leases burdens the source in proportion to their number.
+    // Catch up less often when there are many leases, because listing them loads the source in proportion to their
+    // number.
     const Duration interval = 1s + static_cast<int64_t>(leases_.count()) * 100us;
     const Instant start = console_.now();
     while (console_.now() - start < (console_.is_switch_requested() ? kQuietTimeBeforeSwitch / 4 : interval)) {
@@ -259,7 +262,7 @@ Outcome<> Import::follow() {
       console_.show_progress(fmt::format("in step with the source at revision {}", copied_revision_), 10s);
       continue;
     }
-    // Deletes do not delay the switch, because the leases of the stopped clients keep expiring.
+    // Only puts delay the cutover. Deletes do not, because the leases of the stopped clients keep expiring.
     const Instant put_before = last_put_at_;
     if (console_.now() - put_before < kQuietTimeBeforeSwitch) {
       console_.show_progress(fmt::format(
@@ -276,7 +279,8 @@ Outcome<> Import::follow() {
 
 Outcome<size_t> Import::compare() {
   Outcome<size_t> keys = compare_clusters(source_, copied_revision_, destination_);
-  // A lost lease would explain a difference, and copying again mends that.
+  // A copied lease that has expired would explain a difference. renew_all() then fails with kLost, which restarts the
+  // copy.
   if (keys || keys.error().code == kNegativeResult) RETURN_IF_ERROR(leases_.renew_all());
   return keys;
 }

@@ -5,7 +5,8 @@
 namespace conclave::cli {
 namespace {
 
-// While the destination is down, changes beyond this size are dropped, and are read from the source's history later.
+// The limit on buffered changes, which pile up while the destination is down. Further changes are dropped, and are read
+// again later from the source's history.
 constexpr size_t kQueuedBytesMax = size_t{128} << 20;
 constexpr int kFailuresMax = 10;
 
@@ -65,7 +66,7 @@ Outcome<std::vector<mvccpb::Event>> ImportChanges::take() {
     if (failure->code == kNegativeResult)
       return failed(kLost, "the source has compacted changes that were not copied yet");
     if (++failures_in_a_row_ > kFailuresMax) return failed(failure->code, "the source at " + failure->message);
-    // The usual cause is a token that has expired since the watch was first opened.
+    // The usual cause is an auth token that has expired since the watch was first opened.
     RETURN_IF_ERROR(source_.log_in());
   }
   if (must_reopen) reopen();

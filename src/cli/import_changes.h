@@ -21,7 +21,8 @@ class ImportChanges {
 
   // Returns the changes that have arrived, as whole revisions. It does not wait for any.
   [[nodiscard]] Outcome<std::vector<mvccpb::Event>> take();
-  // Watches anew, at the server that answered last. A server that is cut off from its cluster sends no changes.
+  // Reopens the watch on the server that answered last. This ends a stall on a server that is partitioned from its
+  // cluster and so sends no changes.
   void reopen();
 
  private:
@@ -29,11 +30,11 @@ class ImportChanges {
 
   ImportConnection& source_;
   int failures_in_a_row_ = 0;
-  // These are used on the loop's thread.
+  // feed_ and received_revision_ are used on the event-loop thread.
   std::unique_ptr<WatchFeed> feed_;
   int64_t received_revision_;
 
-  std::mutex mutex_;  // guards the rest
+  std::mutex mutex_;  // guards the fields below
   std::vector<mvccpb::Event> events_;
   size_t bytes_ = 0;
   bool has_dropped_events_ = false;

@@ -13,12 +13,12 @@ using namespace std::chrono_literals;
 constexpr std::string_view kKeepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive";
 constexpr Duration kRenewalPollInterval = 100ms;
 constexpr Duration kRenewalTimeout = 2s;
-// Leases are granted in batches, so that the first are renewed while the last are still being copied.
+// Leases are granted in batches, so that early batches are already being renewed while later ones are copied.
 constexpr size_t kGrantBatchSize = 256;
-// A key may arrive whose lease has already ended at the source. The copy needs some lease until the key's deletion
-// arrives too.
+// The TTL for the copy of a lease that has already ended at the source. A key with such a lease may still arrive, and
+// needs the lease to exist until the key's deletion arrives too.
 constexpr int64_t kEndedLeaseTtlSeconds = 5;
-// A longer TTL is renewed as if it were this one, which also keeps the arithmetic within a Duration.
+// Renewals are scheduled as if no TTL were longer than this, which also keeps Duration from overflowing.
 constexpr int64_t kRenewalTtlSecondsMax = 86'400;
 
 template <class Request, class Ids>
@@ -71,7 +71,7 @@ Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
   {
     const std::lock_guard lock(mutex_);
     for (const int64_t id : ids) {
-      ended_at_source_.erase(id);  // The id may be in use again. If not, the next comparison finds it.
+      ended_at_source_.erase(id);  // The id may have been reused. If not, refresh_from_source() adds it back.
       if (id != 0 && !copies_.contains(id)) missing.push_back(id);
     }
   }
@@ -88,7 +88,7 @@ Outcome<> ImportLeases::copy(const std::set<int64_t>& ids) {
       grants.push_back(grant.SerializeAsString());
     }
     const Instant sent = source_.console().now();
-    // A repeated grant finds that the lease exists.
+    // Accept FAILED_PRECONDITION, which a retried grant gets because the lease already exists.
     RETURN_IF_ERROR(
         destination_.call_all("/etcdserverpb.Lease/LeaseGrant", grants, net::grpc_code::kFailedPrecondition));
     const std::lock_guard lock(mutex_);
@@ -105,7 +105,8 @@ Outcome<> ImportLeases::refresh_from_source() {
   RETURN_IF_ERROR(copy(listed));
   std::vector<int64_t> unlisted = leases_due_by(kNever);
   std::erase_if(unlisted, [&](int64_t id) { return listed.contains(id); });
-  // The list comes from one member, which may lag. The TTL comes from the leader.
+  // Confirm by their TTLs that the unlisted leases have ended. The list comes from one member, which may lag, but TTLs
+  // come from the leader.
   ASSIGN_OR_RETURN(const auto ttls, ttls_at_source(unlisted));
   for (const auto& [id, seconds] : ttls) {
     if (seconds <= 0) ended_at_source_.insert(id);
@@ -178,7 +179,7 @@ void ImportLeases::record_renewals(const std::vector<int64_t>& ids, const std::v
 }
 
 void ImportLeases::keep_alive(std::vector<Endpoint> endpoints) {
-  // A connection of its own keeps renewals from waiting behind large values.
+  // Use a separate connection, so that renewals do not queue behind large values.
   Endpoints destination(std::move(endpoints));
   while (true) {
     const Instant now = destination.clock().now();

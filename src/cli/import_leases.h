@@ -1,5 +1,5 @@
-// ImportLeases gives the destination the source's leases, with their ids and TTLs. Their clients still renew them at
-// the source, so a thread renews the copies until this object is destroyed.
+// ImportLeases copies the source's leases to the destination, with the same ids and TTLs. The leases' owners still
+// renew them only at the source, so a thread renews the copies until this object is destroyed.
 #pragma once
 
 #include <condition_variable>
@@ -21,17 +21,18 @@ class ImportLeases {
   ImportLeases& operator=(const ImportLeases&) = delete;
   ~ImportLeases();
 
-  // Copies those of the leases that the destination lacks.
+  // Grants each lease in `ids` at the destination, unless it has been copied already.
   [[nodiscard]] Outcome<> copy(const std::set<int64_t>& ids);
   // Copies all new leases, and notes which have ended at the source.
   [[nodiscard]] Outcome<> refresh_from_source();
-  // Revokes those. Call it only when all changes up to their end are copied, because revoking deletes keys.
+  // Revokes the copies of leases that have ended at the source. Revoking deletes keys, so call it only after copying
+  // all changes up to the end of those leases.
   [[nodiscard]] Outcome<> revoke_ended();
-  // Revokes what an earlier import has left.
+  // Revokes all leases at the destination, to clean up after an earlier import.
   [[nodiscard]] Outcome<> revoke_all();
-  // Gives every lease its full TTL, in which its client must arrive.
+  // Renews every copied lease, so that its owner has a full TTL in which to move to the destination.
   [[nodiscard]] Outcome<> renew_all();
-  // Fails with kLost if a copy has expired since the last check, because its keys are gone with it.
+  // Fails with kLost if a copied lease has expired since the last check, because its keys were deleted with it.
   [[nodiscard]] Outcome<> check_none_expired();
   [[nodiscard]] size_t count();
 
@@ -51,7 +52,7 @@ class ImportLeases {
   ImportConnection& destination_;
   std::set<int64_t> ended_at_source_;
 
-  std::mutex mutex_;  // guards the next three
+  std::mutex mutex_;  // guards copies_, has_expired_copy_ and is_stopping_
   std::map<int64_t, CopiedLease> copies_;
   bool has_expired_copy_ = false;
   bool is_stopping_ = false;

@@ -48,7 +48,8 @@ Outcome<> ImportConsole::pause(Duration duration) {
 }
 
 void ImportConsole::read_terminal() {
-  // A background job that reads its terminal would be stopped, and the copied leases would expire.
+  // Read only in the foreground. A background job that reads its terminal is stopped by SIGTTIN, and the copied leases
+  // would then expire.
   pollfd input{.fd = STDIN_FILENO, .events = POLLIN};
   if (::tcgetpgrp(STDIN_FILENO) != ::getpgrp() || ::poll(&input, 1, 0) <= 0) return;
   std::array<char, 256> line{};
@@ -151,7 +152,7 @@ Failure ImportConnection::failure_for(const Answer& answer) const {
   if (cause.ends_with("database space exceeded")) {
     failure.hint = "The keys do not fit into its quota. `conclave setting quota SIZE` raises it.";
   } else if (side_ == Side::kSource) {
-    // The usual hints name the flags of the destination.
+    // The default hints name the destination's flags, so give hints about the --from flags instead.
     failure.hint = failure.code == kPermission
                        ? "--from-user must name a user of etcd who may read all keys, such as root."
                    : failure.code == kUnavailable

@@ -1,4 +1,4 @@
-// The connections of `conclave import` to its two clusters, and to the person who runs it.
+// The connections of `conclave import` to its source and destination clusters, and its terminal interaction.
 //
 // In all parts of the import, a failure with the code kLost means that the copy has a gap and must be made again.
 #pragma once
@@ -17,14 +17,15 @@
 
 namespace conclave::cli {
 
-// Construct it before starting any thread.
+// Handles the import's signals, terminal input and progress messages. Construct it before starting any thread.
 class ImportConsole {
  public:
   // Sleeps, and fails if a signal asks the process to end.
   [[nodiscard]] Outcome<> pause(Duration duration);
-  // Set by SIGUSR1, or by typing "switch".
+  // Returns whether the user has asked for the cutover, by sending SIGUSR1 or by typing "switch".
   [[nodiscard]] bool is_switch_requested() const { return is_switch_requested_; }
-  // Prints the text, unless it is the same as the last or follows it within `interval`.
+  // Prints a progress message, unless it repeats the previous message or less than `interval` has passed since that
+  // one.
   void show_progress(const std::string& text, Duration interval = std::chrono::seconds(2));
   [[nodiscard]] Instant now() { return clock_.now(); }
 
@@ -38,15 +39,16 @@ class ImportConsole {
   Instant last_shown_ = clock_.now();
 };
 
-// Makes calls that are safe to repeat, and repeats them through outages.
+// A connection to the source or the destination cluster. It makes idempotent calls, and retries them during outages.
 class ImportConnection {
  public:
   enum class Side : uint8_t { kSource, kDestination };
-  // etcd takes no password with each call, so the source logs in with `login` instead, unless that is null.
+  // etcd does not accept a password with each call, so the connection to the source uses `login` to get an auth token.
+  // A null `login` means no login.
   ImportConnection(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
                    Duration timeout, ImportConsole& console);
 
-  // Sets how long an outage may last. At first it is zero, so that a wrong address fails at once.
+  // Sets how long calls are retried during an outage. It is zero initially, so that a wrong address fails at once.
   void set_outage_timeout(Duration outage_timeout) { outage_timeout_ = outage_timeout; }
   [[nodiscard]] Outcome<> log_in();
 
@@ -62,14 +64,15 @@ class ImportConnection {
   // Makes the calls concurrently until each has succeeded, or has failed with the gRPC code `acceptable`.
   [[nodiscard]] Outcome<std::vector<Answer>> call_all(std::string_view path, const std::vector<std::string>& requests,
                                                       uint32_t acceptable = net::grpc_code::kOk);
-  // Succeeds, after a pause or a login, if the failed call is worth repeating.
+  // Prepares to retry a failed call, by pausing or by logging in again. Returns a failure if the call should not be
+  // retried.
   [[nodiscard]] Outcome<> recover_from(const Answer& answer);
   void record_success();
 
   // Returns the current revision, with a linearizable read.
   [[nodiscard]] Outcome<int64_t> revision();
   [[nodiscard]] Outcome<std::set<int64_t>> leases();
-  // Known after the first revision().
+  // The cluster's id, which is zero until revision() has been called.
   [[nodiscard]] uint64_t cluster_id() const { return cluster_id_; }
 
   [[nodiscard]] Endpoints& endpoints() { return endpoints_; }
@@ -98,7 +101,7 @@ class KeyReader {
   KeyReader(ImportConnection& link, int64_t revision);
   // Returns nullopt after the last key.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
-  // Known after the first next().
+  // The total number of keys, which is zero until next() has been called.
   [[nodiscard]] int64_t total() const { return total_; }
 
  private:
@@ -111,7 +114,7 @@ class KeyReader {
   int64_t total_ = 0;
 };
 
-// As a key this is the lowest one, and as the end of a range it means that there is no end.
+// In etcd's API, a single zero byte is the lowest key. As a range end, it means no upper bound.
 inline constexpr std::string_view kZeroByte("\0", 1);
 inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 

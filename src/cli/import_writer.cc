@@ -18,7 +18,7 @@ using etcdserverpb::TxnResponse;
 
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kReservedPrefix = "/.conclave/";
-// A server takes 128 operations and 1.5 MiB in a request. These leave room for the marker.
+// A server accepts 128 operations and 1.5 MiB in a request. These limits leave room for updating kImportMarkerKey.
 constexpr int kTxnOperationsMax = 120;
 constexpr size_t kTxnBytesMax = (size_t{3} << 19) - 4096;
 constexpr size_t kPendingTxnsMax = 256;
@@ -83,7 +83,8 @@ Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
   TxnRequest txn;
   compare_marker(txn, Compare::MOD).set_mod_revision(marker ? marker->mod_revision() : 0);
   put_marker(txn, marker_value(0));
-  // A repeated attempt fails its check. The next flush() finds out whether the marker is ours.
+  // Ignore `succeeded`, because a retry of an applied transaction fails its comparison. The flush() below detects
+  // whether this import owns the marker key.
   RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
   TxnRequest& clearing = pending_.emplace_back();
   if (marker) {
@@ -110,7 +111,7 @@ Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
   put.set_value(std::move(*kv.mutable_value()));
   put.set_lease(kv.lease());
   if (operation.ByteSizeLong() <= kTxnBytesMax) return add(std::move(operation), source_revision);
-  // The largest values leave no room for the marker, and go alone.
+  // This value is too large to share a transaction with the marker key's update, so write it with a plain Put.
   RETURN_IF_ERROR(flush());
   auto written = destination_.call<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", put);
   if (written) return {};

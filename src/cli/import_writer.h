@@ -20,17 +20,19 @@ class ImportWriter {
 
   // Returns the marker key, if the destination has one.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> read_marker();
-  // Takes over the marker as read_marker() returned it, and deletes all other keys.
+  // Starts a copy by writing the marker key, provided that it is unchanged since read_marker() returned `marker`. If
+  // there was a marker, all other keys are deleted.
   [[nodiscard]] Outcome<> begin(const std::optional<mvccpb::KeyValue>& marker);
   // Like begin(), but fails if another import has taken over.
   [[nodiscard]] Outcome<> restart();
 
-  // Changes get a higher revision than all before them, unless `source_revision` is that of the previous change.
+  // put() and remove() queue a change. It gets a higher destination revision than all earlier changes, except that
+  // consecutive changes with the same `source_revision` may share one.
   [[nodiscard]] Outcome<> put(mvccpb::KeyValue kv, int64_t source_revision);
   [[nodiscard]] Outcome<> remove(const std::string& key, int64_t source_revision);
   // Waits until all changes are applied.
   [[nodiscard]] Outcome<> flush();
-  // Deletes the marker.
+  // Applies the queued changes and deletes the marker key, which completes the import.
   [[nodiscard]] Outcome<> finish();
 
  private:
@@ -40,7 +42,7 @@ class ImportWriter {
   [[nodiscard]] std::string serialize_with_marker_check(etcdserverpb::TxnRequest changes, uint64_t position) const;
 
   ImportConnection& destination_;
-  std::string attempt_id_;  // distinguishes this copy from all others
+  std::string attempt_id_;  // a random prefix of the marker's value, unique to this attempt
   uint64_t position_ = 0;   // the number of transactions that are known to be applied
   std::deque<etcdserverpb::TxnRequest> pending_;
   size_t pending_bytes_ = 0;

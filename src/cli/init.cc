@@ -46,7 +46,7 @@ int run(const Arguments& arguments) {
   // Init is idempotent, so it can be retried.
   const Answer answer =
       endpoints.call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotent, arguments.common.timeout);
-  // The server's own message is the best explanation.
+  // Report the server's error as it is, without fetching the cluster's status to explain it.
   if (!answer.status.ok()) return report(endpoints.failure_from_status(answer));
   v1::InitResponse begun;
   if (!begun.ParseFromString(answer.message)) return report(endpoints.unparsable_response_failure(answer.endpoint));

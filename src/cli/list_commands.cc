@@ -1,4 +1,5 @@
-// Implements the plural nouns, such as `conclave locks`, which look and change nothing.
+// Implements the read-only list commands: `conclave locks`, `elections`, `groups`, `pools`, `queues`, `sessions` and
+// `members`.
 #include <algorithm>
 #include <cstdio>
 #include <limits>
@@ -52,7 +53,7 @@ int watch(const ListCommand& list_command, ClusterCalls& cluster, const ListComm
   return watch_frames(
       [&]() -> Outcome<Frame> {
         Outcome<Listing> listing = list_command.query(cluster, arguments.query);
-        // What does not exist may come into being, and that is worth watching.
+        // If the named object does not exist, say so and keep watching, because it may be created later.
         if (!listing && listing.error().code == kNegativeResult) listing = Listing{.notice = listing.error().message};
         if (!listing) return std::unexpected(listing.error());
         std::string text = format_listing(*listing, arguments.output);
@@ -76,7 +77,8 @@ int run(const ListCommand& list_command, const ListCommandArguments& arguments) 
   std::fflush(stdout);
   const std::string notice = notice_for(*listing, query);
   if (!notice.empty() && arguments.output != "json") print_progress(notice);
-  // Other tools list with `locks ls`, which here is the lock of that name.
+  // Users of other tools may type `locks ls` to list all locks, but here that describes the lock named "ls". Print a
+  // hint.
   if (listing->is_missing_or_free && arguments.output == "table" && (query.name == "ls" || query.name == "list")) {
     print_progress(fmt::format("to list all {0}, type `conclave {0}`", list_command.name));
   }

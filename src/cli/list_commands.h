@@ -1,4 +1,5 @@
-// What the plural nouns share with their subcommands, so that connection flags work before and after the subcommand.
+// The arguments of a list command such as `conclave locks`. Its subcommands share them, so that connection flags work
+// both before and after the subcommand.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// A Listing is what a command such as `conclave locks` has found. It is described once, and printed as tables, as JSON
-// or as bare values.
+// A Listing is the result of a list command such as `conclave locks`, independent of the output format. It can be
+// printed as tables, as JSON or as bare values.
 #pragma once
 
 #include <cstdint>
@@ -15,43 +15,43 @@ struct Field {
   std::string text;
   std::string json;
   bool is_in_table = true;
-  bool changes_with_time = false;  // it changes as time passes, even if nothing happens
+  bool changes_with_time = false;  // true for ages and remaining TTLs, which fingerprint() ignores
 };
 using Row = std::vector<Field>;
 
 [[nodiscard]] Field text_field(std::string name, std::string_view bytes);
 [[nodiscard]] Field number_field(std::string name, int64_t number);
 [[nodiscard]] Field bool_field(std::string name, bool value);
-// A session or a lease, in hexadecimal as everywhere on the command line. Zero means none.
+// Returns a field for a session or lease id, in hexadecimal as everywhere on the command line. Zero means none.
 [[nodiscard]] Field id_field(std::string name, int64_t id);
-// The name must end with "_ms".
+// Returns a field for a duration. `name` must end with "_ms".
 [[nodiscard]] Field duration_field(std::string name, std::optional<int64_t> milliseconds);
 // Adds "age_ms" and "age_at_least" to the JSON. Older servers report no age, which arrives as zero.
 [[nodiscard]] Field age_field(int64_t milliseconds, bool is_lower_bound);
 [[nodiscard]] Field only_in_json(Field field);
-// Formats a time for a table, such as "8s", "3m20s" or "2d4h".
+// Formats a duration for a table, such as "8s", "3m20s" or "2d4h".
 [[nodiscard]] std::string format_short_duration(int64_t milliseconds);
 
 struct Section {
   std::string name;  // the key in JSON
   std::vector<Row> rows{};
-  bool has_more = false;  // there are more rows than these
+  bool has_more = false;  // `rows` was truncated
 };
 
 struct Listing {
-  Row summary{};  // describes the one thing that the user named
+  Row summary{};  // describes the object that the user named, if any
   std::vector<Section> sections{};
   // Lines for `-o value`. If unset, they are the first column of the first section.
   std::optional<std::vector<std::string>> values{};
-  std::string notice{};             // explains an empty or incomplete listing to people
-  bool is_missing_or_free = false;  // the thing that the user named does not exist, or is free
+  std::string notice{};             // tells the user why the listing is empty or incomplete
+  bool is_missing_or_free = false;  // the named object does not exist, or has no holder, leader or members
 };
 
 [[nodiscard]] std::string as_table(const Section& section);
 [[nodiscard]] std::string as_tables(const Listing& listing);
 [[nodiscard]] std::string as_json(const Listing& listing);
 [[nodiscard]] std::string as_values(const Listing& listing);
-// Returns a text that changes only when something other than the time does.
+// Returns a string with which --watch detects changes. It omits the fields that change merely because time passes.
 [[nodiscard]] std::string fingerprint(Listing listing);
 
 }  // namespace conclave::cli

@@ -1,4 +1,4 @@
-// The flags of `conclave lock` and `conclave elect`. claim_command.h does the work of both.
+// Declares the flags of `conclave lock` and `conclave elect`. Both commands are implemented in claim_command.cc.
 #include <algorithm>
 #include <limits>
 #include <memory>
@@ -59,7 +59,8 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
       "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
   verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)] {
     ClaimArguments lock = arguments->claim;
-    // This is only a warning, because existing scripts may rely on the behaviour.
+    // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. Only warn about
+    // that, because existing scripts may rely on it.
     if (!lock.command.empty() && std::ranges::search(words, lock.command).empty()) {
       print_progress("a flag within the command was taken for one of `conclave lock`: write -- before the command");
     }

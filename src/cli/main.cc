@@ -73,7 +73,8 @@ void suggest_subcommand(const CLI::App& top, std::span<char*> words) {
       before += written + " ";
       continue;
     }
-    // Where a subcommand is optional, the word is a name, as in `conclave locks backup`.
+    // If the command does not require a subcommand, the word is an argument and not a typo, as in `conclave locks
+    // backup`.
     if (app->get_require_subcommand_min() == 0) return;
     const std::string meant = guess_subcommand(*app, written);
     conclave::cli::print_progress(

@@ -36,7 +36,7 @@ std::vector<OptionHelp> connection_flags(const CommandHelp& top) {
   return flags;
 }
 
-// Returns the arguments and flags, except those that are described once for all commands.
+// Returns the arguments and flags, except --help and the connection flags, which all commands share.
 std::vector<OptionHelp> own_options(const CommandHelp& command) {
   std::vector<OptionHelp> options = command.arguments;
   for (const OptionHelp& flag : command.flags) {
@@ -81,7 +81,8 @@ std::string as_sentence(std::string text) {
   return text.ends_with('.') ? text : text + '.';
 }
 
-// The examples of a mere group of subcommands would repeat those that follow it.
+// Returns the examples to print for a command. A command that only groups subcommands gets none, because they would
+// repeat the examples of its subcommands.
 std::vector<Example> printed_examples(const CommandHelp& command) {
   return command.needs_subcommand ? std::vector<Example>() : examples_of(command.path);
 }

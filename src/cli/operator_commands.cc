@@ -1,4 +1,5 @@
-// Implements the commands with which operators take something from a client. Each says whom it affects and asks first.
+// Implements the operator commands `conclave locks break|ask`, `conclave sessions kill` and `conclave elections
+// transfer`. Each names the affected client and asks for confirmation first.
 #include <unistd.h>
 
 #include <algorithm>
@@ -41,7 +42,8 @@ void print_result(const std::string& text) {
   fmt::print("{}\n", escape_controls(text));
 }
 
-// The calls name the holder by its token, so that they cannot hit a successor while the operator thinks.
+// Finds the lock holder to act on. Later requests identify it by its fencing token, so that they cannot affect a new
+// holder that acquires the lock during the confirmation prompt.
 Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
@@ -64,7 +66,8 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
                                                  describe_claim_client(holder), holder.token())));
   Duration grace{};
   if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
-    // The session may have ended meanwhile, and then the server has nobody to wait for.
+    // The server waits up to one TTL for the holder, so extend the timeout. If the session has ended meanwhile, there
+    // is no wait.
     if (const auto session = describe_session(cluster, holder.lease())) {
       grace = std::chrono::milliseconds(session->ttl_ms());
       print_progress(fmt::format("the holder is asked to release '{}', and has {} to do so; --now does not wait", name,
@@ -177,7 +180,7 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
                        const std::string& argument_text) {
     const Command command = top.subcommand(operation.noun).add_subcommand(operation.verb, text);
     add_connection_flags(command.app(), noun->common);
-    // run() requires the name, so that it can give a better hint than CLI11.
+    // The name is declared optional and checked in run(), which gives a better hint than CLI11 would.
     command.add_optional(argument, arguments->name, argument_text + " (required)");
     command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
     command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");

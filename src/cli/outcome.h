@@ -1,4 +1,4 @@
-// Outcome is the result of a step of a command.
+// Outcome is a value, or the Failure (exit code, message and hint) with which the command should end.
 #pragma once
 
 #include <expected>
@@ -16,7 +16,7 @@ using Outcome = std::expected<T, Failure>;
   return std::unexpected(Failure{code, std::move(message), std::move(hint)});
 }
 
-// Prints the failure, unless it has no message.
+// Returns the exit code for `outcome`. It also prints a failure that has a message.
 [[nodiscard]] inline int exit_code_of(const Outcome<>& outcome) {
   if (outcome) return kOk;
   return outcome.error().message.empty() ? outcome.error().code : report(outcome.error());

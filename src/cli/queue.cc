@@ -329,7 +329,8 @@ int run_take(const Arguments& arguments) {
   return kOk;
 }
 
-// `sequence` is fixed, so that repeating the command applies it only once.
+// Completes or fails a task from `queue take`. `sequence` is a fixed request number, so the server applies a repeated
+// command only once.
 template <class Request, class Fill>
 int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
   const std::optional<TaskReceipt> receipt = decode(arguments.task);

@@ -8,7 +8,8 @@ namespace conclave::cli {
 
 // Returns `text` as one word of the shell. It is quoted only if it must be, and has no control characters.
 [[nodiscard]] std::string shell_quote(std::string_view text);
-// Like shell_quote(), for the name that ends a command. It adds "--" if the name looks like a flag or a subcommand.
+// Like shell_quote(), for a name that is the last argument of a command. It prepends "--" if the name looks like a flag
+// or a subcommand.
 [[nodiscard]] std::string quote_final_argument(std::string_view name);
 
 }  // namespace conclave::cli

@@ -35,7 +35,8 @@ std::string fit_to_terminal(const std::string& text) {
   return count > room ? fmt::format("{}({} more lines)\n", fitted, count - room) : fitted;
 }
 
-// Returns false if the reader has gone. Without this, `--watch | head -1` would last until the next change.
+// Sleeps until the next frame is due. Returns false if the reader has closed standard output; otherwise `--watch | head
+// -1` would keep running until the next change.
 bool wait_for_next_frame() {
   pollfd output{.fd = STDOUT_FILENO};
   return ::poll(&output, 1, kIntervalMs) <= 0;
@@ -44,7 +45,7 @@ bool wait_for_next_frame() {
 }  // namespace
 
 bool can_redraw() {
-  const char* const terminal = std::getenv("TERM");  // NOLINT(concurrency-mt-unsafe): nobody sets any
+  const char* const terminal = std::getenv("TERM");  // NOLINT(concurrency-mt-unsafe): no thread calls setenv()
   return ::isatty(STDOUT_FILENO) == 1 && terminal != nullptr && std::string_view(terminal) != "dumb";
 }
 

@@ -99,8 +99,8 @@ std::error_code sync(const std::string& path) {
   return error;
 }
 
-// Resolves symbolic links, so that the rename does not replace the link. Devices and pipes are refused for the same
-// reason.
+// Resolves symbolic links, so that the rename does not replace the link. Devices and pipes are refused, because the
+// rename would replace them too.
 Result<std::string> resolve_target_path(const std::string& path) {
   std::error_code error;
   const std::filesystem::file_status found = std::filesystem::status(path, error);

@@ -122,7 +122,8 @@ class ConfigReloader {
     }
     if (const auto checked = server_options(options); !checked) return reject_reload(checked.error().message);
     server::ReloadableSettings reload{.log_level = log_level_of(options)};
-    // Compare with the settings at startup, not at the last reload, because those are still in effect.
+    // Compare with the settings at startup, not at the last reload, because a setting that needs a restart still has
+    // its startup value.
     for (size_t i = 0; i < settings.size(); ++i) {
       const bool is_taken = settings[i].name == "log_level";
       if (!is_taken && settings[i].value != settings_[i].value) reload.needs_restart.push_back(settings[i].name);

@@ -13,7 +13,8 @@ namespace conclave::cli {
 namespace {
 
 constexpr size_t kRowsMax = 5;
-// The busiest rows are chosen from this many, so that looking every second stays cheap for the servers.
+// At most this many locks, pools or queues are fetched to pick the busiest, so that refreshing every second stays cheap
+// for the servers.
 constexpr int64_t kExaminedRowsMax = 1000;
 
 struct Arguments {

@@ -8,7 +8,7 @@
 namespace conclave::cli {
 namespace {
 
-// This delay spares servers during an election, and is too short for users to notice.
+// The delay before reopening a broken watch. It limits load during an election, and is too short for users to notice.
 constexpr Duration kReopenPause = std::chrono::milliseconds(50);
 
 }  // namespace

@@ -22,7 +22,7 @@ int report_error(const client::Error& error, const std::string& hint = {});
 // Removes the slashes that users often type because groups, pools and queues look like directories.
 [[nodiscard]] std::string strip_trailing_slashes(std::string_view typed);
 
-// Call load_endpoints() first, which reads the password.
+// Converts the connection flags to client options. Call load_endpoints() first, which reads the password.
 [[nodiscard]] client::ClientOptions client_options(const ConnectionFlags& common, Duration request_timeout);
 
 // Opens a client, calls `use` with it, and returns the exit code.
