@@ -26,7 +26,7 @@ constexpr std::array<std::array<uint32_t, 256>, 8> make_tables() {
 constexpr auto kTables = make_tables();
 
 #if defined(__x86_64__)
-// A single stream reaches about 8 GB/s, which is faster than the disk, so this loop is not interleaved.
+// One CRC chain reaches about 8 GB/s, which is faster than the disk, so this loop does not interleave several.
 __attribute__((target("sse4.2"))) uint32_t crc32c_sse42(ByteView bytes, uint32_t seed) {
   uint64_t crc = ~seed;
   const char* at = bytes.data();

@@ -14,7 +14,7 @@ namespace {
 using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 
-// By default a forced release waits this long for the holder's TTL. Most TTLs are shorter.
+// A forced release gives the holder one TTL to release. The default timeout allows this long, which covers most TTLs.
 constexpr milliseconds kDefaultHolderGracePeriod = 60s;
 
 LockClaim claim_of(const v1::LockClaim& claim) {

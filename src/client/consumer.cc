@@ -87,7 +87,7 @@ class Consumer::State final : public WorkingSession {
 
  private:
   struct TimeLimit {
-    Task task;  // without its value
+    Task task;  // a copy with Task::value left empty
     BootClock::time_point at;
   };
 

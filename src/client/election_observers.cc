@@ -6,7 +6,7 @@ void Observation::State::notify(const Leader& leader) {
   const std::lock_guard lock(mutex_);
   if (!is_live_) return;
   if (options_.candidates || leader.waiting == 0) return on_leader_(leader);
-  // The candidates were requested by another observer, so strip them.
+  // Another observer asked for the list of candidates and this one did not, so strip the list.
   Leader without = leader;
   without.candidates.clear();
   without.waiting = 0;
@@ -34,7 +34,7 @@ bool ElectionObservers::add(const std::shared_ptr<Observation::State>& observer)
       election.observers.empty() || (observer->wants_candidates() && !election.wants_candidates);
   election.observers.push_back(observer);
   if (observer->wants_candidates()) election.wants_candidates = true;
-  // Subscribing again does not report a leader that is already known.
+  // The subscription will not repeat a leader that it has already reported, so tell the new observer here.
   if (election.last_leader) observer->notify(*election.last_leader);
   return must_subscribe;
 }

@@ -146,7 +146,7 @@ std::expected<std::vector<std::string>, Error> Barrier::finish(const WaitOptions
         if (present->second.value != kDone) return false;
         continue;
       }
-      // A member leaves only after all are done, so one that left without the value "done" was lost.
+      // Members leave only after all have finished, so a member that left without the value "done" never finished.
       const auto departed = seen.departed.find(name);
       if (departed == seen.departed.end() || departed->second.value != kDone) lost.push_back(name);
     }

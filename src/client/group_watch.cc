@@ -7,7 +7,7 @@ namespace conclave::client {
 namespace {
 
 constexpr std::string_view kGroupWatchPath = "/conclave.v1.Groups/Watch";
-// This delay spares servers during an election, and is too short for users to notice.
+// The delay before reopening a broken watch. It limits load during an election, and is too short for users to notice.
 constexpr Duration kReopenDelay = std::chrono::milliseconds(50);
 
 }  // namespace

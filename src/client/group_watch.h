@@ -69,7 +69,7 @@ class Gathering {
     std::map<std::string, Member> departed;  // former members, with their last values
     std::optional<GroupView> view_at_goal;   // the first view that met the goal
   };
-  // The goal is tested at every revision, so it is noticed even if it holds only for a moment.
+  // `goal` is evaluated at every revision, so a view that meets it only for a moment is still noticed.
   using ViewPredicate = std::function<bool(const MemberHistory& seen)>;
   Gathering(std::shared_ptr<Io> io, std::string group, ViewPredicate goal);
 

@@ -18,7 +18,7 @@ HeldState::HeldState(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<Se
 
 HeldState::~HeldState() {
   if (!body_thread_.joinable()) return;
-  // The body's thread may drop the last reference, and cannot join itself.
+  // The thread started by run() may itself drop the last reference to this object, and a thread cannot join itself.
   if (body_thread_.get_id() == std::this_thread::get_id()) {
     body_thread_.detach();
   } else {
@@ -132,7 +132,7 @@ void HeldState::release(ReleaseCallback on_released) {
 }
 
 void HeldState::release_on_client_thread(ReleaseCallback on_released) {
-  // Each name is released separately, and this combines the outcomes.
+  // Each name is released by its own request. PendingRelease combines their outcomes into one.
   struct PendingRelease {
     size_t left = 0;
     HeldEnd end = HeldEnd::kReleased;

@@ -52,7 +52,7 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   // Requests a stop, waits for the body of run(), releases the claims and waits for the outcome. A reentrant lock is
   // released only by its last holder. Repeated calls return the same result.
   [[nodiscard]] HeldEnd end();
-  // A term does not count as held while a transfer is pending. It does again if the transfer is refused.
+  // A term as leader does not count as held while its transfer is pending. It is held again if the transfer is refused.
   void set_transfer_pending(bool offered) { transfer_pending_.store(offered, std::memory_order_release); }
   // Adds a reentrant holder. Returns false if the lock is lost or being released.
   [[nodiscard]] bool add_holder();
@@ -91,8 +91,8 @@ class HeldState : public std::enable_shared_from_this<HeldState> {
   bool is_ending_ = false;                // guarded by the mutex
   std::optional<HeldEnd> end_result_;     // guarded by the mutex
   std::condition_variable result_ready_;  // signalled when end_result_ is set
-  // The thread of run(), guarded by mutex_. The client's thread must not block, so it leaves the release to a body that
-  // is still running.
+  // The thread that runs the function passed to run(); guarded by mutex_. The client's thread must not block, so if
+  // that function is still running, the release is left to body_thread_.
   std::thread body_thread_;
   bool is_body_running_ = false;
   bool release_after_body_ = false;

@@ -14,7 +14,7 @@ Io::Io(const std::vector<net::Endpoint>& endpoints, Duration request_timeout, ui
     : request_timeout_(request_timeout),
       unary_caller_(loop_, endpoints),
       sessions_(loop_, unary_caller_, endpoints, seed),
-      // The alarm only needs to wake the loop, because turn_end() handles all deadlines.
+      // The alarm's callback is empty: it only has to wake the loop, because turn_end() handles all deadlines.
       alarm_(loop_, [] {}) {
   loop_.add_turn_end_callback([this](Instant now) { turn_end(now); });
   loop_.set_deadline([this] { return sessions_.next_deadline(); });

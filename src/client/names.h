@@ -6,7 +6,7 @@
 
 namespace conclave::client {
 
-// The operation must have failed.
+// Converts a failed operation to a public Error. It must not be called for an operation that succeeded.
 [[nodiscard]] Error error_of(const OperationEnded& ended);
 
 }  // namespace conclave::client

@@ -101,7 +101,7 @@ void acquire(const SessionHandle& handle, std::vector<std::string> names, bool t
     waiting->begin(Duration::zero(), cancel, [&](SessionCore& core, Instant now) {
       return core.acquire(now, {.names = std::move(names),
                                 .try_once = try_once,
-                                // A try never waits for the lock, only for a server.
+                                // try_lock() does not wait for the lock, so its timeout covers only the request.
                                 .timeout = try_once ? io.request_timeout() : effective_timeout(options.timeout),
                                 .lock_delay = clamp_timeout(options.lock_delay),
                                 .note = std::move(options.note),

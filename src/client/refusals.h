@@ -1,4 +1,4 @@
-// Classifies refusals. etcd's methods and Conclave's own word those of access control differently.
+// Classifies the errors of refused requests. The etcd API and the native API word access-control errors differently.
 #pragma once
 
 #include <string_view>
@@ -16,8 +16,8 @@ namespace conclave::client {
   return status.message.contains(": authentication failed, ");
 }
 
-// Returns whether the call had no valid credentials. It matches the text, because etcd uses three different codes for
-// this.
+// Returns whether the call had no valid credentials. It matches the error message, because etcd reports that case with
+// three different gRPC codes.
 [[nodiscard]] inline bool is_unauthenticated(const net::GrpcStatus& status) {
   return status.message.starts_with(reason::kUnauthenticated) || is_wrong_password(status) ||
          status.message.ends_with("etcdserver: user name is empty") ||

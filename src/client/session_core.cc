@@ -156,7 +156,7 @@ void SessionCore::Impl::on_keep_alive_result(Instant now, Instant sent, KeepAliv
       extend_deadline(now, sent);
       return;
     case KeepAliveResult::kGone:
-      // The expiry may only be proposed so far, and the claims remain until it is applied.
+      // The server may only have proposed the expiry to Raft so far. The claims remain until it is applied.
       expire(reason::kSessionExpired, false);
       return;
     case KeepAliveResult::kFailed:
@@ -273,7 +273,7 @@ void SessionCore::Impl::on_error(Instant now, uint64_t sequence, const v1::Error
     if (is_transient(reason) || reason == reason::kUnknownOutcome) {
       if (!status_.attached) attach_retry_at_ = now + kSessionRetryDelay;
     } else if (reason == reason::kNotAttached) {
-      // Ignore this error. The request that caused it is repeated after the next attach.
+      // Ignore NOT_ATTACHED. The request that caused it is repeated after the next attach.
     } else if (!status_.attached || reason == reason::kSessionExpired || reason == reason::kTakenOver) {
       expire(reason);
     }

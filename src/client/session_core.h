@@ -159,7 +159,7 @@ class SessionCore {
   // Cancels a pending acquire, campaign, join or serve, which then ends with kCancelled. If no server confirms in time,
   // it ends with kUnknown and the cancellation continues in the background.
   void cancel(Instant now, OperationId operation);
-  // The claim stops counting as held immediately, whatever the outcome.
+  // Releases a claim. It stops counting as held immediately, whatever the outcome of the request.
   OperationId release(Instant now, const std::string& name, int64_t token);
   OperationId proclaim(Instant now, const std::string& name, int64_t token, std::string value);
   OperationId resign(Instant now, const std::string& name, int64_t token);

@@ -94,7 +94,7 @@ SessionManager::ManagedSession* SessionManager::find_by_server_id(int64_t id) {
 
 void SessionManager::open(SessionCoreOptions core, const SessionOptions& options, std::shared_ptr<SessionView> view,
                           Duration timeout, OpenCallback opened) {
-  // Sessions that were closed in this turn must not count against the limit.
+  // Sessions that were closed in this event-loop iteration must not count against the session limit.
   if (sessions_.size() >= kSessionsMax) erase_ended_sessions();
   if (sessions_.size() >= kSessionsMax) {
     return opened(
@@ -158,7 +158,7 @@ void SessionManager::close_in_background(ManagedSession& managed) {
   });
 }
 
-// The session is erased at the end of the turn, because the caller may still be using it.
+// The session is erased only at the end of this event-loop iteration, because the caller may still be using it.
 void SessionManager::remove(int64_t session) {
   ended_sessions_.push_back(session);
 }

@@ -69,7 +69,7 @@ class SessionManager final : public SessionStreamEvents {
   struct ManagedSession;
   [[nodiscard]] ManagedSession* find(int64_t session);
   [[nodiscard]] ManagedSession* find_by_server_id(int64_t id);
-  // Must follow every use of a core. Sends its requests, dispatches its events and reschedules its timer.
+  // Sends the core's requests, dispatches its events and reschedules its timer. Call it after every use of the core.
   void process_output(ManagedSession& managed);
   void send_requests(ManagedSession& managed);
   void dispatch_events(ManagedSession& managed, std::vector<SessionEvent> events);
@@ -89,7 +89,7 @@ class SessionManager final : public SessionStreamEvents {
   std::unordered_map<int64_t, int64_t> local_ids_;  // maps the id that servers know (SessionCore::id) to the local id
   std::set<std::pair<Instant, int64_t>> deadlines_;
   std::multiset<Duration> session_ttls_;
-  std::vector<int64_t> ended_sessions_;       // sessions to erase at the end of the turn
+  std::vector<int64_t> ended_sessions_;       // sessions to erase at the end of the event-loop iteration
   std::vector<int64_t> backlogged_sessions_;  // sessions whose requests wait because the stream is congested
 };
 

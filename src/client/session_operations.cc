@@ -41,7 +41,7 @@ bool SessionOperations::are_names_unreserved(const Operation& operation, Operati
     const auto busy = reserved_names_.find(name);
     if (busy != reserved_names_.end() && busy->second != self) return false;
   }
-  // Blocked operations get a name in arrival order.
+  // Operations that wait for the same name reserve it in arrival order, so an earlier one goes first.
   for (const OperationId id : blocked_operations_) {
     if (id == self) return true;
     for (const std::string& name : operations_.at(id).names) {
@@ -90,7 +90,7 @@ OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
   v1::SessionRequest request;
   *request.mutable_serve() = std::move(serve);
   if (!held_tokens_.contains(name)) return join(now, std::move(request), name);
-  // Send it as an update, so that a session that was replaced in the meantime does not take the name back.
+  // Mark the request as an update, so that it cannot take the worker's name back if another session has taken it over.
   request.mutable_serve()->set_update(true);
   return submit(now, std::move(request), {name});
 }
@@ -370,7 +370,7 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   if (reason == reason::kNotMember && is_leave_request(operation.request)) {
     on_done(now, sequence, false);
   } else if (reason == reason::kNotMember && operation.stage == Stage::kQueuedAtServer) {
-    // The join has waited so long that its sequence number left the server's window.
+    // The join has waited so long that its sequence number left the server's deduplication window.
     REACHED(client_join_anew);
     reset_sequence(operation);
     flush(now);

@@ -1,4 +1,4 @@
-// The two values through which SessionCore communicates with its parts, SessionOperations and ObservedElections.
+// The status and the outbox that SessionCore shares with its components, SessionOperations and ObservedElections.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +8,7 @@
 
 namespace conclave::client {
 
-// SessionCore writes the status, and its parts only read it.
+// SessionCore writes this status. SessionOperations and ObservedElections only read it.
 struct SessionStatus {
   int64_t id = 0;
   SessionState state = SessionState::kOpening;
@@ -17,7 +17,7 @@ struct SessionStatus {
   [[nodiscard]] bool has_ended() const { return state == SessionState::kExpired || state == SessionState::kClosed; }
 };
 
-// All parts append to the same outbox, which keeps their requests and events in order.
+// SessionCore and its components all append to one outbox, which keeps their requests and events in order.
 struct SessionOutbox {
   std::vector<v1::SessionRequest> requests;
   std::vector<SessionEvent> events;

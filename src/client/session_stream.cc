@@ -12,11 +12,11 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
-// This cap ensures that a dead server is noticed quickly even with a long TTL.
+// The response timeout grows with the TTL. This cap ensures that a dead server is still noticed quickly.
 constexpr Duration kResponseTimeoutMax = 5s;
-// This allows an intercontinental round trip. A shorter timeout would abandon healthy servers.
+// The minimum response timeout allows for an intercontinental round trip. A shorter one would abandon healthy servers.
 constexpr Duration kResponseTimeoutMin = 200ms;
-// Checking a password is slow on purpose, however short the TTL is.
+// A login gets at least this long however short the TTL is, because checking a password is slow on purpose.
 constexpr Duration kLoginTimeoutMin = 4s;
 constexpr Duration kProbeInterval = 10s;
 // The reconnect backoff. Even the first failover waits briefly, so that the clients of a dead server do not all
@@ -115,7 +115,7 @@ void SessionStream::on_login(const UnaryCaller::Answer& answer) {
       answer.status.ok() ? "" : fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
   login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
   if (!is_needed_) return;
-  // A stream keeps the identity that it began with, so a new token needs a new stream.
+  // A stream stays authenticated as the user that opened it, so a new auth token needs a new stream.
   if (call_ && !awaits_login_ && auth_token_ == unary_caller_.token()) return;
   is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !unary_caller_.token().empty());
   has_tried_login_ = true;
@@ -130,7 +130,7 @@ bool SessionStream::retries_after_login(Instant now, v1::SessionResponse& respon
   if (now < no_relogin_until_) return false;
   unary_caller_.forget_token(auth_token_);
   log_in();
-  // The refusal of an operation is final for its sequence; the login helps the next one.
+  // A refused operation cannot be retried under the same sequence number, so the login helps only later operations.
   if (response.sequence() != 0) return false;
   awaits_login_ = true;
   return true;
@@ -138,7 +138,7 @@ bool SessionStream::retries_after_login(Instant now, v1::SessionResponse& respon
 
 void SessionStream::connect(Instant now) {
   if (unary_caller_.can_log_in() && unary_caller_.token().empty() && !has_tried_login_ && !is_logging_in_) {
-    // The wait is short, because a session from before access control was enabled can attach without a token.
+    // Wait only briefly for the login: a session opened before access control was enabled can attach without a token.
     next_connect_at_ = now + response_timeout_ / 2;
     return log_in();
   }

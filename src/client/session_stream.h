@@ -55,7 +55,7 @@ class SessionStream {
   // Called when a probe is due but no session can send a keep-alive.
   void postpone_probe(Instant now) { idle_since_ = now; }
 
-  // Called at the end of each turn.
+  // Called at the end of each event-loop iteration.
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
   // Returns a human-readable description of why the last stream ended.
@@ -97,7 +97,7 @@ class SessionStream {
 
   // The remaining fields describe the current stream.
   std::string auth_token_;
-  bool awaits_login_ = false;  // a refusal was held back from its session
+  bool awaits_login_ = false;  // an authentication error was withheld from its session, pending a login
   Instant no_relogin_until_{};
   std::unique_ptr<net::Channel> channel_;
   std::unique_ptr<net::ClientCall> call_;

@@ -91,12 +91,12 @@ class Worker::State final : public WorkingSession {
       return;
     }
     if (is_starting() && ended.outcome == Outcome::kRejected) return stop_with_error(error_of(ended));
-    // The end of the session and a takeover arrive as separate events.
+    // Ignore failures caused by the session ending or the worker's name being taken over. Both have their own events.
     if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
     if (is_access_refusal(ended.reason) && !is_registered_) return stop_with_error(error_of(ended));
     report_status(fmt::format("not serving '{}': {}", pool_, ended.message));
     if (!is_access_refusal(ended.reason)) return retry_registration_later();
-    // The cluster itself drains a worker that has lost its permission.
+    // The worker has lost its permission. The cluster drains such a worker by itself, so no retry is needed.
     const std::lock_guard lock(mutex_);
     is_drained_ = drains;
     changed_.notify_all();

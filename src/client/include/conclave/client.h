@@ -79,7 +79,7 @@ class [[nodiscard]] Client {
   // ---- Groups ----
   // Asks the cluster for the current members.
   [[nodiscard]] std::expected<GroupView, Error> view_group(const std::string& group);
-  // Calls `told` on the client's thread, first with all members and then with each change.
+  // Calls `told` on the client's thread, first with the full member list and then with each change to it.
   [[nodiscard]] GroupWatch watch_group(std::string group, std::function<void(const GroupChange& change)> told,
                                        WatchGroupOptions options = {});
   // Waits until the group has at least `members` members. If `members` is zero, waits until the group is empty.
@@ -139,7 +139,7 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<SessionDescription, Error> describe_session(int64_t session);
   [[nodiscard]] std::expected<SessionPage, Error> list_sessions(const SessionListOptions& options = {});
 
-  // The following changes are never retried blindly. If no server responds, they fail with kOutcomeUnknown.
+  // The calls below are not retried if they may have been applied. Without a response they fail with kOutcomeUnknown.
   //
   // Revokes the lock from the holder with this token, whose Hold is lost with reason FORCED. Only fencing then protects
   // the resource. Returns false if the token no longer owned the lock. Fails with kOutcomeUnknown if the timeout

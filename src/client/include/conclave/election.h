@@ -22,7 +22,7 @@ class [[nodiscard]] Term : public Held {
  public:
   Term(Term&& other) noexcept = default;
   Term& operator=(Term&& other) noexcept = default;
-  // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
+  // Resigns. Blocks until the body of run() has returned, then for up to `release_timeout`. Move assignment does too.
   ~Term() = default;
   // Publishes a new value to the observers.
   [[nodiscard]] std::expected<void, Error> proclaim(std::string value);
@@ -57,8 +57,8 @@ struct Leader {
   int64_t lease = 0;
   int64_t revision = 0;  // the revision of the value, or at which the vacancy was seen
   bool skipped = false;  // Other leaders may have been missed since the last notification.
-  // The first 32 candidates in election order, and their total number. They are set only if ObserveOptions::candidates
-  // is.
+  // The first 32 candidates in election order, and the total number of candidates. Both fields are filled in only if
+  // ObserveOptions::candidates is set.
   std::vector<Candidate> candidates{};
   int64_t waiting = 0;
 };

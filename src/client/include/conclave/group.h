@@ -62,7 +62,7 @@ class [[nodiscard]] Membership {
 
   [[nodiscard]] const std::string& group() const { return group_; }
   [[nodiscard]] const std::string& name() const { return name_; }
-  // Checks the session's deadline against the clock, so it returns false in jeopardy.
+  // Returns whether the session is still a member. It is false in jeopardy, when the session's deadline has passed.
   [[nodiscard]] bool is_member() const;
   // Fires when the membership ends: by a takeover, the deletion of its key, the end of the session, or leave().
   [[nodiscard]] std::stop_token stop_token() const;
@@ -111,9 +111,9 @@ struct WaitOptions {
   std::stop_token cancel{};
 };
 
-// Processes that begin their work together, and end it together: each is a member of the barrier's group.
+// A double barrier: a set of processes start their work together and finish together. Each joins the barrier's group.
 //
-//   auto barrier = Barrier::enter(session, "import", "part-3", 8);   // 8 are there
+//   auto barrier = Barrier::enter(session, "import", "part-3", 8);   // waits until 8 members have entered
 //   ... work ...
 //   auto lost = barrier->finish();                                    // names the members that never finished
 class [[nodiscard]] Barrier {
@@ -121,11 +121,11 @@ class [[nodiscard]] Barrier {
   Barrier(Barrier&& other) noexcept;
   // Leaves the group. It blocks for five seconds at most.
   ~Barrier();
-  // Joins the group and waits until it has that many members. Fails with kLost if the membership is lost meanwhile.
+  // Joins the group and waits until it has `members` members. Fails with kLost if the membership is lost meanwhile.
   [[nodiscard]] static std::expected<Barrier, Error> enter(Session& session, const std::string& group,
                                                            const std::string& member, size_t members,
                                                            const WaitOptions& options = {});
-  // The names of all that began together, this one included, in order.
+  // The sorted names of all members that entered the barrier together, including this one.
   [[nodiscard]] const std::vector<std::string>& members() const { return members_; }
   // Marks this member as done and waits for the others. Returns the names of the members that left without finishing.
   [[nodiscard]] std::expected<std::vector<std::string>, Error> finish(const WaitOptions& options = {});

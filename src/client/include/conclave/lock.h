@@ -16,8 +16,8 @@ struct LockOptions {
   std::string note{};
   // Allows acquiring several names while the session has other claims, which can deadlock.
   bool while_holding = false;
-  // Lets the session acquire a single lock again that it already holds reentrantly; the last Hold releases it. Without
-  // this, a second call waits for the first Hold to be released.
+  // Lets a session that holds a single lock reentrantly acquire it again; the last Hold releases it. Without this
+  // option, a second lock() call waits until the first Hold is released.
   bool reentrant = false;
   // Fires the stop token as soon as jeopardy begins, for work that must never continue while the lock is in doubt.
   bool stop_in_jeopardy = false;
@@ -25,8 +25,8 @@ struct LockOptions {
   std::chrono::milliseconds release_timeout{5000};
   // Receives the outcome of a release by the destructor or an assignment.
   std::function<void(HeldEnd)> on_end{};
-  // How many sessions may hold the lock at the same time, this one included: 1 an exclusive lock, up to 1,000 a counted
-  // one, kShared any number. A session counts once, and holds it once: `reentrant` for threads that share one.
+  // The most sessions that may hold the lock together, including this one: 1 is exclusive, up to 1,000 is a semaphore,
+  // and kShared is unlimited. A session takes one slot at most; threads that share a session need `reentrant`.
   uint32_t at_once = 1;
 };
 inline constexpr uint32_t kShared = UINT32_MAX;
@@ -37,7 +37,7 @@ class [[nodiscard]] Hold : public Held {
  public:
   Hold(Hold&& other) noexcept = default;
   Hold& operator=(Hold&& other) noexcept = default;
-  // Blocks until the body of run() has returned, and then for `release_timeout` at most. So does an assignment.
+  // Releases. Blocks until the body of run() has returned, then for up to `release_timeout`. Move assignment does too.
   ~Hold() = default;
   // Releases the locks now and returns the outcome. Later calls return the same outcome.
   [[nodiscard]] HeldEnd release() { return end(); }

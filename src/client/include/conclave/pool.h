@@ -50,7 +50,7 @@ struct WorkerOptions {
   std::function<void(const WorkItem& item)> lost{};
   // Receives human-readable status messages, such as why the worker is waiting.
   std::function<void(const std::string& text)> told{};
-  // Called when the worker ends after a successful start because the cluster refuses its user. It owns nothing by then.
+  // Called if access control refuses the user after a successful start, which ends the worker. It owns no item by then.
   std::function<void(const Error& error)> on_error{};
 };
 
@@ -121,7 +121,7 @@ struct PoolOptions {
   // The number of items to create, named POOL/000 and so on. With zero, the application puts the item keys itself.
   uint32_t shards = 0;
   std::chrono::milliseconds delay{0};   // how long items stay unassigned after their worker's session expires
-  std::chrono::milliseconds rejoin{0};  // how long they are reserved for a worker of the same name
+  std::chrono::milliseconds rejoin{0};  // how long a lost worker's items are reserved for one of the same name
 };
 
 struct PoolWorker {

@@ -43,8 +43,8 @@ struct ConsumerOptions {
   std::function<void()> changed{};
   // Receives human-readable status messages, such as why the consumer is waiting.
   std::function<void(const std::string& text)> told{};
-  // Called when the consumer ends after a successful start because the cluster refuses its user. It owns nothing by
-  // then.
+  // Called if access control refuses the user after a successful start, which ends the consumer. The consumer owns no
+  // task by then.
   std::function<void(const Error& error)> on_error{};
   // A task that has not ended this long after it arrived counts as failed, and owns() turns false. The thread that took
   // it is not interrupted, so its writes need the token. A task that nobody took is given back. Zero means no limit.
