@@ -18,9 +18,10 @@ conclave_binary(conclave
   SOURCES access.cc archive.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc
           cluster_calls.cc cluster_queries.cc command_line.cc completion.cc debug.cc dev.cc dev_cluster.cc
           dev_control.cc dev_faults.cc diagnosis.cc doctor.cc group.cc help.cc help_texts.cc http_get.cc import.cc
-          import_changes.cc import_comparison.cc import_leases.cc import_link.cc import_writer.cc init.cc inspect.cc
-          kv.cc kv_txn.cc list_commands.cc listing_format.cc lock.cc main.cc manual.cc member.cc operator_commands.cc
-          pool.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc status.cc top.cc
+          import_changes.cc import_comparison.cc import_connection.cc import_leases.cc import_writer.cc init.cc
+          inspect.cc kv.cc kv_txn.cc list_commands.cc listing_format.cc lock.cc main.cc manual.cc member.cc
+          operator_commands.cc pool.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc
+          status.cc top.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB
   PRECOMPILES cli/common.h)
 add_test(NAME conclave.inspect

@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "cli/import_link.h"
+#include "cli/import_connection.h"
 #include "cli/watch_feed.h"
 
 namespace conclave::cli {

@@ -3,7 +3,7 @@
 
 #include <cstdint>
 
-#include "cli/import_link.h"
+#include "cli/import_connection.h"
 
 namespace conclave::cli {
 

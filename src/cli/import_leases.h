@@ -10,7 +10,7 @@
 #include <thread>
 #include <vector>
 
-#include "cli/import_link.h"
+#include "cli/import_connection.h"
 
 namespace conclave::cli {
 

@@ -8,7 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "cli/import_link.h"
+#include "cli/import_connection.h"
 
 namespace conclave::cli {
 

@@ -1,4 +1,4 @@
-#include "cli/import_link.h"
+#include "cli/import_connection.h"
 
 #include <poll.h>
 #include <signal.h>
