@@ -17,6 +17,7 @@
 #include "cli/password.h"
 #include "cli/quoting.h"
 #include "server/empty_cluster.h"
+#include "server/rebuild_cluster.h"
 
 namespace conclave::cli {
 namespace {
@@ -33,7 +34,6 @@ constexpr Duration kPollInterval = 20ms;
 constexpr Duration kQuietTimeBeforeSwitch = 1s;
 // If changes that are known to exist do not arrive within this time, the watch is opened again.
 constexpr Duration kStalledWatchTime = 10s;
-constexpr int64_t kAboveFlagMax = int64_t{1} << 60;
 
 struct Arguments {
   ConnectionFlags common{.timeout = 30s};
@@ -386,7 +386,7 @@ void add_import(const Command& top) {
   prepare_command.add_string(
       "--join", "LIST", options->join,
       "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
-  prepare_command.add_number("--above", options->above, {0, kAboveFlagMax},
+  prepare_command.add_number("--above", options->above, {0, server::kBaseRevisionMax},
                              "start a trillion revisions above this one, the same on all servers (default 0)");
   prepare_command.on_run([options] { return exit_code_of(prepare(*options)); });
 }

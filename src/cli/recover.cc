@@ -114,6 +114,7 @@ int run_apply(const server::RecoverOptions& options) {
       "{}, what was before is compacted\n",
       options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
       outcome->revision);
+  std::fflush(stdout);
   print_progress("make the other servers' directories from the same one, then start them all with the same --join");
   return kOk;
 }

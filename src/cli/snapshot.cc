@@ -200,6 +200,7 @@ int run_restore(const server::RestoreOptions& options) {
       "{}: server '{}' of the new cluster {:x}; revisions went up to {} and go on after {}, what was before is "
       "compacted\n",
       options.data, options.name, begun->cluster.value(), begun->revision_before, begun->revision);
+  std::fflush(stdout);
   print_progress(
       options.join.empty()
           ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
@@ -233,6 +234,9 @@ void add_snapshot(CLI::App& app, int& exit_code) {
   verb->add_option(
       "--join", options->join,
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
+  verb->add_option("--above", options->above,
+                   "after an earlier restore or recovery: the revision that it printed, so that no token repeats")
+      ->check(CLI::Range(int64_t{0}, server::kBaseRevisionMax).description(""));
   verb->callback([options, &exit_code] { exit_code = run_restore(*options); });
 }
 

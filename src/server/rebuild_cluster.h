@@ -17,6 +17,8 @@ namespace conclave::server {
 // The revision jumps by more than the number of writes that can have been lost: eleven days at a million writes per
 // second.
 inline constexpr int64_t kRevisionGap = 1'000'000'000'000;
+// The highest revision that an operator may ask a new cluster to start above. It leaves room for all later revisions.
+inline constexpr int64_t kBaseRevisionMax = int64_t{1} << 60;
 
 // One server of the new cluster.
 struct NewServer {

@@ -87,6 +87,21 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   EXPECT_NE(other->cluster, a->cluster);
 }
 
+TEST_F(RestoreTest, ASecondRestoreContinuesAboveTheFirst) {
+  const std::string file = write(snapshot(40));
+  const auto first = restore({.file = file, .data = root_ + "/first", .name = "a"});
+  ASSERT_TRUE(first);
+  const auto second = restore({.file = file, .data = root_ + "/second", .name = "a", .above = first->revision});
+  ASSERT_TRUE(second);
+  EXPECT_EQ(second->revision_before, 41);
+  EXPECT_EQ(second->revision, 41 + 2 * kRevisionGap);
+  EXPECT_NE(second->cluster, first->cluster);
+  const auto too_low = restore({.file = file, .data = root_ + "/low", .name = "a", .above = 7});
+  ASSERT_TRUE(too_low);
+  EXPECT_EQ(too_low->revision, first->revision) << "the snapshot's own revision is higher";
+  EXPECT_EQ(too_low->cluster, first->cluster);
+}
+
 TEST_F(RestoreTest, BadFilesAreRejectedWithAReason) {
   const std::string good = snapshot(40);
   const auto why = [&](const std::string& bytes) {
