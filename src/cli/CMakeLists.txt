@@ -1,8 +1,8 @@
 # The helpers of the commands are a separate library, so that they can be tested.
 conclave_library(conclave_cli
-  SOURCES child.cc child_supervisor.cc closest_match.cc common.cc config.cc descendants.cc durations.cc endpoints.cc
-          event_waiter.cc failure.cc files.cc guardian.cc histogram.cc json.cc password.cc prefix.cc table.cc
-          watch_feed.cc with_client.cc
+  SOURCES child.cc child_supervisor.cc closest_match.cc command_line.cc common.cc config.cc descendants.cc durations.cc
+          endpoints.cc event_waiter.cc failure.cc files.cc guardian.cc help_texts.cc histogram.cc json.cc password.cc
+          prefix.cc table.cc watch_feed.cc with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
   SOURCES child_test.cc cli_test.cc config_test.cc histogram_test.cc
@@ -16,8 +16,8 @@ endif()
 find_package(ZLIB REQUIRED)
 conclave_binary(conclave
   SOURCES access.cc archive.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc
-          cluster_calls.cc cluster_queries.cc command_line.cc completion.cc debug.cc dev.cc dev_cluster.cc
-          dev_control.cc dev_faults.cc diagnosis.cc doctor.cc group.cc help.cc help_texts.cc http_get.cc import.cc
+          cluster_calls.cc cluster_queries.cc completion.cc debug.cc dev.cc dev_cluster.cc
+          dev_control.cc dev_faults.cc diagnosis.cc doctor.cc group.cc help.cc http_get.cc import.cc
           import_changes.cc import_comparison.cc import_connection.cc import_leases.cc import_writer.cc init.cc
           inspect.cc kv.cc kv_txn.cc list_commands.cc listing_format.cc lock.cc main.cc manual.cc member.cc
           operator_commands.cc pool.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc

@@ -4,8 +4,8 @@
 #include <string>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/password.h"
@@ -339,68 +339,68 @@ class AccessCommands {
 // Declares a subcommand and then its arguments, in the order in which they are typed.
 class SubcommandBuilder {
  public:
-  SubcommandBuilder(CLI::App& parent, const char* name, const char* text, int (AccessCommands::*run)(), int& exit_code)
-      : verb_(*parent.add_subcommand(name, text)) {
+  SubcommandBuilder(const Command& parent, const char* name, const char* text, int (AccessCommands::*run)())
+      : verb_(parent.add_subcommand(name, text)) {
     add_connection_flags(verb_, arguments_->common);
-    verb_.callback([arguments = arguments_, run, &exit_code] {
+    verb_.on_run([arguments = arguments_, run] {
       auto endpoints = load_endpoints(arguments->common);
-      exit_code = endpoints ? (AccessCommands(*arguments, std::move(*endpoints)).*run)()
-                            : report(usage_failure(endpoints.error()));
+      return endpoints ? (AccessCommands(*arguments, std::move(*endpoints)).*run)()
+                       : report(usage_failure(endpoints.error()));
     });
   }
 
   SubcommandBuilder& user() {
-    verb_.add_option("USER", arguments_->user, "the user's name")->required();
+    verb_.add_required("USER", arguments_->user, "the user's name");
     return *this;
   }
   SubcommandBuilder& role() {
-    verb_.add_option("ROLE", arguments_->role, "the role's name")->required();
+    verb_.add_required("ROLE", arguments_->role, "the role's name");
     return *this;
   }
   SubcommandBuilder& action(const char* name, const std::vector<std::string>& choices) {
-    verb_.add_option(name, arguments_->action)->required()->check(CLI::IsMember(choices));
+    verb_.add_choice(name, arguments_->action, choices, "");
+    verb_.require(name);
     return *this;
   }
   SubcommandBuilder& keys() {
-    CLI::Option* const prefix = verb_.add_flag("--prefix", arguments_->prefix, "all keys that begin with KEY");
-    CLI::Option* const from =
-        verb_.add_flag("--from-key", arguments_->from_key, "all keys from KEY on")->excludes(prefix);
-    CLI::Option* const end =
-        verb_.add_option("--range-end", arguments_->range_end, "the keys from KEY up to, but not including, this one")
-            ->excludes(prefix, from);
-    verb_.add_flag("--exact", arguments_->exact, "only KEY, even if it ends with a slash")->excludes(prefix, from, end);
-    verb_.add_option("KEY", arguments_->key, "one key; with a slash at the end, everything below it")
-        ->required()
-        ->check([=](const std::string& key) {
-          const bool is_range = prefix->count() + from->count() + end->count() > 0;
-          return std::string(key.empty() && !is_range ? "it is empty; '' --prefix means all keys" : "");
-        });
+    verb_.add_switch("--prefix", arguments_->prefix, "all keys that begin with KEY");
+    verb_.add_switch("--from-key", arguments_->from_key, "all keys from KEY on");
+    verb_.add_string("--range-end", "TEXT", arguments_->range_end,
+                     "the keys from KEY up to, but not including, this one");
+    verb_.add_switch("--exact", arguments_->exact, "only KEY, even if it ends with a slash");
+    verb_.forbid_together("--from-key", "--prefix");
+    for (const char* other : {"--prefix", "--from-key"}) verb_.forbid_together("--range-end", other);
+    for (const char* other : {"--prefix", "--from-key", "--range-end"}) verb_.forbid_together("--exact", other);
+    verb_.add_required("KEY", arguments_->key, "one key; with a slash at the end, everything below it");
+    verb_.add_check("KEY", [verb = verb_](const std::string& key) {
+      const bool is_range = verb.is_given("--prefix") || verb.is_given("--from-key") || verb.is_given("--range-end");
+      return std::string(key.empty() && !is_range ? "it is empty; '' --prefix means all keys" : "");
+    });
     return *this;
   }
   SubcommandBuilder& new_password() {
-    verb_
-        .add_option("--new-password-file", arguments_->new_password_file,
-                    "the password to set; - is the standard input (default: ask on the terminal)")
-        ->type_name("FILE");
+    verb_.add_string("--new-password-file", "FILE", arguments_->new_password_file,
+                     "the password to set; - is the standard input (default: ask on the terminal)");
     return *this;
   }
   void allow_no_password() {
-    verb_.add_flag("--no-password", arguments_->no_password, "the user is known by a client certificate only")
-        ->excludes("--new-password-file");
+    verb_.add_switch("--no-password", arguments_->no_password, "the user is known by a client certificate only");
+    verb_.forbid_together("--no-password", "--new-password-file");
   }
   void output() { add_output_flag(verb_, arguments_->json); }
 
  private:
-  CLI::App& verb_;
+  const Command verb_;
   const std::shared_ptr<Arguments> arguments_ = std::make_shared<Arguments>();
 };
 
 }  // namespace
 
-void add_access(CLI::App& app, int& exit_code) {
-  CLI::App* parent = app.add_subcommand("auth", "enable, disable and explain access control")->require_subcommand(1);
+void add_access(const Command& top) {
+  Command parent = top.add_subcommand("auth", "enable, disable and explain access control");
+  parent.require_subcommand();
   const auto verb = [&](const char* name, const char* text, int (AccessCommands::*run)()) {
-    return SubcommandBuilder(*parent, name, text, run, exit_code);
+    return SubcommandBuilder(parent, name, text, run);
   };
   verb("init", "create the user root and enable access control", &AccessCommands::init).new_password();
   verb("enable", "enable access control; the user root must exist", &AccessCommands::enable);
@@ -412,7 +412,8 @@ void add_access(CLI::App& app, int& exit_code) {
       .keys()
       .output();
 
-  parent = app.add_subcommand("user", "manage users, their passwords and their roles")->require_subcommand(1);
+  parent = top.add_subcommand("user", "manage users, their passwords and their roles");
+  parent.require_subcommand();
   verb("add", "create a user without roles", &AccessCommands::add_user).user().new_password().allow_no_password();
   verb("delete", "delete a user", &AccessCommands::delete_user).user();
   verb("get", "list a user's roles", &AccessCommands::get_user).user().output();
@@ -424,7 +425,8 @@ void add_access(CLI::App& app, int& exit_code) {
   verb("revoke", "take a role from a user", &AccessCommands::revoke_role).user().role();
   verb("sign-out", "revoke a user's tokens; the password stays valid", &AccessCommands::sign_out).user();
 
-  parent = app.add_subcommand("role", "manage roles and their permissions")->require_subcommand(1);
+  parent = top.add_subcommand("role", "manage roles and their permissions");
+  parent.require_subcommand();
   verb("add", "create a role without permissions", &AccessCommands::add_role).role();
   verb("delete", "delete a role and take it from all users", &AccessCommands::delete_role).role();
   verb("get", "list a role's permissions", &AccessCommands::get_role).role().output();

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/verbs.h"
@@ -157,70 +157,62 @@ void BenchContext::for_each(size_t count, std::function<void(size_t index, std::
   for (size_t i = 0; i < first; ++i) (*start_one)();
 }
 
-void add_bench(CLI::App& app, int& exit_code) {
-  CLI::App* bench = app.add_subcommand("bench", "benchmark a cluster; writes keys under bench/");
-  bench->require_subcommand(1);
+void add_bench(const Command& top) {
+  const Command bench = top.add_subcommand("bench", "benchmark a cluster; writes keys under bench/");
+  bench.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
   BenchOptions& options = arguments->options;
   const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
-    CLI::App* added = bench->add_subcommand(name, text);
-    add_connection_flags(*added, arguments->common);
-    add_duration_flag(*added, "--for", options.run_duration,
-                      "how long to measure, after a short warm-up (default 10s)");
-    added->add_option("--connections", options.connections, "connections, spread over the endpoints (default 16)")
-        ->check(CLI::Range(1, 10'000));
-    added->add_flag("--json", arguments->json, "print the results as one line of JSON");
-    added->callback([arguments, make, name, &exit_code] {
+    const Command added = bench.add_subcommand(name, text);
+    add_connection_flags(added, arguments->common);
+    add_duration_flag(added, "--for", options.run_duration, "how long to measure, after a short warm-up (default 10s)");
+    added.add_bounded("--connections", options.connections, {1, 10'000},
+                      "connections, spread over the endpoints (default 16)");
+    added.add_switch("--json", arguments->json, "print the results as one line of JSON");
+    added.on_run([arguments, make, name] {
       auto parsed = load_endpoints(arguments->common);
       if (!parsed) {
-        exit_code = report(usage_failure(parsed.error()));
-        return;
+        return report(usage_failure(parsed.error()));
       }
       BenchOptions& given = arguments->options;
       given.endpoints = std::move(*parsed);
       if (given.workload.empty()) given.workload = name;
       if (given.run_duration <= Duration::zero()) {
-        exit_code = report({kUsage, "--for must be positive", ""});
-        return;
+        return report({kUsage, "--for must be positive", ""});
       }
       const auto token = token_for(given.endpoints, arguments->common.timeout);
       if (!token) {
-        exit_code = report(token.error());
-        return;
+        return report(token.error());
       }
       given.token = *token;
-      exit_code = run(given, arguments->json, make);
+      return run(given, arguments->json, make);
     });
     return added;
   };
-  const auto clients = [&](CLI::App* added) {
-    added->add_option("--clients", options.clients, "the number of closed-loop clients (default 16)")
-        ->check(CLI::Range(1, 100'000));
+  const auto clients = [&](const Command& added) {
+    added.add_bounded("--clients", options.clients, {1, 100'000}, "the number of closed-loop clients (default 16)");
   };
-  CLI::App* kv = verb("kv", "puts, linearizable gets, or leases with a key each", make_kv_load);
+  const Command kv = verb("kv", "puts, linearizable gets, or leases with a key each", make_kv_load);
   clients(kv);
-  kv->add_option("--workload", options.workload, "put, get or lease")->check(CLI::IsMember({"put", "get", "lease"}));
-  kv->add_option("--keys", options.keys, "how many keys are used (default 100000)")->check(CLI::Range(1, 100'000'000));
-  kv->add_option("--value-bytes", options.value_bytes, "the value size in bytes (default 64)")
-      ->check(CLI::Range(0, 1 << 20));
-  CLI::App* lock =
+  kv.add_choice("--workload", options.workload, {"put", "get", "lease"}, "put, get or lease");
+  kv.add_bounded("--keys", options.keys, {1, 100'000'000}, "how many keys are used (default 100000)");
+  kv.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 20}, "the value size in bytes (default 64)");
+  const Command lock =
       verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
   clients(lock);
-  lock->add_option("--workload", options.workload, "own or contended")->check(CLI::IsMember({"own", "contended"}));
-  CLI::App* locks =
+  lock.add_choice("--workload", options.workload, {"own", "contended"}, "own or contended");
+  const Command locks =
       verb("locks", "locks through native sessions: one per session, or one contended lock", make_session_lock_load);
-  locks->add_option("--clients", options.clients, "the number of closed-loop sessions (default 16)")
-      ->check(CLI::Range(1, 100'000));
-  locks->add_option("--workload", options.workload, "own or contended")->check(CLI::IsMember({"own", "contended"}));
-  CLI::App* queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
-  queue->add_option("--clients", options.clients, "workers (default 16)")->check(CLI::Range(1, 10'000));
-  queue->add_option("--waiting", options.backlog_tasks, "the number of tasks kept waiting (default 1000)")
-      ->check(CLI::Range(0, 10'000'000));
-  queue->add_option("--value-bytes", options.value_bytes, "the task size in bytes (default 64)")
-      ->check(CLI::Range(0, 1 << 16));
-  CLI::App* watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
-  watch->add_option("--watchers", options.watchers, "the number of watchers, each with its own stream (default 1000)")
-      ->check(CLI::Range(1, 100'000));
+  locks.add_bounded("--clients", options.clients, {1, 100'000}, "the number of closed-loop sessions (default 16)");
+  locks.add_choice("--workload", options.workload, {"own", "contended"}, "own or contended");
+  const Command queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
+  queue.add_bounded("--clients", options.clients, {1, 10'000}, "workers (default 16)");
+  queue.add_bounded("--waiting", options.backlog_tasks, {0, 10'000'000},
+                    "the number of tasks kept waiting (default 1000)");
+  queue.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 16}, "the task size in bytes (default 64)");
+  const Command watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
+  watch.add_bounded("--watchers", options.watchers, {1, 100'000},
+                    "the number of watchers, each with its own stream (default 1000)");
   verb("failover", "write continuously through all endpoints; `max` is the longest outage", make_failover_load);
 }
 

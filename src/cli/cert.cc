@@ -9,8 +9,7 @@
 #include <memory>
 #include <system_error>
 
-#include <CLI/CLI.hpp>
-
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/files.h"
 #include "cli/verbs.h"
@@ -30,6 +29,8 @@ struct Arguments {
   std::vector<std::string> hosts;
   net::CertificateUse use = net::CertificateUse::kServer;
   int64_t days = 0;
+  bool is_peer = false;
+  bool is_client = false;
   bool force = false;
 };
 
@@ -128,43 +129,42 @@ int issue(const Arguments& arguments) {
                                    arguments.force);
 }
 
-void add_file_options(CLI::App& verb, Arguments& arguments) {
-  verb.add_option("--dir", arguments.directory, "the directory for the CA and its certificates (default .)");
-  verb.add_option("--days", arguments.days,
-                  fmt::format("how long the certificate is valid (default {})", arguments.days))
-      ->check(CLI::Range(1, 36'500));
-  verb.add_flag("--force", arguments.force, "overwrite existing files");
+void add_file_options(const Command& verb, Arguments& arguments) {
+  verb.add_string("--dir", "TEXT", arguments.directory, "the directory for the CA and its certificates (default .)");
+  verb.add_bounded("--days", arguments.days, {1, 36'500},
+                   fmt::format("how long the certificate is valid (default {})", arguments.days));
+  verb.add_switch("--force", arguments.force, "overwrite existing files");
 }
 
 }  // namespace
 
-void add_cert(CLI::App& app, int& exit_code) {
-  CLI::App* cert = app.add_subcommand("cert", "create a CA and certificates for TLS");
-  cert->require_subcommand(1);
+void add_cert(const Command& top) {
+  const Command cert = top.add_subcommand("cert", "create a CA and certificates for TLS");
+  cert.require_subcommand();
 
   const auto authority = std::make_shared<Arguments>();
   authority->name = "conclave-ca";
   authority->days = 3650;
-  CLI::App* make = cert->add_subcommand("init", "make a CA: ca.pem, and ca.key to keep secret");
-  make->add_option("--name", authority->name, "the CA's name (default conclave-ca)");
-  add_file_options(*make, *authority);
-  make->callback([authority, &exit_code] { exit_code = init(*authority); });
+  const Command make = cert.add_subcommand("init", "make a CA: ca.pem, and ca.key to keep secret");
+  make.add_string("--name", "TEXT", authority->name, "the CA's name (default conclave-ca)");
+  add_file_options(make, *authority);
+  make.on_run([authority] { return init(*authority); });
 
   const auto leaf = std::make_shared<Arguments>();
   leaf->days = 365;
-  CLI::App* replay_flags =
-      cert->add_subcommand("issue", "issue a certificate: server-NAME.pem, peer-NAME.pem or client-NAME.pem");
-  replay_flags->add_option("NAME", leaf->name, "the member's name in --join, or for a client the user's name")
-      ->required();
-  CLI::Option* const peer = replay_flags->add_flag_callback(
-      "--peer", [leaf] { leaf->use = net::CertificateUse::kPeer; }, "issue a peer certificate, for --peer-cert");
-  CLI::Option* const client = replay_flags->add_flag_callback(
-      "--client", [leaf] { leaf->use = net::CertificateUse::kClient; }, "issue a client certificate, for --cert");
-  peer->excludes(client);
-  replay_flags->add_option("--host", leaf->hosts,
-                           "DNS names or addresses under which clients reach the server: HOST,HOST");
-  add_file_options(*replay_flags, *leaf);
-  replay_flags->callback([leaf, &exit_code] { exit_code = issue(*leaf); });
+  const Command verb =
+      cert.add_subcommand("issue", "issue a certificate: server-NAME.pem, peer-NAME.pem or client-NAME.pem");
+  verb.add_required("NAME", leaf->name, "the member's name in --join, or for a client the user's name");
+  verb.add_switch("--peer", leaf->is_peer, "issue a peer certificate, for --peer-cert");
+  verb.add_switch("--client", leaf->is_client, "issue a client certificate, for --cert");
+  verb.forbid_together("--peer", "--client");
+  verb.add_string_list("--host", leaf->hosts, "DNS names or addresses under which clients reach the server: HOST,HOST");
+  add_file_options(verb, *leaf);
+  verb.on_run([leaf] {
+    if (leaf->is_peer) leaf->use = net::CertificateUse::kPeer;
+    if (leaf->is_client) leaf->use = net::CertificateUse::kClient;
+    return issue(*leaf);
+  });
 }
 
 }  // namespace conclave::cli

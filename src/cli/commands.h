@@ -1,5 +1,6 @@
-// Each function here registers subcommands through Command (command_line.h). verbs.h declares the functions that take a
-// CLI11 app directly. `after_dashes` has the unparsed words after "--".
+// Each function here registers subcommands through Command (command_line.h). `after_dashes` has the unparsed words
+// after
+// "--".
 #pragma once
 
 #include <string>
@@ -27,5 +28,39 @@ void add_top(const Command& top);
 void add_debug(const Command& top);
 // `conclave help`, `conclave completion` and `conclave version`.
 void add_help(const Command& top);
+// `conclave inspect wal|snapshot PATH` prints the contents of data files, offline.
+void add_inspect(const Command& top);
+// `conclave recover plan|apply` rebuilds a cluster that has lost its quorum, offline.
+void add_recover(const Command& top);
+// `conclave snapshot save|verify|restore` backs up and restores the cluster's state.
+void add_snapshot(const Command& top);
+// `conclave kv put|get|del|ls|watch` reads and writes keys.
+void add_kv(const Command& top);
+// `conclave lock NAME [-- CMD ...]` holds a lock while a command runs. `before_dashes` has the words before "--".
+void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes);
+// `conclave group join|leave|view|watch|wait` manages group membership.
+void add_group(const Command& top, std::vector<std::string> after_dashes);
+// `conclave pool create|serve|status|move|drain|delete` distributes items over workers.
+void add_pool(const Command& top, std::vector<std::string> after_dashes);
+// `conclave queue put|work|take|done|failed|status|retry|delete` manages task queues.
+void add_queue(const Command& top, std::vector<std::string> after_dashes);
+// `conclave status` shows each server and whether the cluster has a quorum.
+void add_status(const Command& top);
+// `conclave start` runs a server, and `conclave config show` prints its configuration.
+void add_start(const Command& top);
+// `conclave init` creates a cluster from running, empty servers.
+void add_init(const Command& top);
+// `conclave member ls|add|rm|promote|replace` lists and changes the cluster's members.
+void add_member(const Command& top);
+// `conclave leader transfer` moves the leadership to another server.
+void add_leader(const Command& top);
+// `conclave settings` and `conclave setting` show and change cluster-wide settings.
+void add_setting(const Command& top);
+// `conclave auth`, `conclave user` and `conclave role`: access control.
+void add_access(const Command& top);
+// `conclave cert init|issue` creates a CA and certificates.
+void add_cert(const Command& top);
+// `conclave bench kv|lock|locks|queue|watch|failover` benchmarks a cluster.
+void add_bench(const Command& top);
 
 }  // namespace conclave::cli

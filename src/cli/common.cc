@@ -3,24 +3,17 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include <CLI/CLI.hpp>
-
 #include "cli/durations.h"
 #include "cli/password.h"
 
 namespace conclave::cli {
 
-CLI::Option* add_duration_flag(CLI::App& verb, const std::string& name, Duration& target, const std::string& text) {
-  return verb
-      .add_option_function<std::string>(
-          name,
-          [name, &target](const std::string& value) {
-            const auto parsed = parse_duration(value);
-            if (!parsed) throw CLI::ValidationError(name, parsed.error().message);
-            target = *parsed;
-          },
-          text)
-      ->type_name("DURATION");
+void add_duration_flag(const Command& verb, const std::string& name, Duration& target, const std::string& text) {
+  verb.add_parsed(name, "DURATION", text, [name, &target](const std::string& value) {
+    const auto parsed = parse_duration(value);
+    if (!parsed) throw UsageError(name, parsed.error().message);
+    target = *parsed;
+  });
 }
 
 namespace {
@@ -55,40 +48,32 @@ Result<std::shared_ptr<const net::Credentials>> load_credentials(const Connectio
 
 // CLI11's environment support is not used here. It would apply to every subcommand, and because subcommands parse into
 // the same fields, an environment variable would override the flag.
-void add_connection_flags(CLI::App& verb, ConnectionFlags& common) {
-  verb.add_option_function<std::string>(
-          "--endpoints",
-          [&common](const std::string& value) {
-            const auto parsed = parse_endpoints(value);
-            if (!parsed) throw CLI::ValidationError("--endpoints", parsed.error().message);
-            common.endpoints = value;
-          },
-          "servers to ask, HOST:PORT,https://HOST:PORT (default CONCLAVE_ENDPOINTS, or 127.0.0.1:2379)")
-      ->type_name("LIST");
+void add_connection_flags(const Command& verb, ConnectionFlags& common) {
+  verb.add_parsed("--endpoints", "LIST",
+                  "servers to ask, HOST:PORT,https://HOST:PORT (default CONCLAVE_ENDPOINTS, or 127.0.0.1:2379)",
+                  [&common](const std::string& value) {
+                    const auto parsed = parse_endpoints(value);
+                    if (!parsed) throw UsageError("--endpoints", parsed.error().message);
+                    common.endpoints = value;
+                  });
   add_duration_flag(verb, "--timeout", common.timeout, "how long one request may take (default 5s)");
-  verb.add_option("--cacert", common.tls.ca, "TLS: the CA of the servers (default CONCLAVE_CACERT, or the system's)")
-      ->type_name("FILE");
-  verb.add_option("--cert", common.tls.certificate, "TLS: the client certificate (default CONCLAVE_CERT)")
-      ->type_name("FILE");
-  verb.add_option("--key", common.tls.key, "TLS: the client key (default CONCLAVE_KEY)")->type_name("FILE");
-  verb.add_option_function<std::string>(
-          "--user",
-          [&common](const std::string& value) {
-            if (value.contains(':'))
-              throw CLI::ValidationError("--user takes only a name", std::string(kPasswordSourcesHint));
-            common.user = value;
-          },
-          "the user to log in as (default CONCLAVE_USER)")
-      ->type_name("NAME");
-  verb.add_option("--password-file", common.password_file,
-                  "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, or the terminal)")
-      ->type_name("FILE");
+  verb.add_string("--cacert", "FILE", common.tls.ca,
+                  "TLS: the CA of the servers (default CONCLAVE_CACERT, or the system's)");
+  verb.add_string("--cert", "FILE", common.tls.certificate, "TLS: the client certificate (default CONCLAVE_CERT)");
+  verb.add_string("--key", "FILE", common.tls.key, "TLS: the client key (default CONCLAVE_KEY)");
+  verb.add_parsed("--user", "NAME", "the user to log in as (default CONCLAVE_USER)",
+                  [&common](const std::string& value) {
+                    if (value.contains(':'))
+                      throw UsageError("--user takes only a name", std::string(kPasswordSourcesHint));
+                    common.user = value;
+                  });
+  verb.add_string("--password-file", "FILE", common.password_file,
+                  "the password of --user; - is the standard input (default CONCLAVE_PASSWORD, or the terminal)");
   // Declare a hidden --password, which etcdctl has, only to reject it. The error for an unknown flag would print the
   // password.
-  verb.add_option_function<std::string>(
-          "--password",
-          [](const std::string&) { throw CLI::ValidationError("--password", std::string(kPasswordSourcesHint)); })
-      ->group("");
+  verb.add_parsed("--password", "TEXT", "",
+                  [](const std::string&) { throw UsageError("--password", std::string(kPasswordSourcesHint)); });
+  verb.hide("--password");
 }
 
 net::TlsFiles tls_files(const ConnectionFlags& common) {
@@ -118,10 +103,10 @@ Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common) {
   return endpoints;
 }
 
-void add_output_flag(CLI::App& verb, bool& json) {
-  verb.add_option_function<std::string>(
-          "-o,--output", [&json](const std::string& output) { json = output == "json"; }, "table or json")
-      ->check(CLI::IsMember({"table", "json"}));
+void add_output_flag(const Command& verb, bool& json) {
+  verb.add_parsed("-o,--output", "TEXT", "table or json",
+                  [&json](const std::string& output) { json = output == "json"; });
+  verb.allow_only("--output", {"table", "json"});
 }
 
 }  // namespace conclave::cli

@@ -6,13 +6,9 @@
 #include <string>
 #include <vector>
 
+#include "cli/command_line.h"
 #include "cli/endpoints.h"
 #include "cli/failure.h"
-
-namespace CLI {
-class App;
-class Option;
-}  // namespace CLI
 
 namespace conclave::cli {
 
@@ -27,14 +23,14 @@ struct ConnectionFlags {
   mutable std::shared_ptr<const net::Credentials> credentials{};
 };
 
-void add_connection_flags(CLI::App& verb, ConnectionFlags& common);
+void add_connection_flags(const Command& verb, ConnectionFlags& common);
 // Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
 [[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.
-void add_output_flag(CLI::App& verb, bool& json);
+void add_output_flag(const Command& verb, bool& json);
 // Adds a flag that takes a duration. The current value of `target` is its default.
-CLI::Option* add_duration_flag(CLI::App& verb, const std::string& name, Duration& target, const std::string& text);
+void add_duration_flag(const Command& verb, const std::string& name, Duration& target, const std::string& text);
 
 }  // namespace conclave::cli

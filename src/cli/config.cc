@@ -8,7 +8,6 @@
 
 #include <fmt/format.h>
 #include <toml++/toml.h>
-#include <CLI/CLI.hpp>
 
 #include "cli/closest_match.h"
 #include "cli/files.h"
@@ -16,10 +15,10 @@
 namespace conclave::cli {
 namespace {
 
-constexpr std::string_view kConfigFlagName = "config";
+constexpr const char* kConfigFlag = "--config";
 
-std::string name_in_file(const CLI::Option& option) {
-  std::string name = option.get_lnames().empty() ? std::string() : option.get_lnames().front();
+std::string name_in_file(const FlagState& flag) {
+  std::string name = flag.name.substr(2);
   std::ranges::replace(name, '-', '_');
   return name;
 }
@@ -31,43 +30,35 @@ std::string name_in_environment(std::string name) {
   return "CONCLAVE_" + name;
 }
 
-std::vector<CLI::Option*> configurable_options(CLI::App& verb) {
-  std::vector<CLI::Option*> options;
-  for (CLI::Option* option : verb.get_options()) {
-    const std::string name = name_in_file(*option);
-    if (!name.empty() && name != "help" && name != kConfigFlagName && name != "effective" && name != "output") {
-      options.push_back(option);
-    }
-  }
-  return options;
+std::vector<FlagState> configurable_flags(const Command& verb) {
+  std::vector<FlagState> flags = verb.flags();
+  std::erase_if(flags, [](const FlagState& flag) {
+    return flag.name == "--help" || flag.name == kConfigFlag || flag.name == "--effective" || flag.name == "--output";
+  });
+  return flags;
 }
 
-// Sets the option as if it had been given on the command line.
-void set(CLI::Option& option, const std::string& value, const std::string& where) {
-  option.clear();
-  option.add_result(value);
+void set(const Command& verb, const std::string& flag, const std::string& value, const std::string& where) {
   try {
-    option.run_callback();
-  } catch (const CLI::ParseError& error) {
-    throw CLI::ValidationError(where, error.what());
+    verb.set_flag(flag, {value});
+  } catch (const UsageError& error) {
+    throw UsageError(where, error.what());
   }
 }
 
-std::string display_value(const CLI::Option& option) {
-  if (option.count() > 0) return fmt::format("{}", fmt::join(option.results(), ","));
-  if (option.get_expected_max() == 0) return "false";
-  return option.get_default_str();
+std::string display_value(const FlagState& flag) {
+  if (!flag.values.empty()) return fmt::format("{}", fmt::join(flag.values, ","));
+  return flag.is_switch ? "false" : flag.shown_default;
 }
 
-void refuse_unknown_keys(const ConfigFile& file, const std::vector<CLI::Option*>& options, const std::string& path) {
+void refuse_unknown_keys(const ConfigFile& file, const std::vector<FlagState>& flags, const std::string& path) {
   std::vector<std::string> known;
-  for (const CLI::Option* option : options) known.push_back(name_in_file(*option));
+  for (const FlagState& flag : flags) known.push_back(name_in_file(flag));
   for (const auto& [key, value] : file) {
     if (std::ranges::find(known, key) != known.end()) continue;
     const std::string meant = closest_match(key, known);
-    throw CLI::ValidationError(
-        fmt::format("{}:{}", path, value.line),
-        fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; did you mean '" + meant + "'?"));
+    throw UsageError(fmt::format("{}:{}", path, value.line),
+                     fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; did you mean '" + meant + "'?"));
   }
 }
 
@@ -106,11 +97,11 @@ Result<ConfigFile> parse_config(std::string_view toml) {
   return file;
 }
 
-void add_config_flag(CLI::App& verb) {
-  verb.add_option("--" + std::string(kConfigFlagName),
-                  "TOML file with flags' values, dashes as underscores: client_listen = \"...\"")
-      ->type_name("FILE");
-  verb.footer(
+void add_config_flag(const Command& verb) {
+  // resolve_settings() asks the command for the value.
+  verb.add_parsed(kConfigFlag, "FILE", "TOML file with flags' values, dashes as underscores: client_listen = \"...\"",
+                  [](const std::string&) {});
+  verb.set_footer(
       "Each flag may also be set in the environment: CONCLAVE_CLIENT_LISTEN for --client-listen. Flags override the "
       "environment,\nwhich overrides the --config file.");
 }
@@ -120,14 +111,13 @@ std::optional<std::string> get_environment_variable(const std::string& name) {
   return value == nullptr || *value == '\0' ? std::nullopt : std::optional<std::string>(value);
 }
 
-std::vector<std::string> misspelt_variables(CLI::App& verb) {
+std::vector<std::string> misspelt_variables(const Command& verb) {
   constexpr std::string_view kPrefix = "CONCLAVE_";
   // These variables belong to other subcommands, or are set by `conclave lock` for its child.
   std::vector<std::string> known = {
       "CONCLAVE_CONFIG", "CONCLAVE_ENDPOINTS", "CONCLAVE_CACERT",  "CONCLAVE_CERT",        "CONCLAVE_KEY",
       "CONCLAVE_TOKEN",  "CONCLAVE_RESOURCE",  "CONCLAVE_SESSION", "CONCLAVE_DEADLINE_MS", "CONCLAVE_USER"};
-  for (const CLI::Option* option : configurable_options(verb))
-    known.push_back(name_in_environment(name_in_file(*option)));
+  for (const FlagState& flag : configurable_flags(verb)) known.push_back(name_in_environment(name_in_file(flag)));
   std::vector<std::string> lines;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view variable = *entry;
@@ -143,58 +133,50 @@ std::vector<std::string> misspelt_variables(CLI::App& verb) {
   return lines;
 }
 
-std::vector<GivenFlag> given_flags(const CLI::App& verb) {
+std::vector<GivenFlag> given_flags(const Command& verb) {
   std::vector<GivenFlag> all;
-  for (const CLI::Option* option : verb.get_options()) {
-    if (option->count() > 0) all.push_back({.flag = "--" + option->get_lnames().front(), .values = option->results()});
+  for (const FlagState& flag : verb.flags()) {
+    if (!flag.values.empty()) all.push_back({.flag = flag.name, .values = flag.values});
   }
   return all;
 }
 
-void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all) {
-  for (const GivenFlag& given_flags : all) {
-    CLI::Option* const option = verb.get_option(given_flags.flag);
-    for (const std::string& value : given_flags.values) option->add_result(value);
-    option->run_callback();
-  }
+void replay_flags(const Command& verb, const std::vector<GivenFlag>& all) {
+  for (const GivenFlag& given : all) verb.set_flag(given.flag, given.values);
 }
 
-std::vector<Setting> resolve_settings(CLI::App& verb, const EnvironmentLookup& environment) {
-  const std::vector<CLI::Option*> options = configurable_options(verb);
-  std::string path;
-  if (const CLI::Option* given_flags = verb.get_option("--" + std::string(kConfigFlagName)); given_flags->count() > 0) {
-    path = given_flags->results().front();
-  } else {
-    path = environment("CONCLAVE_CONFIG").value_or("");
-  }
+std::vector<Setting> resolve_settings(const Command& verb, const EnvironmentLookup& environment) {
+  const std::vector<FlagState> flags = configurable_flags(verb);
+  const std::string path =
+      verb.is_given(kConfigFlag) ? verb.flag(kConfigFlag).values.front() : environment("CONCLAVE_CONFIG").value_or("");
   ConfigFile file;
   if (!path.empty()) {
     const auto text = read_file(path);
-    if (!text) throw CLI::ValidationError("--" + std::string(kConfigFlagName), text.error().message);
+    if (!text) throw UsageError(kConfigFlag, text.error().message);
     auto parsed = parse_config(*text);
-    if (!parsed) throw CLI::ValidationError(path, parsed.error().message);
+    if (!parsed) throw UsageError(path, parsed.error().message);
     file = std::move(*parsed);
-    refuse_unknown_keys(file, options, path);
+    refuse_unknown_keys(file, flags, path);
   }
   std::vector<Setting> settings;
-  for (CLI::Option* option : options) {
-    Setting setting{.name = name_in_file(*option)};
+  for (const FlagState& flag : flags) {
+    Setting setting{.name = name_in_file(flag)};
     const std::string variable = name_in_environment(setting.name);
-    if (option->count() > 0) {
+    if (!flag.values.empty()) {
       setting.source = Source::kFlag;
-      setting.where = "--" + option->get_lnames().front();
+      setting.where = flag.name;
     } else if (const auto text = environment(variable)) {
       setting.source = Source::kEnvironment;
       setting.where = variable;
-      set(*option, *text, variable);
+      set(verb, flag.name, *text, variable);
     } else if (const auto found = file.find(setting.name); found != file.end()) {
       setting.source = Source::kFile;
       setting.where = fmt::format("{}:{}", path, found->second.line);
-      set(*option, found->second.text, setting.where);
+      set(verb, flag.name, found->second.text, setting.where);
     } else {
       setting.where = "default";
     }
-    setting.value = display_value(*option);
+    setting.value = display_value(verb.flag(flag.name));
     settings.push_back(std::move(setting));
   }
   return settings;

@@ -11,10 +11,7 @@
 #include <vector>
 
 #include "base/error.h"
-
-namespace CLI {
-class App;
-}
+#include "cli/command_line.h"
 
 namespace conclave::cli {
 
@@ -35,23 +32,23 @@ struct Setting {
   std::string where;  // for example "--data", "CONCLAVE_DATA", "FILE:3" or "default"
 };
 
-// Adds --config. The command's flags must not use CLI11's own environment support.
-void add_config_flag(CLI::App& verb);
+// Adds --config.
+void add_config_flag(const Command& verb);
 // After the command line is parsed, resolve_settings() fills in the unset flags from the environment and the file. It
-// throws CLI::ParseError for an unreadable file, an unknown key or an invalid value.
+// throws UsageError for an unreadable file, an unknown key or an invalid value.
 using EnvironmentLookup = std::function<std::optional<std::string>(const std::string& name)>;
-std::vector<Setting> resolve_settings(CLI::App& verb, const EnvironmentLookup& environment);
+std::vector<Setting> resolve_settings(const Command& verb, const EnvironmentLookup& environment);
 // A flag from the command line. The flags are captured before resolve_settings() and replayed on a reload, so that only
 // the environment and the file are read again.
 struct GivenFlag {
   std::string flag;
   std::vector<std::string> values;
 };
-[[nodiscard]] std::vector<GivenFlag> given_flags(const CLI::App& verb);
-void replay_flags(CLI::App& verb, const std::vector<GivenFlag>& all);
+[[nodiscard]] std::vector<GivenFlag> given_flags(const Command& verb);
+void replay_flags(const Command& verb, const std::vector<GivenFlag>& all);
 [[nodiscard]] std::optional<std::string> get_environment_variable(const std::string& name);
 
 // Returns a warning for each CONCLAVE_ variable that matches no setting.
-[[nodiscard]] std::vector<std::string> misspelt_variables(CLI::App& verb);
+[[nodiscard]] std::vector<std::string> misspelt_variables(const Command& verb);
 
 }  // namespace conclave::cli

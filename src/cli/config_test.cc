@@ -5,7 +5,6 @@
 
 #include <fmt/format.h>
 #include <gtest/gtest.h>
-#include <CLI/CLI.hpp>
 
 namespace conclave::cli {
 namespace {
@@ -13,24 +12,29 @@ namespace {
 class ConfigTest : public ::testing::Test {
  protected:
   ConfigTest() : path_(::testing::TempDir() + "/conclave-config-" + std::to_string(getpid()) + ".toml") {
-    verb_.add_option("--client-listen", listen_, "")->capture_default_str();
-    verb_.add_option("--snapshot-log-mib", mib_, "")->check(CLI::Range(1, 1000))->capture_default_str();
-    verb_.add_flag("--insecure-plaintext", plain_, "");
+    verb_.add_string("--client-listen", "TEXT", listen_, "");
+    verb_.show_default("--client-listen", listen_);
+    verb_.add_bounded("--snapshot-log-mib", mib_, {1, 1000}, "");
+    verb_.show_default("--snapshot-log-mib", std::to_string(mib_));
+    verb_.add_switch("--insecure-plaintext", plain_, "");
     add_config_flag(verb_);
-    verb_.callback([this] {
+    verb_.on_run([this] {
       settings_ = resolve_settings(verb_, [this](const std::string& name) -> std::optional<std::string> {
         const auto found = environment_.find(name);
         return found == environment_.end() ? std::nullopt : std::optional(found->second);
       });
+      return 0;
     });
   }
   ~ConfigTest() override { std::filesystem::remove(path_); }
   // Returns the parse error, or an empty string.
-  std::string parse(const std::string& file, const std::string& arguments = "") {
+  std::string parse(const std::string& file, std::vector<const char*> words = {}) {
     std::ofstream(path_, std::ios::trunc) << file;
+    words.insert(words.begin(), "conclave");
+    words.insert(words.end(), {"--config", path_.c_str()});
     try {
-      verb_.parse(arguments.empty() ? "--config " + path_ : arguments + " --config " + path_);
-    } catch (const CLI::ParseError& error) {
+      (void)command_line_.run(words);
+    } catch (const UsageError& error) {
       return error.what();
     }
     return {};
@@ -43,7 +47,8 @@ class ConfigTest : public ::testing::Test {
   }
 
   const std::string path_;
-  CLI::App verb_;
+  CommandLine command_line_{"conclave", ""};
+  const Command verb_ = command_line_.top();
   std::string listen_ = "127.0.0.1:2379";
   uint64_t mib_ = 64;
   bool plain_ = false;
@@ -59,7 +64,8 @@ TEST_F(ConfigTest, FlagsWinOverTheEnvironmentThatOverTheFileThatOverTheDefault) 
   EXPECT_EQ(source_of("client_listen"), "e:1 from CONCLAVE_CLIENT_LISTEN");
   EXPECT_EQ(source_of("snapshot_log_mib"), "7 from " + path_ + ":2");
   EXPECT_EQ(source_of("insecure_plaintext"), "false from default");
-  EXPECT_EQ(parse("client_listen = 'f:1'\ninsecure_plaintext = true\n", "--client-listen c:1 --snapshot-log-mib 9"),
+  EXPECT_EQ(parse("client_listen = 'f:1'\ninsecure_plaintext = true\n",
+                  {"--client-listen", "c:1", "--snapshot-log-mib", "9"}),
             "");
   EXPECT_EQ(listen_, "c:1");
   EXPECT_EQ(mib_, 9U);
@@ -84,9 +90,9 @@ TEST_F(ConfigTest, ErrorsNameTheirLine) {
   EXPECT_EQ(parse("[client]\nlisten = 1"), path_ + ": line 1: 'client' must be a string, an integer or a boolean");
   environment_["CONCLAVE_CONFIG"] = "/nowhere/to/be/found";
   try {
-    verb_.parse("");
+    (void)command_line_.run(std::vector{"conclave"});
     ADD_FAILURE() << "it was read";
-  } catch (const CLI::ParseError& error) {
+  } catch (const UsageError& error) {
     EXPECT_STREQ(error.what(), "--config: /nowhere/to/be/found: No such file or directory");
   }
 }
@@ -94,19 +100,22 @@ TEST_F(ConfigTest, ErrorsNameTheirLine) {
 // A reload on SIGHUP keeps the original flags and rereads the file.
 TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
   std::vector<GivenFlag> saved_flags;
-  verb_.callback([&] {
+  verb_.on_run([&] {
     saved_flags = given_flags(verb_);
     (void)resolve_settings(verb_, [](const std::string&) { return std::nullopt; });
+    return 0;
   });
-  ASSERT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n", "--client-listen c:1 --insecure-plaintext"), "");
+  ASSERT_EQ(parse("client_listen = 'f:1'\nsnapshot_log_mib = 7\n", {"--client-listen", "c:1", "--insecure-plaintext"}),
+            "");
   const auto again = [&] {
-    CLI::App verb;
+    CommandLine command_line("conclave", "");
+    const Command verb = command_line.top();
     std::string listen = "d:1";
     uint64_t mib = 64;
     bool plain = false;
-    verb.add_option("--client-listen", listen, "");
-    verb.add_option("--snapshot-log-mib", mib, "")->check(CLI::Range(1, 1000));
-    verb.add_flag("--insecure-plaintext", plain, "");
+    verb.add_string("--client-listen", "TEXT", listen, "");
+    verb.add_bounded("--snapshot-log-mib", mib, {1, 1000}, "");
+    verb.add_switch("--insecure-plaintext", plain, "");
     add_config_flag(verb);
     replay_flags(verb, saved_flags);
     (void)resolve_settings(verb, [](const std::string&) { return std::nullopt; });
@@ -116,7 +125,7 @@ TEST_F(ConfigTest, FlagsAreReplayedOnReload) {
   std::ofstream(path_, std::ios::trunc) << "client_listen = 'f:2'\nsnapshot_log_mib = 8\n";
   EXPECT_EQ(again(), "c:1 8 true");
   std::ofstream(path_, std::ios::trunc) << "snapshot_log_mib = 5000\n";
-  EXPECT_THROW((void)again(), CLI::ParseError);
+  EXPECT_THROW((void)again(), UsageError);
 }
 
 TEST(ConfigFileTest, HasTextNumbersAndTruth) {

@@ -209,7 +209,7 @@ void add_debug(const Command& top) {
   debug.require_subcommand();
   const Command bundle = debug.add_subcommand(
       "bundle", "save each server's status, metrics and log, and the lists of locks and the like, without any values");
-  add_connection_flags(bundle.app(), arguments->common);
+  add_connection_flags(bundle, arguments->common);
   bundle.add_optional("FILE", arguments->file, "a new file (default conclave-debug-DATE-TIME.tar.gz)");
   bundle.on_run([arguments] { return exit_code_of(run(*arguments)); });
 }

@@ -189,14 +189,14 @@ void add_dev_faults(const Command& dev) {
   const auto arguments = std::make_shared<Arguments>();
   const auto add_stop = [&](const std::string& verb, const std::string& text) {
     const Command command = dev.add_subcommand(verb, text);
-    add_connection_flags(command.app(), arguments->common);
+    add_connection_flags(command, arguments->common);
     command.add_required("SERVER", arguments->server, "a name such as n2, a number, or leader");
     command.on_run([arguments, verb] { return exit_code_of(stop_server(*arguments, verb)); });
   };
   add_stop("kill", "crash a server of the throw-away cluster, with SIGKILL");
   add_stop("pause", "freeze a server of the throw-away cluster, with SIGSTOP");
   const Command resume = dev.add_subcommand("resume", "continue a paused server, or restart a killed one");
-  add_connection_flags(resume.app(), arguments->common);
+  add_connection_flags(resume, arguments->common);
   resume.add_optional("SERVER", arguments->server_to_resume,
                       "a name, a number, or leader for those that were stopped as the leader (default: all)");
   resume.on_run([arguments] { return exit_code_of(resume_servers(*arguments)); });

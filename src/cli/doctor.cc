@@ -33,10 +33,10 @@ void add_doctor(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command doctor = top.add_subcommand(
       "doctor", "find problems of servers, locks, pools and queues; exit code 1 with a warning, 69 without a quorum");
-  add_connection_flags(doctor.app(), arguments->common);
-  add_duration_flag(doctor.app(), "--long-wait", arguments->long_wait,
+  add_connection_flags(doctor, arguments->common);
+  add_duration_flag(doctor, "--long-wait", arguments->long_wait,
                     "warn when a client has waited this long for a lock, or a task for a worker (default 5m)");
-  add_output_flag(doctor.app(), arguments->json);
+  add_output_flag(doctor, arguments->json);
   doctor.on_run([arguments] { return exit_code_of(run(*arguments)); });
 }
 

@@ -15,10 +15,10 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
 #include "base/bytes.h"
 #include "cli/child.h"
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/event_waiter.h"
 #include "cli/json.h"
@@ -456,46 +456,45 @@ int run_wait(const Arguments& arguments) {
 
 }  // namespace
 
-void add_group(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* group = app.add_subcommand("group", "join groups and discover their members");
-  group->require_subcommand(1);
+void add_group(const Command& top, std::vector<std::string> after_dashes) {
+  const Command group = top.add_subcommand("group", "join groups and discover their members");
+  group.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
-    CLI::App* verb = group->add_subcommand(name, text);
-    add_connection_flags(*verb, arguments->common);
-    verb->add_option("GROUP", arguments->group, "the group; its members are the leased keys directly under this name")
-        ->required();
-    verb->callback([arguments, run, &exit_code] {
+    const Command verb = group.add_subcommand(name, text);
+    add_connection_flags(verb, arguments->common);
+    verb.add_required("GROUP", arguments->group, "the group; its members are the leased keys directly under this name");
+    verb.on_run([arguments, run] {
       arguments->group = strip_trailing_slashes(arguments->group);
-      exit_code = run(*arguments);
+      return run(*arguments);
     });
     return verb;
   };
-  CLI::App* join = add("join", "stay a member of a group while this command runs", &run_join);
-  join->add_option("MEMBER", arguments->member, "the member's name; an existing member of that name is replaced")
-      ->required();
-  join->add_option("--value", arguments->value, "the value to publish, such as an address");
-  add_duration_flag(*join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
-  join->add_option("--check", arguments->check, "a health check for the shell; the member leaves while it fails");
-  add_duration_flag(*join, "--check-every", arguments->check_interval,
+  const Command join = add("join", "stay a member of a group while this command runs", &run_join);
+  join.add_required("MEMBER", arguments->member, "the member's name; an existing member of that name is replaced");
+  join.add_string("--value", "TEXT", arguments->value, "the value to publish, such as an address");
+  add_duration_flag(join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
+  join.add_string("--check", "TEXT", arguments->check,
+                  "a health check for the shell; the member leaves while it fails");
+  add_duration_flag(join, "--check-every", arguments->check_interval,
                     "the interval and the timeout of the check (default 2s)");
-  join->add_option("CMD", arguments->command,
-                   "after --: the command; without one, until a signal or the end of standard input");
-  join->callback([arguments, command = std::move(after_dashes), &exit_code] {
+  join.add_string_list("CMD", arguments->command,
+                       "after --: the command; without one, until a signal or the end of standard input");
+  join.on_run([arguments, command = std::move(after_dashes)] {
     arguments->group = strip_trailing_slashes(arguments->group);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
-    exit_code = run_join(*arguments);
+    return run_join(*arguments);
   });
-  CLI::App* leave = add("leave", "remove a member; its command keeps running", &run_leave);
-  leave->add_option("MEMBER", arguments->member, "its name")->required();
-  add_output_flag(*add("view", "list the current members", &run_view), arguments->json);
-  add_output_flag(*add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
+  const Command leave = add("leave", "remove a member; its command keeps running", &run_leave);
+  leave.add_required("MEMBER", arguments->member, "its name");
+  add_output_flag(add("view", "list the current members", &run_view), arguments->json);
+  add_output_flag(add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
                   arguments->json);
-  CLI::App* wait = add("wait", "wait until the group has enough members", &run_wait);
-  add_output_flag(*wait, arguments->json);
-  wait->add_option("--members", arguments->members, "the minimum number of members; 0 waits until the group is empty")
-      ->required();
-  add_duration_flag(*wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
+  const Command wait = add("wait", "wait until the group has enough members", &run_wait);
+  add_output_flag(wait, arguments->json);
+  wait.add_integer("--members", arguments->members, "the minimum number of members; 0 waits until the group is empty");
+  wait.require("--members");
+  add_duration_flag(wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
 }
 
 }  // namespace conclave::cli

@@ -362,7 +362,7 @@ void add_import(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command command =
       top.add_subcommand("import", "copy the keys and leases of a running etcd into an empty cluster");
-  add_connection_flags(command.app(), arguments->common);
+  add_connection_flags(command, arguments->common);
   command.add_string("--from", "LIST", arguments->from, "the etcd to copy, HOST:PORT,https://HOST:PORT (required)");
   command.add_switch("--follow", arguments->follows,
                      "keep copying changes until you type `switch` or send SIGUSR1; then compare, and exit");

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/verbs.h"
@@ -60,12 +60,12 @@ int run(const Arguments& arguments) {
 
 }  // namespace
 
-void add_init(CLI::App& app, int& exit_code) {
-  CLI::App* verb = app.add_subcommand("init", "create a cluster from running, empty servers");
+void add_init(const Command& top) {
+  const Command verb = top.add_subcommand("init", "create a cluster from running, empty servers");
   const auto arguments = std::make_shared<Arguments>();
-  add_connection_flags(*verb, arguments->common);
-  add_output_flag(*verb, arguments->json);
-  verb->callback([arguments, &exit_code] { exit_code = run(*arguments); });
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+  verb.on_run([arguments] { return run(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -3,8 +3,8 @@
 #include <string>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/verbs.h"
@@ -250,21 +250,21 @@ int inspect_snapshot(const Arguments& arguments) {
 
 }  // namespace
 
-void add_inspect(CLI::App& app, int& exit_code) {
-  CLI::App* inspect =
-      app.add_subcommand("inspect", "inspect the files of a stopped server; exit code 1 if they are damaged");
-  inspect->require_subcommand(1);
+void add_inspect(const Command& top) {
+  const Command inspect =
+      top.add_subcommand("inspect", "inspect the files of a stopped server; exit code 1 if they are damaged");
+  inspect.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  const auto options = [&](CLI::App* verb, const char* what) {
-    verb->add_option("PATH", arguments->path, what)->required();
-    add_output_flag(*verb, arguments->json);
+  const auto options = [&](const Command& verb, const char* what) {
+    verb.add_required("PATH", arguments->path, what);
+    add_output_flag(verb, arguments->json);
   };
-  CLI::App* wal = inspect->add_subcommand("wal", "segments, batches, groups and damage of a log");
+  const Command wal = inspect.add_subcommand("wal", "segments, batches, groups and damage of a log");
   options(wal, "the data directory");
-  wal->callback([arguments, &exit_code] { exit_code = inspect_wal(*arguments); });
-  CLI::App* snapshot = inspect->add_subcommand("snapshot", "verify snapshot files and show their contents");
+  wal.on_run([arguments] { return inspect_wal(*arguments); });
+  const Command snapshot = inspect.add_subcommand("snapshot", "verify snapshot files and show their contents");
   options(snapshot, "a snapshot file, or the data directory");
-  snapshot->callback([arguments, &exit_code] { exit_code = inspect_snapshot(*arguments); });
+  snapshot.on_run([arguments] { return inspect_snapshot(*arguments); });
 }
 
 }  // namespace conclave::cli

@@ -10,8 +10,8 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/event_waiter.h"
 #include "cli/files.h"
@@ -41,9 +41,9 @@ struct Arguments {
 };
 
 // CLI11's own validator prints a 309-digit upper bound in its error message.
-const CLI::Validator kNonNegativeValidator(
-    [](const std::string& text) { return text.starts_with('-') ? std::string("must not be negative") : std::string(); },
-    "");
+std::string refuse_negative(const std::string& text) {
+  return text.starts_with('-') ? "must not be negative" : "";
+}
 
 void print(std::string_view text) {
   std::fwrite(text.data(), 1, text.size(), stdout);
@@ -220,56 +220,63 @@ int watch(const Arguments& arguments) {
 
 }  // namespace
 
-void add_kv(CLI::App& app, int& exit_code) {
-  CLI::App* kv = app.add_subcommand("kv", "read and write keys");
-  kv->require_subcommand(1);
+void add_kv(const Command& top) {
+  const Command kv = top.add_subcommand("kv", "read and write keys");
+  kv.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  const auto verb = [&](const char* name, const char* text, const std::vector<std::string>& outputs) {
-    CLI::App* added = kv->add_subcommand(name, text);
-    add_connection_flags(*added, arguments->common);
-    added->add_option("-o,--output", arguments->output, "the output format")->check(CLI::IsMember(outputs));
+  const auto verb = [&](const char* name, const char* text, const std::vector<std::string>& outputs,
+                        const char* output_text = "the output format") {
+    const Command added = kv.add_subcommand(name, text);
+    add_connection_flags(added, arguments->common);
+    added.add_choice("-o,--output", arguments->output, outputs, output_text);
     return added;
   };
-  CLI::App* putting = verb("put", "write a value; exit code 79 if the outcome is unknown", {"table", "json", "value"});
-  putting->add_option("KEY", arguments->key)->required();
-  putting->add_option("VALUE", arguments->value, "-: read from standard input")->required();
-  putting->add_option("--lease", arguments->lease, "attach the key to this lease (hexadecimal)");
-  putting->callback([arguments, &exit_code] { exit_code = put(*arguments); });
+  const Command putting =
+      verb("put", "write a value; exit code 79 if the outcome is unknown", {"table", "json", "value"});
+  putting.add_required("KEY", arguments->key, "");
+  putting.add_required("VALUE", arguments->value, "-: read from standard input");
+  putting.add_string("--lease", "TEXT", arguments->lease, "attach the key to this lease (hexadecimal)");
+  putting.on_run([arguments] { return put(*arguments); });
 
-  CLI::App* getting = verb("get", "print values; exit code 1 if there are none", {"table", "json", "value", "raw"});
-  getting->add_option("KEY", arguments->key)->required();
-  getting->get_option("--output")->description("the output format; raw prints the values without line endings");
-  getting->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  getting->add_option("--revision", arguments->revision, "as of this revision")->check(kNonNegativeValidator);
-  getting->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNonNegativeValidator);
-  getting->add_flag("--serializable", arguments->serializable, "read the server's local state, which may be stale");
-  getting->callback([arguments, &exit_code] {
+  const Command getting = verb("get", "print values; exit code 1 if there are none", {"table", "json", "value", "raw"},
+                               "the output format; raw prints the values without line endings");
+  getting.add_required("KEY", arguments->key, "");
+  getting.add_switch("--prefix", arguments->prefix, "all keys that begin with KEY");
+  getting.add_integer("--revision", arguments->revision, "as of this revision");
+  getting.add_check("--revision", refuse_negative);
+  getting.add_integer("--limit", arguments->limit, "the maximum number of keys");
+  getting.add_check("--limit", refuse_negative);
+  getting.add_switch("--serializable", arguments->serializable, "read the server's local state, which may be stale");
+  getting.on_run([arguments] {
     if (arguments->output.empty()) arguments->output = "value";
-    exit_code = get(*arguments);
+    return get(*arguments);
   });
 
-  CLI::App* listing = verb("ls", "list keys; exit code 1 if there are none", {"table", "json", "value"});
-  listing->add_option("PREFIX", arguments->key, "list only keys with this prefix");
-  listing->add_option("--revision", arguments->revision, "as of this revision")->check(kNonNegativeValidator);
-  listing->add_option("--limit", arguments->limit, "the maximum number of keys")->check(kNonNegativeValidator);
-  listing->callback([arguments, &exit_code] {
+  const Command listing = verb("ls", "list keys; exit code 1 if there are none", {"table", "json", "value"});
+  listing.add_string("PREFIX", "TEXT", arguments->key, "list only keys with this prefix");
+  listing.add_integer("--revision", arguments->revision, "as of this revision");
+  listing.add_check("--revision", refuse_negative);
+  listing.add_integer("--limit", arguments->limit, "the maximum number of keys");
+  listing.add_check("--limit", refuse_negative);
+  listing.on_run([arguments] {
     arguments->prefix = arguments->keys_only = true;
-    exit_code = get(*arguments);
+    return get(*arguments);
   });
 
-  CLI::App* deleting = verb("del", "delete keys; exit code 1 if there were none", {"table", "json", "value"});
-  deleting->add_option("KEY", arguments->key)->required();
-  deleting->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  deleting->callback([arguments, &exit_code] { exit_code = del(*arguments); });
+  const Command deleting = verb("del", "delete keys; exit code 1 if there were none", {"table", "json", "value"});
+  deleting.add_required("KEY", arguments->key, "");
+  deleting.add_switch("--prefix", arguments->prefix, "all keys that begin with KEY");
+  deleting.on_run([arguments] { return del(*arguments); });
 
-  CLI::App* watching =
+  const Command watching =
       verb("watch", "print changes as they happen; JSON has one line for each", {"table", "json", "value"});
-  watching->add_option("KEY", arguments->key)->required();
-  watching->add_flag("--prefix", arguments->prefix, "all keys that begin with KEY");
-  watching->add_option("--revision", arguments->revision, "start at this revision, inclusive")
-      ->check(kNonNegativeValidator);
-  watching->add_option("--count", arguments->count, "exit after this many events")->check(kNonNegativeValidator);
-  watching->callback([arguments, &exit_code] { exit_code = watch(*arguments); });
+  watching.add_required("KEY", arguments->key, "");
+  watching.add_switch("--prefix", arguments->prefix, "all keys that begin with KEY");
+  watching.add_integer("--revision", arguments->revision, "start at this revision, inclusive");
+  watching.add_check("--revision", refuse_negative);
+  watching.add_integer("--count", arguments->count, "exit after this many events");
+  watching.add_check("--count", refuse_negative);
+  watching.on_run([arguments] { return watch(*arguments); });
 }
 
 }  // namespace conclave::cli

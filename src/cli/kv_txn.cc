@@ -107,7 +107,7 @@ void add_kv_txn(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command txn = top.subcommand("kv").add_subcommand(
       "txn", "change keys together if all conditions are true; exit code 1 if one is false; flags may be repeated");
-  add_connection_flags(txn.app(), arguments->common);
+  add_connection_flags(txn, arguments->common);
   txn.add_repeated("--if-value", "KEY=VALUE", arguments->if_value, "the key has this value");
   txn.add_repeated("--if-exists", "KEY", arguments->if_exists, "the key exists");
   txn.add_repeated("--if-missing", "KEY", arguments->if_missing, "the key does not exist");

@@ -91,7 +91,7 @@ void add_list_commands(const Command& top) {
   const auto arguments = std::make_shared<ListCommandArguments>();
   for (const ListCommand& list_command : kListCommands) {
     const Command command = top.add_subcommand(list_command.name, list_command.text);
-    add_connection_flags(command.app(), arguments->common);
+    add_connection_flags(command, arguments->common);
     command.add_optional(list_command.argument, arguments->query.name, list_command.argument_help);
     command.add_string("--prefix", "TEXT", arguments->query.prefix,
                        list_command.query == query_sessions ? "list only sessions whose description begins with this"

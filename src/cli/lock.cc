@@ -26,21 +26,20 @@ struct Arguments {
 
 void add_grace_flag(const Command& verb, Duration& grace) {
   add_duration_flag(
-      verb.app(), "--grace", grace,
+      verb, "--grace", grace,
       "how long before the lease expires the command gets SIGTERM (default 5s, scaled for a very short or long --ttl)");
 }
 
 }  // namespace
 
-void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes,
-              std::vector<std::string> before_dashes) {
-  const Command verb = Command(app, exit_code).add_subcommand("lock", "run a command, or wait, while holding a lock");
+void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes) {
+  const Command verb = top.add_subcommand("lock", "run a command, or wait, while holding a lock");
   const auto arguments = std::make_shared<Arguments>();
   ClaimArguments& claim = arguments->claim;
-  add_connection_flags(verb.app(), claim.common);
+  add_connection_flags(verb, claim.common);
   verb.add_required("NAME", claim.name, "the lock's name; it also excludes etcd clients that lock the same name");
-  add_duration_flag(verb.app(), "--ttl", claim.ttl, "how long the lock outlives a holder that is gone (default 15s)");
-  add_duration_flag(verb.app(), "--wait", claim.wait, "give up after this time (default: never)");
+  add_duration_flag(verb, "--ttl", claim.ttl, "how long the lock outlives a holder that is gone (default 15s)");
+  add_duration_flag(verb, "--wait", claim.wait, "give up after this time (default: never)");
   verb.add_switch("--try", claim.try_once, "give up at once if somebody holds it");
   verb.forbid_together("--try", "--wait");
   verb.add_number("--at-once", arguments->at_once, {1, kHolderLimitMax},
@@ -48,7 +47,7 @@ void add_lock(CLI::App& app, int& exit_code, std::vector<std::string> after_dash
   verb.add_switch("--shared", claim.is_shared, "share the lock with any number of other --shared holders");
   verb.forbid_together("--shared", "--at-once");
   add_grace_flag(verb, claim.grace);
-  add_duration_flag(verb.app(), "--lock-delay", claim.lock_delay,
+  add_duration_flag(verb, "--lock-delay", claim.lock_delay,
                     "keep the lock unavailable for this long if the holder's session expires (default 0s)");
   verb.add_string("--note", "TEXT", claim.note, "tells operators why the lock is held");
   verb.add_number("-E", arguments->not_acquired_code, {0, 255}, "the exit code for 'not acquired' instead of 75");
@@ -76,7 +75,7 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
   const auto arguments = std::make_shared<Arguments>();
   ClaimArguments& claim = arguments->claim;
   arguments->candidacy.value = server::machine_name();
-  add_connection_flags(verb.app(), claim.common);
+  add_connection_flags(verb, claim.common);
   verb.add_required("NAME", claim.name, "the election's name; etcd clients may campaign in it too");
   verb.add_string("--value", "TEXT", arguments->candidacy.value,
                   "what the leader publishes, such as its address (default: the host's name)");
@@ -85,8 +84,8 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
                   "the highest candidate is elected next, but never deposes a leader (default 0)");
   verb.add_switch("--restart", arguments->candidacy.restarts,
                   "after losing the leadership, campaign again and run the command anew, instead of exiting with 76");
-  add_duration_flag(verb.app(), "--ttl", claim.ttl, "how long the term outlives a leader that is gone (default 15s)");
-  add_duration_flag(verb.app(), "--wait", claim.wait, "give up after this time, with exit code 75 (default: never)");
+  add_duration_flag(verb, "--ttl", claim.ttl, "how long the term outlives a leader that is gone (default 15s)");
+  add_duration_flag(verb, "--wait", claim.wait, "give up after this time, with exit code 75 (default: never)");
   add_grace_flag(verb, claim.grace);
   verb.add_string_list(
       "CMD", claim.command,

@@ -14,7 +14,6 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
 #include "cli/closest_match.h"
 #include "cli/commands.h"
@@ -36,47 +35,48 @@ void open_standard_streams() {
   }
 }
 
-std::vector<std::string> subcommand_names(const CLI::App& app) {
+using conclave::cli::CommandHelp;
+
+std::vector<std::string> subcommand_names(const CommandHelp& command) {
   std::vector<std::string> verbs;
-  for (const CLI::App* verb : app.get_subcommands([](const CLI::App*) { return true; }))
-    verbs.push_back(verb->get_name());
+  for (const CommandHelp& verb : command.subcommands) verbs.push_back(verb.name);
   return verbs;
 }
 
-// Suggests a subcommand of `app`, or of one of its subcommands, for a mistyped word. Returns an empty string if none
-// fits.
-std::string guess_subcommand(const CLI::App& app, const std::string& written) {
+// Suggests a subcommand of `command`, or of one of its subcommands, for a mistyped word. Returns an empty string if
+// none fits.
+std::string guess_subcommand(const CommandHelp& command, const std::string& written) {
   // Maps the names that other tools use to ours.
   static const std::multimap<std::string, std::string> kOtherWords = {
       {"list", "ls"}, {"remove", "rm"}, {"remove", "del"}, {"delete", "del"}, {"delete", "rm"}, {"status", "verify"}};
-  const std::vector<std::string> verbs = subcommand_names(app);
+  const std::vector<std::string> verbs = subcommand_names(command);
   const auto [first, last] = kOtherWords.equal_range(written);
   for (auto other = first; other != last; ++other) {
     if (std::ranges::find(verbs, other->second) != verbs.end()) return other->second;
   }
-  for (const std::string& verb : verbs) {
-    const std::vector<std::string> below = subcommand_names(*app.get_subcommand(verb));
-    if (std::ranges::find(below, written) != below.end()) return verb + " " + written;
+  for (const CommandHelp& verb : command.subcommands) {
+    const std::vector<std::string> below = subcommand_names(verb);
+    if (std::ranges::find(below, written) != below.end()) return verb.name + " " + written;
   }
   return conclave::cli::closest_match(written, verbs);
 }
 
 // Prints a suggestion for the first word that should be a subcommand but is not.
-void suggest_subcommand(const CLI::App& top, std::span<char*> words) {
-  const CLI::App* app = &top;
+void suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
+  const CommandHelp* command = &top;
   std::string before;
   for (const std::string written : words) {
-    const std::vector<std::string> verbs = subcommand_names(*app);
+    const std::vector<std::string> verbs = subcommand_names(*command);
     if (verbs.empty() || written.starts_with('-')) return;
     if (std::ranges::find(verbs, written) != verbs.end()) {
-      app = app->get_subcommand(written);
+      command = &*std::ranges::find(command->subcommands, written, &CommandHelp::name);
       before += written + " ";
       continue;
     }
     // If the command does not require a subcommand, the word is an argument and not a typo, as in `conclave locks
     // backup`.
-    if (app->get_require_subcommand_min() == 0) return;
-    const std::string meant = guess_subcommand(*app, written);
+    if (!command->needs_subcommand) return;
+    const std::string meant = guess_subcommand(*command, written);
     conclave::cli::print_progress(
         meant.empty() ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
                       : fmt::format("there is no '{}{}': did you mean '{}{}'?", before, written, before, meant));
@@ -115,11 +115,11 @@ int main(int argc, char** argv) {
   open_standard_streams();
   conclave::cli::take_password_variable();
   if (argc > 1) move_flags_after_subcommand(std::span(argv + 1, static_cast<size_t>(argc - 1)));
-  CLI::App app("Conclave: locks, leader election, sessions and etcd's key-value API over a replicated log.",
-               "conclave");
-  app.set_version_flag("--version", "conclave " + conclave::server::build_description());
-  app.require_subcommand(1);
-  int exit_code = conclave::cli::kOk;
+  conclave::cli::CommandLine command_line(
+      "conclave", "Conclave: locks, leader election, sessions and etcd's key-value API over a replicated log.");
+  const conclave::cli::Command top = command_line.top();
+  top.add_version_flag("conclave " + conclave::server::build_description());
+  top.require_subcommand();
   // Keep the child's command away from CLI11, which would split arguments that look like a list, such as `[ -d / ]`.
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";
@@ -131,45 +131,43 @@ int main(int argc, char** argv) {
     argc = static_cast<int>(dashes - argv);
   }
   const bool has_dashes = !command.empty();
-  const conclave::cli::Command top(app, exit_code);
   conclave::cli::add_dev(top, command);
-  conclave::cli::add_start(app, exit_code);
-  conclave::cli::add_init(app, exit_code);
+  conclave::cli::add_start(top);
+  conclave::cli::add_init(top);
   conclave::cli::add_import(top);
-  conclave::cli::add_status(app, exit_code);
+  conclave::cli::add_status(top);
   conclave::cli::add_doctor(top);
   conclave::cli::add_top(top);
-  conclave::cli::add_member(app, exit_code);
-  conclave::cli::add_leader(app, exit_code);
-  conclave::cli::add_setting(app, exit_code);
-  conclave::cli::add_lock(app, exit_code, command, {argv + 1, argv + argc});
+  conclave::cli::add_member(top);
+  conclave::cli::add_leader(top);
+  conclave::cli::add_setting(top);
+  conclave::cli::add_lock(top, command, {argv + 1, argv + argc});
   conclave::cli::add_elect(top, command);
-  conclave::cli::add_group(app, exit_code, command);
-  conclave::cli::add_pool(app, exit_code, command);
-  conclave::cli::add_queue(app, exit_code, std::move(command));
-  conclave::cli::add_kv(app, exit_code);
+  conclave::cli::add_group(top, command);
+  conclave::cli::add_pool(top, command);
+  conclave::cli::add_queue(top, std::move(command));
+  conclave::cli::add_kv(top);
   conclave::cli::add_kv_txn(top);
   conclave::cli::add_list_commands(top);
-  conclave::cli::add_access(app, exit_code);  // after kv, so that a bare `get` suggests `kv get`
-  conclave::cli::add_bench(app, exit_code);
-  conclave::cli::add_cert(app, exit_code);
-  conclave::cli::add_inspect(app, exit_code);
-  conclave::cli::add_recover(app, exit_code);
-  conclave::cli::add_snapshot(app, exit_code);
+  conclave::cli::add_access(top);  // after kv, so that a bare `get` suggests `kv get`
+  conclave::cli::add_bench(top);
+  conclave::cli::add_cert(top);
+  conclave::cli::add_inspect(top);
+  conclave::cli::add_recover(top);
+  conclave::cli::add_snapshot(top);
   conclave::cli::add_debug(top);
   conclave::cli::add_help(top);
   top.attach_help_texts();
   try {
-    app.parse(argc, argv);
-  } catch (const CLI::ParseError& error) {
-    const int code = app.exit(error);
-    if (code != 0 && argc > 1 && std::string_view(argv[1]) == "lock" && !has_dashes) {
+    return flush_output(command_line.run(std::span(argv, static_cast<size_t>(argc))));
+  } catch (const conclave::cli::UsageError& error) {
+    std::fputs(fmt::format("{}\nRun with --help for more information.\n", error.what()).c_str(), stderr);
+    if (first == "lock" && !has_dashes) {
       conclave::cli::print_progress("put a command that has its own flags after --: conclave lock NAME -- COMMAND ...");
     }
-    if (code != 0 && argc > 1) suggest_subcommand(app, std::span(argv + 1, static_cast<size_t>(argc - 1)));
-    return code == 0 ? flush_output(conclave::cli::kOk) : conclave::cli::kUsage;
+    if (argc > 1) suggest_subcommand(top.describe(), std::span(argv + 1, static_cast<size_t>(argc - 1)));
+    return conclave::cli::kUsage;
   } catch (const std::system_error& error) {
     return conclave::cli::report({conclave::cli::kLocalIo, error.what(), ""});
   }
-  return flush_output(exit_code);
 }

@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/table.h"
@@ -301,66 +301,64 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
 
 using SubcommandHandler = int (*)(Endpoints&, const Arguments&);
 
-CLI::App* add_member_subcommand(CLI::App& parent, const char* name, const char* text,
-                                const std::shared_ptr<Arguments>& arguments, int& exit_code, SubcommandHandler run) {
-  CLI::App* verb = parent.add_subcommand(name, text);
-  add_connection_flags(*verb, arguments->common);
-  add_output_flag(*verb, arguments->json);
-  verb->callback([arguments, &exit_code, run] {
+Command add_member_subcommand(const Command& parent, const char* name, const char* text,
+                              const std::shared_ptr<Arguments>& arguments, SubcommandHandler run) {
+  const Command verb = parent.add_subcommand(name, text);
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+  verb.on_run([arguments, run] {
     auto parsed = load_endpoints(arguments->common);
     if (!parsed) {
-      exit_code = report(usage_failure(parsed.error()));
-      return;
+      return report(usage_failure(parsed.error()));
     }
     Endpoints endpoints(std::move(*parsed));
-    exit_code = run(endpoints, *arguments);
+    return run(endpoints, *arguments);
   });
   return verb;
 }
 
 }  // namespace
 
-void add_member(CLI::App& app, int& exit_code) {
-  CLI::App* member = app.add_subcommand("member", "list and change the cluster's members");
-  member->require_subcommand(1);
+void add_member(const Command& top) {
+  const Command member = top.add_subcommand("member", "list and change the cluster's members");
+  member.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  add_member_subcommand(*member, "ls", "list the members", arguments, exit_code, list_members);
-  CLI::App* verb =
-      add_member_subcommand(*member, "add", "add a server, and print the command that starts it", arguments, exit_code,
+  add_member_subcommand(member, "ls", "list the members", arguments, list_members);
+  Command verb =
+      add_member_subcommand(member, "add", "add a server, and print the command that starts it", arguments,
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
-  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT, where the other servers reach it")->required();
-  verb->add_flag("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
-  verb = add_member_subcommand(*member, "update", "change the peer address of a server that has moved", arguments,
-                               exit_code, update);
-  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id")->required();
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT, where the other servers reach it");
+  verb.add_switch("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
+  verb =
+      add_member_subcommand(member, "update", "change the peer address of a server that has moved", arguments, update);
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id");
   verb = add_member_subcommand(
-      *member, "rm", "remove a server, which then shuts down", arguments, exit_code,
+      member, "rm", "remove a server, which then shuts down", arguments,
       [](Endpoints& endpoints, const Arguments& given) {
         return change_member<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
             endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
       });
-  verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
+  verb.add_required("MEMBER", arguments->member, "the member's name or id");
   verb = add_member_subcommand(
-      *member, "promote", "promote a learner to a voter", arguments, exit_code,
-      [](Endpoints& endpoints, const Arguments& given) {
+      member, "promote", "promote a learner to a voter", arguments, [](Endpoints& endpoints, const Arguments& given) {
         return change_member<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
             endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
       });
-  verb->add_option("MEMBER", arguments->member, "the member's name or id")->required();
-  verb = add_member_subcommand(
-      *member, "replace", "remove one server and add another in a single change", arguments, exit_code,
-      [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
-  verb->add_option("OLD", arguments->member, "the name or id of the server to remove")->required();
-  verb->add_option("SERVER", arguments->server_entry, "NAME=HOST:PORT of the server to add")->required();
+  verb.add_required("MEMBER", arguments->member, "the member's name or id");
+  verb =
+      add_member_subcommand(member, "replace", "remove one server and add another in a single change", arguments,
+                            [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
+  verb.add_required("OLD", arguments->member, "the name or id of the server to remove");
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT of the server to add");
 }
 
-void add_leader(CLI::App& app, int& exit_code) {
-  CLI::App* leader = app.add_subcommand("leader", "manage the cluster's leader");
-  leader->require_subcommand(1);
+void add_leader(const Command& top) {
+  const Command leader = top.add_subcommand("leader", "manage the cluster's leader");
+  leader.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* verb = add_member_subcommand(*leader, "transfer", "transfer leadership to the named voter, or to any other",
-                                         arguments, exit_code, transfer);
-  verb->add_option("MEMBER", arguments->member, "the member's name or id");
+  const Command verb = add_member_subcommand(
+      leader, "transfer", "transfer leadership to the named voter, or to any other", arguments, transfer);
+  verb.add_string("MEMBER", "TEXT", arguments->member, "the member's name or id");
 }
 
 }  // namespace conclave::cli

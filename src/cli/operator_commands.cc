@@ -179,7 +179,7 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
   const auto add = [&](const OperatorCommand& operation, const std::string& text, const std::string& argument,
                        const std::string& argument_text) {
     const Command command = top.subcommand(operation.noun).add_subcommand(operation.verb, text);
-    add_connection_flags(command.app(), noun->common);
+    add_connection_flags(command, noun->common);
     // The name is declared optional and checked in run(), which gives a better hint than CLI11 would.
     command.add_optional(argument, arguments->name, argument_text + " (required)");
     command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");

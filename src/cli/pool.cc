@@ -11,10 +11,10 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
 #include "base/bytes.h"
 #include "cli/child_supervisor.h"
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/durations.h"
 #include "cli/event_waiter.h"
@@ -393,55 +393,54 @@ int run_status(const Arguments& arguments) {
 
 }  // namespace
 
-void add_pool(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* pool = app.add_subcommand("pool", "distribute items over workers, with one owner per item");
-  pool->require_subcommand(1);
+void add_pool(const Command& top, std::vector<std::string> after_dashes) {
+  const Command pool = top.add_subcommand("pool", "distribute items over workers, with one owner per item");
+  pool.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
-    CLI::App* verb = pool->add_subcommand(name, text);
-    add_connection_flags(*verb, arguments->common);
-    CLI::Option* option = verb->add_option("POOL", arguments->pool,
-                                           "the pool; its items are the keys without a lease directly under this name");
-    if (needs_pool) option->required();
-    verb->callback([arguments, run, &exit_code] {
+    const Command verb = pool.add_subcommand(name, text);
+    add_connection_flags(verb, arguments->common);
+    verb.add_string("POOL", "TEXT", arguments->pool,
+                    "the pool; its items are the keys without a lease directly under this name");
+    if (needs_pool) verb.require("POOL");
+    verb.on_run([arguments, run] {
       arguments->pool = strip_trailing_slashes(arguments->pool);
-      exit_code = run(*arguments);
+      return run(*arguments);
     });
     return verb;
   };
-  CLI::App* create = add("create", "declare a pool", &run_create);
-  create->add_option("--shards", arguments->options.shards, "create this many items, named POOL/0 and so on")
-      ->check(CLI::Range(0U, 100'000U));
+  const Command create = add("create", "declare a pool", &run_create);
+  create.add_bounded("--shards", arguments->options.shards, {0, 100'000},
+                     "create this many items, named POOL/0 and so on");
   add_duration_flag(
-      *create, "--delay", arguments->delay,
+      create, "--delay", arguments->delay,
       "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
-  add_duration_flag(*create, "--rejoin", arguments->rejoin,
+  add_duration_flag(create, "--rejoin", arguments->rejoin,
                     "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
-  CLI::App* serve = add("serve", "run a command for each item that this worker is given", &run_serve);
-  serve->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  serve->add_option("--address", arguments->address, "the address to publish to routers");
-  serve->add_option("--capacity", arguments->capacity, "the maximum number of items (default 100)")
-      ->check(CLI::Range(0U, 4000U));
-  serve->add_option("--weight", arguments->weight, "this worker's relative share of the items (default 1)")
-      ->check(CLI::Range(1U, 1000U));
-  add_duration_flag(*serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
-  serve->add_option("CMD", arguments->command,
-                    "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
-                    "SIGTERM asks it to end when another worker is to have the item");
-  serve->callback([arguments, command = std::move(after_dashes), &exit_code] {
+  const Command serve = add("serve", "run a command for each item that this worker is given", &run_serve);
+  serve.add_string("--name", "TEXT", arguments->worker, "the worker's name (default: host, pid and four letters)");
+  serve.add_string("--address", "TEXT", arguments->address, "the address to publish to routers");
+  serve.add_bounded("--capacity", arguments->capacity, {0, 4000}, "the maximum number of items (default 100)");
+  serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
+  add_duration_flag(serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
+  serve.add_string_list(
+      "CMD", arguments->command,
+      "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
+      "SIGTERM asks it to end when another worker is to have the item");
+  serve.on_run([arguments, command = std::move(after_dashes)] {
     arguments->pool = strip_trailing_slashes(arguments->pool);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
-    exit_code = run_serve(*arguments);
+    return run_serve(*arguments);
   });
   add_output_flag(
-      *add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
+      add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
       arguments->json);
-  CLI::App* move = add("move", "move an item to a specific worker", &run_move);
-  move->add_option("ITEM", arguments->item, "the item's name, without the pool prefix")->required();
-  move->add_option("WORKER", arguments->worker, "the worker that gets the item")->required();
-  CLI::App* drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
-  drain->add_option("WORKER", arguments->worker, "its name")->required();
-  drain->add_flag("--undo", arguments->undo, "assign items to the worker again");
+  const Command move = add("move", "move an item to a specific worker", &run_move);
+  move.add_required("ITEM", arguments->item, "the item's name, without the pool prefix");
+  move.add_required("WORKER", arguments->worker, "the worker that gets the item");
+  const Command drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
+  drain.add_required("WORKER", arguments->worker, "its name");
+  drain.add_switch("--undo", arguments->undo, "assign items to the worker again");
   add("delete", "recall all items and delete the pool; the items' keys are kept", &run_delete);
 }
 

@@ -11,10 +11,10 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
 #include "base/bytes.h"
 #include "cli/child_supervisor.h"
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/durations.h"
 #include "cli/event_waiter.h"
@@ -40,8 +40,7 @@ struct Arguments {
   std::vector<std::string> queues;  // for `work` and `take`
   std::string task;
   std::string worker;
-  std::string value;
-  bool has_value = false;
+  std::optional<std::string> value;
   std::string error = "it failed";
   uint32_t capacity = 1;
   Duration ttl = 10s;
@@ -79,8 +78,8 @@ int with_queues(const Arguments& arguments, Use use) {
 // ---- put ----
 
 int run_put(const Arguments& arguments) {
-  std::string value = arguments.value;
-  if (!arguments.has_value) {
+  std::string value = arguments.value.value_or("");
+  if (!arguments.value) {
     auto read = read_to_end(*stdin, "standard input");
     if (!read) return report({kLocalIo, read.error().message, ""});
     value = std::move(*read);
@@ -472,78 +471,77 @@ int run_delete(const Arguments& arguments) {
 
 }  // namespace
 
-void add_queue(CLI::App& app, int& exit_code, std::vector<std::string> after_dashes) {
-  CLI::App* queue = app.add_subcommand("queue", "put tasks into queues and process them");
-  queue->require_subcommand(1);
+void add_queue(const Command& top, std::vector<std::string> after_dashes) {
+  const Command queue = top.add_subcommand("queue", "put tasks into queues and process them");
+  queue.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
-    CLI::App* verb = queue->add_subcommand(name, text);
-    add_connection_flags(*verb, arguments->common);
-    verb->callback([arguments, run, &exit_code] {
+    const Command verb = queue.add_subcommand(name, text);
+    add_connection_flags(verb, arguments->common);
+    verb.on_run([arguments, run] {
       arguments->queue = strip_trailing_slashes(arguments->queue);
       for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
-      exit_code = run(*arguments);
+      return run(*arguments);
     });
     return verb;
   };
-  const auto add_queue_name = [&](CLI::App* verb) {
-    return verb->add_option("QUEUE", arguments->queue,
-                            "the queue; its tasks are the keys without a lease directly under this name");
+  const auto add_queue_name = [&](const Command& verb) {
+    verb.add_string("QUEUE", "TEXT", arguments->queue,
+                    "the queue; its tasks are the keys without a lease directly under this name");
   };
-  CLI::App* put = add("put", "put a task, and print its name", &run_put);
-  add_queue_name(put)->required();
-  put->add_option_function<std::string>(
-      "VALUE",
-      [arguments](const std::string& value) {
-        arguments->value = value;
-        arguments->has_value = true;
-      },
-      "the task's value (default: standard input)");
-  put->add_option("--task", arguments->task,
-                  "the task's name; an existing task of that name is overwritten (default: random)");
-  add_duration_flag(*put, "--delay", arguments->delay,
+  const Command put = add("put", "put a task, and print its name", &run_put);
+  add_queue_name(put);
+  put.require("QUEUE");
+  put.add_optional("VALUE", arguments->value, "the task's value (default: standard input)");
+  put.add_string("--task", "TEXT", arguments->task,
+                 "the task's name; an existing task of that name is overwritten (default: random)");
+  add_duration_flag(put, "--delay", arguments->delay,
                     "do not hand out the task before this delay has passed (default 0s)");
 
-  CLI::App* work = add("work", "run a command for each task that this worker is given", &run_work);
-  work->add_option("QUEUE", arguments->queues, "tasks come from the first queue that has any")->required();
-  work->add_option("--name", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  work->add_option("--capacity", arguments->capacity, "the number of tasks to run in parallel (default 1)")
-      ->check(CLI::Range(1U, 1000U));
-  add_duration_flag(*work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
-  add_duration_flag(*work, "--run-max", arguments->run_max,
+  const Command work = add("work", "run a command for each task that this worker is given", &run_work);
+  work.add_string_list("QUEUE", arguments->queues, "tasks come from the first queue that has any");
+  work.require("QUEUE");
+  work.add_string("--name", "TEXT", arguments->worker, "the worker's name (default: host, pid and four letters)");
+  work.add_bounded("--capacity", arguments->capacity, {1, 1000}, "the number of tasks to run in parallel (default 1)");
+  add_duration_flag(work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
+  add_duration_flag(work, "--run-max", arguments->run_max,
                     "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
-  work->add_option("CMD", arguments->command,
-                   "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
-                   "its environment; exit code 0: done, otherwise it is tried again later");
-  work->callback([arguments, command = std::move(after_dashes), &exit_code] {
+  work.add_string_list(
+      "CMD", arguments->command,
+      "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
+      "its environment; exit code 0: done, otherwise it is tried again later");
+  work.on_run([arguments, command = std::move(after_dashes)] {
     for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
     arguments->command.insert(arguments->command.end(), command.begin(), command.end());
-    exit_code = run_work(*arguments);
+    return run_work(*arguments);
   });
 
-  CLI::App* take = add("take", "take one task, and print a ticket for it and its value", &run_take);
-  take->add_option("QUEUE", arguments->queues, "the task comes from the first queue that has any")->required();
-  add_duration_flag(*take, "--for", arguments->hold,
+  const Command take = add("take", "take one task, and print a ticket for it and its value", &run_take);
+  take.add_string_list("QUEUE", arguments->queues, "the task comes from the first queue that has any");
+  take.require("QUEUE");
+  add_duration_flag(take, "--for", arguments->hold,
                     "reassign the task if it is not finished within this time (default 1m)");
-  add_duration_flag(*take, "--wait", arguments->wait, "how long to wait for a task (default: half of --for)");
-  take->add_option("--name", arguments->worker, "the worker's name, shown to operators");
-  add_output_flag(*take, arguments->json);
+  add_duration_flag(take, "--wait", arguments->wait, "how long to wait for a task (default: half of --for)");
+  take.add_string("--name", "TEXT", arguments->worker, "the worker's name, shown to operators");
+  add_output_flag(take, arguments->json);
   const char* const receipt = "the ticket that `conclave queue take` printed";
-  add("done", "mark a taken task as done", &run_done)->add_option("TICKET", arguments->task, receipt)->required();
-  CLI::App* failed = add("failed", "mark a taken task as failed", &run_failed);
-  failed->add_option("TICKET", arguments->task, receipt)->required();
-  failed->add_option("--error", arguments->error, "why, for people");
+  add("done", "mark a taken task as done", &run_done).add_required("TICKET", arguments->task, receipt);
+  const Command failed = add("failed", "mark a taken task as failed", &run_failed);
+  failed.add_required("TICKET", arguments->task, receipt);
+  failed.add_string("--error", "TEXT", arguments->error, "why, for people");
 
-  CLI::App* status =
+  const Command status =
       add("status", "count the waiting, running and dead tasks; without QUEUE, list all queues", &run_status);
   add_queue_name(status);
-  add_output_flag(*status, arguments->json);
-  CLI::App* retry = add("retry", "retry failed or dead tasks now", &run_retry);
-  add_queue_name(retry)->required();
-  retry->add_option("TASK", arguments->task, "the task's name, without the queue prefix");
-  retry->add_flag("--all", arguments->all, "retry all failed and dead tasks");
-  add_queue_name(add("delete", "delete a queue that has no workers; the tasks' keys are kept", &run_delete))
-      ->required();
+  add_output_flag(status, arguments->json);
+  const Command retry = add("retry", "retry failed or dead tasks now", &run_retry);
+  add_queue_name(retry);
+  retry.require("QUEUE");
+  retry.add_string("TASK", "TEXT", arguments->task, "the task's name, without the queue prefix");
+  retry.add_switch("--all", arguments->all, "retry all failed and dead tasks");
+  const Command deleting = add("delete", "delete a queue that has no workers; the tasks' keys are kept", &run_delete);
+  add_queue_name(deleting);
+  deleting.require("QUEUE");
 }
 
 }  // namespace conclave::cli

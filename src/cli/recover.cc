@@ -5,8 +5,8 @@
 #include <vector>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/failure.h"
 #include "cli/json.h"
@@ -121,24 +121,26 @@ int run_apply(const server::RecoverOptions& options) {
 
 }  // namespace
 
-void add_recover(CLI::App& app, int& exit_code) {
-  CLI::App* recover = app.add_subcommand("recover", "rebuild a cluster that has permanently lost its quorum");
-  recover->require_subcommand(1);
+void add_recover(const Command& top) {
+  const Command recover = top.add_subcommand("recover", "rebuild a cluster that has permanently lost its quorum");
+  recover.require_subcommand();
 
-  CLI::App* plan = recover->add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
+  const Command plan =
+      recover.add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
   const auto plan_arguments = std::make_shared<PlanArguments>();
-  plan->add_option("directories", plan_arguments->directories, "data directories that survived")->required();
-  add_output_flag(*plan, plan_arguments->json);
-  plan->callback([plan_arguments, &exit_code] { exit_code = run_plan(*plan_arguments); });
+  plan.add_string_list("directories", plan_arguments->directories, "data directories that survived");
+  plan.require("directories");
+  add_output_flag(plan, plan_arguments->json);
+  plan.on_run([plan_arguments] { return run_plan(*plan_arguments); });
 
-  CLI::App* apply = recover->add_subcommand("apply", "make the data directory of one server of a new cluster");
+  const Command apply = recover.add_subcommand("apply", "make the data directory of one server of a new cluster");
   const auto options = std::make_shared<server::RecoverOptions>();
-  apply->add_option("--from", options->from, "the directory that `recover plan` named; it is not modified")->required();
-  apply->add_option("--data", options->data, "the new directory; must not exist, or be empty")->required();
-  apply->add_option("--name", options->name, "the name of the server that will use the directory")->required();
-  apply->add_option("--join", options->join, "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them")
-      ->required();
-  apply->callback([options, &exit_code] { exit_code = run_apply(*options); });
+  apply.add_required("--from", options->from, "the directory that `recover plan` named; it is not modified");
+  apply.add_required("--data", options->data, "the new directory; must not exist, or be empty");
+  apply.add_required("--name", options->name, "the name of the server that will use the directory");
+  apply.add_required("--join", options->join,
+                     "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them");
+  apply.on_run([options] { return run_apply(*options); });
 }
 
 }  // namespace conclave::cli

@@ -4,8 +4,8 @@
 #include <string>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/table.h"
@@ -73,50 +73,50 @@ int call_and_print(const Arguments& arguments, const char* path, const Request& 
   return kOk;
 }
 
-void add_common_flags(CLI::App& verb, const std::shared_ptr<Arguments>& arguments) {
+void add_common_flags(const Command& verb, const std::shared_ptr<Arguments>& arguments) {
   add_connection_flags(verb, arguments->common);
   add_output_flag(verb, arguments->json);
 }
 
 }  // namespace
 
-void add_setting(CLI::App& app, int& exit_code) {
+void add_setting(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* scan_descendants = app.add_subcommand("settings", "show the cluster-wide settings");
-  add_common_flags(*scan_descendants, arguments);
-  scan_descendants->callback([arguments, &exit_code] {
-    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
-  });
-  CLI::App* setting = app.add_subcommand("setting", "change a cluster-wide setting");
-  setting->require_subcommand(1);
-  CLI::App* verb = setting->add_subcommand(
+  const Command scan_descendants = top.add_subcommand("settings", "show the cluster-wide settings");
+  add_common_flags(scan_descendants, arguments);
+  scan_descendants.on_run(
+      [arguments] { return call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest()); });
+  const Command setting = top.add_subcommand("setting", "change a cluster-wide setting");
+  setting.require_subcommand();
+  const Command verb = setting.add_subcommand(
       "clock-lease-reads",
       "serve reads without contacting the other servers; requires clock rates that are accurate to 1%");
-  add_common_flags(*verb, arguments);
-  verb->add_option("VALUE", arguments->value, "on or off")->required()->check(CLI::IsMember({"on", "off"}));
-  verb->callback([arguments, &exit_code] {
+  add_common_flags(verb, arguments);
+  verb.add_choice("VALUE", arguments->value, {"on", "off"}, "on or off");
+  verb.require("VALUE");
+  verb.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_clock_lease_reads(arguments->value == "on");
-    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
-  CLI::App* quota = setting->add_subcommand("quota", "the memory limit for live keys and values on each server");
-  add_common_flags(*quota, arguments);
-  quota->add_option("SIZE", arguments->bytes, "such as 4GiB; 0 for none")
-      ->required()
-      ->transform(CLI::AsSizeValue(false));
-  quota->callback([arguments, &exit_code] {
+  const Command quota = setting.add_subcommand("quota", "the memory limit for live keys and values on each server");
+  add_common_flags(quota, arguments);
+  quota.add_size("SIZE", arguments->bytes, "such as 4GiB; 0 for none");
+  quota.require("SIZE");
+  quota.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_quota_bytes(arguments->bytes);
-    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
-  CLI::App* level = setting->add_subcommand(
+  const Command level = setting.add_subcommand(
       "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
-  add_common_flags(*level, arguments);
-  level->add_option("VALUE", arguments->value, "hold or raise")->required()->check(CLI::IsMember({"hold", "raise"}));
-  level->callback([arguments, &exit_code] {
+  add_common_flags(level, arguments);
+  level.add_choice("VALUE", arguments->value, {"hold", "raise"}, "hold or raise");
+  level.require("VALUE");
+  level.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_hold_feature_level(arguments->value == "hold");
-    exit_code = call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
 }
 

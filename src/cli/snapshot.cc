@@ -16,8 +16,8 @@
 #include <utility>
 
 #include <fmt/format.h>
-#include <CLI/CLI.hpp>
 
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/verbs.h"
@@ -210,34 +210,32 @@ int run_restore(const server::RestoreOptions& options) {
 
 }  // namespace
 
-void add_snapshot(CLI::App& app, int& exit_code) {
-  CLI::App* snapshot = app.add_subcommand("snapshot", "save, verify and restore backups");
-  snapshot->require_subcommand(1);
+void add_snapshot(const Command& top) {
+  const Command snapshot = top.add_subcommand("snapshot", "save, verify and restore backups");
+  snapshot.require_subcommand();
   const auto arguments = std::make_shared<Arguments>();
-  CLI::App* verb = snapshot->add_subcommand("save", "save the state of a running cluster to a file");
-  add_connection_flags(*verb, arguments->common);
-  verb->add_option("FILE", arguments->file, "where to")->required();
-  verb->callback([arguments, &exit_code] { exit_code = save(*arguments); });
+  Command verb = snapshot.add_subcommand("save", "save the state of a running cluster to a file");
+  add_connection_flags(verb, arguments->common);
+  verb.add_required("FILE", arguments->file, "where to");
+  verb.on_run([arguments] { return save(*arguments); });
 
-  verb = snapshot->add_subcommand("verify", "verify a snapshot file and summarize its contents");
-  verb->add_option("FILE", arguments->file, "a file from `conclave snapshot save` or `etcdctl snapshot save`")
-      ->required();
-  add_output_flag(*verb, arguments->json);
-  verb->callback([arguments, &exit_code] { exit_code = verify(*arguments); });
+  verb = snapshot.add_subcommand("verify", "verify a snapshot file and summarize its contents");
+  verb.add_required("FILE", arguments->file, "a file from `conclave snapshot save` or `etcdctl snapshot save`");
+  add_output_flag(verb, arguments->json);
+  verb.on_run([arguments] { return verify(*arguments); });
 
   const auto options = std::make_shared<server::RestoreOptions>(server::RestoreOptions{.name = "default"});
-  verb = snapshot->add_subcommand("restore", "create the data directory of one server of a new cluster");
-  verb->add_option("FILE", options->file, "the snapshot file; use the same one for all servers")->required();
-  verb->add_option("--data", options->data, "the new directory; must not exist, or be empty")->required();
-  verb->add_option("--name", options->name, "the name of the server that will use the directory")
-      ->capture_default_str();
-  verb->add_option(
-      "--join", options->join,
+  verb = snapshot.add_subcommand("restore", "create the data directory of one server of a new cluster");
+  verb.add_required("FILE", options->file, "the snapshot file; use the same one for all servers");
+  verb.add_required("--data", options->data, "the new directory; must not exist, or be empty");
+  verb.add_string("--name", "TEXT", options->name, "the name of the server that will use the directory");
+  verb.show_default("--name", options->name);
+  verb.add_string(
+      "--join", "TEXT", options->join,
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
-  verb->add_option("--above", options->above,
-                   "after an earlier restore or recovery: the revision that it printed, so that no token repeats")
-      ->check(CLI::Range(int64_t{0}, server::kBaseRevisionMax).description(""));
-  verb->callback([options, &exit_code] { exit_code = run_restore(*options); });
+  verb.add_number("--above", options->above, {0, server::kBaseRevisionMax},
+                  "after an earlier restore or recovery: the revision that it printed, so that no token repeats");
+  verb.on_run([options] { return run_restore(*options); });
 }
 
 }  // namespace conclave::cli

@@ -7,8 +7,7 @@
 #include <memory>
 #include <thread>
 
-#include <CLI/CLI.hpp>
-
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/config.h"
 #include "cli/durations.h"
@@ -100,7 +99,7 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
   return server;
 }
 
-void add_options(CLI::App& verb, StartOptions& options);
+void add_options(const Command& verb, StartOptions& options);
 
 // Reloads the configuration from the original command line and the current environment and file.
 class ConfigReloader {
@@ -111,13 +110,14 @@ class ConfigReloader {
   // If any part of the file is invalid, nothing changes.
   void reload(server::Server& server) const {
     StartOptions options;
-    CLI::App again;
+    CommandLine command_line("conclave", "");
+    const Command again = command_line.top();
     add_options(again, options);
     std::vector<Setting> settings;
     try {
       replay_flags(again, given_flags_);
       settings = resolve_settings(again, get_environment_variable);
-    } catch (const CLI::ParseError& error) {
+    } catch (const UsageError& error) {
       return reject_reload(error.what());
     }
     if (const auto checked = server_options(options); !checked) return reject_reload(checked.error().message);
@@ -189,16 +189,21 @@ int run(const StartOptions& options, const ConfigReloader& configuration) {
 }
 
 // Each option can also be set in the environment or the configuration file (cli/config.h).
-void add_options(CLI::App& verb, StartOptions& options) {
+void add_options(const Command& verb, StartOptions& options) {
   server::ServerOptions& server = options.server;
   const auto text = [&verb](const std::string& flag, std::string& value, const char* meaning,
                             const char* type = "TEXT") {
-    CLI::Option* option = verb.add_option(flag, value, meaning)->type_name(type);
-    if (!value.empty()) option->capture_default_str();
-    return option;
+    verb.add_string(flag, type, value, meaning);
+    verb.show_default(flag, value);
+  };
+  const auto choice = [&verb](const std::string& flag, std::string& value, const char* meaning,
+                              const std::vector<std::string>& choices) {
+    verb.add_choice(flag, value, choices, meaning);
+    verb.show_default(flag, value);
   };
   const auto duration = [&verb](const std::string& flag, Duration& value, const char* meaning) {
-    add_duration_flag(verb, flag, value, meaning)->default_str(format_duration_flag(value));
+    add_duration_flag(verb, flag, value, meaning);
+    verb.show_default(flag, format_duration_flag(value));
   };
   text("--name", server.name, "this server's name in --join");
   text("--join", server.join,
@@ -211,25 +216,24 @@ void add_options(CLI::App& verb, StartOptions& options) {
        "where clients are told to reach this server, if not at --client-listen: http://HOST:PORT,...", "URL,...");
   text("--allowed-hosts", options.allowed_hosts,
        "host names that browsers may use for this server, such as a proxy's; other clients may use any", "HOST,...");
-  text("--console", options.console,
-       "what the web console at /console/ may do; auto means full on loopback or with access control, and read-only "
-       "otherwise")
-      ->check(CLI::IsMember({"auto", "full", "read-only", "off"}));
+  choice("--console", options.console,
+         "what the web console at /console/ may do; auto means full on loopback or with access control, and read-only "
+         "otherwise",
+         {"auto", "full", "read-only", "off"});
   text("--console-dir", server.console_directory, "serve the console's files from this directory, to work on them",
        "DIR");
   text("--peer-listen", options.peer_listen,
        "the address of the peer port (default: this server's entry in --join, or 127.0.0.1:2380)", "HOST:PORT");
   text("--ops-listen", options.ops_listen,
        "an extra plain HTTP port for health checks and metrics, for probes without a certificate", "HOST:PORT");
-  verb.add_option("--snapshot-log-mib", options.snapshot_log_mib, "take a snapshot after this many MiB of log")
-      ->check(CLI::Range(1, 1 << 20))
-      ->capture_default_str();
+  verb.add_bounded("--snapshot-log-mib", options.snapshot_log_mib, {1, 1 << 20},
+                   "take a snapshot after this many MiB of log");
+  verb.show_default("--snapshot-log-mib", std::to_string(options.snapshot_log_mib));
   duration("--history-age", server.history.age_max,
            "how long replaced and deleted values are kept; 0s keeps them forever");
-  verb.add_option("--history-mib", options.history_mib,
-                  "the limit on replaced and deleted values, in MiB; 0 means no limit")
-      ->check(CLI::Range(0, 1 << 20))
-      ->capture_default_str();
+  verb.add_bounded("--history-mib", options.history_mib, {0, 1 << 20},
+                   "the limit on replaced and deleted values, in MiB; 0 means no limit");
+  verb.show_default("--history-mib", std::to_string(options.history_mib));
   text("--client-cert", server.client_tls.certificate,
        "the certificate chain for TLS with clients, as PEM; SIGHUP reloads all TLS files", "FILE");
   text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
@@ -239,10 +243,9 @@ void add_options(CLI::App& verb, StartOptions& options) {
   text("--peer-key", server.peer_tls.key, "the private key for --peer-cert", "FILE");
   text("--peer-ca", server.peer_tls.ca, "the CA of all servers", "FILE");
   text("--etcd-version", server.etcd_version, "the etcd version to report to etcd clients");
-  text("--log-format", options.log_format, "the format of the log on stderr: text or json")
-      ->check(CLI::IsMember({"text", "json"}));
-  text("--log-level", options.log_level, "the lowest level to log: info, warning or error; reloaded on SIGHUP")
-      ->check(CLI::IsMember({"info", "warning", "error"}));
+  choice("--log-format", options.log_format, "the format of the log on stderr: text or json", {"text", "json"});
+  choice("--log-level", options.log_level, "the lowest level to log: info, warning or error; reloaded on SIGHUP",
+         {"info", "warning", "error"});
   // These flags have etcd's names and defaults.
   duration("--grpc-keepalive-min-time", server.keep_alive.min_client_ping_interval,
            "disconnect clients that ping more often than this");
@@ -252,9 +255,10 @@ void add_options(CLI::App& verb, StartOptions& options) {
            "close the connection if a ping is not answered within this time");
   duration("--watch-progress-notify-interval", server.watch_progress_interval,
            "the interval of watch progress notifications; Kubernetes needs 5s; 0s disables them");
-  verb.add_flag("--insecure-plaintext", server.insecure_plaintext,
-                "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
-                "access control is enabled, and passwords are not encrypted");
+  verb.add_switch(
+      "--insecure-plaintext", server.insecure_plaintext,
+      "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
+      "access control is enabled, and passwords are not encrypted");
   add_config_flag(verb);
 }
 
@@ -296,29 +300,29 @@ void print(const std::vector<Setting>& settings, const ShowOptions& options) {
 
 }  // namespace
 
-void add_start(CLI::App& app, int& exit_code) {
+void add_start(const Command& top) {
   const auto options = std::make_shared<StartOptions>();
-  CLI::App* start = app.add_subcommand("start", "run a server; without --join it forms a single-server cluster");
-  add_options(*start, *options);
-  start->callback([start, options, &exit_code] {
-    std::vector<GivenFlag> command_line_flags = given_flags(*start);
+  const Command start = top.add_subcommand("start", "run a server; without --join it forms a single-server cluster");
+  add_options(start, *options);
+  start.on_run([start, options] {
+    std::vector<GivenFlag> command_line_flags = given_flags(start);
     const ConfigReloader configuration(std::move(command_line_flags),
-                                       resolve_settings(*start, get_environment_variable));
-    for (const std::string& line : misspelt_variables(*start)) print_progress(line);
-    exit_code = run(*options, configuration);
+                                       resolve_settings(start, get_environment_variable));
+    for (const std::string& line : misspelt_variables(start)) print_progress(line);
+    return run(*options, configuration);
   });
 
-  CLI::App* config = app.add_subcommand("config", "inspect a server's configuration");
-  config->require_subcommand(1);
+  const Command config = top.add_subcommand("config", "inspect a server's configuration");
+  config.require_subcommand();
   const auto display_value = std::make_shared<ShowOptions>();
-  CLI::App* show =
-      config->add_subcommand("show", "show the configuration that `conclave start` would use with the same flags");
-  add_options(*show, display_value->start);
-  show->add_flag("--effective", display_value->effective, "also show default values");
-  add_output_flag(*show, display_value->json);
-  show->callback([show, display_value, &exit_code] {
-    print(resolve_settings(*show, get_environment_variable), *display_value);
-    exit_code = kOk;
+  const Command show =
+      config.add_subcommand("show", "show the configuration that `conclave start` would use with the same flags");
+  add_options(show, display_value->start);
+  show.add_switch("--effective", display_value->effective, "also show default values");
+  add_output_flag(show, display_value->json);
+  show.on_run([show, display_value] {
+    print(resolve_settings(show, get_environment_variable), *display_value);
+    return kOk;
   });
 }
 

@@ -10,7 +10,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "cli/command_line.h"
+#include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/json.h"
 #include "cli/screen.h"
@@ -257,13 +257,12 @@ int run(const Arguments& arguments) {
 
 }  // namespace
 
-void add_status(CLI::App& app, int& exit_code) {
+void add_status(const Command& top) {
   const Command verb =
-      Command(app, exit_code)
-          .add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
+      top.add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
   const auto arguments = std::make_shared<Arguments>();
-  add_connection_flags(verb.app(), arguments->common);
-  add_output_flag(verb.app(), arguments->json);
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
   verb.add_switch("-w,--watch", arguments->watches,
                   "look every second; a terminal is redrawn, and a pipe gets each change");
   verb.on_run([arguments] { return run(*arguments); });

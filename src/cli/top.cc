@@ -110,7 +110,7 @@ void add_top(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command command =
       top.add_subcommand("top", "watch the servers and the busiest locks, pools and queues, until Ctrl-C");
-  add_connection_flags(command.app(), arguments->common);
+  add_connection_flags(command, arguments->common);
   command.add_switch("--once", arguments->once, "print one screen and exit, which is the default outside a terminal");
   command.on_run([arguments] { return run(*arguments); });
 }
