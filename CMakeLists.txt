@@ -7,27 +7,26 @@ set(CMAKE_CXX_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 
+if(PROJECT_IS_TOP_LEVEL)
+  find_package(GTest QUIET)
+endif()
 option(CONCLAVE_WARNINGS_AS_ERRORS "Warnings end the build (set by the presets)" OFF)
-option(CONCLAVE_TESTS "Tests and benchmarks too; off where only the server is wanted" ON)
+option(CONCLAVE_TESTS "Tests and benchmarks too; on where GoogleTest is installed" ${GTest_FOUND})
 option(CONCLAVE_FUZZ "Build the libFuzzer targets (clang only)" OFF)
-option(CONCLAVE_PRECOMPILED "Headers are parsed once for each larger target: less time, and no ccache" OFF)
+option(CONCLAVE_PRECOMPILED "Parse the headers of libraries once instead of for each file" ON)
 set(CONCLAVE_SANITIZE "" CACHE STRING "Value of -fsanitize=, empty for none")
 
-# Looked for once in the life of a build directory: with another launcher everything would be built again.
-if(NOT DEFINED CACHE{CONCLAVE_LAUNCHER})
-  find_program(CCACHE ccache)
-  if(NOT CCACHE)
-    set(CCACHE "")
-  endif()
-  set(CONCLAVE_LAUNCHER "${CCACHE}" CACHE STRING "What runs the compiler: ccache, or nothing")
+# CMake's default is no optimisation at all, which nobody wants of a server.
+if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES AND NOT CMAKE_CXX_FLAGS MATCHES "(^| )-O")
+  string(APPEND CMAKE_CXX_FLAGS " -O2 -g1")
 endif()
-set(CMAKE_CXX_COMPILER_LAUNCHER ${CONCLAVE_LAUNCHER})
-set(CMAKE_C_COMPILER_LAUNCHER ${CONCLAVE_LAUNCHER})
-
-include(cmake/Conclave.cmake)
 
 find_package(fmt REQUIRED)
+find_package(Protobuf REQUIRED)
 find_package(Threads REQUIRED)
+
+include(cmake/compiler_cache.cmake)
+include(cmake/Conclave.cmake)
 
 # Inside another project, for example through FetchContent, only the client library is built.
 if(NOT PROJECT_IS_TOP_LEVEL)
@@ -42,6 +41,7 @@ find_package(CLI11 REQUIRED)
 if(CONCLAVE_TESTS)
   find_package(GTest REQUIRED)
   enable_testing()
+  include(cmake/tiers.cmake)
 endif()
 
 # Folders in the order of the arrows: a folder names only folders above it (tools/check_dependencies.py holds it to that).
@@ -57,7 +57,5 @@ if(CONCLAVE_TESTS)
   list(APPEND folders tests)
 endif()
 foreach(folder ${folders})
-  if(EXISTS ${PROJECT_SOURCE_DIR}/${folder}/CMakeLists.txt)
-    add_subdirectory(${folder})
-  endif()
+  add_subdirectory(${folder})
 endforeach()

@@ -57,7 +57,6 @@ endif()
 find_library(GRPCXX grpc++)
 find_program(GRPC_CPP_PLUGIN grpc_cpp_plugin)
 if(TARGET conclave_net AND GRPCXX AND GRPC_CPP_PLUGIN)
-  find_package(Protobuf REQUIRED)
   find_library(GRPC grpc REQUIRED)
   find_library(GPR gpr REQUIRED)
   find_library(ABSL_SYNCHRONIZATION absl_synchronization REQUIRED)  # needed by gRPC's headers
@@ -76,3 +75,9 @@ if(TARGET conclave_net AND GRPCXX AND GRPC_CPP_PLUGIN)
   target_link_libraries(bench_grpc_proto PUBLIC protobuf::libprotobuf ${GRPCXX} ${GRPC} ${GPR} ${ABSL_SYNCHRONIZATION})
   conclave_binary(bench_rpc SOURCES bench_rpc.cc grpc_echo.cc DEPENDS conclave_net bench_grpc_proto CLI11::CLI11)
 endif()
+
+# Only `make bench` and the comparisons need these, so they are outside the default target.
+get_directory_property(benchmarks BUILDSYSTEM_TARGETS)
+set_target_properties(${benchmarks} PROPERTIES EXCLUDE_FROM_ALL TRUE)
+add_custom_target(benchmarks)
+add_dependencies(benchmarks ${benchmarks})

@@ -1,34 +1,46 @@
-// Headers of others, parsed once for each larger target where CONCLAVE_PRECOMPILED is on: they are most of what a
-// compiler reads here. Never in the release build, which shows that each file includes what it uses.
+// The headers of libraries that are parsed once for all files (precompiled.cmake). Each file must still include what it
+// uses: the preset `tidy` builds without this header.
 #pragma once
 
 #include <algorithm>
 #include <array>
+#include <atomic>
+#include <charconv>
 #include <chrono>
+#include <condition_variable>
 #include <cstdint>
 #include <deque>
 #include <expected>
+#include <filesystem>
+#include <fstream>
 #include <functional>
 #include <list>
 #include <map>
 #include <memory>
+#include <mutex>
+#include <numeric>
 #include <optional>
 #include <set>
 #include <span>
+#include <sstream>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <unordered_map>
+#include <unordered_set>
 #include <utility>
 #include <variant>
 #include <vector>
 
 #include <fmt/format.h>
 
-// Only of targets that link them.
-#if __has_include("conclave/v1/session.pb.h")
-#include "conclave/v1/cluster.pb.h"
-#include "conclave/v1/session.pb.h"
-#endif
-#ifdef CONCLAVE_LINKS_ETCD_PROTO
-#include "etcd/rpc.pb.h"
-#endif
+// What generated messages include. The messages themselves would slow down every file that does not use them.
+#include <google/protobuf/arena.h>
+#include <google/protobuf/extension_set.h>
+#include <google/protobuf/generated_enum_reflection.h>
+#include <google/protobuf/generated_message_reflection.h>
+#include <google/protobuf/generated_message_util.h>
+#include <google/protobuf/io/coded_stream.h>
+#include <google/protobuf/message.h>
+#include <google/protobuf/repeated_field.h>
+#include <google/protobuf/unknown_field_set.h>

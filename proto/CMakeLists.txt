@@ -1,7 +1,5 @@
 # The wire contracts. Generated code lives under the build directory, compiled without warnings and without sanitizers:
 # it is not ours to correct.
-find_package(Protobuf REQUIRED)
-
 set(CONCLAVE_PROTO_GEN ${PROJECT_BINARY_DIR}/gen)
 file(MAKE_DIRECTORY ${CONCLAVE_PROTO_GEN})
 
@@ -19,6 +17,10 @@ function(conclave_proto_library target)
   target_include_directories(${target} SYSTEM PUBLIC ${CONCLAVE_PROTO_GEN})
   target_compile_options(${target} PRIVATE -w)
   target_link_libraries(${target} PUBLIC protobuf::libprotobuf)
+  if(CONCLAVE_PRECOMPILED)
+    target_precompile_headers(${target} PRIVATE <google/protobuf/extension_set.h> <google/protobuf/message.h>
+      <google/protobuf/wire_format.h>)
+  endif()
 endfunction()
 
 # The client library links only our own packages, so that a program can bring etcd's and gRPC's.
@@ -29,7 +31,4 @@ if(PROJECT_IS_TOP_LEVEL)
   conclave_proto_library(conclave_proto
     etcd/auth etcd/election etcd/health etcd/kv etcd/lock etcd/rpc grpc/reflection_v1 grpc/reflection_v1alpha)
   target_link_libraries(conclave_proto PUBLIC conclave_native_proto)
-  if(CONCLAVE_PRECOMPILED)
-    target_compile_definitions(conclave_proto INTERFACE CONCLAVE_LINKS_ETCD_PROTO)
-  endif()
 endif()

@@ -67,46 +67,62 @@ else()
   set(graphs_range)
 endif()
 
-# Raft alone: a range of seeds, a determinism check, the regression corpus and every connectivity graph.
-add_test(NAME simulate.raft COMMAND simulate raft ${raft_range} --jobs 2)
-add_test(NAME simulate.raft.twice COMMAND simulate raft --seeds 1-4 --seconds 30 --twice --jobs 2)
-add_test(NAME simulate.raft.hostile COMMAND simulate raft-hostile ${hostile_range} --jobs 2)
-add_test(NAME simulate.raft.corpus
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> raft ${CMAKE_CURRENT_SOURCE_DIR}/corpus/raft.txt)
-add_test(NAME simulate.raft.graphs COMMAND simulate raft-graphs ${graphs_range} --jobs 2)
+# simulation(NAME ARGUMENT ...): a test that runs `simulate`. A simulation has no deadline, so it yields the processor to
+# the tests of real servers beside it.
+function(simulation name)
+  add_test(NAME simulate.${name} COMMAND nice -n 19 $<TARGET_FILE:simulate> ${ARGN} --jobs 2)
+  set_tests_properties(simulate.${name} PROPERTIES TIMEOUT 1800 PROCESSORS 2)
+endfunction()
+
+# simulated_range(NAME SUITE SHORT LONG): a few seeds for `./test`, and the full range for `./test --all`.
+function(simulated_range name suite short long)
+  simulation(${name}.short ${suite} ${short})
+  simulation(${name} ${suite} ${long})
+  conclave_long_tests(simulate.${name})
+endfunction()
+
+set(few_seeds --seeds 1-4 --seconds 20)
+# Raft alone: a range of seeds, a determinism check and every connectivity graph.
+simulated_range(raft raft "${few_seeds}" "${raft_range}")
+simulation(raft.twice raft --seeds 1-4 --seconds 30 --twice)
+simulated_range(raft.hostile raft-hostile "${few_seeds}" "${hostile_range}")
+simulated_range(raft.graphs raft-graphs "--seeds;1-100" "${graphs_range}")
 # Full servers.
-add_test(NAME simulate.node COMMAND simulate node ${node_range} --jobs 2)
+simulated_range(node node "${few_seeds}" "${node_range}")
 # One replica's disk is damaged at random, and the replica must repair itself.
-add_test(NAME simulate.node.damage COMMAND simulate node-damage ${damage_range} --jobs 2)
+simulated_range(node.damage node-damage "${few_seeds}" "${damage_range}")
 # Writes must continue with a full disk, during member removal and during shutdown.
-add_test(NAME simulate.node.upkeep COMMAND simulate node-upkeep --jobs 2)
+simulation(node.upkeep node-upkeep)
 # Without faults, leases must expire on time as seen by their holders.
-add_test(NAME simulate.node.calm COMMAND simulate node --seeds 1-2 --seconds 60 --set calm=1 --jobs 2)
-add_test(NAME simulate.node.twice COMMAND simulate node --seeds 1-6 --seconds 30 --twice --jobs 2)
-add_test(NAME simulate.node.corpus
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> node ${CMAKE_CURRENT_SOURCE_DIR}/corpus/node.txt)
+simulation(node.calm node --seeds 1-2 --seconds 60 --set calm=1)
+simulation(node.twice node --seeds 1-6 --seconds 30 --twice)
 # Sessions, locks and elections with their clients.
-add_test(NAME simulate.layers COMMAND simulate layers ${layers_range} --jobs 2)
+simulated_range(layers layers "${few_seeds}" "${layers_range}")
 # Variants of the layers suite that focus on one feature each.
-add_test(NAME simulate.locks COMMAND simulate locks ${focus_range} --jobs 2)
-add_test(NAME simulate.groups COMMAND simulate groups ${focus_range} --jobs 2)
-add_test(NAME simulate.pools COMMAND simulate pools ${focus_range} --jobs 2)
-add_test(NAME simulate.queues COMMAND simulate queues ${focus_range} --jobs 2)
-add_test(NAME simulate.layers.calm COMMAND simulate layers --seeds 1-2 --seconds 60 --set calm=1 --jobs 2)
-add_test(NAME simulate.layers.twice COMMAND simulate layers --seeds 1-4 --seconds 30 --twice --jobs 2)
-add_test(NAME simulate.layers.corpus
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> layers ${CMAKE_CURRENT_SOURCE_DIR}/corpus/layers.txt)
+foreach(suite locks groups pools queues)
+  simulated_range(${suite} ${suite} "${few_seeds}" "${focus_range}")
+endforeach()
+simulation(layers.calm layers --seeds 1-2 --seconds 60 --set calm=1)
+simulation(layers.twice layers --seeds 1-4 --seconds 30 --twice)
 # Access control: the whole API against an oracle, while the rules change.
-add_test(NAME simulate.access COMMAND simulate access ${access_range} --jobs 2)
-add_test(NAME simulate.access.twice COMMAND simulate access --seeds 1-2 --seconds 15 --twice --jobs 2)
-# A negative control: requiring a leader in graphs without a connected quorum must fail.
-add_test(NAME simulate.raft.graphs.can_fail COMMAND simulate raft-graphs --seeds 1-8 --set demand-always=1)
-# One seed that must fail, and be reported.
-add_test(NAME simulate.canary COMMAND simulate canary --seeds 1-2 --seconds 10)
-set_tests_properties(simulate.raft.graphs.can_fail simulate.canary PROPERTIES WILL_FAIL TRUE)
-set_tests_properties(simulate.node simulate.node.damage simulate.node.upkeep simulate.node.calm simulate.node.twice simulate.node.corpus simulate.layers simulate.locks simulate.groups simulate.pools simulate.queues simulate.layers.calm simulate.layers.twice simulate.layers.corpus simulate.raft simulate.raft.twice simulate.raft.hostile simulate.raft.corpus simulate.raft.graphs
-  simulate.access simulate.access.twice
-  PROPERTIES TIMEOUT 900 PROCESSORS 2)
+simulated_range(access access "--seeds;1-2;--seconds;15" "${access_range}")
+simulation(access.twice access --seeds 1-2 --seconds 15 --twice)
+
+# The seeds that once found a bug.
+foreach(suite raft node layers)
+  add_test(NAME simulate.${suite}.corpus COMMAND nice -n 19
+    ${CMAKE_CURRENT_SOURCE_DIR}/corpus_test.sh $<TARGET_FILE:simulate> ${suite} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${suite}.txt)
+  set_tests_properties(simulate.${suite}.corpus PROPERTIES TIMEOUT 1800 COST 50)
+endforeach()
+
+# Negative controls. Each demands the exit code of its violation (sim/runner.h), so that a usage error cannot pass.
+function(failing_simulation name exit_code)
+  add_test(NAME simulate.${name} COMMAND sh -c "\"$@\"; test $? -eq ${exit_code}" sh $<TARGET_FILE:simulate> ${ARGN})
+endfunction()
+# Graphs without a connected quorum cannot have a leader, which violates liveness.
+failing_simulation(raft.graphs.can_fail 3 raft-graphs --seeds 1-8 --set demand-always=1)
+# The canary has a bug that violates safety.
+failing_simulation(canary 2 canary --seeds 1-2 --seconds 10)
 
 # A separate library, so that crash tests need not link the rest of the simulator.
 conclave_library(conclave_trace_disk SOURCES trace_disk.cc DEPENDS conclave_base conclave_env)

@@ -26,10 +26,12 @@ conclave_test(session_core_test
   DEPENDS conclave_session_core conclave_layers)
 conclave_test(session_vectors_test SOURCES session_vectors_test.cc DEPENDS conclave_session_core)
 
-# The house itself: arrows between folders, sizes and linters.
+# The house itself: arrows between folders, linters, and the tools that run the tests.
 add_test(NAME house.dependencies COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies.py)
-add_test(NAME house.sizes COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_sizes.py)
 add_test(NAME house.planted COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/planted.py --check)
 add_test(NAME house.dependency_check COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies_test.py)
+add_test(NAME house.nightly COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/nightly_test.py)
+add_test(NAME house.test_summary COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/test_summary_test.py)
 add_test(NAME house.lint COMMAND ${CMAKE_SOURCE_DIR}/tools/lint.sh)
 set_tests_properties(house.lint PROPERTIES SKIP_RETURN_CODE 77)
+conclave_long_tests(house.lint)

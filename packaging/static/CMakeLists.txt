@@ -20,11 +20,8 @@ set(found "")
 conclave_collect_libraries(conclave)
 list(TRANSFORM found REPLACE ".+" "$<TARGET_FILE:\\0>" OUTPUT_VARIABLE own_archives)
 
-# The tests need it. Otherwise it is built on request only, because few systems have all the archives.
-if(NOT CONCLAVE_TESTS)
-  set(on_request EXCLUDE_FROM_ALL)
-endif()
-add_executable(conclave-static ${on_request} fmt.cc no_plugins.cc spdlog.cc $<TARGET_OBJECTS:conclave>)
+# It is built on request only, because few systems have all the archives.
+add_executable(conclave-static EXCLUDE_FROM_ALL fmt.cc no_plugins.cc spdlog.cc $<TARGET_OBJECTS:conclave>)
 add_dependencies(conclave-static conclave)
 target_compile_definitions(conclave-static PRIVATE SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL _GLIBCXX_ASSERTIONS)
 target_compile_options(conclave-static PRIVATE -fno-omit-frame-pointer -fstack-protector-strong)

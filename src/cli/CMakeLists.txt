@@ -22,8 +22,7 @@ conclave_binary(conclave
           inspect.cc kv.cc kv_txn.cc list_commands.cc listing_format.cc lock.cc main.cc manual.cc member.cc
           operator_commands.cc pool.cc queue.cc quoting.cc recover.cc screen.cc setting.cc snapshot.cc start.cc
           status.cc top.cc
-  DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB
-  PRECOMPILES cli/common.h)
+  DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB)
 add_test(NAME conclave.inspect
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/compat/golden/1/log
           ${CMAKE_CURRENT_BINARY_DIR}/inspect_test)

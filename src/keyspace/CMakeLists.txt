@@ -21,3 +21,4 @@ conclave_test(keyspace_test
 
 # Prints one number that every compiler and optimisation level must agree on.
 conclave_binary(keyspace_digest SOURCES testing/digest_main.cc DEPENDS conclave_keyspace_model)
+set_target_properties(conclave_keyspace_model keyspace_digest PROPERTIES EXCLUDE_FROM_ALL TRUE)

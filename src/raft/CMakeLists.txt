@@ -6,9 +6,9 @@ conclave_library(conclave_raft
 conclave_library(conclave_raft_testing
   SOURCES testing/cluster.cc testing/durable.cc testing/invariants.cc
   DEPENDS conclave_raft)
+set_target_properties(conclave_raft_testing PROPERTIES EXCLUDE_FROM_ALL TRUE)
 conclave_test(raft_test CPU_BOUND
   SOURCES chaos_test.cc dissertation_test.cc hostile_test.cc log_test.cc raft_test.cc recovery_test.cc script_test.cc
   DEPENDS conclave_raft_testing)
-if(TARGET raft_test)
-  target_compile_definitions(raft_test PRIVATE CONCLAVE_RAFT_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")
-endif()
+set_source_files_properties(script_test.cc PROPERTIES
+  COMPILE_DEFINITIONS CONCLAVE_RAFT_TESTDATA="${CMAKE_CURRENT_SOURCE_DIR}/testdata")

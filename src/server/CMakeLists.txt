@@ -13,8 +13,7 @@ conclave_library(conclave_server
           peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recent_log.cc recover.cc
           restore.cc round_trips.cc server.cc service_manager.cc slow_write_monitor.cc small_file.cc startup_calls.cc
           state_change_logger.cc status_exchange.cc storage_threads.cc unreachable_peers.cc ${console_source}
-  DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto
-  PRECOMPILES node/replica.h)
+  DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto)
 target_link_libraries(conclave_server PRIVATE spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
@@ -29,5 +28,4 @@ conclave_test(server_test
           generation_test.cc identity_test.cc log_test.cc plan_test.cc process_test.cc recover_test.cc restore_test.cc
           round_trips_test.cc slow_write_monitor_test.cc status_exchange_test.cc storage_threads_test.cc
           unreachable_peers_test.cc
-  DEPENDS conclave_server
-  PRECOMPILES node/replica.h)
+  DEPENDS conclave_server)

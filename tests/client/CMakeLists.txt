@@ -19,10 +19,15 @@ if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
       COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/install_test.py --conclave $<TARGET_FILE:conclave>
               --build ${CMAKE_BINARY_DIR} --compiler ${CMAKE_CXX_COMPILER} ${suite})
     list(APPEND client_tests client.install.${suite})
+    list(APPEND install_tests client.install.${suite})
   endforeach()
 endif()
-set_tests_properties(${client_tests} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600
+set_tests_properties(${client_tests} PROPERTIES LABELS interop TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+if(install_tests)
+  set_tests_properties(${install_tests} PROPERTIES PROCESSORS 2 TIMEOUT 1200 COST 100)
+  conclave_long_tests(${install_tests})
+endif()
 
 # The Python client. Under a sanitizer only the server is instrumented, and one run of the faults is enough for that.
 set(clients ${PROJECT_SOURCE_DIR}/clients)
@@ -39,5 +44,5 @@ foreach(interface ${interfaces})
             --driver "env PYTHONPATH=src /usr/bin/python3 tests/driver.py ${interface}")
   list(APPEND python_tests python_client.conformance.${interface})
 endforeach()
-set_tests_properties(${python_tests} PROPERTIES LABELS interop TIMEOUT 900 SKIP_RETURN_CODE 77
+set_tests_properties(${python_tests} PROPERTIES LABELS interop COST 100 TIMEOUT 900 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)

@@ -2,12 +2,13 @@
 foreach(part help dev nouns elect doctor)
   add_test(NAME commands.${part}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
-  set_tests_properties(commands.${part} PROPERTIES PROCESSORS 2 TIMEOUT 600 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  set_tests_properties(commands.${part} PROPERTIES TIMEOUT 600 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 endforeach()
 # The source is Debian's etcd 3.4, or a current one that tools/etcd builds. The test is skipped if that is not there.
 foreach(etcd debian current)
   add_test(NAME commands.import.${etcd}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/import_test.py --conclave $<TARGET_FILE:conclave> --etcd ${etcd})
-  set_tests_properties(commands.import.${etcd} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 2400 SKIP_RETURN_CODE 77
+  set_tests_properties(commands.import.${etcd} PROPERTIES LABELS interop TIMEOUT 2400 SKIP_RETURN_CODE 77
     ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  conclave_long_tests(commands.import.${etcd})
 endforeach()

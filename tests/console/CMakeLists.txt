@@ -9,5 +9,6 @@ foreach(check types lint size pages actions live access speed)
             --packages ${CMAKE_CURRENT_BINARY_DIR}/packages)
   set_tests_properties(console.${check} PROPERTIES LABELS console TIMEOUT 600 SKIP_RETURN_CODE 77
     ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  conclave_long_tests(console.${check})
 endforeach()
 set_tests_properties(console.speed PROPERTIES RUN_SERIAL TRUE)

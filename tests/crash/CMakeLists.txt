@@ -5,3 +5,4 @@ add_test(NAME crash.kill_loop
           --writers $<TARGET_FILE:crash_writers> --kills 50)
 set_tests_properties(crash.kill_loop PROPERTIES LABELS crash PROCESSORS 2 TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(crash.kill_loop PROGRAMS crash_writers)

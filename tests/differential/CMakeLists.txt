@@ -17,5 +17,6 @@ foreach(over grpc json)
     # The first to need a current etcd builds it.
     set_tests_properties(${name} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 2400 SKIP_RETURN_CODE 77
       ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+    conclave_long_tests(${name} PROGRAMS differential)
   endforeach()
 endforeach()

@@ -12,3 +12,4 @@ set_tests_properties(fleet.mixed fleet.cancels PROPERTIES LABELS interop PROCESS
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 # Its Go program is built beside the other one's.
 set_tests_properties(fleet.mixed PROPERTIES RESOURCE_LOCK interop_go)
+conclave_long_tests(fleet.mixed fleet.cancels PROGRAMS fleet_native fleet_cancels)

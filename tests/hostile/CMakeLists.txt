@@ -11,3 +11,4 @@ add_test(NAME hostile.short
           --attacker $<TARGET_FILE:hostile> ${sanitized})
 set_tests_properties(hostile.short PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(hostile.short PROGRAMS hostile)

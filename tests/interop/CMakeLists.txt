@@ -28,6 +28,7 @@ foreach(suite OneServer OneServerTls ThreeServers ThreeServersTls LeaderKilled L
   add_test(NAME interop.python_etcd3.${suite}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/python_etcd3_test.py --conclave $<TARGET_FILE:conclave> ${suite})
   list(APPEND interop_tests interop.python_etcd3.${suite})
+  list(APPEND long_tests interop.python_etcd3.${suite})
 endforeach()
 
 # interop_driven(NAME PROGRAM [ARGUMENTS ...] [WITHOUT_TLS_ALONE check ...]): a client program against one server and
@@ -43,7 +44,9 @@ function(interop_driven name program)
     # The first test builds or installs the client, so the others wait for it.
     set_tests_properties(interop.${name}.${nodes} interop.${name}.${nodes}.tls PROPERTIES RESOURCE_LOCK interop_${name})
     list(APPEND interop_tests interop.${name}.${nodes} interop.${name}.${nodes}.tls)
+    list(APPEND long_tests interop.${name}.${nodes} interop.${name}.${nodes}.tls)
   endforeach()
+  set(long_tests ${long_tests} PARENT_SCOPE)
   set(interop_tests ${interop_tests} PARENT_SCOPE)
 endfunction()
 interop_driven(go go_test.py ARGUMENTS --build ${CMAKE_BINARY_DIR}/interop
@@ -58,6 +61,7 @@ endforeach()
 foreach(suite Etcdctl Python Go Node)
   add_test(NAME interop.access.${suite}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/access_clients_test.py --conclave $<TARGET_FILE:conclave> ${suite})
+  list(APPEND long_tests interop.access.${suite})
   list(APPEND interop_tests interop.access.${suite})
 endforeach()
 set_tests_properties(interop.access.Go PROPERTIES RESOURCE_LOCK interop_go)
@@ -92,22 +96,20 @@ if(gRPC_FOUND AND GRPC_CPP_PLUGIN AND NOT CONCLAVE_FUZZ)
   target_compile_options(interop_grpc PRIVATE -Wall -Wextra $<$<BOOL:${CONCLAVE_WARNINGS_AS_ERRORS}>:-Werror>)
   target_link_libraries(interop_grpc PRIVATE interop_grpc_services fmt::fmt CLI11::CLI11)
   interop_driven(grpc grpc_test.py ARGUMENTS --client $<TARGET_FILE:interop_grpc>)
+  set(long_programs interop_grpc interop_grpc_services)
 elseif(NOT CONCLAVE_FUZZ)
-  message(STATUS "gRPC for C++ is not here: interop.grpc is left out")
+  # A skipped test, so that CI notices the gap.
+  add_test(NAME interop.grpc COMMAND sh -c "echo 'gRPC for C++ is not installed'; exit 77")
+  set_tests_properties(interop.grpc PROPERTIES SKIP_RETURN_CODE 77)
+  list(APPEND long_tests interop.grpc)
 endif()
 
 list(APPEND interop_tests interop.conclave interop.pools interop.queues interop.shared_locks interop.operations interop.tls)
-# These tests use three servers and two-second leases, so each reserves two cores. The first build of the Go client
-# takes a minute or two.
-set_tests_properties(${interop_tests} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600
+# The first build of the Go client takes a minute or two.
+set_tests_properties(${interop_tests} PROPERTIES LABELS interop TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 # The test is skipped if the npm packages are missing and cannot be downloaded.
 set_tests_properties(interop.node.1 interop.node.1.tls interop.node.3 interop.node.3.tls PROPERTIES SKIP_RETURN_CODE 77)
-# `etcdctl check perf` is a light load for one minute, so single-server tests may run beside it.
-set(light_tests interop.etcdctl.Checks interop.python_etcd3.OneServer interop.python_etcd3.OneServerTls)
-foreach(name go node grpc)
-  if(TEST interop.${name}.1)
-    list(APPEND light_tests interop.${name}.1 interop.${name}.1.tls)
-  endif()
-endforeach()
-set_tests_properties(${light_tests} PROPERTIES PROCESSORS 1)
+set_tests_properties(interop.conclave PROPERTIES COST 70)
+# `etcdctl check perf` takes a minute.
+conclave_long_tests(${long_tests} interop.etcdctl.Checks PROGRAMS ${long_programs})

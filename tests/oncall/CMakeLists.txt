@@ -7,6 +7,6 @@ endforeach()
 # With disks of its own, as small file systems: as root only.
 add_test(NAME oncall.full_disk
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/full_disk_test.py --conclave $<TARGET_FILE:conclave>)
-set_tests_properties(oncall.status oncall.backup oncall.full_disk PROPERTIES PROCESSORS 2 TIMEOUT 300
+set_tests_properties(oncall.status oncall.backup oncall.full_disk PROPERTIES TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(oncall.full_disk PROPERTIES SKIP_RETURN_CODE 77)

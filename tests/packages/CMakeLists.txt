@@ -5,7 +5,8 @@ endif()
 
 # Writes the files of `make package` to dist/. A test that needs them requires the fixture `packages`.
 add_test(NAME packages.make COMMAND ${CONCLAVE_PACKAGE_COMMAND})
-set_tests_properties(packages.make PROPERTIES FIXTURES_SETUP packages LABELS packages TIMEOUT 300)
+set_tests_properties(packages.make PROPERTIES FIXTURES_SETUP packages LABELS packages TIMEOUT 300 COST 400)
+conclave_long_tests(packages.make PROGRAMS conclave-static)
 
 # Each class is a test of its own, so that a missing tool skips only what needs it.
 foreach(test tarball.Contents tarball.FirstLock install.CMakeInstall deb.Lintian deb.Unit deb.Installation deb.ClusterOfThree
@@ -17,6 +18,7 @@ foreach(test tarball.Contents tarball.FirstLock install.CMakeInstall deb.Lintian
   add_test(NAME packages.${test} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${file}_test.py
     --build ${PROJECT_BINARY_DIR} --version ${PROJECT_VERSION} ${class})
   set_tests_properties(packages.${test} PROPERTIES LABELS packages TIMEOUT 600 SKIP_RETURN_CODE 77)
+  conclave_long_tests(packages.${test})
   if(NOT file MATCHES "install|monitoring")
     set_tests_properties(packages.${test} PROPERTIES FIXTURES_REQUIRED packages)
   endif()

@@ -4,6 +4,6 @@ add_test(NAME start.first_start
 # On machines of its own, as network namespaces: as root only.
 add_test(NAME start.addresses
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/addresses_test.py --conclave $<TARGET_FILE:conclave>)
-set_tests_properties(start.first_start start.addresses PROPERTIES PROCESSORS 2 TIMEOUT 300
+set_tests_properties(start.first_start start.addresses PROPERTIES TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(start.addresses PROPERTIES SKIP_RETURN_CODE 77)

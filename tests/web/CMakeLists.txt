@@ -12,3 +12,4 @@ add_test(NAME web.json_http2
           --driver $<TARGET_FILE:differential> --requests 20000)
 set_tests_properties(web.json_http2 PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(web.clients web.browser web.json_http2)
