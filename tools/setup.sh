@@ -1,96 +1,146 @@
 #!/usr/bin/env bash
-# Installs what is missing on Debian 12, as root or with sudo: `setup.sh server` for building the server, `setup.sh package`
-# for packaging it, `setup.sh test` for building and running the tests, `setup.sh` for those and the checks of developers. Looks
-# for each command and header first; where nothing is missing it does nothing, and needs neither root nor network.
+# Installs what a purpose needs and this machine lacks. Each purpose includes those above it:
+#
+#   setup.sh server       building the server
+#   setup.sh test         ./test
+#   setup.sh all          ./test --all
+#   setup.sh lint         the linters for C++
+#   setup.sh [developer]  sanitizers, fuzzers and comparisons
+#
+# `setup.sh package [amd64|arm64]` is `server` plus what `make package` needs for that architecture.
+#
+# It installs with apt, as root or with sudo. Where nothing is missing, it needs neither root nor a network. Without apt it
+# lists what is missing and succeeds, because CMake may still find a library in a place that only CMake knows.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:-developer}
-case $purpose in server | package) with_tests=false ;; *) with_tests=true ;; esac
 
+usage() {
+  echo "usage: tools/setup.sh [server | test | all | lint | developer | package [amd64 | arm64]]" >&2
+  exit 2
+}
+
+# What is missing, by Debian's names, and what the makers of each package call it.
 missing=()
-need_command() { command -v "$1" > /dev/null 2>&1 || missing+=("$2"); }
-need_file() { [ -e "$1" ] || missing+=("$2"); }
+declare -A upstream
+lacks() { # PACKAGE NAME
+  [ -v "upstream[$1]" ] || missing+=("$1")
+  upstream[$1]=$2
+}
+has_command() { command -v "$1" > /dev/null 2>&1; }
+need_command() { has_command "$1" || lacks "$2" "${3:-$1}"; } # COMMAND PACKAGE [NAME]
+need_file() { compgen -G "$1" > /dev/null || lacks "$2" "$3"; } # PATTERN PACKAGE NAME
+need_module() { /usr/bin/python3 -c "import $1" 2> /dev/null || lacks "$2" "$3"; } # MODULE PACKAGE NAME
+# The compiler is asked, because each system keeps its headers in other places.
+need_header() { # HEADER PACKAGE NAME
+  printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX:-g++}" -E -x c++ - > /dev/null 2>&1 || lacks "$2" "$3"
+}
 
-need_command g++ g++
-need_command cmake cmake
-need_command ninja ninja-build
-need_command protoc protobuf-compiler
-need_file /usr/include/fmt/format.h libfmt-dev
-need_file /usr/include/CLI/CLI.hpp libcli11-dev
-need_file /usr/include/google/protobuf/message.h libprotobuf-dev
-need_file /usr/include/zstd.h libzstd-dev
-need_file /usr/include/zlib.h zlib1g-dev
-need_file /usr/include/asio.hpp libasio-dev
-need_file /usr/include/nghttp2/nghttp2.h libnghttp2-dev
-need_file /usr/include/openssl/ssl.h libssl-dev
-need_file /usr/include/crypt.h libcrypt-dev
-need_file /usr/include/spdlog/spdlog.h libspdlog-dev
-need_file /usr/include/toml++/toml.h libtomlplusplus-dev
-need_file /usr/include/gperftools/tcmalloc.h libgoogle-perftools-dev
+for_server() {
+  need_command "${CXX:-g++}" g++ "g++ 12 or newer"
+  need_command cmake cmake "CMake 3.25 or newer"
+  need_command ninja ninja-build Ninja
+  need_command protoc protobuf-compiler "protoc, the compiler of Protocol Buffers"
+  need_header google/protobuf/message.h libprotobuf-dev "Protocol Buffers"
+  need_header fmt/format.h libfmt-dev fmt
+  need_header CLI/CLI.hpp libcli11-dev CLI11
+  need_header zstd.h libzstd-dev Zstandard
+  need_header zlib.h zlib1g-dev zlib
+  need_header asio.hpp libasio-dev "Asio, standalone"
+  need_header nghttp2/nghttp2.h libnghttp2-dev nghttp2
+  need_header openssl/ssl.h libssl-dev "OpenSSL 3"
+  need_header crypt.h libcrypt-dev libxcrypt
+  need_header spdlog/spdlog.h libspdlog-dev spdlog
+  need_header toml++/toml.h libtomlplusplus-dev toml++
+  need_header gperftools/tcmalloc.h libgoogle-perftools-dev "gperftools (optional: its tcmalloc makes the server faster)"
+}
 
-if [ "$purpose" != server ]; then
-  # The standard library, which python3-minimal lacks.
-  /usr/bin/python3 -c 'import tarfile' 2> /dev/null || missing+=(python3)
-fi
-
-if $with_tests; then
+for_test() {
+  for_server
+  need_header gtest/gtest.h libgtest-dev GoogleTest
+  # python3-minimal lacks most of the standard library.
+  need_module tarfile python3 "Python 3.11 or newer, as /usr/bin/python3"
+  need_module ensurepip python3-venv "Python's venv and ensurepip"
   need_command make make
   need_command git git
   need_command ccache ccache
-  need_file /usr/include/gtest/gtest.h libgtest-dev
-  need_file /usr/include/benchmark/benchmark.h libbenchmark-dev
+  need_command etcdctl etcd-client
+  need_command curl curl
+  need_command openssl openssl
+  need_command ip iproute2 iproute2
+  need_command ps procps procps
+  need_command script bsdutils "script, of util-linux"
+  need_command shellcheck shellcheck ShellCheck
+  # The shells whose completion is tested, and the reader of the man page.
+  need_command zsh zsh
+  need_command fish fish
+  need_command man man-db
+}
+
+for_all() {
+  for_test
+  need_header benchmark/benchmark.h libbenchmark-dev "Google Benchmark"
   # The client library as others find it, and a resource of its examples.
   need_command pkg-config pkgconf
   need_command sqlite3 sqlite3
   # Other people's clients, for tests/interop; bench_rpc compares itself with gRPC's.
-  need_command etcdctl etcd-client
-  need_file /usr/lib/go/bin/go golang-go
-  need_file /usr/share/gocode/src/go.etcd.io/etcd/clientv3/client.go golang-etcd-server-dev
-  need_file /usr/lib/python3/dist-packages/etcd3/client.py python3-etcd3
-  need_file /usr/include/grpcpp/grpcpp.h libgrpc++-dev
+  need_file /usr/lib/go/bin/go golang-go Go
+  need_file /usr/share/gocode/src/go.etcd.io/etcd golang-etcd-server-dev "the sources of etcd's Go client"
+  need_file /usr/lib/python3/dist-packages/etcd3/client.py python3-etcd3 python-etcd3
+  need_header grpcpp/grpcpp.h libgrpc++-dev "gRPC for C++"
   need_command grpc_cpp_plugin protobuf-compiler-grpc
-  need_command node nodejs
+  need_command node nodejs Node.js
   need_command npm npm
-  need_command javac default-jdk-headless
-  need_command mvn maven
-  # Clients of the web, and hosts of the tests' own.
-  need_command curl curl
-  need_command chromium chromium
-  need_command ip iproute2
+  need_command javac default-jdk-headless "a JDK"
+  need_command mvn maven Maven
+  need_command chromium chromium Chromium
   # What checks the packages, in tests/packages. Installing systemd starts nothing and does not make it the init system.
   need_command lintian lintian
   need_command skopeo skopeo
   need_command strace strace
   need_command systemd-analyze systemd
   need_command deb-systemd-helper init-system-helpers
-  need_command openssl openssl
-  need_file /usr/lib/python3/dist-packages/yaml/__init__.py python3-yaml
-  # The shells whose completion is tested, and the reader of the man page.
-  need_command zsh zsh
-  need_command fish fish
-  need_command man man-db
-  # The linters.
-  need_command shellcheck shellcheck
-  /usr/bin/python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
-fi
+  need_module yaml python3-yaml PyYAML
+}
 
-if [ "$purpose" = developer ]; then
+for_lint() {
+  for_all
+  need_command clang-format-19 clang-format-19
+  need_command clang-tidy-19 clang-tidy-19
+}
+
+for_developer() {
+  for_lint
   need_command clang++-19 clang-19
   need_command ld.lld-19 lld-19
-  need_command clang-tidy-19 clang-tidy-19
-  need_command clang-format-19 clang-format-19
-  need_file /usr/lib/llvm-19/lib/clang/19/lib/linux/libclang_rt.asan-x86_64.a libclang-rt-19-dev
-  need_file /usr/lib/llvm-19/bin/llvm-symbolizer llvm-19
+  need_file '/usr/lib/llvm-19/lib/clang/19/lib/*/libclang_rt.asan*.a' libclang-rt-19-dev "compiler-rt 19"
+  need_file /usr/lib/llvm-19/bin/llvm-symbolizer llvm-19 "llvm-symbolizer 19"
   # For `make compare`.
   need_command redis-benchmark redis-tools
-fi
+}
+
+for_package() { # [ARCHITECTURE]
+  local processor
+  case ${1:-} in
+    "") processor=$(uname -m) ;;
+    amd64) processor=x86_64 ;;
+    arm64) processor=aarch64 ;;
+    *) usage ;;
+  esac
+  for_server
+  need_module tarfile python3 "Python 3.11 or newer, as /usr/bin/python3"
+  if [ "$processor" != "$(uname -m)" ]; then
+    need_command "$processor-linux-gnu-g++" "g++-${processor/_/-}-linux-gnu"
+    # The binary itself writes its man page and its completion scripts.
+    need_command "qemu-$processor" qemu-user
+  fi
+}
 
 # Servers of others that tests start: unpacked below build/ and not installed, since their packages would start a service.
 # Without one its test is skipped, so a failure here is told and no more; it is tried once, and leaves a marker, so that a
 # machine without a network is not kept waiting by every build.
 unpack() { # PACKAGE PROGRAM
   local place=build/$2
-  if command -v "$2" > /dev/null 2>&1 || [ -x "$place/usr/bin/$2" ] || [ -e "$place/not-fetched" ]; then return 0; fi
+  if has_command "$2" || [ -x "$place/usr/bin/$2" ] || [ -e "$place/not-fetched" ]; then return 0; fi
   echo "setup: fetches $1 into $place"
   mkdir -p "$place"
   (cd "$place" && apt-get download -qq "$1" > /dev/null 2>&1 && dpkg -x "$1"_*.deb . && rm "$1"_*.deb) || {
@@ -113,24 +163,51 @@ install_kubernetes_validate() {
   fi
 }
 
+list_missing() {
+  local package
+  echo "setup: there is no apt here. Install these with your system's package manager, the libraries with their headers:"
+  for package in "${missing[@]}"; do echo "  ${upstream[$package]}"; done
+}
+
+# Sorts the missing packages into `offered` and `unknown`, since apt-get installs nothing if it does not know one name.
+# Fails if apt has no lists of packages.
+ask_apt() {
+  local names package
+  names=$(apt-cache madison dpkg "${missing[@]}" 2> /dev/null | awk '/Packages$/ {print $1}')
+  offered=() unknown=()
+  for package in "${missing[@]}"; do
+    if grep -qxF -- "$package" <<< "$names"; then offered+=("$package"); else unknown+=("$package"); fi
+  done
+  grep -qx dpkg <<< "$names"
+}
+
 install_missing() {
-  local as_root=() uris count megabytes log
-  if ! command -v apt-get > /dev/null 2>&1; then
-    echo "setup: this is not Debian or one of its kind; install what these packages of Debian 12 hold: ${missing[*]}" >&2
-    return 1
+  local as_root=() offered unknown package
+  # A package that this system does not offer stays missing, and must not make every run ask for root and the network.
+  if ! ask_apt || [ ${#offered[@]} -gt 0 ]; then
+    if [ "$(id -u)" -ne 0 ]; then
+      has_command sudo || { echo "setup: run this as root, or install sudo. Missing: ${missing[*]}" >&2; return 1; }
+      as_root=(sudo)
+    fi
+    # One source that cannot be reached need not be one that has our packages.
+    "${as_root[@]}" apt-get update -qq || echo "setup: apt-get update has failed; going on with the lists that apt has" >&2
+    ask_apt || { echo "setup: apt has no list of packages. Check the network and apt's sources. Missing: ${missing[*]}" >&2; return 1; }
   fi
-  if [ "$(id -u)" -ne 0 ]; then
-    command -v sudo > /dev/null 2>&1 || { echo "setup: run this as root, or install sudo. Missing: ${missing[*]}" >&2; return 1; }
-    as_root=(sudo)
-  fi
-  echo "setup: ${missing[*]} will be installed"
-  "${as_root[@]}" apt-get update -qq
-  uris=$(apt-get install -qq --no-install-recommends --print-uris "${missing[@]}")
+  for package in "${unknown[@]}"; do
+    echo "setup: apt has no package $package. Install it in another way: ${upstream[$package]}" >&2
+  done
+  if [ ${#offered[@]} -gt 0 ]; then install_packages "${offered[@]}"; fi
+}
+
+install_packages() {
+  local uris count megabytes log
+  echo "setup: $* will be installed"
+  uris=$(apt-get install -qq --no-install-recommends --print-uris "$@")
   count=$(wc -l <<< "$uris")
   megabytes=$(awk '{bytes += $3} END {printf "%d", bytes / 1000000 + 1}' <<< "$uris")
   echo "setup: with all they need $count packages, $megabytes MB to fetch; some $((1 + count / 150)) minutes"
   log=$(mktemp)
-  if ! "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "${missing[@]}" 2>&1 |
+  if ! "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "$@" 2>&1 |
     tee "$log" | show_progress "$count"; then
     tail -n 20 "$log" >&2
     echo "setup: apt-get has failed; its whole output is in $log" >&2
@@ -158,10 +235,19 @@ show_progress() {
     END { if (terminal) printf "\n" }'
 }
 
-if [ ${#missing[@]} -gt 0 ]; then install_missing; fi
-if $with_tests; then
-  unpack etcd-server etcd
-  unpack prometheus prometheus
-  unpack kubernetes-client kubectl
-  install_kubernetes_validate
+purpose=${1:-developer}
+case $purpose:$# in
+  server:1 | test:1 | all:1 | lint:1 | developer:[01] | package:[12]) "for_$purpose" "${@:2}" ;;
+  *) usage ;;
+esac
+if [ ${#missing[@]} -gt 0 ]; then
+  if has_command apt-get; then install_missing; else list_missing >&2; fi
 fi
+case $purpose in
+  all | lint | developer)
+    unpack etcd-server etcd
+    unpack prometheus prometheus
+    unpack kubernetes-client kubectl
+    install_kubernetes_validate
+    ;;
+esac

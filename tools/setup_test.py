@@ -1,0 +1,139 @@
+#!/usr/bin/python3
+"""Runs a copy of tools/setup.sh on a pretended machine: its PATH has only basic tools, and scripts that stand in for apt."""
+import pathlib
+import shutil
+import subprocess
+import tempfile
+import unittest
+
+BASIC_TOOLS = ["awk", "bash", "cat", "cmp", "dirname", "env", "grep", "mkdir", "mktemp", "rm", "tail", "tee", "touch", "wc"]
+# apt knows every package that is not in $HOME/unknown, once it has its lists.
+APT_CACHE = """
+[ -e "$HOME/lists" ] || exit 0
+for name in "${@:2}"; do grep -qxF -- "$name" "$HOME/unknown" || echo " $name | 1 | a mirror Packages"; done
+"""
+APT_GET = """
+echo "$*" >> "$HOME/calls"
+case $1 in
+  update) [ -e "$HOME/offline" ] || touch "$HOME/lists" ;;
+  install) for name; do if grep -qxF -- "$name" "$HOME/unknown"; then exit 100; fi; done ;;
+  *) exit 100 ;;
+esac
+"""
+HEAVY = {"default-jdk-headless", "maven", "nodejs", "chromium", "libgrpc++-dev", "lintian", "systemd"}
+
+
+class Setup(unittest.TestCase):
+    def setUp(self):
+        self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in "bin", "tools":
+            (self.home / name).mkdir()
+        shutil.copy(pathlib.Path(__file__).with_name("setup.sh"), self.home / "tools")
+        for name in BASIC_TOOLS:
+            (self.home / "bin" / name).symlink_to(shutil.which(name))
+        self.write("unknown", "")
+        self.write("build/kubernetes-validate/not-fetched", "")
+        self.program("apt-cache", APT_CACHE)
+        self.program("apt-get", APT_GET)
+        self.program("id", "echo 0")
+        self.program("uname", "echo x86_64")
+
+    def write(self, name, text):
+        (self.home / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.home / name).write_text(text)
+
+    def program(self, name, script=""):
+        self.write(f"bin/{name}", f"#!/usr/bin/env bash\n{script}\n")
+        (self.home / "bin" / name).chmod(0o755)
+
+    def have_all_for_the_server_but(self, header):
+        for name in "cmake", "ninja", "protoc":
+            self.program(name)
+        self.program("g++", f"[[ $(cat) != *'<{header}>'* ]]")
+
+    def run_setup(self, *arguments, code=0):
+        """Returns what the script printed as errors, and keeps its calls of apt-get."""
+        self.write("calls", "")
+        done = subprocess.run([self.home / "tools/setup.sh", *arguments], env={"PATH": self.home / "bin", "HOME": self.home},
+                              capture_output=True, text=True, timeout=60, check=False)
+        self.assertEqual(done.returncode, code, done.stderr)
+        self.calls = [line.split() for line in (self.home / "calls").read_text().splitlines()]
+        return done.stderr
+
+    def installed(self):
+        return {word for call in self.calls if call[:2] == ["install", "-y"] for word in call[1:] if not word.startswith("-")}
+
+    def installed_for(self, *arguments):
+        self.run_setup(*arguments)
+        return self.installed()
+
+    def test_each_purpose_adds_to_the_one_before(self):
+        before = set()
+        for purpose, added in [("server", {"g++", "libasio-dev"}), ("test", {"libgtest-dev", "etcd-client", "ccache"}), ("all", HEAVY),
+                               ("lint", {"clang-tidy-19", "clang-format-19"}), ("developer", {"clang-19"})]:
+            now = self.installed_for(purpose)
+            self.assertLessEqual(before, now, purpose)
+            self.assertLessEqual(added, now - before, purpose)
+            before = now
+        self.assertEqual(self.installed_for(), before)
+
+    def test_other_servers_are_fetched_only_for_all_tests(self):
+        for purpose, wanted in ("server", []), ("test", []), ("all", ["etcd-server", "prometheus", "kubernetes-client"]):
+            self.run_setup(purpose)
+            self.assertEqual([call[-1] for call in self.calls if call[0] == "download"], wanted)
+
+    def test_a_cross_compiler_is_installed_only_for_another_architecture(self):
+        self.have_all_for_the_server_but("nothing.h")
+        self.assertEqual(self.installed_for("package"), set())
+        self.assertEqual(self.installed_for("package", "amd64"), set())
+        self.assertEqual(self.installed_for("package", "arm64"), {"g++-aarch64-linux-gnu", "qemu-user"})
+        self.program("uname", "echo aarch64")
+        self.assertEqual(self.installed_for("package", "arm64"), set())
+        self.assertEqual(self.installed_for("package", "amd64"), {"g++-x86-64-linux-gnu", "qemu-user"})
+
+    def test_with_nothing_missing_apt_is_not_called(self):
+        self.have_all_for_the_server_but("nothing.h")
+        self.assertEqual(self.run_setup("server"), "")
+        self.assertEqual(self.calls, [])
+
+    def test_without_apt_it_lists_upstream_names_and_succeeds(self):
+        self.have_all_for_the_server_but("zstd.h")
+        (self.home / "bin/apt-get").unlink()
+        self.assertEqual(self.run_setup("server").splitlines()[1:], ["  Zstandard"])
+
+    def test_an_unknown_package_does_not_stop_the_others(self):
+        self.write("unknown", "libasio-dev\n")
+        self.assertIn("apt has no package libasio-dev", self.run_setup("server"))
+        self.assertIn("libfmt-dev", self.installed())
+
+    def test_an_unknown_package_does_not_ask_for_root_again(self):
+        self.have_all_for_the_server_but("asio.hpp")
+        self.write("unknown", "libasio-dev\n")
+        self.run_setup("server")
+        self.program("id", "echo 1000")
+        self.assertIn("apt has no package libasio-dev", self.run_setup("server"))
+        self.assertEqual(self.calls, [])
+
+    def test_without_lists_of_packages_it_fails(self):
+        self.write("offline", "")
+        self.assertIn("apt has no list of packages", self.run_setup("server", code=1))
+
+    def test_a_failed_installation_fails(self):
+        self.program("apt-get", f'[ "$2" != -y ] || {{ echo "the disk is full"; exit 100; }}\n{APT_GET}')
+        self.assertIn("the disk is full", self.run_setup("server", code=1))
+
+    def test_a_user_needs_sudo(self):
+        self.program("id", "echo 1000")
+        self.assertIn("run this as root, or install sudo", self.run_setup("server", code=1))
+        self.program("sudo", 'echo sudo >> "$HOME/calls"; "$@"')
+        self.assertIn("g++", self.installed_for("server"))
+        self.assertEqual(self.calls.count(["sudo"]), 2)
+
+    def test_wrong_arguments_install_nothing(self):
+        for arguments in ["tests"], ["server", "arm64"], ["package", "mips"]:
+            self.assertIn("usage:", self.run_setup(*arguments, code=2))
+            self.assertEqual(self.calls, [])
+
+
+if __name__ == "__main__":
+    unittest.main()
