@@ -11,6 +11,10 @@ target_compile_options(conclave_options INTERFACE
   -Wno-sign-conversion
   -fno-omit-frame-pointer -fstack-protector-strong)
 target_compile_definitions(conclave_options INTERFACE _GLIBCXX_ASSERTIONS)
+# A new warning of another compiler must not keep anyone from running ./demo.
+if(CONCLAVE_WARNINGS_AS_ERRORS STREQUAL TESTED AND NOT "${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 1[24]|Clang 19)\\.")
+  set(CONCLAVE_WARNINGS_AS_ERRORS OFF)
+endif()
 if(CONCLAVE_WARNINGS_AS_ERRORS)
   target_compile_options(conclave_options INTERFACE -Werror)
 endif()
