@@ -436,11 +436,10 @@ class Members(Etcdctl):
         self.assertIn("etcdserver: bad leader transferee", self.run_ctl("move-leader", "1234", code="fails").stderr)
 
     def test_move_leader(self):
-        if self.NODES == 1:
-            self.skipTest("there is nobody to move it to")
         status = self.json("endpoint", "status")[0]["Status"]
         ids = [member["ID"] for member in self.json("member", "list")["members"]]
-        heir = next(member for member in ids if member != status["leader"])
+        # A server that is alone can only be asked to stay the leader.
+        heir = next((member for member in ids if member != status["leader"]), status["leader"])
         self.run_ctl("move-leader", f"{heir:x}")
         cluster.wait_until("the other leads", lambda: {
             answer["Status"]["leader"] for answer in self.json("endpoint", "status")} == {heir}, LIMIT)
