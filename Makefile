@@ -10,18 +10,27 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build package test interop console-test upgrade demo compare hostile sim soak bench fuzz asan tsan tidy format planted digests differential kubernetes clean
+.PHONY: help setup build package test nightly interop console-test upgrade demo compare hostile sim soak benchmarks bench fuzz asan tsan \
+  tidy format planted digests differential kubernetes clean
+
+# $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
+define release
+@tools/setup.sh $(1)
+@tools/configure.sh release
+cmake --build build/release -j $(JOBS) --target $(2)
+endef
 
 help:
 	@sed -n 's/^## //p' Makefile
 
-## make setup     install what is missing (packages by apt); does nothing where nothing is
+## make setup     install all that any target needs (packages by apt); does nothing where nothing is missing
 setup:
 	@tools/setup.sh
 
-## make build     the release preset; binaries in build/release/
-build: setup
-	@tools/configure.sh release
+## make build     the server and the C++ client, in build/release/; also the tests, once ./test has run there
+build:
+	@tools/setup.sh server
+	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
 	cmake --build build/release -j $(JOBS)
 
 ## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/
@@ -30,62 +39,80 @@ package:
 	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
 	cmake --build build/release -j $(JOBS) --target packages
 
-## make test      every test that belongs in a check-in; the same as ./test
+## make test      the short tests; the same as ./test
 test:
 	@./test
 
-## make interop   other people's clients against real servers; part of make test
-interop: build
-	cd build/release && ctest --output-on-failure -j $(JOBS) -L interop
+## make nightly   sanitizers, planted bugs, digests, fuzzing, the upgrade and arm64, where a change can affect them: ONLY=asan
+nightly: setup
+	@tools/nightly.py $(ONLY)
 
-## make console-test  the web console in headless Chromium, on real servers; part of make test
-console-test: build
-	cd build/release && ctest --output-on-failure -L console
+## make interop   other people's clients against real servers; part of ./test --all
+interop:
+	@./test --all -L interop
+
+## make console-test  the web console in headless Chromium, on real servers; part of ./test --all
+console-test:
+	@./test --all -L console
 
 ## make upgrade   before a release: servers of the first release replaced by this build, and back, under load
-upgrade: build
+upgrade:
+	$(call release,test,conclave client_holder)
 	@tests/upgrade/upgrade.py
+
+## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
+arm64-test:
+	@tests/arm64/run.sh
 
 ## make demo      the main job in front of you: three servers, a lock, a leader killed; the same as ./demo
 demo:
 	@./demo
 
 ## make compare   beside etcd, Redis and a bare floor on this machine: make compare ROUNDS=5; writes build/compare.json
-compare: build
+compare:
+	$(call release,developer,conclave bench_floor)
 	@tools/compare.py --rounds $(ROUNDS)
 
 ## make hostile   attacks on a real server, and what they cost who does nothing wrong: medians of nine rounds beside a quiet side
-hostile: build
+hostile:
+	$(call release,test,conclave hostile)
 	@tests/hostile/hostile.py --rounds 9 --json
 
 ## make sim       simulated seeds: make sim SEEDS=1-300 SECONDS_SIMULATED=120
-sim: build
+sim:
+	$(call release,test,simulate)
 	build/release/simulate --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 	build/release/simulate layers --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 	build/release/simulate access --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 
 ## make soak      a million damaged logs, tens of millions of keyspace steps, then fresh seeds: make soak FOR=45m
-soak: build
+soak:
+	$(call release,test,simulate wal_damage_test keyspace_model_test)
 	@seed=$$(date +%s); echo "wal_damage_test: CONCLAVE_WAL_SEED=$$seed"; \
 	  CONCLAVE_WAL_DAMAGES=1000000 CONCLAVE_WAL_SEED=$$seed build/release/wal_damage_test --gtest_brief=1
 	CONCLAVE_KEYSPACE_STEPS=5000000 build/release/keyspace_model_test --gtest_brief=1
 	@tools/soak.py --for $(FOR) --jobs $(JOBS)
 
+## make benchmarks  builds the programs build/release/bench_*
+benchmarks:
+	$(call release,all,conclave benchmarks)
+
 ## make bench     every benchmark, as tables
-bench: build
+bench: benchmarks
 	@tools/bench.sh
 
-## make fuzz      each fuzz target for 60 s
+## make fuzz      each fuzz target for 60 s, or one: ONLY=fuzz_access
 fuzz: setup
 	@tools/configure.sh fuzz
-	cmake --build build/fuzz -j $(JOBS) --target fuzzers
-	@tools/fuzz.sh
+	cmake --build build/fuzz -j $(JOBS) --target $(or $(ONLY),fuzzers)
+	@tools/fuzz.sh $(ONLY)
 
-## make asan tsan the tests under address and undefined, and under thread sanitizer
+## make asan tsan the tests under address and undefined, and under thread sanitizer; those of one folder: FOLDER=src/raft
 asan tsan: setup
 	@tools/configure.sh $@
-	cmake --build build/$@ -j $(JOBS)
-	cd build/$@ && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 ctest --output-on-failure -j $(JOBS)
+	cmake --build build/$@ -j $(JOBS) --target $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs)
+	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
+	  ctest --output-on-failure -j $(JOBS) $(CTEST)
 
 ## make tidy      clang-tidy over what changed since BASE (default: everything)
 tidy: setup
@@ -96,22 +123,24 @@ tidy: setup
 format: setup
 	@git ls-files '*.cc' '*.h' | xargs clang-format-19 -i
 
-## make planted   plants each known bug in a copy of the tree; each must be found
+## make planted   plants each known bug in a copy of the tree; each must be found. One group: ONLY=raft
 planted: setup
-	@tools/planted.py --jobs $(JOBS)
+	@tools/planted.py --jobs $(JOBS) $(if $(ONLY),--only $(ONLY))
 
 ## make digests   the same digests by g++ and clang, -O0 and -O2
 digests: setup
 	@tools/digests.sh
 
 ## make differential  200,000 random requests over gRPC, and as JSON, to us and to etcd, Debian's and a current one: REQUESTS=200000 SEED=1
-differential: build
+differential:
+	$(call release,all,conclave differential)
 	@for etcd in debian current; do for over in grpc json; do \
 	  tests/differential/differential.py --conclave build/release/conclave --driver build/release/differential \
 	    --etcd $$etcd --over $$over --requests $(REQUESTS) --seed $(SEED) || [ $$? = 77 ] || exit 1; done; done
 
 ## make kubernetes  Kubernetes' own storage tests, their servers being ours; needs a current Go and its module proxy
-kubernetes: build
+kubernetes:
+	$(call release,all,conclave)
 	@tests/kubernetes/kubernetes.py --conclave build/release/conclave
 
 clean:

@@ -11,8 +11,7 @@ for compiler in g++ clang++-19; do
       build=build/release  # what is shipped
       cmake --preset release > /dev/null
     else
-      cmake -S . -B "$build" -G Ninja -DCMAKE_CXX_COMPILER=$compiler -DCMAKE_C_COMPILER=gcc -DCMAKE_CXX_FLAGS="-$level" \
-        -DCONCLAVE_PRECOMPILED=ON > /dev/null
+      cmake -S . -B "$build" -G Ninja -DCMAKE_CXX_COMPILER=$compiler -DCMAKE_C_COMPILER=gcc -DCMAKE_CXX_FLAGS="-$level" -DCONCLAVE_TESTS=ON > /dev/null
     fi
     cmake --build "$build" -j "$jobs" --target simulate keyspace_digest > /dev/null
     lines=""

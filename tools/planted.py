@@ -22,7 +22,7 @@ from typing import Any
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 COPY = ROOT / "build" / "planted"
-# Where it is in the tree itself: ccache then knows what is not edited, if its base_dir says so.
+# Where it is in the tree itself: ccache then knows what is not edited (cmake/compiler_cache.cmake).
 BUILD = COPY / "build" / "release"
 NULL_PLANT = 999_999
 
