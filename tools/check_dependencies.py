@@ -3,7 +3,8 @@
 
 Reads the includes of every source file and compares them with the table below (docs/internals/architecture.md). Prints
 each include that goes against an arrow and exits with 1, and likewise each file that writes as the cluster without being
-known to (src/api/gate.h). `--root DIR` checks another tree (its own test does that).
+known to (src/api/gate.h) or that includes CLI11. It also fails if a name in its tables is no longer in the tree, because
+a rename would otherwise switch a guard off. `--root DIR` checks another tree (its own test does that).
 """
 import argparse
 import pathlib
@@ -50,7 +51,13 @@ WRITES_AS_CLUSTER = {
     "api/sessions_host.cc",
     "api/token_keys.cc",
 }
-UNCHECKED_PERMIT = re.compile(r"\bof_cluster\(\)|\badmit_(unchecked|decision)\(")
+# The functions of this header that give a permit without an access check.
+GATE = "api/gate.h"
+UNCHECKED_FUNCTIONS = ("of_cluster", "admit_unchecked", "admit_server_decision")
+UNCHECKED_PERMIT = re.compile(rf"\b({'|'.join(UNCHECKED_FUNCTIONS)})\(")
+# CLI11 adds many seconds to the compilation of each file that includes it.
+CLI11_USER = "cli/command_line.cc"
+CLI11_FOLDER = "CLI/"
 INCLUDE = re.compile(r'^\s*#\s*include\s*(?:"([^"]+)"|<([^>]+)>)')
 
 
@@ -92,6 +99,10 @@ def check(root: pathlib.Path) -> list[str]:
                 if not match:
                     continue
                 included = match.group(1) or match.group(2)
+                if is_src and included.startswith(CLI11_FOLDER):
+                    if relative.as_posix() != CLI11_USER:
+                        problems.append(f"{where}: only {CLI11_USER} may include CLI11: use cli/command_line.h")
+                    continue
                 target = folder_of(pathlib.PurePosixPath(included), root)
                 # In angle brackets our own headers are found as well as other people's.
                 if match.group(2) and target.partition("/")[0] not in KNOWN:
@@ -107,10 +118,29 @@ def check(root: pathlib.Path) -> list[str]:
     return problems
 
 
+def missing_names(root: pathlib.Path) -> list[str]:
+    """Returns a problem for each folder, file, function or include that a guard looks for but the tree does not have."""
+    def code_of(name: str) -> str:
+        path = root / "src" / name
+        return re.sub(r"//.*", "", path.read_text()) if path.is_file() else ""
+
+    folders = {*ALLOWED, *PURE}.union(*ALLOWED.values())
+    # Not every pure header has a source file.
+    files = {name for name in PURE_FILES if name.endswith(".h")} | WRITES_AS_CLUSTER
+    paths = {name if name in ("sim", "proto") else f"src/{name}" for name in folders | files}
+    missing = [path for path in sorted(paths) if not (root / path).exists()]
+    declared = UNCHECKED_PERMIT.findall(code_of(GATE))
+    missing += [f"{name}() in src/{GATE}" for name in UNCHECKED_FUNCTIONS if name not in declared]
+    if f"<{CLI11_FOLDER}" not in code_of(CLI11_USER):
+        missing.append(f"the include of CLI11 in src/{CLI11_USER}")
+    return [f"{pathlib.Path(__file__).name} looks for {name}, which no longer exists: update its table" for name in missing]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--root", type=pathlib.Path, default=pathlib.Path(__file__).resolve().parent.parent)
-    problems = check(parser.parse_args().root)
+    root = parser.parse_args().root
+    problems = check(root) + missing_names(root)
     for problem in problems:
         print(problem)
     if not problems:

@@ -1,10 +1,15 @@
 #!/usr/bin/python3
 """The dependency check must fail when an arrow is broken, and only then."""
 import pathlib
+import shutil
+import subprocess
+import sys
 import tempfile
 import unittest
 
 import check_dependencies
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 
 class CheckDependenciesTest(unittest.TestCase):
@@ -18,6 +23,11 @@ class CheckDependenciesTest(unittest.TestCase):
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_text(text)
             return check_dependencies.check(root)
+
+    def assert_found(self, problem: str, name: str, text: str):
+        found = self.problems({name: text})
+        self.assertEqual(1, len(found), f"{name}: {text}")
+        self.assertIn(problem, found[0])
 
     def test_follows_the_arrows(self):
         self.assertEqual([], self.problems({
@@ -49,13 +59,83 @@ class CheckDependenciesTest(unittest.TestCase):
         self.assertEqual(1, len(self.problems({"src/client/session_core.cc": "#include <mutex>\n"})))
         self.assertEqual([], self.problems({"src/client/io.cc": "#include <mutex>\n"}))
 
+    def test_each_way_to_the_world_is_found_in_the_core(self):
+        headers = ["thread", "mutex", "condition_variable", "future", "random", "unistd.h", "sys/socket.h", "sys/epoll.h",
+                   "time.h", "ctime"]
+        calls = ["steady_clock::now();", "system_clock::now();", "std::random_device seed;", 'std::getenv("A");']
+        for text in [f"#include <{header}>" for header in headers] + calls:
+            self.assert_found("the core owns no", "src/raft/raft.cc", text)
+            self.assertEqual([], self.problems({"src/raft/raft_test.cc": text, "src/raft/testing/a.h": text}))
+
+    def test_each_part_of_the_core_is_guarded(self):
+        folders = [f"{folder}/a.cc" for folder in ("base", "access", "raft", "keyspace", "wal", "layers", "node")]
+        for name in [*folders, *check_dependencies.PURE_FILES]:
+            self.assert_found("the core owns no", f"src/{name}", "#include <thread>\n")
+
+    def test_each_missing_arrow_is_guarded(self):
+        for folder, allowed in check_dependencies.ALLOWED.items():
+            name = "sim/a.cc" if folder == "sim" else f"src/{folder}/a.cc"
+            for other in check_dependencies.KNOWN - allowed - {folder}:
+                self.assert_found(f"{folder} may not include {other}", name, f'#include "{other}/a.h"\n')
+
+    def test_generated_and_public_headers_belong_to_their_folders(self):
+        self.assert_found("raft may not include client", "src/raft/a.cc", "#include <conclave/client.h>\n")
+        found = self.problems({"proto/etcd/rpc.proto": "", "src/raft/a.cc": '#include "etcd/rpc.pb.h"\n'})
+        self.assertEqual(["src/raft/a.cc:1: raft may not include proto (etcd/rpc.pb.h)"], found)
+
+    def test_a_test_may_not_reach_above_its_folder(self):
+        self.assert_found("wal may not include node", "src/wal/log_test.cc", '#include "node/node.h"\n')
+        self.assert_found("raft may not include env/posix", "src/raft/raft_test.cc", '#include "env/posix/disk.h"\n')
+
     def test_few_files_write_as_the_cluster(self):
-        text = "write(ticket, Permit::of_cluster(), command);\n"
-        self.assertEqual(1, len(self.problems({"src/api/kv.cc": text})))
-        self.assertEqual([], self.problems({"src/api/members.cc": text}))
+        for permit in ("Permit::of_cluster()", "gate.admit_unchecked(keyspace, proposal)", "gate.admit_server_decision()"):
+            text = f"write(ticket, {permit}, command);\n"
+            self.assert_found("may not write as the cluster", "src/api/kv.cc", text)
+            self.assertEqual([], self.problems({"src/api/members.cc": text, "src/api/kv_test.cc": text}))
+
+    def test_one_file_includes_cli11(self):
+        for text in ("#include <CLI/CLI.hpp>\n", '#include "CLI/App.hpp"\n'):
+            for name in ("src/cli/kv.cc", "src/cli/command_line.h", "src/cli/config_test.cc", "src/server/server.cc"):
+                self.assert_found("may include CLI11", name, text)
+            self.assertEqual([], self.problems({"src/cli/command_line.cc": text}))
 
     def test_an_unknown_folder_is_a_problem(self):
         self.assertEqual(1, len(self.problems({"src/utils/a.cc": "\n"})))
+
+
+class RenameTest(unittest.TestCase):
+    """Renames what a guard looks for, in a copy of the real tree."""
+
+    def setUp(self):
+        self.root = pathlib.Path(tempfile.mkdtemp(prefix="conclave-test-dependencies-"))
+        self.addCleanup(shutil.rmtree, self.root)
+        for folder in ("src", "sim", "proto"):
+            shutil.copytree(ROOT / folder, self.root / folder)
+        self.assertEqual([], check_dependencies.missing_names(self.root))
+
+    def test_a_renamed_function_is_noticed_even_if_a_comment_keeps_its_name(self):
+        gate = self.root / "src/api/gate.h"
+        text = gate.read_text()
+        for name in ("of_cluster", "admit_unchecked", "admit_server_decision"):
+            gate.write_text(text.replace(name, "renamed") + f"// {name}()\n")
+            [problem] = check_dependencies.missing_names(self.root)
+            self.assertIn(f"{name}() in src/api/gate.h", problem)
+
+    def test_a_moved_file_or_folder_is_noticed(self):
+        for name in ("src/client/session_core.h", "src/api/members.cc", "src/api/gate.h", "src/cli/command_line.cc",
+                     "src/raft", "src/env/posix", "sim", "proto"):
+            (self.root / name).rename(self.root / "moved")
+            self.assertIn(name, "\n".join(check_dependencies.missing_names(self.root)))
+            (self.root / "moved").rename(self.root / name)
+
+    def test_the_program_fails_for_both_kinds_of_problem(self):
+        (self.root / "src/client/session_core.h").unlink()
+        (self.root / "src/api/kv.cc").write_text("gate.admit_server_decision();\n")
+        done = subprocess.run([sys.executable, check_dependencies.__file__, "--root", self.root], capture_output=True,
+                              text=True, check=False)
+        self.assertEqual(1, done.returncode)
+        self.assertIn("looks for src/client/session_core.h", done.stdout)
+        self.assertIn("src/api/kv.cc: may not write as the cluster", done.stdout)
 
 
 if __name__ == "__main__":
