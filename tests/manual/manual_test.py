@@ -36,18 +36,29 @@ class Mismatch(Exception):
     pass
 
 
-def environment():
-    unpacked = filter(None, map(cluster.program, ("etcd", "prometheus")))
-    programs = [str(ROOT / "build/release"), *map(os.path.dirname, unpacked)]
+def search_path(scratch, go):
+    """Returns a PATH that begins with links to the chosen programs.
+
+    Their own folders must not come first: one may be /usr/bin, whose other programs would hide newer ones.
+    """
+    links = pathlib.Path(scratch, "bin")
+    links.mkdir()
+    for name, program in {"etcd": cluster.program("etcd"), "prometheus": cluster.program("prometheus"), "go": go}.items():
+        if program:
+            (links / name).symlink_to(os.path.abspath(program))
+    return os.pathsep.join([str(ROOT / "build/release"), str(links), os.environ["PATH"]])
+
+
+def environment(path):
     inherited = {name: value for name, value in os.environ.items()
                  if not name.startswith(("CONCLAVE_", "ETCDCTL_")) and not name.lower().endswith("_proxy")}
-    return {**inherited, "PATH": os.pathsep.join([*programs, os.environ["PATH"]]), "LC_ALL": "C.UTF-8",
+    return {**inherited, "PATH": path, "LC_ALL": "C.UTF-8",
             "PYTHONPATH": str(ROOT / "clients/python/src"), "PYTHONDONTWRITEBYTECODE": "1", "PYTHONUNBUFFERED": "1"}
 
 
-def fetch(command, directory):
+def fetch(command, directory, path):
     done = subprocess.run(["bash", "-c", command.text], cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                          text=True, timeout=COMMAND_LIMIT, check=False)
+                          env={**os.environ, "PATH": path}, text=True, timeout=COMMAND_LIMIT, check=False)
     return done.returncode, done.stdout
 
 
@@ -57,7 +68,7 @@ def run(command, terminal, directory, may_fail):
     file = None
     while True:
         if FETCHES.match(command.text):
-            code, output = fetch(command, directory)
+            code, output = fetch(command, directory, terminal.environment["PATH"])
         else:
             if file is None or not is_background:
                 code, file = terminal.type(command.text, COMMAND_LIMIT)
@@ -76,14 +87,14 @@ def run(command, terminal, directory, may_fail):
         time.sleep(0.1)
 
 
-def follow(page, files, show):
+def follow(page, files, show, go):
     with tempfile.TemporaryDirectory() as scratch:
         directory = ROOT if "in the repository" in page.options else pathlib.Path(scratch, "reader")
         directory.mkdir(exist_ok=True)
         if "packages" in page.options:
             for file in files.iterdir():
                 (directory / file.name).symlink_to(file)
-        terminal = Terminal(directory, scratch, {**environment(), "TMPDIR": scratch})
+        terminal = Terminal(directory, scratch, {**environment(search_path(scratch, go)), "TMPDIR": scratch})
         try:
             if "cluster" in page.options:
                 # In a subshell, so that the page's own jobs are numbered from 1.
@@ -105,11 +116,10 @@ def check(path, files, show=lambda _transcript: None):
     began = time.monotonic()
     try:
         page = pages.parse(path.read_text())
-        if "current Go" in page.options:
-            current_go.find(ROOT / "tests/discovery/go")
+        go = current_go.find(ROOT / "tests/discovery/go") if "current Go" in page.options else None
         if page.steps:
             with REPOSITORY if "in the repository" in page.options else contextlib.nullcontext():
-                follow(page, files, show)
+                follow(page, files, show, go)
     except current_go.Missing as missing:
         return pages.Page([], 0, page.executed_blocks, set()), f"skipped: {missing}"
     except (pages.BadPage, Mismatch) as problem:

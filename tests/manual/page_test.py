@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """The manual's test must notice a page that is wrong, and every link in the manual must lead somewhere."""
+import os
 import pathlib
 import re
 import tempfile
 import unittest
+import unittest.mock
 
 import manual_test
 
@@ -19,9 +21,33 @@ def console(*lines):
     return "\n".join(["```console", *lines, "```", ""])
 
 
+def write_program(directory, name):
+    """Writes a program that prints `name`."""
+    path = pathlib.Path(directory, name)
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(f"#!/bin/sh\necho {name}\n")
+    path.chmod(0o755)
+    return str(path)
+
+
 class Pages(unittest.TestCase):
     def test_a_true_page_passes(self):
         self.assertEqual(verdict(console("$ a=7", "$ printf 'x  %s y\\nmore\\n' $a", "x ... y", "...", "$ false", "$ echo $?", "1")), "ok")
+
+    def test_the_folder_of_etcd_hides_no_other_program(self):
+        with tempfile.TemporaryDirectory() as directory:
+            for name in ("first/tool", "second/tool", "second/etcd"):
+                write_program(directory, name)
+            with unittest.mock.patch.dict(os.environ, PATH=f"{directory}/first:{directory}/second:{os.environ['PATH']}"):
+                self.assertEqual(verdict(console("$ tool", "first/tool", "$ etcd", "second/etcd")), "ok")
+
+    def test_a_page_runs_the_current_go_even_if_an_old_one_is_first_on_the_path(self):
+        with tempfile.TemporaryDirectory() as directory:
+            write_program(directory, "old/go")
+            with (unittest.mock.patch.dict(os.environ, PATH=f"{directory}/old:{os.environ['PATH']}"),
+                  unittest.mock.patch("current_go.find", return_value=write_program(directory, "current/go"))):
+                commands = console("$ go get module", "current/go", "$ go run .", "current/go")
+                self.assertEqual(verdict("<!-- test: current Go -->\n" + commands), "ok")
 
     def test_other_output_fails(self):
         for shown in (["two"], [], ["one", "two"], ["o...x"]):

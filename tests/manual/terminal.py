@@ -18,6 +18,7 @@ def namespaces():
 class Terminal:
     def __init__(self, directory, scratch, environment):
         self.scratch = pathlib.Path(scratch)
+        self.environment = environment
         self.count = 0
         self.last_code = 0
         self.last_job = None  # the newest background command's output file, and how much of it the page has shown
