@@ -1,0 +1,229 @@
+#!/usr/bin/python3
+"""Runs clang-format and clang-tidy on the C++ files that are new since the linters became a rule.
+
+Uncommitted files count too. A file that was moved is not new, and findings in older files never count. The flags come
+from the compile commands of a finished build, which also holds the generated headers. Clean results of clang-tidy are
+remembered by content in $XDG_CACHE_HOME/conclave/lint, which is safe to delete.
+
+Exits with 1 if there are findings, and with 2 if the check could not run.
+"""
+import argparse
+import concurrent.futures
+import dataclasses
+import hashlib
+import json
+import os
+import pathlib
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+
+# The files of this commit are exempt.
+BASELINE = "207e9a1"
+CLANG = "clang++-19"
+CLANG_FORMAT = "clang-format-19"
+CLANG_TIDY = "clang-tidy-19"
+SUFFIXES = (".cc", ".h")
+INCLUDE = re.compile(rb'^[ \t]*#[ \t]*include[ \t]*["<]([^">\n]+)[">].*\n?', re.MULTILINE)
+FINDING = re.compile(r"^(.+?):\d+:\d+: (?:warning|error): ", re.MULTILINE)
+
+
+class CannotRun(Exception):
+    """Something that the check needs is missing."""
+
+
+@dataclasses.dataclass(frozen=True)
+class CompileCommand:
+    directory: pathlib.Path
+    flags: list[str]
+
+
+def run(command: list[str], directory: pathlib.Path) -> subprocess.CompletedProcess[str]:
+    try:
+        return subprocess.run(command, cwd=directory, capture_output=True, text=True, errors="replace", check=False)
+    except FileNotFoundError as error:
+        raise CannotRun(f"{error.filename} was not found; `make setup` installs the tools") from error
+
+
+def git(root: pathlib.Path, *words: str) -> str:
+    done = run(["git", *words], root)
+    if done.returncode != 0:
+        raise CannotRun(f"git {words[0]} failed: {done.stderr.strip()}")
+    return done.stdout
+
+
+def cpp_files(listing: str) -> set[str]:
+    return {name for name in listing.split("\0") if name.endswith(SUFFIXES)}
+
+
+def moved_files(root: pathlib.Path, since: str, removed: set[str], added: set[str]) -> set[str]:
+    """Returns the added files that git takes for renames of removed ones: at least half of the content is the same.
+
+    The includes are left out of the comparison. A move rewrites them, and they can be most of a small file.
+    """
+    with tempfile.TemporaryDirectory() as scratch:
+        contents = {f"old/{name}": git(root, "show", f"{since}:{name}").encode() for name in removed}
+        contents |= {f"new/{name}": (root / name).read_bytes() for name in added}
+        for side in ("old", "new"):
+            pathlib.Path(scratch, side).mkdir()
+        for name, content in contents.items():
+            path = pathlib.Path(scratch, name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(INCLUDE.sub(b"", content))
+        done = run(["git", "diff", "--no-index", "--find-renames", "-l0", "--diff-filter=R", "--name-status", "-z",
+                    "old", "new"], pathlib.Path(scratch))
+    if done.returncode not in (0, 1):
+        raise CannotRun(f"git diff failed: {done.stderr.strip()}")
+    # Each rename has three fields: the score, the old name and the new name.
+    return {name.removeprefix("new/") for name in done.stdout.split("\0")[2::3]}
+
+
+def new_files(root: pathlib.Path, since: str) -> list[pathlib.Path]:
+    if run(["git", "cat-file", "-e", f"{since}^{{commit}}"], root).returncode != 0:
+        is_shallow = git(root, "rev-parse", "--is-shallow-repository").strip() == "true"
+        hint = "; this clone is shallow, so run `git fetch --unshallow`" if is_shallow else ""
+        raise CannotRun(f"cannot tell which files are new, because commit {since} is missing{hint}")
+    old = cpp_files(git(root, "ls-tree", "-r", "-z", "--name-only", since))
+    listed = cpp_files(git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard"))
+    present = {name for name in listed if (root / name).is_file()}
+    added = present - old
+    return [root / name for name in sorted(added - moved_files(root, since, old - present, added))]
+
+
+def flags_for_clang(words: list[str], source: str) -> list[str]:
+    """Drops the compiler, its input and output, its warnings, and the precompiled header, which only it can read."""
+    flags: list[str] = []
+    rest = (word for word in words[1:] if word != "-Xclang")
+    for word in rest:
+        if word == "-o":
+            next(rest)
+        elif word in ("-include", "-include-pch"):
+            header = next(rest)
+            if not os.path.basename(header).startswith("cmake_pch."):
+                flags += [word, header]
+        elif word not in ("-c", source) and not word.startswith(("-W", "-fpch-", "-fno-pch-")):
+            flags.append(word)
+    return flags
+
+
+def read_compile_commands(build: pathlib.Path) -> dict[pathlib.Path, CompileCommand]:
+    path = build / "compile_commands.json"
+    if not path.is_file():
+        raise CannotRun(f"{path} does not exist; build first, or name another build with --build")
+    commands = {}
+    for entry in json.loads(path.read_text()):
+        directory = pathlib.Path(entry["directory"])
+        flags = flags_for_clang(shlex.split(entry["command"]), entry["file"])
+        commands[(directory / entry["file"]).resolve()] = CompileCommand(directory, flags)
+    return commands
+
+
+def command_for_header(header: pathlib.Path, commands: dict[pathlib.Path, CompileCommand]) -> CompileCommand:
+    """A header has no compile command. It borrows that of the nearest source file, preferably one that includes it."""
+    def closeness(source: pathlib.Path) -> tuple[bool, int]:
+        included = INCLUDE.findall(source.read_bytes()) if source.is_file() else []
+        includes_it = any(header.as_posix().endswith("/" + name.decode()) for name in included)
+        return includes_it, len(os.path.commonprefix([str(header), str(source)]))
+    return commands[max(sorted(commands), key=closeness)]
+
+
+class Tidy:
+    """Runs clang-tidy on one file at a time, and counts only the findings in `files`."""
+
+    def __init__(self, root: pathlib.Path, build: pathlib.Path, files: list[pathlib.Path]) -> None:
+        self.root = root
+        self.build = build
+        self.files = set(files)
+        self.commands = read_compile_commands(build)
+        self.version = run([CLANG_TIDY, "--version"], root).stdout
+        cache_home = os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache"
+        self.cache = pathlib.Path(cache_home, "conclave/lint")
+
+    def check(self, file: pathlib.Path) -> tuple[str, bool]:
+        """Returns the findings, and whether the result came from the cache."""
+        command = command_for_header(file, self.commands) if file.suffix == ".h" else self.commands.get(file)
+        if command is None:
+            return f"{file}: is in no compile command of {self.build}; add it to a CMake target\n", False
+        flags = [*command.flags, "-x", "c++-header" if file.suffix == ".h" else "c++"]
+        listed = run([CLANG, *flags, "-M", "-MT", "inputs", str(file)], command.directory)
+        if listed.returncode != 0:
+            return f"{file}: cannot be preprocessed; has the build made the generated headers?\n{listed.stderr}", False
+        inputs = [(command.directory / name).resolve() for name in shlex.split(listed.stdout.replace("\\\n", " "))[1:]]
+        key = self.cache_key(file, flags, inputs)
+        if (self.cache / key).exists():
+            return "", True
+        findings = self.findings(file, flags, command.directory)
+        # If somebody saved a file in the meantime, the result may not belong to the key.
+        if not findings and key == self.cache_key(file, flags, inputs):
+            self.remember(key)
+        return findings, False
+
+    def findings(self, file: pathlib.Path, flags: list[str], directory: pathlib.Path) -> str:
+        # With findings as mere warnings, a failure means that the file does not compile or that clang-tidy crashed.
+        done = run([CLANG_TIDY, "--quiet", "--header-filter=.*", "--warnings-as-errors=-*", str(file), "--", *flags],
+                   directory)
+        # clang-tidy goes on with its default checks after it has failed to read its configuration.
+        if done.returncode != 0 or "Error parsing" in done.stderr:
+            return f"{file}: {CLANG_TIDY} failed\n{done.stdout}{done.stderr}"
+        found = list(FINDING.finditer(done.stdout))
+        starts = [finding.start() for finding in found] + [len(done.stdout)]
+        return "".join(done.stdout[finding.start():end] for finding, end in zip(found, starts[1:], strict=True)
+                       if (directory / finding[1]).resolve() in self.files)
+
+    def cache_key(self, file: pathlib.Path, flags: list[str], inputs: list[pathlib.Path]) -> str:
+        """Covers all that decides the result. It leaves out where the checkout is, so that other clones profit."""
+        configurations = [path for folder in file.parents if (path := folder / ".clang-tidy").is_file()]
+        parts = [self.version, hashlib.sha256(pathlib.Path(__file__).read_bytes()).hexdigest(), *flags]
+        for path in [*configurations, *inputs]:
+            parts.append(f"{path} {path in self.files} {hashlib.sha256(path.read_bytes()).hexdigest()}")
+        text = "\0".join(parts).replace(str(self.build), "BUILD").replace(str(self.root), "ROOT")
+        return hashlib.sha256(text.encode()).hexdigest()
+
+    def remember(self, key: str) -> None:
+        try:
+            self.cache.mkdir(parents=True, exist_ok=True)
+            (self.cache / key).touch()
+        except OSError as error:
+            print(f"lint: the result could not be cached: {error}", file=sys.stderr)
+
+
+def lint(root: pathlib.Path, build: pathlib.Path, files: list[pathlib.Path]) -> bool:
+    tidy = Tidy(root, build, files)
+    formatted = run([CLANG_FORMAT, "--dry-run", "--Werror", *map(str, files)], root)
+    print(formatted.stderr, end="")
+    is_formatted = formatted.returncode == 0
+    failed = cached = 0
+    with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        for findings, was_cached in pool.map(tidy.check, files):
+            print(findings, end="", flush=True)
+            failed += bool(findings)
+            cached += was_cached
+    print(f"clang-format: {'clean' if is_formatted else 'not clean; run `make format`'}")
+    print(f"clang-tidy: {len(files) - failed} of {len(files)} files clean, {cached} of them from the cache")
+    return is_formatted and failed == 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("files", nargs="*", type=pathlib.Path, help="check these files instead, whatever their age")
+    parser.add_argument("--since", default=BASELINE, metavar="COMMIT", help="what counts as old (default %(default)s)")
+    parser.add_argument("--build", type=pathlib.Path, metavar="DIR", help="the build (default build/release)")
+    parser.add_argument("--root", type=pathlib.Path, default=pathlib.Path(__file__).parent.parent, metavar="DIR",
+                        help="check another checkout")
+    options = parser.parse_args()
+    root = options.root.resolve()
+    try:
+        files = [file.resolve(strict=True) for file in options.files] or new_files(root, options.since)
+        if not files:
+            print(f"lint: no C++ file is new since {options.since}")
+            return 0
+        return 0 if lint(root, (options.build or root / "build/release").resolve(), files) else 1
+    except (CannotRun, OSError) as error:
+        print(f"lint: {error}", file=sys.stderr)
+        return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main())
