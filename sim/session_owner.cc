@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdio>
 
+#include <fmt/ranges.h>
+
 #include "sim/node_cluster.h"
 
 namespace conclave::sim {

@@ -7,6 +7,8 @@
 #include <optional>
 #include <utility>
 
+#include <fmt/ranges.h>
+
 #include "api/cluster_status.h"
 #include "api/members.h"
 #include "api/service.h"
