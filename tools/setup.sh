@@ -63,6 +63,7 @@ for_test() {
   need_command make make
   need_command git git
   need_command ccache ccache
+  need_command ld.mold mold "mold (optional: it links the tests faster)"
   need_command etcdctl etcd-client
   need_command curl curl
   need_command openssl openssl
