@@ -15,6 +15,11 @@ target_compile_definitions(conclave_options INTERFACE _GLIBCXX_ASSERTIONS)
 if(CONCLAVE_WARNINGS_AS_ERRORS STREQUAL TESTED AND NOT "${CMAKE_CXX_COMPILER_ID} ${CMAKE_CXX_COMPILER_VERSION}" MATCHES "^(GNU 1[24]|Clang 19)\\.")
   set(CONCLAVE_WARNINGS_AS_ERRORS OFF)
 endif()
+# Servers of different architectures form one cluster, and a seed must mean the same everywhere. So other processors do as
+# x86-64 does: `char` is signed, and a product is rounded before it is added.
+if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+  target_compile_options(conclave_options INTERFACE -fsigned-char -ffp-contract=off)
+endif()
 if(CONCLAVE_WARNINGS_AS_ERRORS)
   target_compile_options(conclave_options INTERFACE -Werror)
 endif()
