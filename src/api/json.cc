@@ -105,7 +105,7 @@ std::unordered_map<std::string, Method> native_routes() {
 
 constexpr std::string_view kJsonContentType = "application/json";
 
-std::string quoted(std::string_view text) {
+std::string json_string(std::string_view text) {
   std::string out = "\"";
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
@@ -153,12 +153,12 @@ std::string_view http_phrase(int status) {
 std::string details_of(const net::GrpcStatus& status) {
   if (status.reason.empty()) return "";
   return fmt::format(R"({{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":{},"domain":"{}"}})",
-                     quoted(status.reason), net::kErrorDomain);
+                     json_string(status.reason), net::kErrorDomain);
 }
 
 // The text appears twice, because clients of etcd before 3.6 read "error" and newer ones read "message".
 std::string unary_error(const net::GrpcStatus& status) {
-  const std::string text = quoted(status.message);
+  const std::string text = json_string(status.message);
   return fmt::format(R"({{"error":{0},"code":{1},"message":{0},"details":[{2}]}})", text, status.code,
                      details_of(status));
 }
@@ -167,7 +167,7 @@ std::string stream_error(const net::GrpcStatus& status) {
   return fmt::format(
       R"({{"error":{{"grpc_code":{0},"http_code":{1},"message":{2},"http_status":"{3}","code":{0},"details":[{4}]}}}})"
       "\n",
-      status.code, http, quoted(status.message), http_phrase(http), details_of(status));
+      status.code, http, json_string(status.message), http_phrase(http), details_of(status));
 }
 
 std::unique_ptr<protobuf::Message> make_message(const protobuf::Descriptor* type) {
