@@ -159,18 +159,17 @@ TEST_F(PeerLinksTest, AFrameLargerThanAnyBufferArrivesWhole) {
   start(1);
   start(2);
   configure_peers(1, {2});
-  // Both ends share one thread. Under a sanitizer, checksumming this much data can time the link out, so the test sends
-  // the frame again on each new link.
-  int links_used = 0;
-  ASSERT_TRUE(run_until(
-      [&] {
-        if (machines[1].recorder.link_up_counts[NodeId(2)] > links_used) {
-          links_used = machines[1].recorder.link_up_counts[NodeId(2)];
-          machines[1].links->send(NodeId(2), Lane::kBulk, large);
-        }
-        return !machines[2].recorder.frames.empty();
-      },
-      kBulkTransferLimit));
+  // Both ends share one thread. If it stalls, under a sanitizer or on a loaded machine, the link times out and drops
+  // the frame. So the test sends the frame again on each new link.
+  const auto has_arrived = [&] { return !machines[2].recorder.frames.empty(); };
+  for (int attempt = 0; !has_arrived(); ++attempt) {
+    ASSERT_LT(attempt, 5) << "the link breaks every time";
+    ASSERT_TRUE(run_until([&] { return is_established(1, 2); }));
+    const uint64_t breaks_before = state(1, 2).break_count;
+    machines[1].links->send(NodeId(2), Lane::kBulk, large);
+    ASSERT_TRUE(
+        run_until([&] { return has_arrived() || state(1, 2).break_count > breaks_before; }, kBulkTransferLimit));
+  }
   EXPECT_TRUE(machines[2].recorder.frames[0].second == large);
   const uint64_t dropped_before = state(1, 2).frames_dropped;
   machines[1].links->send(NodeId(2), Lane::kBulk, large + "x");

@@ -34,7 +34,8 @@ class LoopTest : public testing::Test {
   // The limit for tests that move tens of megabytes, which is slow under a sanitizer.
   static constexpr Duration kBulkTransferLimit = std::chrono::seconds(90);
 
-  // Returns false on a timeout.
+  // Returns false on a timeout. `condition` runs just before the loop sleeps, so whatever it queues for the end of a
+  // turn waits until something else wakes the loop.
   [[nodiscard]] bool run_until(std::function<bool()> condition, Duration limit = std::chrono::seconds(20)) {
     bool late = false;
     const TimerId timer = loop.call_at(clock.now() + limit, [&] {
