@@ -41,16 +41,30 @@ TEST_F(FrameAllocatorTest, FramesHavePagesOfTheirOwnAndAreUsedAgain) {
 }
 
 TEST_F(FrameAllocatorTest, FallsBackToMalloc) {
+  // Other sizes fall back although both blocks are free, and the third frame because neither is.
+  void* const small = allocate(100);
+  void* const large = allocate(size_t{1} << 20);
   void* const first = allocate(kFrameBufferBytes);
   void* const second = allocate(kFrameBufferBytes);
   void* const third = allocate(kFrameBufferBytes);
-  void* const small = allocate(100);
-  void* const large = allocate(size_t{1} << 20);
+  constexpr size_t kBlockBytes = 5 * kPage;
+  const auto offset_of = [&](void* block) {
+    return reinterpret_cast<uintptr_t>(block) - reinterpret_cast<uintptr_t>(first);
+  };
+  ASSERT_EQ(offset_of(second), kBlockBytes);
+  for (void* const block : {small, large, third}) {
+    ASSERT_NE(block, nullptr);
+    // An address below the first block wraps around to a large offset.
+    ASSERT_GT(offset_of(block), 2 * kBlockBytes);
+  }
   std::memset(third, 'c', kFrameBufferBytes);
   std::memset(small, 's', 100);
   std::memset(large, 'l', size_t{1} << 20);
-  for (void* const block : {third, small, large, second, first}) release(block);
+  for (void* const block : {second, first, third, small, large}) release(block);
   release(nullptr);
+  // Only the allocator's own blocks are handed out again.
+  EXPECT_EQ(allocate(kFrameBufferBytes), first);
+  EXPECT_EQ(allocate(kFrameBufferBytes), second);
 }
 
 TEST_F(FrameAllocatorTest, AFrameMayGrowOutOfIt) {

@@ -186,10 +186,14 @@ TEST(Loop, ADeadlineThatIsPastMakesTheNextTurnComeAtOnce) {
 TEST(Loop, StopFromAnotherThreadWakesIt) {
   env::PosixClock clock;
   Loop loop(clock);
+  // A loop that misses the stop sleeps until this timer.
+  bool overslept = false;
+  loop.call_at(clock.now() + seconds(50), [&] { overslept = true; });
   for (int i = 0; i < 200; ++i) {
     std::thread other([&] { loop.stop(); });
     loop.run();
     other.join();
+    ASSERT_FALSE(overslept) << "in round " << i;
   }
 }
 
