@@ -11,6 +11,7 @@ import argparse
 import concurrent.futures
 import dataclasses
 import hashlib
+import io
 import json
 import os
 import pathlib
@@ -18,6 +19,7 @@ import re
 import shlex
 import subprocess
 import sys
+import tarfile
 import tempfile
 
 # The files of this commit are exempt.
@@ -58,20 +60,25 @@ def cpp_files(listing: str) -> set[str]:
     return {name for name in listing.split("\0") if name.endswith(SUFFIXES)}
 
 
-def moved_files(root: pathlib.Path, since: str, removed: set[str], added: set[str]) -> set[str]:
+def read_files(root: pathlib.Path, commit: str, names: set[str]) -> dict[str, bytes]:
+    archive = subprocess.run(["git", "--literal-pathspecs", "archive", commit, "--", *names], cwd=root,
+                             stdout=subprocess.PIPE, check=True).stdout
+    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
+        return {member.name: file.read() for member in files if member.isfile() and (file := files.extractfile(member))}
+
+
+def moved_files(removed: dict[str, bytes], added: dict[str, bytes]) -> set[str]:
     """Returns the added files that git takes for renames of removed ones: at least half of the content is the same.
 
     The includes are left out of the comparison. A move rewrites them, and they can be most of a small file.
     """
     with tempfile.TemporaryDirectory() as scratch:
-        contents = {f"old/{name}": git(root, "show", f"{since}:{name}").encode() for name in removed}
-        contents |= {f"new/{name}": (root / name).read_bytes() for name in added}
-        for side in ("old", "new"):
+        for side, files in (("old", removed), ("new", added)):
             pathlib.Path(scratch, side).mkdir()
-        for name, content in contents.items():
-            path = pathlib.Path(scratch, name)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_bytes(INCLUDE.sub(b"", content))
+            for name, content in files.items():
+                path = pathlib.Path(scratch, side, name)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(INCLUDE.sub(b"", content))
         done = run(["git", "diff", "--no-index", "--find-renames", "-l0", "--diff-filter=R", "--name-status", "-z",
                     "old", "new"], pathlib.Path(scratch))
     if done.returncode not in (0, 1):
@@ -80,16 +87,35 @@ def moved_files(root: pathlib.Path, since: str, removed: set[str], added: set[st
     return {name.removeprefix("new/") for name in done.stdout.split("\0")[2::3]}
 
 
+def old_names(root: pathlib.Path, since: str) -> set[str]:
+    """Returns each name that a file of `since` has had up to HEAD.
+
+    Moves are followed commit by commit, so a file stays old however much it is edited before or after its move.
+    """
+    old = cpp_files(git(root, "ls-tree", "-r", "-z", "--name-only", since))
+    for commit in git(root, "log", "--reverse", "--topo-order", "--no-renames", "--diff-filter=D", "--format=%H",
+                      f"{since}..HEAD").split():
+        changes = ("diff-tree", "-r", "-z", "--name-only", f"{commit}^", commit)
+        removed = cpp_files(git(root, *changes, "--diff-filter=D")) & old
+        added = cpp_files(git(root, *changes, "--diff-filter=A"))
+        if removed and added:
+            old |= moved_files(read_files(root, f"{commit}^", removed), read_files(root, commit, added))
+    return old
+
+
 def new_files(root: pathlib.Path, since: str) -> list[pathlib.Path]:
     if run(["git", "cat-file", "-e", f"{since}^{{commit}}"], root).returncode != 0:
         is_shallow = git(root, "rev-parse", "--is-shallow-repository").strip() == "true"
         hint = "; this clone is shallow, so run `git fetch --unshallow`" if is_shallow else ""
         raise CannotRun(f"cannot tell which files are new, because commit {since} is missing{hint}")
-    old = cpp_files(git(root, "ls-tree", "-r", "-z", "--name-only", since))
+    old = old_names(root, since)
+    committed = cpp_files(git(root, "ls-tree", "-r", "-z", "--name-only", "HEAD"))
     listed = cpp_files(git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard"))
     present = {name for name in listed if (root / name).is_file()}
-    added = present - old
-    return [root / name for name in sorted(added - moved_files(root, since, old - present, added))]
+    if removed := (committed & old) - present:
+        old |= moved_files(read_files(root, "HEAD", removed),
+                           {name: (root / name).read_bytes() for name in present - committed})
+    return [root / name for name in sorted(present - old)]
 
 
 def flags_for_clang(words: list[str], source: str) -> list[str]:
@@ -220,7 +246,7 @@ def main() -> int:
             print(f"lint: no C++ file is new since {options.since}")
             return 0
         return 0 if lint(root, (options.build or root / "build/release").resolve(), files) else 1
-    except (CannotRun, OSError) as error:
+    except (CannotRun, OSError, subprocess.CalledProcessError) as error:
         print(f"lint: {error}", file=sys.stderr)
         return 2
 

@@ -60,7 +60,7 @@ class LintTest(unittest.TestCase):
         self.write(f"{build}/compile_commands.json", json.dumps([{
             "directory": str(self.root / build), "file": str(source),
             "command": f'/usr/bin/g++ -I"{self.root}/src" {flags} -Wlogical-op -Werror -std=c++23 -fpch-preprocess '
-                       f'-Winvalid-pch -include "{self.root / build}/cmake_pch.hxx" -o a.o -c "{source}"',
+                       f'--param=ggc-min-heapsize=1 -Winvalid-pch -include "{self.root / build}/cmake_pch.hxx" -o a.o -c "{source}"',
         } for source in self.root.glob("src/**/*.cc")]))
         done = subprocess.run([sys.executable, TOOLS / "lint_cpp.py", "--root", self.root, "--since", self.baseline, *words],
                               env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
@@ -100,6 +100,23 @@ class LintTest(unittest.TestCase):
         self.assertIn("no C++ file is new", self.lint(0))
         self.commit()
         self.assertIn("no C++ file is new", self.lint(0))
+
+    def test_a_moved_file_stays_exempt_if_other_commits_rewrite_it(self):
+        self.write("src/old/old.cc", "long  rewritten;\n")
+        self.commit()
+        self.git("mv", "src/old/old.cc", "src/moved.cc")
+        self.commit()
+        self.write("src/moved.cc", faulty("again"))
+        self.commit()
+        self.assertIn("no C++ file is new", self.lint(0))
+
+    def test_a_new_file_stays_new_if_it_is_moved(self):
+        self.write("src/new.cc", UNFORMATTED)
+        self.commit()
+        self.git("mv", "src/new.cc", "src/moved.cc")
+        self.assertIn("src/moved.cc:1", self.lint(1))
+        self.commit()
+        self.assertIn("src/moved.cc:1", self.lint(1))
 
     def test_a_copy_is_new_and_so_is_another_file_of_a_removed_name(self):
         shutil.copy(self.root / "src/old/old.h", self.root / "src/copy.h")
