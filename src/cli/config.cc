@@ -53,6 +53,7 @@ std::string display_value(const FlagState& flag) {
 
 void refuse_unknown_keys(const ConfigFile& file, const std::vector<FlagState>& flags, const std::string& path) {
   std::vector<std::string> known;
+  known.reserve(flags.size());
   for (const FlagState& flag : flags) known.push_back(name_in_file(flag));
   for (const auto& [key, value] : file) {
     if (std::ranges::find(known, key) != known.end()) continue;

@@ -39,6 +39,7 @@ using conclave::cli::CommandHelp;
 
 std::vector<std::string> subcommand_names(const CommandHelp& command) {
   std::vector<std::string> verbs;
+  verbs.reserve(command.subcommands.size());
   for (const CommandHelp& verb : command.subcommands) verbs.push_back(verb.name);
   return verbs;
 }
