@@ -44,6 +44,7 @@ if(PROJECT_IS_TOP_LEVEL AND NOT CONCLAVE_SANITIZE)
   endif()
 endif()
 
+include(${CMAKE_CURRENT_LIST_DIR}/batches.cmake)
 include(${CMAKE_CURRENT_LIST_DIR}/precompiled.cmake)
 
 # The tests are some sixty programs, and many are linked again after each commit. mold does that ten times faster.
@@ -55,12 +56,16 @@ if(CONCLAVE_TESTS AND NOT CONCLAVE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   endif()
 endif()
 
-# conclave_library(NAME SOURCES a.cc ... DEPENDS conclave_base ... [PRECOMPILES header.h])
+# conclave_library(NAME SOURCES a.cc ... DEPENDS conclave_base ... [BATCHED [APART b.cc ...]])
 function(conclave_library name)
-  cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS;PRECOMPILES" ${ARGN})
+  cmake_parse_arguments(ARG "BATCHED" "" "SOURCES;DEPENDS;APART" ${ARGN})
   add_library(${name} STATIC ${ARG_SOURCES})
+  if(ARG_BATCHED AND CONCLAVE_BATCHED)
+    list(REMOVE_ITEM ARG_SOURCES "" ${ARG_APART})
+    conclave_batch(${name} ${ARG_SOURCES})
+  endif()
   target_link_libraries(${name} PUBLIC conclave_options ${ARG_DEPENDS})
-  conclave_precompile(${name} product ${ARG_PRECOMPILES})
+  conclave_precompile(${name} product)
 endfunction()
 
 # conclave_test(NAME SOURCES a_test.cc ... DEPENDS ... [TIMEOUT seconds] [LABELS l] [WORKING_DIRECTORY d] [CPU_BOUND])
@@ -69,7 +74,7 @@ function(conclave_test name)
   if(NOT CONCLAVE_TESTS OR (CONCLAVE_SANITIZE STREQUAL "thread" AND NOT CMAKE_CURRENT_SOURCE_DIR MATCHES "/(net|client|server|cli)$"))
     return()
   endif()
-  cmake_parse_arguments(ARG "CPU_BOUND" "TIMEOUT;WORKING_DIRECTORY" "SOURCES;DEPENDS;LABELS;PRECOMPILES" ${ARGN})
+  cmake_parse_arguments(ARG "CPU_BOUND" "TIMEOUT;WORKING_DIRECTORY" "SOURCES;DEPENDS;LABELS" ${ARGN})
   if(NOT ARG_TIMEOUT)
     set(ARG_TIMEOUT 300)
   endif()
@@ -83,7 +88,7 @@ function(conclave_test name)
   else()
     # Optimising test code takes far longer than running it. The libraries under test stay optimised.
     target_compile_options(${name} PRIVATE -O0)
-    conclave_precompile(${name} tests ${ARG_PRECOMPILES})
+    conclave_precompile(${name} tests)
   endif()
   gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST WORKING_DIRECTORY ${ARG_WORKING_DIRECTORY}
     TEST_PREFIX "${name}." PROPERTIES TIMEOUT ${ARG_TIMEOUT} LABELS "${ARG_LABELS}")
@@ -91,10 +96,10 @@ endfunction()
 
 # conclave_binary(NAME SOURCES ... DEPENDS ...): an executable directly in build/<preset>/.
 function(conclave_binary name)
-  cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS;PRECOMPILES" ${ARGN})
+  cmake_parse_arguments(ARG "" "" "SOURCES;DEPENDS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})
   target_link_libraries(${name} PRIVATE conclave_options ${ARG_DEPENDS})
-  conclave_precompile(${name} product ${ARG_PRECOMPILES})
+  conclave_precompile(${name} product)
 endfunction()
 
 # conclave_fuzz(NAME SOURCES ... DEPENDS ...): with CONCLAVE_FUZZ a libFuzzer target; otherwise the same code replays the

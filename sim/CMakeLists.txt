@@ -23,7 +23,7 @@ conclave_library(conclave_sim_node
     session_clients.cc session_link.cc session_operator.cc session_owner.cc session_process.cc upkeep_suite.cc
     service_host.cc access_check.cc access_clients.cc access_cluster.cc access_operator.cc access_requests.cc access_rules.cc access_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_layers conclave_session_core conclave_proto
-  PRECOMPILES sim/node_cluster.h)
+  BATCHED APART lock_clients.cc queue_worker.cc session_call.cc)
 
 conclave_binary(simulate SOURCES simulate.cc DEPENDS conclave_sim_raft conclave_sim_node CLI11::CLI11)
 

@@ -9,11 +9,10 @@ conclave_library(conclave_api
     session_stream_calls.cc session_streams.cc sessions.cc sessions_host.cc snapshot.cc snapshot_frame.cc status.cc
     stream_call.cc stream_pump.cc timers.cc token_keys.cc verified_tokens.cc watch.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_layers conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  PRECOMPILES api/call.h)
+  BATCHED APART groups.cc hand_over.cc json.cc pools.cc queues.cc server_calls.cc)
 
 conclave_test(api_test
   SOURCES access_test.cc alarms_test.cc cluster_test.cc errors_test.cc groups_test.cc inspection_test.cc json_test.cc
     kv_test.cc lease_test.cc lock_test.cc logins_test.cc operators_test.cc pools_test.cc queues_test.cc
     session_events_test.cc session_streams_test.cc sessions_test.cc watch_test.cc
-  DEPENDS conclave_api
-  PRECOMPILES api/testing/cluster.h)
+  DEPENDS conclave_api)

@@ -1,7 +1,8 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
   SOURCES observed_elections.cc owned_items.cc session_core.cc session_operations.cc
-  DEPENDS conclave_base conclave_native_proto)
+  DEPENDS conclave_base conclave_native_proto
+  BATCHED)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
@@ -10,7 +11,8 @@ conclave_library(conclave_client
   SOURCES administration.cc client.cc consumer.cc election.cc election_observers.cc group.cc group_watch.cc held.cc
           held_claims.cc held_state.cc io.cc kv.cc names.cc pending_claim.cc pool.cc queue.cc session.cc
           session_manager.cc session_stream.cc unary_caller.cc worker.cc working_session.cc
-  DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads)
+  DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
+  BATCHED APART kv.cc queue.cc unary_caller.cc)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.

@@ -6,7 +6,8 @@ conclave_library(conclave_layers
     session_lifecycle.cc session_members.cc session_renewer.cc sessions.cc shared_lock_queue.cc stream_registry.cc
     withdrawals.cc worker_review.cc
   DEPENDS conclave_base conclave_keyspace conclave_proto
-  PRECOMPILES layers/operations.h)
+  BATCHED APART claim_record.cc election_observers.cc election_operations.cc listing.cc pool_operations.cc pool_records.cc
+    pools.cc queues.cc withdrawals.cc)
 
 conclave_test(layers_test
   SOURCES claim_queue_test.cc elections_test.cc groups_test.cc listing_test.cc name_watch_test.cc planner_test.cc

@@ -13,7 +13,8 @@ conclave_library(conclave_server
           peer_directory.cc peer_network.cc plan.cc preflight.cc process.cc rebuild_cluster.cc recent_log.cc recover.cc
           restore.cc round_trips.cc server.cc service_manager.cc slow_write_monitor.cc small_file.cc startup_calls.cc
           state_change_logger.cc status_exchange.cc storage_threads.cc unreachable_peers.cc ${console_source}
-  DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto)
+  DEPENDS conclave_api conclave_net conclave_node conclave_env conclave_proto
+  BATCHED APART audit.cc build.cc generation.cc log.cc process.cc recover.cc ${console_source})
 target_link_libraries(conclave_server PRIVATE spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
