@@ -46,7 +46,7 @@ def run(command: list[str], directory: pathlib.Path) -> subprocess.CompletedProc
     try:
         return subprocess.run(command, cwd=directory, capture_output=True, text=True, errors="replace", check=False)
     except FileNotFoundError as error:
-        raise CannotRun(f"{error.filename} was not found; `make setup` installs the tools") from error
+        raise CannotRun(f"{error.filename} was not found; `tools/setup.sh lint` installs the tools") from error
 
 
 def git(root: pathlib.Path, *words: str) -> str:
@@ -119,7 +119,7 @@ def new_files(root: pathlib.Path, since: str) -> list[pathlib.Path]:
 
 
 def flags_for_clang(words: list[str], source: str) -> list[str]:
-    """Drops the compiler, its input and output, its warnings, and the precompiled header, which only it can read."""
+    """Drops the compiler, its input and output, and what only it understands: warnings, tuning, the precompiled header."""
     flags: list[str] = []
     rest = (word for word in words[1:] if word != "-Xclang")
     for word in rest:
@@ -129,7 +129,7 @@ def flags_for_clang(words: list[str], source: str) -> list[str]:
             header = next(rest)
             if not os.path.basename(header).startswith("cmake_pch."):
                 flags += [word, header]
-        elif word not in ("-c", source) and not word.startswith(("-W", "-fpch-", "-fno-pch-")):
+        elif word not in ("-c", source) and not word.startswith(("-W", "--param=", "-fpch-", "-fno-pch-")):
             flags.append(word)
     return flags
 
