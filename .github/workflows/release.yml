@@ -1,0 +1,39 @@
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  package:
+    strategy:
+      matrix:
+        architecture: [amd64, arm64]
+    timeout-minutes: 60
+    runs-on: ubuntu-24.04
+    container: buildpack-deps:bookworm-scm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --system --add safe.directory "$PWD"
+      - run: tools/build_packages.sh ${{ matrix.architecture }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.architecture }}
+          path: build/${{ matrix.architecture == 'amd64' && 'release' || matrix.architecture }}/dist/
+          if-no-files-found: error
+  # The only job that may write runs none of the repository's code. A person publishes the draft.
+  draft:
+    needs: package
+    timeout-minutes: 10
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+      - run: cat ./*/SHA256SUMS > SHA256SUMS && mv ./*/conclave* . && sha256sum --check --strict SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "CHANGELOG.md lists the changes." conclave* SHA256SUMS
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
