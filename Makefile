@@ -33,11 +33,10 @@ build:
 	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
 	cmake --build build/release -j $(JOBS)
 
-## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/
+## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/; with ARCH=arm64 in build/arm64/dist/
+package: ARCH =
 package:
-	@tools/setup.sh package
-	@[ -f build/release/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
-	cmake --build build/release -j $(JOBS) --target packages
+	@tools/build_packages.sh $(ARCH)
 
 ## make test      the short tests; the same as ./test
 test:

@@ -6,7 +6,7 @@ install(TARGETS conclave RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT s
 # Installs what `conclave ARGUMENTS...` prints, as the file `path` below the data directory.
 function(conclave_install_output path)
   install(CODE "
-    set(program \"$<TARGET_FILE:conclave>\")
+    set(program \"${CMAKE_CROSSCOMPILING_EMULATOR};$<TARGET_FILE:conclave>\")
     set(arguments ${ARGN})
     set(path \"${CMAKE_INSTALL_DATADIR}/${path}\")
     include(\"${PROJECT_SOURCE_DIR}/cmake/install_output.cmake\")" COMPONENT server)
@@ -32,7 +32,8 @@ install(FILES ${PROJECT_SOURCE_DIR}/README.md ${PROJECT_SOURCE_DIR}/CHANGELOG.md
 if(NOT CONCLAVE_SANITIZE)
   add_subdirectory(static)
   set(CONCLAVE_PACKAGE_COMMAND /usr/bin/python3 -B ${PROJECT_SOURCE_DIR}/tools/package.py
-    --build ${PROJECT_BINARY_DIR} --version ${PROJECT_VERSION} CACHE INTERNAL "Writes the packages to dist/")
+    --build ${PROJECT_BINARY_DIR} --version ${PROJECT_VERSION} --strip ${CMAKE_STRIP} --sysroot ${CMAKE_SYSROOT}/
+    CACHE INTERNAL "Writes the packages to dist/")
   add_custom_target(packages COMMAND ${CONCLAVE_PACKAGE_COMMAND} USES_TERMINAL VERBATIM)
   add_dependencies(packages conclave-static)
 endif()

@@ -29,11 +29,12 @@ another version of a library, install that version and run `make package` in Con
 """
 
 
-def write(directory: pathlib.Path) -> None:
+def write(directory: pathlib.Path, root: pathlib.Path) -> None:
+    """`root` is where the libraries are installed: /, or the sysroot of a cross build."""
     (directory / "common").mkdir(parents=True)
     lines = []
     for library, package in LIBRARIES.items():
-        source = pathlib.Path("/usr/share/doc") / package / "copyright"
+        source = root / "usr/share/doc" / package / "copyright"
         if not source.exists():
             raise SystemExit(f"package: the licence of {library} must be shipped, but {source} is missing. Reinstall {package}.")
         terms = source.read_text()
@@ -41,7 +42,7 @@ def write(directory: pathlib.Path) -> None:
         for name in re.findall(rf"{COMMON}/([\w.-]*\w)", terms):
             if (COMMON / name).exists():
                 (directory / "common" / f"{name}.txt").write_text((COMMON / name).read_text())
-        versions = subprocess.run(["dpkg-query", "--show", "--showformat=${Version}\n", package], stdout=subprocess.PIPE, text=True,
-                                  check=True).stdout
+        versions = subprocess.run(["dpkg-query", f"--admindir={root / 'var/lib/dpkg'}", "--show", "--showformat=${Version}\n", package],
+                                  stdout=subprocess.PIPE, text=True, check=True).stdout
         lines.append(f"{library:14}{package}={versions.split()[0]}\n")
     (directory / "README").write_text(INTRODUCTION + "".join(lines))

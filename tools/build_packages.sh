@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# What `make package [ARCH=amd64|arm64]` runs. The packages for this machine's architecture go to build/release/dist/, and
+# those for another one to build/ARCH/dist/.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+architecture=${1:-}
+case $architecture in
+  "") processor=$(uname -m) ;;
+  amd64) processor=x86_64 ;;
+  arm64) processor=aarch64 ;;
+  *) echo "package: ARCH must be amd64 or arm64, not '$architecture'" >&2; exit 2 ;;
+esac
+tools/setup.sh package "$architecture"
+
+if [ "$processor" = "$(uname -m)" ]; then
+  build=build/release
+  # Keep an existing build configuration, which may include the tests.
+  [ -f $build/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF
+else
+  build=build/$architecture
+  /usr/bin/python3 -B tools/sysroot.py "$architecture" "$build/sysroot" --compiler "$processor-linux-gnu-g++"
+  [ -f "$build/build.ninja" ] || cmake -B "$build" -G Ninja --toolchain cmake/cross.cmake -DCONCLAVE_TESTS=OFF \
+    -DCONCLAVE_PROCESSOR="$processor" -DCMAKE_SYSROOT="$PWD/$build/sysroot/root"
+fi
+# Ninja does not notice when one of the system's archives is updated, and the packages must have the versions that they list.
+rm -f "$build/conclave-static"
+cmake --build "$build" -j "${JOBS:-$(nproc)}" --target packages
