@@ -10,7 +10,7 @@ ROUNDS ?= 5
 REQUESTS ?= 200000
 SEED ?= 1
 
-.PHONY: help setup build package test nightly interop console-test upgrade demo compare hostile sim soak benchmarks bench fuzz asan tsan \
+.PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
   tidy format planted digests differential kubernetes clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
@@ -60,8 +60,10 @@ upgrade:
 	@tests/upgrade/upgrade.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
-arm64-test:
-	@tests/arm64/run.sh
+arm64-test: build
+	@tools/setup.sh test
+	@tools/build_packages.sh arm64
+	@tests/arm64/arm64_test.py
 
 ## make demo      the main job in front of you: three servers, a lock, a leader killed; the same as ./demo
 demo:
