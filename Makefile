@@ -11,7 +11,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format planted digests differential kubernetes clean
+  tidy format plain arm64-test planted digests differential kubernetes clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -115,14 +115,20 @@ asan tsan: setup
 	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
 	  ctest --output-on-failure -j $(JOBS) $(CTEST)
 
-## make tidy      clang-tidy over what changed since BASE (default: everything)
-tidy: setup
-	@tools/configure.sh tidy
-	@tools/tidy.sh $(BASE)
+## make tidy      clang-format and clang-tidy on the C++ files that are new since the rule began, or since BASE
+tidy:
+	$(call release,lint,conclave_proto)
+	@tools/lint_cpp.py $(if $(BASE),--since $(BASE))
 
 ## make format    clang-format in place
-format: setup
-	@git ls-files '*.cc' '*.h' | xargs clang-format-19 -i
+format:
+	@tools/setup.sh lint
+	@git ls-files -co --exclude-standard '*.cc' '*.h' | xargs clang-format-19 -i
+
+## make plain     builds all without precompiled headers and batches, which shows that each file includes what it uses
+plain: setup
+	@tools/configure.sh tidy
+	cmake --build build/tidy -j $(JOBS) --target all long_test_programs benchmarks
 
 ## make planted   plants each known bug in a copy of the tree; each must be found. One group: ONLY=raft
 planted: setup

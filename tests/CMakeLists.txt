@@ -34,5 +34,6 @@ add_test(NAME house.nightly COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tool
 add_test(NAME house.test_summary COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/test_summary_test.py)
 add_test(NAME house.setup COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/setup_test.py)
 add_test(NAME house.lint COMMAND ${CMAKE_SOURCE_DIR}/tools/lint.sh)
-set_tests_properties(house.lint PROPERTIES SKIP_RETURN_CODE 77)
-conclave_long_tests(house.lint)
+add_test(NAME house.lint_cpp_check COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint_cpp_test.py)
+set_tests_properties(house.lint house.lint_cpp_check PROPERTIES SKIP_RETURN_CODE 77)
+conclave_long_tests(house.lint house.lint_cpp_check)

@@ -134,7 +134,7 @@ def flags_for_clang(words: list[str], source: str) -> list[str]:
     return flags
 
 
-def read_compile_commands(build: pathlib.Path) -> dict[pathlib.Path, CompileCommand]:
+def read_compile_commands(root: pathlib.Path, build: pathlib.Path) -> dict[pathlib.Path, CompileCommand]:
     path = build / "compile_commands.json"
     if not path.is_file():
         raise CannotRun(f"{path} does not exist; build first, or name another build with --build")
@@ -142,7 +142,11 @@ def read_compile_commands(build: pathlib.Path) -> dict[pathlib.Path, CompileComm
     for entry in json.loads(path.read_text()):
         directory = pathlib.Path(entry["directory"])
         flags = flags_for_clang(shlex.split(entry["command"]), entry["file"])
-        commands[(directory / entry["file"]).resolve()] = CompileCommand(directory, flags)
+        source = (directory / entry["file"]).resolve()
+        # The files of a batch (cmake/batches.cmake) are checked one by one, with its flags.
+        is_batch = re.search(r"_batch\d+\.cc$", source.name) and source.is_file()
+        for file in [root / name.decode() for name in INCLUDE.findall(source.read_bytes())] if is_batch else [source]:
+            commands[file] = CompileCommand(directory, flags)
     return commands
 
 
@@ -162,7 +166,7 @@ class Tidy:
         self.root = root
         self.build = build
         self.files = set(files)
-        self.commands = read_compile_commands(build)
+        self.commands = read_compile_commands(root, build)
         self.version = run([CLANG_TIDY, "--version"], root).stdout
         cache_home = os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache"
         self.cache = pathlib.Path(cache_home, "conclave/lint")

@@ -54,14 +54,14 @@ class LintTest(unittest.TestCase):
         self.git("clone", "--quiet", *flags, self.root.as_uri(), str(self.scratch / "clone"))
         self.root = self.scratch / "clone"
 
-    def lint(self, code, *words, flags="", build="build/release"):
+    def lint(self, code, *words, flags="", build="build/release", batches=()):
         """Writes compile commands like CMake's for the files in src, runs the lint, and returns its output."""
         self.write(f"{build}/cmake_pch.hxx", "#error the precompiled header was read\n")
         self.write(f"{build}/compile_commands.json", json.dumps([{
             "directory": str(self.root / build), "file": str(source),
             "command": f'/usr/bin/g++ -I"{self.root}/src" {flags} -Wlogical-op -Werror -std=c++23 -fpch-preprocess '
                        f'--param=ggc-min-heapsize=1 -Winvalid-pch -include "{self.root / build}/cmake_pch.hxx" -o a.o -c "{source}"',
-        } for source in self.root.glob("src/**/*.cc")]))
+        } for source in batches or self.root.glob("src/**/*.cc")]))
         done = subprocess.run([sys.executable, TOOLS / "lint_cpp.py", "--root", self.root, "--since", self.baseline, *words],
                               env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         self.assertEqual(code, done.returncode, done.stdout)
@@ -71,6 +71,13 @@ class LintTest(unittest.TestCase):
         self.write("src/old/old.cc", UNFORMATTED)
         self.write("src/new.cc", '#include "old/old.h"\n' + CLEAN)
         self.assertIn("1 of 1 files clean", self.lint(0))
+
+    def test_a_file_that_is_compiled_in_a_batch_is_checked_alone(self):
+        self.write("src/new.cc", faulty("half"))
+        self.write("build/release/all_batch1.cc", '#include "src/old/old.cc"\n#include "src/new.cc"\n')
+        output = self.lint(1, batches=[self.root / "build/release/all_batch1.cc"])
+        self.assertIn(CHECK, output)
+        self.assertNotIn("old.cc", output)
 
     def test_a_new_file_fails_before_and_after_it_is_committed(self):
         self.write("src/new_test.cc", faulty("half"))

@@ -70,7 +70,7 @@ def all_steps() -> Iterator[Step]:
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", (*code_below("server"), "fuzz/", "tools/fuzz.sh"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
-    yield Step("benchmarks", "make benchmarks", (*BUILD_FILES, "bench/", "src/"))
+    yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
 
 
 def hash_files(root: pathlib.Path) -> dict[str, str]:
