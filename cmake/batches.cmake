@@ -2,7 +2,7 @@
 # g++ spends seconds on instantiating the same templates, which no precompiled header saves. A batch does that once.
 #
 # Files of one batch share their unnamed namespace. If the compiler reports a redefinition there, give the thing a more
-# specific name, or list one of the files under APART.
+# specific name, or list one of the files under APART. A file with REACHED in an inline function belongs there too.
 #
 # CMake's own UNITY_BUILD writes absolute paths into its batches, so ccache would not recognise them in another checkout.
 set(CONCLAVE_BATCH_FILES_MAX 10)

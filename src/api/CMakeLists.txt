@@ -9,7 +9,7 @@ conclave_library(conclave_api
     session_stream_calls.cc session_streams.cc sessions.cc sessions_host.cc snapshot.cc snapshot_frame.cc status.cc
     stream_call.cc stream_pump.cc timers.cc token_keys.cc verified_tokens.cc watch.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_layers conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART groups.cc hand_over.cc json.cc pools.cc queues.cc server_calls.cc)
+  BATCHED APART group_feed.cc groups.cc hand_over.cc json.cc metrics_text.cc pools.cc queues.cc server_calls.cc)
 
 conclave_test(api_test
   SOURCES access_test.cc alarms_test.cc cluster_test.cc errors_test.cc groups_test.cc inspection_test.cc json_test.cc
