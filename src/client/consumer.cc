@@ -14,6 +14,18 @@
 #include "conclave/client.h"
 
 namespace conclave::client {
+namespace {
+
+// Calls `start` with a callback, and blocks until that has been called.
+template <class Start>
+std::expected<void, Error> wait_for_end(Start start) {
+  Promise<void> promise;
+  auto answer = promise.get_future();
+  start([promise = std::move(promise)](std::expected<void, Error> end) mutable { promise.set_value(std::move(end)); });
+  return answer.wait();
+}
+
+}  // namespace
 
 class Consumer::State final : public WorkingSession {
  public:
@@ -46,13 +58,10 @@ class Consumer::State final : public WorkingSession {
     const std::lock_guard lock(mutex_);
     return task_count_locked();
   }
-  std::expected<void, Error> end_task(const Task& task, v1::SessionRequest request) {
-    Promise<void> promise;
-    auto answer = promise.get_future();
-    post_to_worker([this, task, request = std::move(request), promise = std::move(promise)]() mutable {
-      end_task(task, std::move(request), std::move(promise));
+  void post_end(const Task& task, v1::SessionRequest request, EndCallback ended) {
+    post_to_worker([this, task, request = std::move(request), ended = OnceCallback<void>(std::move(ended))]() mutable {
+      end_task(task, std::move(request), std::move(ended));
     });
-    return answer.wait();
   }
   [[nodiscard]] bool stop(std::chrono::milliseconds timeout) {
     post_to_worker([this] {
@@ -131,6 +140,7 @@ class Consumer::State final : public WorkingSession {
       }
       changed_.notify_all();
     }
+    if (options_.on_session_lost && std::holds_alternative<StateChanged>(event)) options_.on_session_lost();
     if (options_.changed) options_.changed();
   }
 
@@ -180,7 +190,7 @@ class Consumer::State final : public WorkingSession {
     return run_deadlines_.empty() ? BootClock::time_point::max() : run_deadlines_.front().at;
   }
 
-  void end_task(const Task& task, v1::SessionRequest request, std::optional<Promise<void>> promise) {
+  void end_task(const Task& task, v1::SessionRequest request, std::optional<OnceCallback<void>> on_end) {
     remove_run_deadline(task);
     bool is_owned = false;
     {
@@ -191,25 +201,25 @@ class Consumer::State final : public WorkingSession {
       changed_.notify_all();
     }
     if (!is_owned) {
-      if (promise) {
-        promise->set_value(std::unexpected(
+      if (on_end) {
+        (*on_end)(std::unexpected(
             Error{ErrorKind::kRejected, reason::kNotOwner, fmt::format("this worker no longer owns '{}'", task.name)}));
       }
       return;
     }
     submit([request = std::move(request)](
                SessionCore& core, Instant now) mutable { return core.submit_queue_request(now, std::move(request)); },
-           [this, task, promise = std::move(promise)](const OperationEnded& ended) mutable {
+           [this, task, on_end = std::move(on_end)](const OperationEnded& ended) mutable {
              {
                const std::lock_guard lock(mutex_);
                items_by_queue_[task.queue].end_return(task.name, task.token);
                changed_.notify_all();
              }
-             if (!promise) return;
+             if (!on_end) return;
              if (ended.outcome == Outcome::kDone) {
-               promise->set_value({});
+               (*on_end)({});
              } else {
-               promise->set_value(std::unexpected(error_of(ended)));
+               (*on_end)(std::unexpected(error_of(ended)));
              }
            });
   }
@@ -252,21 +262,31 @@ size_t Consumer::tasks() const {
   return state_->tasks();
 }
 std::expected<void, Error> Consumer::done(const Task& task) {
+  return wait_for_end([&](EndCallback ended) { done(task, std::move(ended)); });
+}
+std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
+                                            std::optional<std::chrono::milliseconds> retry_after) {
+  return wait_for_end([&](EndCallback ended) { failed(task, error, retry_after, std::move(ended)); });
+}
+std::expected<void, Error> Consumer::give_back(const Task& task) {
+  return wait_for_end([&](EndCallback ended) { give_back(task, std::move(ended)); });
+}
+void Consumer::done(const Task& task, EndCallback ended) {
   v1::SessionRequest request;
   request.mutable_done()->set_queue(task.queue);
   request.mutable_done()->set_task(task.name);
   request.mutable_done()->set_token(task.token);
-  return state_->end_task(task, std::move(request));
+  state_->post_end(task, std::move(request), std::move(ended));
 }
-std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
-                                            std::optional<std::chrono::milliseconds> retry_after) {
+void Consumer::failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
+                      EndCallback ended) {
   v1::SessionRequest request = State::make_failure_request(task, error);
   if (retry_after)
     request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(clamp_timeout(*retry_after).count()));
-  return state_->end_task(task, std::move(request));
+  state_->post_end(task, std::move(request), std::move(ended));
 }
-std::expected<void, Error> Consumer::give_back(const Task& task) {
-  return state_->end_task(task, State::make_give_back_request(task));
+void Consumer::give_back(const Task& task, EndCallback ended) {
+  state_->post_end(task, State::make_give_back_request(task), std::move(ended));
 }
 bool Consumer::stop(std::chrono::milliseconds timeout) {
   return state_->stop(timeout);

@@ -43,7 +43,11 @@ etcd::TxnRequest request_of(const Transaction& transaction) {
   for (const std::string& key : transaction.erasures) {
     request.add_success()->mutable_request_delete_range()->set_key(key);
   }
-  for (const std::string& key : transaction.reads) request.add_success()->mutable_request_range()->set_key(key);
+  for (const std::string& key : transaction.reads) {
+    etcd::RangeRequest& range = *request.add_success()->mutable_request_range();
+    range.set_key(key);
+    range.set_keys_only(transaction.omits_values);
+  }
   return request;
 }
 

@@ -1,8 +1,9 @@
 // Promise passes one result from the client's thread to a waiting thread. If it is destroyed without a result, the
-// waiter gets CLIENT_CLOSED.
+// waiter gets CLIENT_CLOSED. OnceCallback does the same for a caller that does not wait.
 #pragma once
 
 #include <condition_variable>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -59,6 +60,27 @@ class Promise {
 
  private:
   std::shared_ptr<SharedState> shared_;
+};
+
+// Ensures that a callback is called exactly once. If it is destroyed first, it reports that the client was closed.
+template <class Value>
+class OnceCallback {
+ public:
+  using Done = std::move_only_function<void(std::expected<Value, Error>)>;
+  explicit OnceCallback(Done done) : done_(std::move(done)) {}
+  OnceCallback(OnceCallback&& other) noexcept : done_(std::exchange(other.done_, nullptr)) {}
+  OnceCallback& operator=(OnceCallback&& other) noexcept = delete;
+  OnceCallback(const OnceCallback&) = delete;
+  OnceCallback& operator=(const OnceCallback&) = delete;
+  ~OnceCallback() {
+    if (done_) done_(std::unexpected(client_closed()));
+  }
+  void operator()(std::expected<Value, Error> value) {
+    if (auto done = std::exchange(done_, nullptr)) done(std::move(value));
+  }
+
+ private:
+  Done done_;
 };
 
 }  // namespace conclave::client

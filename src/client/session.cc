@@ -9,27 +9,6 @@
 namespace conclave::client {
 namespace {
 
-// Ensures that a callback is called exactly once. If it is destroyed first, it reports that the client was closed.
-template <class Value>
-class OnceCallback {
- public:
-  using Done = std::move_only_function<void(std::expected<Value, Error>)>;
-  explicit OnceCallback(Done done) : done_(std::move(done)) {}
-  OnceCallback(OnceCallback&& other) noexcept : done_(std::exchange(other.done_, nullptr)) {}
-  OnceCallback& operator=(OnceCallback&& other) noexcept = delete;
-  OnceCallback(const OnceCallback&) = delete;
-  OnceCallback& operator=(const OnceCallback&) = delete;
-  ~OnceCallback() {
-    if (done_) done_(std::unexpected(client_closed()));
-  }
-  void operator()(std::expected<Value, Error> value) {
-    if (auto done = std::exchange(done_, nullptr)) done(std::move(value));
-  }
-
- private:
-  Done done_;
-};
-
 Error missing_name_error() {
   return {ErrorKind::kRejected, reason::kInvalidName, "a lock needs a name"};
 }

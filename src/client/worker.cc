@@ -46,6 +46,11 @@ class Worker::State final : public WorkingSession {
   void give_back(const std::string& item) {
     post_to_worker([this, item] { return_item(item); });
   }
+  void give_back(const std::string& item, int64_t token) {
+    post_to_worker([this, item, token] {
+      if (items_.token_of(item) == token) return_item(item);
+    });
+  }
   void set_capacity(uint32_t capacity) {
     post_to_worker([this, capacity] {
       options_.capacity = capacity;
@@ -185,6 +190,9 @@ BootClock::time_point Worker::deadline() const {
 }
 void Worker::give_back(const std::string& item) {
   state_->give_back(item);
+}
+void Worker::give_back(const std::string& item, int64_t token) {
+  state_->give_back(item, token);
 }
 void Worker::set_capacity(uint32_t capacity) {
   state_->set_capacity(capacity);

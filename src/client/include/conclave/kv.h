@@ -25,6 +25,7 @@ struct Transaction {
   std::vector<Put> puts{};
   std::vector<std::string> erasures{};
   std::vector<std::string> reads{};
+  bool omits_values = false;  // The reads return only keys and revisions.
 };
 
 struct Committed {

@@ -78,6 +78,8 @@ class [[nodiscard]] Worker {
   [[nodiscard]] BootClock::time_point deadline() const;
   // Returns an item to the pool. Work on it must have stopped.
   void give_back(const std::string& item);
+  // Does nothing if the item has been lost and assigned to this worker again, under another token.
+  void give_back(const std::string& item, int64_t token);
   void set_capacity(uint32_t capacity);
   // Stops accepting items and has all current ones recalled. Returns false if some remain after `timeout`.
   [[nodiscard]] bool drain(std::chrono::milliseconds timeout);

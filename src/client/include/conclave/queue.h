@@ -49,6 +49,8 @@ struct ConsumerOptions {
   // A task that has not ended this long after it arrived counts as failed, and owns() turns false. The thread that took
   // it is not interrupted, so its writes need the token. A task that nobody took is given back. Zero means no limit.
   std::chrono::milliseconds run_max{0};
+  // Called on the consumer's own thread when its session has ended. Other consumers may have its tasks already.
+  std::function<void()> on_session_lost{};
 };
 
 // Receives tasks until it is destroyed, opening a new session whenever one is lost. Destroying it passes its tasks to
@@ -83,6 +85,12 @@ class [[nodiscard]] Consumer {
                                                   std::optional<std::chrono::milliseconds> retry_after = {});
   // Returns the task to its queue without counting an attempt.
   [[nodiscard]] std::expected<void, Error> give_back(const Task& task);
+  // These overloads do not block. `ended` is called once with the outcome, on any thread, and must not block either.
+  using EndCallback = std::move_only_function<void(std::expected<void, Error>)>;
+  void done(const Task& task, EndCallback ended);
+  void failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
+              EndCallback ended);
+  void give_back(const Task& task, EndCallback ended);
   // Stops accepting tasks and gives back those not taken yet. Returns false if some taken tasks are unfinished after
   // `timeout`.
   [[nodiscard]] bool stop(std::chrono::milliseconds timeout);
