@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstdlib>
 #include <memory>
 #include <mutex>
@@ -18,10 +19,10 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/child.h"
 #include "cli/durations.h"
 #include "cli/event_waiter.h"
-#include "cli/guardian.h"
+#include "cli/process/guardian.h"
+#include "cli/process/supervisor.h"
 #include "cli/verbs.h"
 #include "cli/with_client.h"
 #include "conclave/client.h"
@@ -40,19 +41,11 @@ constexpr Duration kWaitMessageDelay = 200ms;
 constexpr Duration kRetryDelay = 200ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenAttemptTimeout = 1s;
-// Processes that the command left behind get this long between SIGTERM and SIGKILL.
-constexpr Duration kLeftoverProcessGrace = 1s;
 constexpr Duration kTtlMin = 2s;
 constexpr Duration kTtlMax = 24h;
 constexpr Duration kLockDelayMax = 60s;
 constexpr size_t kNoteBytesMax = 256;
 constexpr size_t kValueBytesMax = size_t{64} << 10;
-
-// How long before the session's deadline the child command gets SIGTERM and SIGKILL.
-struct SignalLeadTimes {
-  Duration grace;   // for SIGTERM
-  Duration margin;  // for SIGKILL; covers clock drift during one TTL, and scheduling delay
-};
 
 // A lock that is held, or a term as leader.
 class Claim {
@@ -92,13 +85,11 @@ std::string describe_holder(const std::vector<std::string>& command, pid_t pid) 
 
 class ClaimCommand {
  public:
-  ClaimCommand(const ClaimArguments& arguments, const SignalLeadTimes& times, std::vector<int> files,
-               std::vector<Endpoint> endpoints, client::Client client, const EventWaiter& waiter,
-               const Guardian* guardian)
+  ClaimCommand(const ClaimArguments& arguments, const StopTimes& times, std::vector<Endpoint> endpoints,
+               client::Client client, const EventWaiter& waiter, const Guardian* guardian)
       : arguments_(arguments),
-        inherited_fds_(std::move(files)),
         endpoints_(std::move(endpoints)),
-        signal_lead_times_(times),
+        stop_times_(times),
         waiter_(waiter),
         guardian_(guardian),
         connect_deadline_(now() + (arguments.wait < Duration::zero() ? arguments.common.timeout
@@ -120,6 +111,7 @@ class ClaimCommand {
  private:
   int run_once() {
     was_lost_ = has_reported_waiting_ = false;
+    is_release_forced_ = false;
     acquire_deadline_ = arguments_.try_once                  ? now()
                         : arguments_.wait < Duration::zero() ? kNever
                                                              : now() + arguments_.wait;
@@ -174,21 +166,20 @@ class ClaimCommand {
   std::expected<void, Failure> wait_for_renewal(const client::Held& hold);
   int hold_until_stopped(const client::Held& hold);
   int run_command(const client::Held& hold);
-  void kill_leftover_processes(Child& child, const client::Held& hold);
   void release(Claim& claim);
 
   const ClaimArguments& arguments_;
-  const std::vector<int> inherited_fds_;  // the descriptors that the command inherits
   const std::vector<Endpoint> endpoints_;
-  const SignalLeadTimes signal_lead_times_;
+  const StopTimes stop_times_;
   const EventWaiter& waiter_;
   const Guardian* guardian_;
   Instant acquire_deadline_ = kNever;  // the deadline for acquiring the lock
   const Instant connect_deadline_;     // the deadline for the first response from a server
   bool has_reported_waiting_ = false;
   bool was_lost_ = false;
-  bool got_termination_signal_ = false;  // a termination signal was passed on to the command
-  bool has_reached_cluster_ = false;     // a server of the cluster has answered
+  bool got_termination_signal_ = false;          // a termination signal was passed on to the command
+  bool has_reached_cluster_ = false;             // a server of the cluster has answered
+  std::atomic<bool> is_release_forced_ = false;  // set on the client's thread
   client::Client client_;
   std::optional<client::Session> session_;
 };
@@ -212,9 +203,12 @@ std::expected<void, Failure> ClaimCommand::open_session() {
     auto opened = client_.open_session(
         {.ttl = milliseconds_of(arguments_.ttl),
          .description = describe_holder(arguments_.command, guardian_ == nullptr ? ::getpid() : guardian_->pid()),
-         .on_release_wanted = [](const std::string& name, int64_t, const std::string& note) {
+         .on_release_wanted = [this](const std::string& name, int64_t, const std::string& note) {
            print_progress(
                fmt::format("another client requests the release of '{}'{}{}", name, note.empty() ? "" : ": ", note));
+           if (!note.starts_with(kForcedReleaseNotice)) return;
+           is_release_forced_ = true;
+           waiter_.notify();
          }});
     if (opened) {
       session_.emplace(std::move(*opened));
@@ -330,8 +324,8 @@ std::expected<void, Failure> ClaimCommand::wait_for_renewal(const client::Held& 
 int ClaimCommand::hold_until_stopped(const client::Held& hold) {
   fmt::print("{}\n", hold.token());
   std::fflush(stdout);
-  while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - signal_lead_times_.margin) {
-    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - signal_lead_times_.margin, true);
+  while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - stop_times_.margin) {
+    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - stop_times_.margin, true);
     if (is_termination_signal(wakeup.signal) || wakeup.stdin_ended) return kOk;
   }
   was_lost_ = true;
@@ -339,76 +333,28 @@ int ClaimCommand::hold_until_stopped(const client::Held& hold) {
 }
 
 int ClaimCommand::run_command(const client::Held& hold) {
-  const auto started = Child::start(
-      {.command = arguments_.command,
-       .environment = {fmt::format("CONCLAVE_TOKEN={}", hold.token()),
-                       fmt::format("CONCLAVE_RESOURCE={}", arguments_.name),
-                       fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
-                       fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
-       .parent_group = guardian_ == nullptr ? 0 : guardian_->group(),
-       .files = inherited_fds_});
-  if (!started) return report({kLocalIo, started.error().message, ""});
-  Child child = *started;
-  bool lost = false;
-  bool terminated = false;
-  bool killed = false;
-  Instant kill_at = kNever;
-  KillSchedule order;
-  std::optional<int> code;
-  while (!(code = child.ended())) {
-    const Instant end = deadline_of(hold);
-    if (hold.stop_token().stop_requested() && !lost) {
-      lost = true;
-      kill_at = std::min(end - signal_lead_times_.margin, now() + signal_lead_times_.grace);
-    }
-    if (!lost) kill_at = end - signal_lead_times_.margin;
-    const Instant terminate_at = lost ? now() : end - signal_lead_times_.grace;
-    // The guardian is only a fallback, so its deadlines are slightly later than this process's own.
-    order = {.has_command = true,
-             .terminate_at = terminated ? kNever : terminate_at + signal_lead_times_.margin / 4,
-             .kill_at = kill_at + signal_lead_times_.margin / 4};
-    if (guardian_ != nullptr) guardian_->set_schedule(order);
-    if (!terminated && now() >= terminate_at) {
-      print_progress(fmt::format("'{}' {}: terminating the command", arguments_.name,
-                                 lost ? "is lost" : "could not be renewed in time"));
-      lost = terminated = true;
-      child.signal(SIGTERM);
-    }
-    if (!killed && (now() >= kill_at || has_guardian_died())) {
-      killed = true;
-      child.signal(SIGKILL);
-    }
-    const Wakeup wakeup = waiter_.wait(killed ? kNever : terminated ? kill_at : terminate_at);
-    if (is_termination_signal(wakeup.signal)) got_termination_signal_ = true;
-    if (wakeup.signal == SIGCONT) child.offer_terminal();
-    if (wakeup.signal != 0 && wakeup.signal != SIGCHLD) child.signal(wakeup.signal);
+  const std::string& name = arguments_.name;
+  Supervisor supervisor(
+      waiter_,
+      {.guardian = guardian_, .session_deadline = [&hold] { return deadline_of(hold); }, .times = stop_times_});
+  supervisor.start(
+      name, {.arguments = arguments_.command,
+             .environment = {fmt::format("CONCLAVE_TOKEN={}", hold.token()), fmt::format("CONCLAVE_RESOURCE={}", name),
+                             fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
+                             fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
+             .is_foreground = true});
+  SupervisorEvents events;
+  while (events.ended.empty()) {
+    if (hold.stop_token().stop_requested()) supervisor.evict(name, "is lost");
+    if (is_release_forced_) supervisor.evict(name, "is being taken away");
+    events = supervisor.wait(kNever);
+    if (is_termination_signal(events.signal)) got_termination_signal_ = true;
+    if (events.signal != 0) supervisor.signal(name, events.signal);
   }
-  // If this process was paused past the deadline, the guardian has signalled the command, even if the session was
-  // renewed.
-  if (now() >= order.terminate_at) lost = true;
-  kill_leftover_processes(child, hold);
-  child.reclaim_terminal();
-  was_lost_ = lost;
-  if (lost) return report({kLost, fmt::format("'{}' was lost", arguments_.name), ""});
-  return *code;
-}
-
-// Ends the processes that the command left behind. The lock must not be released while they run.
-void ClaimCommand::kill_leftover_processes(Child& child, const client::Held& hold) {
-  if (child.has_descendants()) {
-    child.signal(SIGTERM);
-    const Instant end = std::min(now() + kLeftoverProcessGrace, deadline_of(hold) - signal_lead_times_.margin);
-    while (child.has_descendants() && now() < end) {
-      if (is_termination_signal(waiter_.wait(std::min(end, now() + 10ms)).signal)) got_termination_signal_ = true;
-      (void)child.ended();
-    }
-    while (child.has_descendants() && now() < end + kLeftoverProcessGrace) {
-      child.signal(SIGKILL);
-      if (is_termination_signal(waiter_.wait(now() + 10ms).signal)) got_termination_signal_ = true;
-      (void)child.ended();
-    }
-  }
-  if (guardian_ != nullptr) guardian_->set_schedule({});
+  const CommandEnd& end = events.ended.front();
+  if (!end.start_error.empty()) return report({static_cast<ExitCode>(end.code), end.start_error, ""});
+  was_lost_ = end.was_evicted;
+  return was_lost_ ? report({kLost, fmt::format("'{}' was lost", name), ""}) : end.code;
 }
 
 void ClaimCommand::release(Claim& claim) {
@@ -425,11 +371,8 @@ void ClaimCommand::release(Claim& claim) {
 }  // namespace
 
 int run_claim_command(const ClaimArguments& arguments) {
-  SignalLeadTimes times{};
-  times.margin = std::max<Duration>(arguments.ttl / 50, 100ms);
-  times.grace = arguments.grace < Duration::zero()
-                    ? std::max<Duration>(std::min<Duration>(5s, arguments.ttl / 4), 2 * times.margin)
-                    : arguments.grace;
+  StopTimes times = StopTimes::for_ttl(arguments.ttl);
+  if (arguments.grace >= Duration::zero()) times.grace = arguments.grace;
   if (arguments.name.empty()) {
     return report({kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"), ""});
   }
@@ -451,7 +394,6 @@ int run_claim_command(const ClaimArguments& arguments) {
   }
   auto endpoints = load_endpoints(arguments.common);
   if (!endpoints) return report(usage_failure(endpoints.error()));
-  std::vector<int> files = open_descriptors();
   std::optional<Guardian> guardian;
   if (!arguments.command.empty()) {
     auto started = Guardian::start();
@@ -463,7 +405,7 @@ int run_claim_command(const ClaimArguments& arguments) {
   auto client =
       client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
   if (!client) return report({kUsage, client.error().message, ""});
-  return ClaimCommand(arguments, times, std::move(files), std::move(*endpoints), std::move(*client), waiter,
+  return ClaimCommand(arguments, times, std::move(*endpoints), std::move(*client), waiter,
                       guardian ? &*guardian : nullptr)
       .run();
 }

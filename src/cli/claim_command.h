@@ -1,16 +1,20 @@
 // The common part of `conclave lock` and `conclave elect`, which acquire a claim and optionally run a command. The
-// claim is released only after all of the command's processes have exited, and the command is killed before the session
-// can expire.
+// claim is released when the supervisor (process/supervisor.h) reports the command's end.
 #pragma once
 
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "cli/common.h"
 
 namespace conclave::cli {
+
+// The servers send a holder the same request whether it may keep the lock or will lose it by force. `conclave locks
+// break` therefore first sends a request whose note begins with these words. Other versions rely on them.
+inline constexpr std::string_view kForcedReleaseNotice = "it will be released by force";
 
 struct Candidacy {
   std::string value;

@@ -1,5 +1,5 @@
 // Implements `conclave dev`, which runs a throw-away cluster. Like `conclave lock`, it runs as two processes, a
-// watchdog and its child (guardian.h), so that the servers are killed if either process is.
+// guardian and its child (process/guardian.h), so that the servers are killed if either process is.
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -15,14 +15,14 @@
 
 #include <fmt/format.h>
 
-#include "cli/child.h"
 #include "cli/commands.h"
 #include "cli/dev_cluster.h"
 #include "cli/dev_faults.h"
 #include "cli/durations.h"
 #include "cli/endpoints.h"
-#include "cli/guardian.h"
 #include "cli/outcome.h"
+#include "cli/process/guardian.h"
+#include "cli/process/supervisor.h"
 
 namespace conclave::cli {
 namespace {
@@ -33,8 +33,6 @@ constexpr int64_t kNodesMax = 7;
 constexpr Duration kStartTimeout = 60s;
 // The control sockets are polled at this interval.
 constexpr Duration kPollInterval = 20ms;
-// Processes that the command left behind get this long between SIGTERM and SIGKILL.
-constexpr Duration kLeftoverProcessGrace = 1s;
 
 struct Arguments {
   int64_t nodes = 0;
@@ -195,33 +193,22 @@ class DevCommand {
                              "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER"}) {
       ::unsetenv(name);  // NOLINT(concurrency-mt-unsafe): no other thread is running
     }
-    auto child = Child::start(
-        {.command = arguments_.command, .environment = std::move(environment), .parent_group = guardian_.group()});
-    if (!child) return failed(kLocalIo, child.error().message);
-    std::optional<int> code;
-    while (!code) {
-      const int signal = waiter_.wait(now() + kPollInterval).signal;
-      if (signal == SIGCONT) child->offer_terminal();
-      // Signal only the command's process group. Child::signal() would also reach the servers, which the command may
-      // need while it shuts down.
-      if (signal != 0 && signal != SIGCHLD) ::kill(-child->pid(), signal);
-      if (!guardian_.is_alive()) {
-        cluster_.kill_all();
-        child->signal(SIGKILL);
-      }
-      std::map<pid_t, int> others;
-      code = child->ended(&others);
-      handle_exits_and_requests(others);
+    const std::string& name = arguments_.command.front();
+    std::map<pid_t, int> exit_codes;
+    Supervisor supervisor(waiter_, {.guardian = &guardian_,
+                                    .on_other_exit = [&exit_codes](pid_t pid, int code) { exit_codes[pid] = code; }});
+    supervisor.start(name,
+                     {.arguments = arguments_.command, .environment = std::move(environment), .is_foreground = true});
+    SupervisorEvents events;
+    while (events.ended.empty()) {
+      events = supervisor.wait(now() + kPollInterval);
+      handle_exits_and_requests(std::exchange(exit_codes, {}));
+      if (events.signal != 0) supervisor.signal(name, events.signal);
     }
     cluster_.kill_all();
-    child->signal(SIGTERM);
-    for (const Instant end = now() + kLeftoverProcessGrace;
-         child->has_descendants() && now() < end + kLeftoverProcessGrace; (void)child->ended()) {
-      if (now() >= end) child->signal(SIGKILL);
-      (void)waiter_.wait(now() + kPollInterval);
-    }
-    child->reclaim_terminal();
-    return *code;
+    const CommandEnd& end = events.ended.front();
+    if (!end.start_error.empty()) return failed(static_cast<ExitCode>(end.code), end.start_error);
+    return end.code;
   }
 
   const Arguments& arguments_;

@@ -88,6 +88,7 @@ Wakeup EventWaiter::wait(Instant until, bool until_stdin_ends) const {
   signalfd_siginfo taken;
   if (waits[0].revents != 0 && read(signal_fd_, &taken, sizeof(taken)) == static_cast<ssize_t>(sizeof(taken))) {
     wakeup.signal = static_cast<int>(taken.ssi_signo);
+    wakeup.sender = static_cast<pid_t>(taken.ssi_pid);
   }
   if (until_stdin_ends && waits[3].revents != 0) {
     char dropped[4096];

@@ -9,7 +9,8 @@
 namespace conclave::cli {
 
 struct Wakeup {
-  int signal = 0;  // zero if no signal arrived
+  int signal = 0;    // zero if no signal arrived
+  pid_t sender = 0;  // the process that sent the signal, if any
   bool stdin_ended = false;
 };
 

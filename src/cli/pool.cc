@@ -1,11 +1,7 @@
-// Implements `conclave pool`. Its `serve` subcommand is a worker that runs one process for each item.
+// Implements `conclave pool`, apart from the worker in pool_serve.cc.
 #include <algorithm>
-#include <atomic>
-#include <deque>
 #include <map>
 #include <memory>
-#include <mutex>
-#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,22 +9,19 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/child_supervisor.h"
 #include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/durations.h"
-#include "cli/event_waiter.h"
-#include "cli/guardian.h"
 #include "cli/json.h"
+#include "cli/pool_serve.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
 #include "cli/with_client.h"
-#include "conclave/reasons.h"
 
 namespace conclave::cli {
 namespace {
 
-using namespace std::chrono_literals;
+constexpr char kPoolHelp[] = "the pool; its items are the keys without a lease directly under this name";
 
 struct Arguments {
   ConnectionFlags common;
@@ -38,23 +31,9 @@ struct Arguments {
   client::PoolOptions options;
   Duration delay{};
   Duration rejoin{};
-  std::string address;
-  uint32_t capacity = 100;
-  uint32_t weight = 1;
-  Duration ttl = 10s;
   bool undo = false;
   bool json = false;
-  std::vector<std::string> command;
 };
-
-constexpr Duration kTtlMin = 2s;
-constexpr Duration kTtlMax = 24h;
-constexpr Duration kDrainPollInterval = 20ms;
-
-int report_pool_error(const client::Error& error) {
-  const bool is_none = error.reason == client::reason::kNoPool;
-  return report_error(error, is_none ? "`conclave pool create` makes one, `conclave pool status` lists them" : "");
-}
 
 template <class Use>
 int with_pool(const Arguments& arguments, Use use) {
@@ -62,149 +41,6 @@ int with_pool(const Arguments& arguments, Use use) {
     return report({kUsage, "names must be valid UTF-8", ""});
   }
   return with_client(arguments.common, arguments.common.timeout, use);
-}
-
-// ---- serve ----
-
-class ServeCommand {
- public:
-  ServeCommand(const Arguments& arguments, const EventWaiter& waiter, const Guardian& guardian)
-      : arguments_(arguments), waiter_(waiter), guardian_(guardian), children_(guardian, arguments.ttl) {}
-  ServeCommand(const ServeCommand&) = delete;
-  ServeCommand& operator=(const ServeCommand&) = delete;
-
-  int run(client::Client& client) {
-    auto worker = client.serve(arguments_.pool, {.name = arguments_.worker,
-                                                 .address = arguments_.address,
-                                                 .capacity = arguments_.capacity,
-                                                 .weight = arguments_.weight,
-                                                 .ttl = milliseconds_of(arguments_.ttl),
-                                                 .assigned = [this](const client::WorkItem& item) { add('+', item); },
-                                                 .wanted =
-                                                     [this](const client::WorkItem& item) {
-                                                       add('?', item);
-                                                       return false;
-                                                     },
-                                                 .lost = [this](const client::WorkItem& item) { add('!', item); },
-                                                 .told = [](const std::string& text) { print_progress(text); },
-                                                 .on_error =
-                                                     [this](const client::Error&) {
-                                                       is_access_denied_ = true;
-                                                       waiter_.notify();
-                                                     }});
-    if (!worker) return report_pool_error(worker.error());
-    while (true) {
-      handle_item_events(*worker);
-      reap_exited_children(*worker);
-      const Instant next =
-          children_.enforce_deadlines(boot_clock_now(), Instant(worker->deadline().time_since_epoch()));
-      if (is_draining_ && children_.count() == 0 && worker->items() == 0) break;
-      if (is_access_denied_ && children_.count() == 0) break;
-      if (!guardian_.is_alive()) break;
-      // Poll while draining, because no event signals that the last returned item was confirmed.
-      const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
-      if (is_termination_signal(wakeup.signal)) drain_or_kill(*worker);
-    }
-    guardian_.set_schedule({});
-    return is_access_denied_ ? kPermission : kOk;
-  }
-
- private:
-  struct ItemEvent {
-    char event_symbol = 0;
-    client::WorkItem item;
-  };
-
-  // Called on the worker's thread.
-  void add(char event_symbol, const client::WorkItem& item) {
-    {
-      const std::lock_guard lock(mutex_);
-      item_events_.push_back({.event_symbol = event_symbol, .item = item});
-    }
-    waiter_.notify();
-  }
-
-  void handle_item_events(client::Worker& worker) {
-    std::deque<ItemEvent> pending_events;
-    {
-      const std::lock_guard lock(mutex_);
-      pending_events.swap(item_events_);
-    }
-    for (const auto& [event_symbol, item] : pending_events) {
-      if (event_symbol != '+') items_to_start_.erase(item.name);
-      if (event_symbol == '+') {
-        start(worker, item);
-      } else if (children_.is_running(item.name)) {
-        children_.terminate(item.name);
-      } else if (event_symbol == '?') {
-        worker.give_back(item.name);
-      }
-    }
-  }
-
-  void start(client::Worker& worker, const client::WorkItem& item) {
-    if (children_.is_running(item.name)) {
-      // The item's previous process is still running, so start the new one after it exits.
-      items_to_start_[item.name] = item;
-      return;
-    }
-    std::vector<std::string> environment{fmt::format("CONCLAVE_POOL={}", arguments_.pool),
-                                         fmt::format("CONCLAVE_ITEM={}", item.name),
-                                         fmt::format("CONCLAVE_TOKEN={}", item.token)};
-    if (!item.is_large && item.value.find('\0') == std::string::npos) {
-      environment.push_back(fmt::format("CONCLAVE_VALUE={}", item.value));
-    }
-    const auto child = children_.start(item.name, arguments_.command, std::move(environment));
-    if (child) return;
-    print_progress(fmt::format("'{}' cannot be started: {}", item.name, child.error().message));
-    worker.give_back(item.name);
-  }
-
-  // Gives back the items whose processes have exited.
-  void reap_exited_children(client::Worker& worker) {
-    for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
-      if (!ended.was_terminated) print_progress(fmt::format("'{}' exited with code {}", ended.name, ended.code));
-      const auto next = items_to_start_.extract(ended.name);
-      if (!next.empty()) {
-        start(worker, next.mapped());
-      } else {
-        worker.give_back(ended.name);
-      }
-    }
-  }
-
-  // The first call drains the worker gracefully. A second call kills all processes.
-  void drain_or_kill(client::Worker& worker) {
-    if (!std::exchange(is_draining_, true)) {
-      worker.set_capacity(0);
-      print_progress(fmt::format("handing over {} items", worker.items()));
-      return;
-    }
-    children_.kill_all();
-  }
-
-  const Arguments& arguments_;
-  const EventWaiter& waiter_;
-  const Guardian& guardian_;
-  ChildSupervisor children_;  // by item
-  std::map<std::string, client::WorkItem>
-      items_to_start_;  // items that were assigned again before their old process exited
-  bool is_draining_ = false;
-  std::atomic<bool> is_access_denied_ = false;
-  std::mutex mutex_;
-  std::deque<ItemEvent> item_events_;  // guarded by the mutex
-};
-
-int run_serve(const Arguments& arguments) {
-  if (arguments.command.empty()) return report({kUsage, "give the command to run for each item after --", ""});
-  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
-    return report({kUsage, "--ttl must be between 2s and 24h", ""});
-  // The guardian kills the item processes if this process hangs or dies.
-  auto guardian = Guardian::start();
-  if (!guardian) return report({kLocalIo, guardian.error().message, ""});
-  const EventWaiter waiter;
-  return with_pool(arguments,
-                   [&](client::Client& client) { return ServeCommand(arguments, waiter, *guardian).run(client); });
 }
 
 // ---- create, delete, move, drain ----
@@ -391,6 +227,29 @@ int run_status(const Arguments& arguments) {
   });
 }
 
+void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
+  const Command serve = pool.add_subcommand("serve", "run a command for each item that this worker is given");
+  const auto arguments = std::make_shared<ServeArguments>();
+  WorkerFlags& worker = arguments->worker;
+  add_connection_flags(serve, worker.common);
+  serve.add_required("POOL", arguments->pool, kPoolHelp);
+  serve.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and four letters)");
+  serve.add_string("--address", "TEXT", arguments->address, "the address to publish to routers");
+  serve.add_bounded("--capacity", worker.capacity, {0, 4000}, "the maximum number of items (default 100)");
+  serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
+  add_duration_flag(serve, "--ttl", worker.ttl, "how long items stay with a worker that is gone (default 10s)");
+  add_value_flag(serve, worker.value);
+  serve.add_string_list(
+      "CMD", worker.command,
+      "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
+      "SIGTERM asks it to end when another worker is to have the item");
+  serve.on_run([arguments, command = std::move(after_dashes)] {
+    arguments->pool = strip_trailing_slashes(arguments->pool);
+    arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
+    return run_pool_serve(*arguments);
+  });
+}
+
 }  // namespace
 
 void add_pool(const Command& top, std::vector<std::string> after_dashes) {
@@ -400,8 +259,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
     const Command verb = pool.add_subcommand(name, text);
     add_connection_flags(verb, arguments->common);
-    verb.add_string("POOL", "TEXT", arguments->pool,
-                    "the pool; its items are the keys without a lease directly under this name");
+    verb.add_string("POOL", "TEXT", arguments->pool, kPoolHelp);
     if (needs_pool) verb.require("POOL");
     verb.on_run([arguments, run] {
       arguments->pool = strip_trailing_slashes(arguments->pool);
@@ -417,21 +275,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
       "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
   add_duration_flag(create, "--rejoin", arguments->rejoin,
                     "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
-  const Command serve = add("serve", "run a command for each item that this worker is given", &run_serve);
-  serve.add_string("--name", "TEXT", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  serve.add_string("--address", "TEXT", arguments->address, "the address to publish to routers");
-  serve.add_bounded("--capacity", arguments->capacity, {0, 4000}, "the maximum number of items (default 100)");
-  serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
-  add_duration_flag(serve, "--ttl", arguments->ttl, "how long items stay with a worker that is gone (default 10s)");
-  serve.add_string_list(
-      "CMD", arguments->command,
-      "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
-      "SIGTERM asks it to end when another worker is to have the item");
-  serve.on_run([arguments, command = std::move(after_dashes)] {
-    arguments->pool = strip_trailing_slashes(arguments->pool);
-    arguments->command.insert(arguments->command.end(), command.begin(), command.end());
-    return run_serve(*arguments);
-  });
+  add_serve(pool, std::move(after_dashes));
   add_output_flag(
       add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
       arguments->json);

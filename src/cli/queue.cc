@@ -1,9 +1,7 @@
-// Implements `conclave queue`. Its `work` subcommand is a consumer that runs one process for each task.
+// Implements `conclave queue`, apart from the consumer in queue_work.cc.
 #include <unistd.h>
 
 #include <algorithm>
-#include <atomic>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -13,14 +11,12 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "cli/child_supervisor.h"
 #include "cli/commands.h"
 #include "cli/common.h"
 #include "cli/durations.h"
-#include "cli/event_waiter.h"
 #include "cli/files.h"
-#include "cli/guardian.h"
 #include "cli/json.h"
+#include "cli/queue_work.h"
 #include "cli/table.h"
 #include "cli/verbs.h"
 #include "cli/with_client.h"
@@ -28,6 +24,7 @@
 #include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "env/posix/random.h"
+#include "etcd/rpc.pb.h"
 
 namespace conclave::cli {
 namespace {
@@ -37,33 +34,21 @@ using namespace std::chrono_literals;
 struct Arguments {
   ConnectionFlags common;
   std::string queue;                // for subcommands that take one queue
-  std::vector<std::string> queues;  // for `work` and `take`
+  std::vector<std::string> queues;  // for `take`
   std::string task;
   std::string worker;
   std::optional<std::string> value;
   std::string error = "it failed";
-  uint32_t capacity = 1;
-  Duration ttl = 10s;
   Duration hold = 1min;
   Duration wait = -1s;
   Duration delay{};
-  Duration run_max{};
   bool all = false;
   bool json = false;
-  std::vector<std::string> command;
 };
 
 constexpr Duration kTtlMin = 2s;
-constexpr Duration kTtlMax = 24h;
 constexpr Duration kHoldTimeMax = 24h * 30;
-constexpr Duration kDrainPollInterval = 20ms;
 constexpr uint32_t kDeadTasksShownMax = 20;
-
-int report_queue_error(const client::Error& error) {
-  const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_error(
-      error, is_none ? "tasks are keys under the queue's name; `conclave queue work` starts processing them" : "");
-}
 
 template <class Use>
 int with_queues(const Arguments& arguments, Use use) {
@@ -95,137 +80,6 @@ int run_put(const Arguments& arguments) {
     fmt::print("{}\n", escape_controls(task));
     return static_cast<int>(kOk);
   });
-}
-
-// ---- work ----
-
-class WorkCommand {
- public:
-  WorkCommand(const Arguments& arguments, const EventWaiter& waiter, const Guardian& guardian)
-      : arguments_(arguments),
-        waiter_(waiter),
-        guardian_(guardian),
-        children_(guardian, arguments.ttl, arguments.run_max) {}
-  WorkCommand(const WorkCommand&) = delete;
-  WorkCommand& operator=(const WorkCommand&) = delete;
-
-  int run(client::Client& client) {
-    auto consumer = client.consume(arguments_.queues, {.name = arguments_.worker,
-                                                       .capacity = arguments_.capacity,
-                                                       .ttl = milliseconds_of(arguments_.ttl),
-                                                       .changed = [this] { waiter_.notify(); },
-                                                       .told = [](const std::string& text) { print_progress(text); },
-                                                       .on_error =
-                                                           [this](const client::Error&) {
-                                                             is_access_denied_ = true;
-                                                             waiter_.notify();
-                                                           }});
-    if (!consumer) return report_queue_error(consumer.error());
-    while (true) {
-      while (const auto task = consumer->take(0ms)) start(*consumer, *task);
-      reap_exited_children(*consumer);
-      terminate_lost_tasks(*consumer);
-      const Instant next =
-          children_.enforce_deadlines(boot_clock_now(), Instant(consumer->deadline().time_since_epoch()));
-      if (is_draining_ && children_.count() == 0) break;
-      if (is_access_denied_ && children_.count() == 0) break;
-      if (!guardian_.is_alive()) break;
-      const Wakeup wakeup = waiter_.wait(is_draining_ ? std::min(next, boot_clock_now() + kDrainPollInterval) : next);
-      if (is_termination_signal(wakeup.signal)) drain_or_kill(*consumer);
-    }
-    guardian_.set_schedule({});
-    return is_access_denied_ ? kPermission : kOk;
-  }
-
- private:
-  [[nodiscard]] static std::string name_of(const client::Task& task) {
-    return fmt::format("{}/{}", task.queue, task.name);
-  }
-
-  void start(client::Consumer& consumer, const client::Task& task) {
-    const std::string name = name_of(task);
-    if (children_.is_running(name)) {
-      // A process from an earlier, lost assignment of this task is still running, so give the task back.
-      (void)consumer.give_back(task);
-      return;
-    }
-    std::vector<std::string> environment{
-        fmt::format("CONCLAVE_QUEUE={}", task.queue), fmt::format("CONCLAVE_TASK={}", task.name),
-        fmt::format("CONCLAVE_TOKEN={}", task.token), fmt::format("CONCLAVE_ATTEMPT={}", task.attempts + 1)};
-    if (!task.is_large && task.value.find('\0') == std::string::npos) {
-      environment.push_back(fmt::format("CONCLAVE_VALUE={}", task.value));
-    }
-    const auto child = children_.start(name, arguments_.command, std::move(environment));
-    if (child) {
-      tasks_[name] = task;
-      return;
-    }
-    // A command that cannot be started does not count as a failed attempt of the task.
-    print_progress(fmt::format("'{}' cannot be started: {}", name, child.error().message));
-    (void)consumer.give_back(task);
-    drain_or_kill(consumer);
-  }
-
-  void reap_exited_children(client::Consumer& consumer) {
-    for (const ChildSupervisor::ExitedChild& ended : children_.reap_exited()) {
-      const client::Task task = tasks_.extract(ended.name).mapped();
-      std::expected<void, client::Error> result;
-      // Check the time limit first, because many programs exit with 0 on SIGTERM without having finished.
-      if (ended.ran_too_long) {
-        print_progress(fmt::format("'{}' has failed: it ran longer than --run-max", ended.name));
-        result = consumer.failed(task, "it ran longer than --run-max");
-      } else if (ended.was_terminated && ended.code != 0) {
-        result = consumer.give_back(task);
-      } else if (ended.code == 0) {
-        result = consumer.done(task);
-      } else {
-        print_progress(fmt::format("'{}' has failed with {}", ended.name, ended.code));
-        result = consumer.failed(task, fmt::format("exit code {}", ended.code));
-      }
-      // NOT_OWNER is expected if the command completed the task in a transaction of its own.
-      if (!result && result.error().reason != client::reason::kNotOwner) {
-        print_progress(fmt::format("'{}': {}", ended.name, result.error().message));
-      }
-    }
-  }
-
-  // Ends the processes of lost tasks, which another worker may have by now.
-  void terminate_lost_tasks(const client::Consumer& consumer) {
-    for (const auto& [name, task] : tasks_) {
-      if (!consumer.owns(task) && boot_clock_now() >= Instant(consumer.deadline().time_since_epoch()))
-        children_.terminate(name);
-    }
-  }
-
-  // The first call lets the running tasks finish. A second call kills them.
-  void drain_or_kill(client::Consumer& consumer) {
-    if (std::exchange(is_draining_, true)) {
-      children_.kill_all();
-      return;
-    }
-    (void)consumer.stop(0ms);
-    if (children_.count() > 0) print_progress(fmt::format("ending after {} tasks", children_.count()));
-  }
-
-  const Arguments& arguments_;
-  const EventWaiter& waiter_;
-  const Guardian& guardian_;
-  ChildSupervisor children_;  // by queue and task
-  std::map<std::string, client::Task> tasks_;
-  bool is_draining_ = false;
-  std::atomic<bool> is_access_denied_ = false;
-};
-
-int run_work(const Arguments& arguments) {
-  if (arguments.command.empty()) return report({kUsage, "give the command to run for each task after --", ""});
-  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax)
-    return report({kUsage, "--ttl must be between 2s and 24h", ""});
-  // The guardian kills the task processes if this process hangs or dies.
-  auto guardian = Guardian::start();
-  if (!guardian) return report({kLocalIo, guardian.error().message, ""});
-  const EventWaiter waiter;
-  return with_queues(arguments,
-                     [&](client::Client& client) { return WorkCommand(arguments, waiter, *guardian).run(client); });
 }
 
 // ---- take, done and failed, for scripts ----
@@ -273,6 +127,18 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
   return identity;
 }
 
+// The response to a Take omits a large value, which must then be read from the task's key.
+std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoints& endpoints, Duration timeout) {
+  if (!taken.task().large()) return taken.task().value();
+  etcdserverpb::RangeRequest request;
+  request.set_key(fmt::format("{}/{}", taken.queue(), taken.task().item()));
+  const auto read =
+      endpoints.ask<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request, RetryPolicy::kIdempotent, timeout);
+  if (!read) return std::unexpected(read.error());
+  if (read->kvs().empty()) return std::unexpected(Failure{kNegativeResult, "the task was deleted meanwhile", ""});
+  return read->kvs(0).value();
+}
+
 int run_take(const Arguments& arguments) {
   if (arguments.hold < kTtlMin || arguments.hold > kHoldTimeMax)
     return report({kUsage, "--for must be between 2s and 30 days", ""});
@@ -298,11 +164,15 @@ int run_take(const Arguments& arguments) {
   request.mutable_take()->set_up_to_ms(static_cast<uint64_t>(std::max<int64_t>(milliseconds_of(wait).count(), 1)));
   const auto taken = endpoints.ask<v1::TasksTaken>("/conclave.v1.Queues/Take", request, RetryPolicy::kNonIdempotent,
                                                    wait + arguments.common.timeout);
-  if (!taken || taken->tasks().empty()) {
+  const auto close_and_report = [&](const Failure& failure) {
     (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
                                              RetryPolicy::kIdempotent, arguments.common.timeout);
-    return taken ? report({kNegativeResult, "there was no task", ""}) : report(taken.error());
-  }
+    return report(failure);
+  };
+  if (!taken) return close_and_report(taken.error());
+  if (taken->tasks().empty()) return close_and_report({kNegativeResult, "there was no task", ""});
+  const auto value = value_of(taken->tasks(0), endpoints, arguments.common.timeout);
+  if (!value) return close_and_report(value.error());
   // Renew the session, so that --for counts from now and not from the start of the wait.
   v1::KeepSession keep;
   *keep.mutable_identity() = identity_of(receipt, 0);
@@ -319,11 +189,11 @@ int run_take(const Arguments& arguments) {
     fields.bytes_field("task", receipt.task);
     fields.field("token", json_number(receipt.token));
     fields.field("attempt", json_number(task.attempts() + 1));
-    fields.bytes_field("value", task.value());
+    fields.bytes_field("value", *value);
     fields.field("ticket", json_string(encode(receipt)));
     fmt::print("{}\n", fields.object());
   } else {
-    fmt::print("{}\n{}\n", encode(receipt), task.value());
+    fmt::print("{}\n{}\n", encode(receipt), *value);
   }
   return kOk;
 }
@@ -469,6 +339,30 @@ int run_delete(const Arguments& arguments) {
   });
 }
 
+void add_work(const Command& queue, std::vector<std::string> after_dashes) {
+  const Command work = queue.add_subcommand("work", "run a command for each task that this worker is given");
+  const auto arguments = std::make_shared<WorkArguments>();
+  WorkerFlags& worker = arguments->worker;
+  add_connection_flags(work, worker.common);
+  work.add_string_list("QUEUE", arguments->queues, "tasks come from the first queue that has any");
+  work.require("QUEUE");
+  work.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and four letters)");
+  work.add_bounded("--capacity", worker.capacity, {1, 1000}, "the number of tasks to run in parallel (default 1)");
+  add_duration_flag(work, "--ttl", worker.ttl, "how long tasks stay with a worker that is gone (default 10s)");
+  add_duration_flag(work, "--run-max", arguments->run_max,
+                    "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
+  add_value_flag(work, worker.value);
+  work.add_string_list(
+      "CMD", worker.command,
+      "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
+      "its environment; exit code 0: done, otherwise it is tried again later");
+  work.on_run([arguments, command = std::move(after_dashes)] {
+    for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
+    arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
+    return run_queue_work(*arguments);
+  });
+}
+
 }  // namespace
 
 void add_queue(const Command& top, std::vector<std::string> after_dashes) {
@@ -498,23 +392,7 @@ void add_queue(const Command& top, std::vector<std::string> after_dashes) {
   add_duration_flag(put, "--delay", arguments->delay,
                     "do not hand out the task before this delay has passed (default 0s)");
 
-  const Command work = add("work", "run a command for each task that this worker is given", &run_work);
-  work.add_string_list("QUEUE", arguments->queues, "tasks come from the first queue that has any");
-  work.require("QUEUE");
-  work.add_string("--name", "TEXT", arguments->worker, "the worker's name (default: host, pid and four letters)");
-  work.add_bounded("--capacity", arguments->capacity, {1, 1000}, "the number of tasks to run in parallel (default 1)");
-  add_duration_flag(work, "--ttl", arguments->ttl, "how long tasks stay with a worker that is gone (default 10s)");
-  add_duration_flag(work, "--run-max", arguments->run_max,
-                    "end a command that runs longer than this, and count its attempt as failed (default: no limit)");
-  work.add_string_list(
-      "CMD", arguments->command,
-      "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
-      "its environment; exit code 0: done, otherwise it is tried again later");
-  work.on_run([arguments, command = std::move(after_dashes)] {
-    for (std::string& each : arguments->queues) each = strip_trailing_slashes(each);
-    arguments->command.insert(arguments->command.end(), command.begin(), command.end());
-    return run_work(*arguments);
-  });
+  add_work(queue, std::move(after_dashes));
 
   const Command take = add("take", "take one task, and print a ticket for it and its value", &run_take);
   take.add_string_list("QUEUE", arguments->queues, "the task comes from the first queue that has any");

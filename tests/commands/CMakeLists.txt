@@ -4,6 +4,16 @@ foreach(part help dev nouns elect doctor)
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
   set_tests_properties(commands.${part} PROPERTIES TIMEOUT 600 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 endforeach()
+function(commands_test name script)
+  add_test(NAME commands.${name}
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/${script} --conclave $<TARGET_FILE:conclave> ${ARGN})
+  set_tests_properties(commands.${name} PROPERTIES TIMEOUT 600 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+endfunction()
+commands_test(workers workers_test.py Values Exits Terminals)
+commands_test(workers.many workers_test.py Many)
+commands_test(supervision.sample supervision_test.py Sample)
+commands_test(supervision.whole supervision_test.py Whole)
+conclave_long_tests(commands.workers.many commands.supervision.whole)
 # The source is Debian's etcd 3.4, or a current one that tools/etcd builds. The test is skipped if that is not there.
 foreach(etcd debian current)
   add_test(NAME commands.import.${etcd}

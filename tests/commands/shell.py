@@ -55,6 +55,14 @@ def is_alive(pid):
         return False
 
 
+def children(pid):
+    """Returns the children of the process's main thread."""
+    listed = pathlib.Path(f"/proc/{pid}/task/{pid}/children")
+    command = ["pgrep", "-P", str(pid)]  # for kernels without that file
+    words = listed.read_bytes() if listed.exists() else subprocess.run(command, capture_output=True, check=False).stdout
+    return [int(word) for word in words.split()]
+
+
 class Job:
     """A command in the background. Both of its output streams go to one file."""
 
