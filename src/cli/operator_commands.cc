@@ -9,6 +9,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "cli/claim_command.h"
 #include "cli/list_commands.h"
 #include "cli/quoting.h"
 
@@ -59,12 +60,25 @@ Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& argum
   return failed(kNegativeResult, fmt::format("no holder of '{}' has the token {}", name, arguments.token), hint);
 }
 
+// Tells a holder that it is about to lose the lock, so that `conclave lock` can end its command first. Returns whether
+// the cluster accepted the notice.
+bool give_notice(ClusterCalls& cluster, const Arguments& arguments, int64_t token) {
+  v1::RequestReleaseOfLock notice;
+  notice.set_name(*arguments.name);
+  notice.set_token(token);
+  notice.set_note(fmt::format("{}: {}", kForcedReleaseNotice, arguments.reason));
+  if (arguments.reason.empty() || notice.note().size() > kReasonBytesMax)
+    notice.set_note(std::string(kForcedReleaseNotice));
+  return cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", notice).has_value();
+}
+
 Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
                                                  describe_claim_client(holder), holder.token())));
   Duration grace{};
+  bool has_notice = false;
   if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
     // The server waits up to one TTL for the holder, so extend the timeout. If the session has ended meanwhile, there
     // is no wait.
@@ -72,6 +86,7 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
       grace = std::chrono::milliseconds(session->ttl_ms());
       print_progress(fmt::format("the holder is asked to release '{}', and has {} to do so; --now does not wait", name,
                                  format_short_duration(session->ttl_ms())));
+      has_notice = give_notice(cluster, arguments, holder.token());
     }
   }
   v1::ForceReleaseLock request;
@@ -80,7 +95,7 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
   request.set_reason(arguments.reason);
   request.set_now(arguments.skips_grace_period);
   ASSIGN_OR_RETURN(const auto released, cluster.write<v1::Released>("/conclave.v1.Locks/ForceRelease", request, grace));
-  if (!released.held()) {
+  if (!released.held() && !has_notice) {
     return failed(kNegativeResult, fmt::format("token {} had given up '{}' already", holder.token(), name));
   }
   print_result(fmt::format("token {} no longer holds '{}'", holder.token(), name));
