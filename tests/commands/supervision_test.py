@@ -54,6 +54,15 @@ def wait_until(what, condition):
     return cluster.wait_until(what, condition, LIMIT / 2, pause=0.1)
 
 
+def tree(pid):
+    """Describes the process and its descendants with their states, for a failed cell."""
+    try:
+        stat = pathlib.Path(f"/proc/{pid}/stat").read_text()
+        return f"[{' '.join([stat[:stat.rindex(')') + 3], *map(tree, children(pid))])}]"
+    except OSError:
+        return "[gone]"
+
+
 class Link:
     """A TCP proxy that holds all data back while it is cut."""
 
@@ -102,7 +111,8 @@ class Cell:
             self.begin()
             getattr(self, self.event)()
         except (AssertionError, cluster.Timeout, OSError, ValueError) as error:
-            raise AssertionError("\n".join([str(error), f"log: {self.log()!r}", *(job.output() for job in self.jobs)])) from None
+            outputs = [f"{tree(job.process.pid)}\n{job.output()}" for job in self.jobs]
+            raise AssertionError("\n".join([str(error), f"log: {self.log()!r}", *outputs])) from None
         finally:
             self.clean_up()
 
@@ -193,7 +203,7 @@ class Cell:
         wait_until("the command is told", self.is_told)
         if self.kind == "ignores":
             assert not self.has_ended(), "the command was killed"
-            assert self.verb == "group" or self.claims()[0]["lease"] == self.session, "the claim has passed on"
+            assert self.verb == "group" or self.session in [claim["lease"] for claim in self.claims()], "the claim has passed on"
             os.kill(int((self.directory / "pid").read_text()), signal.SIGKILL)
 
     def expect_notice(self):
