@@ -1,8 +1,19 @@
 #include "cli/failure.h"
 
+#include <cstdio>
+
 #include <fmt/format.h>
 
 namespace conclave::cli {
+namespace {
+
+// fmt::print would throw if nobody reads standard error any more, or if its disk is full. A lost message must not end a
+// program that holds a lock or runs tasks.
+void print_to_stderr(const std::string& text) {
+  (void)std::fwrite(text.data(), 1, text.size(), stderr);
+}
+
+}  // namespace
 
 std::string escape_controls(std::string_view text) {
   std::string shown;
@@ -18,8 +29,8 @@ std::string escape_controls(std::string_view text) {
 }
 
 int report(const Failure& failure) {
-  fmt::print(stderr, "conclave: {}\n", escape_controls(failure.message));
-  if (!failure.hint.empty()) fmt::print(stderr, "  {}\n", failure.hint);
+  print_progress(failure.message);
+  if (!failure.hint.empty()) print_to_stderr(fmt::format("  {}\n", failure.hint));
   return failure.code;
 }
 
@@ -28,7 +39,7 @@ Failure usage_failure(const Error& error) {
 }
 
 void print_progress(std::string_view text) {
-  fmt::print(stderr, "conclave: {}\n", escape_controls(text));
+  print_to_stderr(fmt::format("conclave: {}\n", escape_controls(text)));
 }
 
 }  // namespace conclave::cli

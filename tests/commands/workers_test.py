@@ -178,6 +178,49 @@ class Terminals(Workers):
                     terminal.type(keys)
                     terminal.wait_for(answer)
 
+    def test_ctrl_c_ends_the_calling_script(self):
+        for program, verb in ("bash", "lock l"), ("sh", "elect e"), ("bash", "group join g m"):
+            with self.subTest(verb):
+                script = f"conclave {verb} -- sh -c 'echo running; exec sleep 600'; exit 0"
+                terminal = shell.Terminal([program, "-c", script], self.environment)
+                self.addCleanup(terminal.close)
+                terminal.wait_for("running")
+                terminal.type("\x03")
+                self.assertEqual(terminal.wait(), -signal.SIGINT)
+        self.conclave("lock", "l", "--try", "--", "true")
+
+    def test_an_exit_code_of_130_does_not_end_the_calling_script(self):
+        terminal = shell.Terminal(["sh", "-c", "conclave lock l -- sh -c 'exit 130'; echo code $?; read word"], self.environment)
+        self.addCleanup(terminal.close)
+        terminal.wait_for("code 130")
+
+    def test_a_pager_keeps_the_terminal(self):
+        pager = "{ read line; echo $line; read key < /dev/tty; echo key $key; }"
+        terminal = shell.Terminal(["sh", "-c", f"conclave lock l -- sh -c 'echo page; exec sleep 600' | {pager}"], self.environment)
+        self.addCleanup(terminal.close)
+        terminal.wait_for("page")
+        terminal.type("q\n")
+        terminal.wait_for("key q")
+        terminal.type("\x03")
+        terminal.wait()
+
+    def test_a_command_in_a_pipeline_can_still_ask_for_a_password(self):
+        script = "conclave lock l -- sh -c 'echo asks; read word < /dev/tty; echo got $word' | cat; read word"
+        terminal = shell.Terminal(["sh", "-c", script], self.environment)
+        self.addCleanup(terminal.close)
+        terminal.wait_for("asks")
+        terminal.type("secret\n")
+        terminal.wait_for("got secret")
+
+    def test_messages_that_cannot_be_written_are_dropped(self):
+        self.hold("held")
+        self.run_command("sh", "-c", "conclave lock held --try -- true 2> /dev/full", code=75)
+        # The worker prints a message about the first attempt, and another when it is told to end.
+        self.put("q/t")
+        work = "conclave queue work q -- sh -c '[ $CONCLAVE_ATTEMPT = 2 ] && touch finished' 2> /dev/full"
+        self.run_command("sh", "-c", f"{work} & while [ ! -e finished ] && kill -0 $!; do sleep 0.05; done; kill $!; wait $!")
+        self.assertTrue((self.directory / "finished").exists())
+
 
 class Many(Workers):
     def test_500_commands_cost_no_scan_for_each(self):

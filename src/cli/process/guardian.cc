@@ -39,6 +39,17 @@ std::optional<int> reap(pid_t supervisor, std::set<pid_t>& strangers) {
   return code;
 }
 
+// Returns only if this process ignores the signal.
+void interrupt_own_group(int signal) {
+  // SIGQUIT would otherwise leave a core dump of the guardian, in which nobody is interested.
+  ::prctl(PR_SET_DUMPABLE, 0);
+  ::kill(0, signal);
+  sigset_t only;
+  sigemptyset(&only);
+  sigaddset(&only, signal);
+  ::pthread_sigmask(SIG_UNBLOCK, &only, nullptr);
+}
+
 }  // namespace
 
 // Unlike a pipe, this memory cannot fill up while the guardian is stopped, and leave it with an outdated schedule.
@@ -47,6 +58,7 @@ struct Guardian::SharedSchedule {
   std::atomic<bool> has_command = false;
   std::atomic<Duration::rep> terminate_at = to_nanoseconds(kNever);
   std::atomic<Duration::rep> kill_at = to_nanoseconds(kNever);
+  std::atomic<int> interrupt_signal = 0;
 };
 
 Guardian::Guardian()
@@ -103,7 +115,12 @@ void Guardian::guard(pid_t supervisor, std::set<pid_t> strangers) const {
     }
     Terminal(group_).take_if_abandoned();
   }
+  if (const int signal = schedule_->interrupt_signal; signal != 0) interrupt_own_group(signal);
   ::_exit(*code);
+}
+
+void Guardian::interrupt_caller_at_exit(int signal) const {
+  schedule_->interrupt_signal = signal;
 }
 
 void Guardian::set_schedule(const KillSchedule& schedule) const {

@@ -34,6 +34,9 @@ class Guardian {
   // Replaces the schedule, and never blocks. If the clock is still before a time of the old schedule after this call,
   // the guardian has not acted on that time and never will.
   void set_schedule(const KillSchedule& schedule) const;
+  // Once the supervisor has exited, the guardian sends this signal to its own process group, and dies of it. A shell
+  // ends a script or a loop only then.
+  void interrupt_caller_at_exit(int signal) const;
   [[nodiscard]] pid_t pid() const { return pid_; }
   // The process group to which the terminal belongs.
   [[nodiscard]] pid_t group() const { return group_; }

@@ -189,6 +189,8 @@ class Keeper {
       if (WIFSTOPPED(status)) {
         report(Kind::kSuspended, WSTOPSIG(status));
       } else {
+        const bool is_interrupted = WIFSIGNALED(status) && (WTERMSIG(status) == SIGINT || WTERMSIG(status) == SIGQUIT);
+        if (is_interrupted) report(Kind::kInterrupted, WTERMSIG(status));
         code = exit_code_of_status(status);
         has_command_exited_ = true;
       }

@@ -22,6 +22,7 @@ struct KeeperReport {
     kExecFailed,     // `value` is errno
     kSuspended,      // `value` is the signal that stopped the command
     kSignalled,      // The keeper was asked to terminate, so the command probably was too.
+    kInterrupted,    // This precedes kExited if the command died of `value`, which is SIGINT or SIGQUIT.
     kExited,         // `value` is the exit code, or 128 plus the signal number
     kLeftProcesses,  // This follows kExited if descendants remain.
   };

@@ -32,10 +32,8 @@ constexpr Duration kKillMessageDelay = 5s;
 // once.
 constexpr Duration kSameSignalWindow = 1s;
 
-// Writes without throwing, because a closed standard error must not interrupt the ending of commands.
 void print_about(const std::string& name, std::string_view text) {
-  const std::string line = fmt::format("conclave: '{}' {}\n", escape_controls(name), text);
-  (void)!::write(STDERR_FILENO, line.data(), line.size());
+  print_progress(fmt::format("'{}' {}", name, text));
 }
 
 }  // namespace
@@ -345,6 +343,12 @@ void Supervisor::on_report(Run& run, const KeeperReport& report) {
       // A service manager signals all processes at once, and the command may then exit with 0 and unfinished work.
       if (run.told_at == kNever) terminate(run, kNever);
       run.told_at = std::min(run.told_at, report.at);
+      return;
+    case KeeperReport::Kind::kInterrupted:
+      // The terminal has sent that signal only to the command, but the user meant the calling script too.
+      if (run.is_foreground && terminal_.is_lent() && run.told_at == kNever && options_.guardian != nullptr) {
+        options_.guardian->interrupt_caller_at_exit(report.value);
+      }
       return;
     case KeeperReport::Kind::kExited:
       return set_exit(report.value, {});

@@ -4,6 +4,7 @@
 
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -20,8 +21,10 @@ class Terminal {
   explicit Terminal(pid_t owner) : file_(::open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY)), owner_(owner) {}
 
   // Returns the descriptor with which a new command takes the terminal, or -1 if the owner is not in the foreground.
+  // In a pipeline it returns -1 too, because a pager there needs the terminal. The command then gets it only when it is
+  // stopped for using it (offer_to).
   [[nodiscard]] int lend() {
-    is_lent_ = is_in_foreground(owner_);
+    is_lent_ = is_in_foreground(owner_) && !is_pipe(STDIN_FILENO) && !is_pipe(STDOUT_FILENO);
     return is_lent_ ? file_.get() : -1;
   }
   [[nodiscard]] bool is_lent() const { return is_lent_; }
@@ -45,6 +48,12 @@ class Terminal {
   }
 
  private:
+  // Some shells make their pipelines of sockets.
+  [[nodiscard]] static bool is_pipe(int stream) {
+    struct stat status{};
+    return ::fstat(stream, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
+  }
+
   // A group outside this PID namespace has the number zero.
   [[nodiscard]] bool is_in_foreground(pid_t group) const { return group > 0 && ::tcgetpgrp(file_.get()) == group; }
 
