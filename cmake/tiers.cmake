@@ -2,7 +2,7 @@
 # conclave_long_tests, which leaves it to `./test --all`.
 #
 # ./test gives CTest two slots for each core, because most tests of real servers wait more than they compute. A test
-# that keeps a core busy sets PROCESSORS to 2.
+# that puts servers under load sets PROCESSORS to 2.
 
 # What only the long tests run, and so the default target does not build.
 add_custom_target(long_test_programs)

@@ -68,10 +68,10 @@ else()
 endif()
 
 # simulation(NAME ARGUMENT ...): a test that runs `simulate`. A simulation has no deadline, so it yields the processor to
-# the tests of real servers beside it.
+# the tests of real servers beside it. One runs at a time, from the start on, and uses the time in which those wait.
 function(simulation name)
   add_test(NAME simulate.${name} COMMAND nice -n 19 $<TARGET_FILE:simulate> ${ARGN} --jobs 2)
-  set_tests_properties(simulate.${name} PROPERTIES TIMEOUT 1800 PROCESSORS 2)
+  set_tests_properties(simulate.${name} PROPERTIES TIMEOUT 1800 RESOURCE_LOCK simulation COST 1000)
 endfunction()
 
 # simulated_range(NAME SUITE SHORT LONG): a few seeds for `./test`, and the full range for `./test --all`.
