@@ -224,7 +224,9 @@ class Cell:
         """Losing a membership never stops the command."""
         wait_until("the membership ends", lambda: all(claim["lease"] != self.session for claim in self.claims()))
         recover()
-        self.first.wait_for("no longer a member")
+        # An outage may begin before the answer to the join has arrived. The program then has no loss to report.
+        if self.event not in OUTAGES:
+            self.first.wait_for("no longer a member")
         if self.event != "member_removed":
             wait_until("the member joins again", self.claims)
         assert not self.is_told(), "the command was stopped"
