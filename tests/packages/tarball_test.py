@@ -42,8 +42,8 @@ class Contents(harness.Case):
     def test_each_library_has_its_licence(self):
         listed = (self.unpack_tarball() / "share/doc/conclave/licences/README").read_text()
         sources = set(run("dpkg-query", "--show", "--showformat=${source:Package}\n", *re.findall(r"(\S+)=\d", listed)).split())
-        # The ordinary binary shows which libraries the code needs.
-        for library in re.findall(r"=> \S+/(\S+)", run("ldd", OPTIONS.build / "conclave")):
+        # The ordinary binary shows which libraries the code needs. With its folder, a name matches no cross compiler's copy.
+        for library in re.findall(r"=> \S*/([^/\s]+/[^/\s]+) ", run("ldd", OPTIONS.build / "conclave")):
             owner = run("dpkg-query", "--search", f"*/{library}").split(": ")[0]
             self.assertIn(run("dpkg-query", "--show", "--showformat=${source:Package}", owner), sources, library)
 
