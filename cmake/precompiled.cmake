@@ -1,4 +1,4 @@
-# Precompiled headers. Parsing the headers of libraries is about a third of a compiler's work here, so targets share that
+# Precompiled headers. Parsing the headers of libraries is a large part of a compiler's work here, so targets share that
 # work: the product uses one precompiled header, and the tests, which are not optimised, another.
 
 # conclave_precompile(TARGET product|tests)
