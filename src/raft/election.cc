@@ -53,6 +53,8 @@ void Election::tick() {
   } else if (can_campaign()) {
     start_pre_vote();
   } else {
+    // Otherwise a learner would report a leader for ever after its cluster has gone.
+    if (role_ == Role::kFollower && leader_.is_set()) return become_follower(vote_.term, NodeId());
     reset_deadline();
   }
 }
