@@ -3,9 +3,12 @@
 #include <cstdint>
 
 #include "base/assert.h"
+#include "base/cluster_name.h"
 #include "server/address_frames.h"
-#include "server/bootstrap.h"
-#include "server/generation.h"
+#include "server/formation/bootstrap.h"
+#include "server/formation/generation.h"
+#include "server/formation/presence.h"
+#include "server/formation/restore_agreement.h"
 #include "server/status_exchange.h"
 
 namespace {
@@ -32,10 +35,23 @@ void read_whereabouts(ByteView frame) {
   ASSERT(again.has_value() && *again == *address);
 }
 
+void read_presence(NodeId from, ByteView frame, Instant now, RestoreAgreement& agreement) {
+  const auto presence = decode_presence(frame);
+  if (!presence) return;
+  ASSERT(decode_presence(encode_presence(*presence)) == presence);
+  agreement.on_presence(from, *presence);
+  agreement.tick(now, 1000, 5);
+  // Whatever its peers say, what this server sends in turn can be read.
+  ASSERT(decode_presence(encode_presence({.prepared = agreement.own()})).has_value());
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   ByteView bytes(reinterpret_cast<const char*>(data), size);
+  if (const auto name = ClusterName::parse(bytes)) ASSERT(ClusterName::parse(name->text()) == name);
+  RestoreAgreement agreement(
+      {.self = NodeId(1), .voters = {NodeId(1), NodeId(2), NodeId(3)}, .revision = 9, .nonce = 0}, 1000);
   size_t sent = 0;
   BootstrapState state = BootstrapState::kEmpty;
   Bootstrap* self = nullptr;
@@ -70,6 +86,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     } else if (frame[0] == kGenerationFrame) {
       (void)generation.on_frame(NodeId(from), frame);
       generation.poll();
+    } else if (frame[0] == kPresenceFrame) {
+      read_presence(NodeId(from), frame, now, agreement);
     } else if (frame[0] == kConditionFrame) {
       conditions.on_frame(now, NodeId(from), frame);
     } else {

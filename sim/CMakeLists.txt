@@ -25,7 +25,12 @@ conclave_library(conclave_sim_node
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_layers conclave_session_core conclave_proto
   BATCHED APART lock_clients.cc queue_worker.cc session_call.cc)
 
-conclave_binary(simulate SOURCES simulate.cc DEPENDS conclave_sim_raft conclave_sim_node CLI11::CLI11)
+# Which cluster a directory belongs to, under an operator who makes mistakes.
+conclave_library(conclave_sim_formation
+  SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/world.cc
+  DEPENDS conclave_formation conclave_raft_testing conclave_sim)
+
+conclave_binary(simulate SOURCES simulate.cc DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node CLI11::CLI11)
 
 conclave_test(sim_test
   SOURCES clock_test.cc decisions_test.cc disk_test.cc network_test.cc partitions_test.cc range_test.cc scheduler_test.cc
@@ -107,6 +112,9 @@ simulation(layers.twice layers --seeds 1-4 --seconds 30 --twice)
 # Access control: the whole API against an oracle, while the rules change.
 simulated_range(access access "--seeds;1-2;--seconds;15" "${access_range}")
 simulation(access.twice access --seeds 1-2 --seconds 15 --twice)
+# Founding, wiping and restoring, by an operator who makes mistakes.
+simulated_range(formation formation "--seeds;1-10;--seconds;120" "--seeds;1-300;--seconds;120;--coverage")
+simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
 
 # The seeds that once found a bug.
 foreach(suite raft node layers)

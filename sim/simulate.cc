@@ -8,6 +8,7 @@
 #include <CLI/CLI.hpp>
 
 #include "sim/access_suite.h"
+#include "sim/formation/suite.h"
 #include "sim/layers_suite.h"
 #include "sim/node_suite.h"
 #include "sim/raft_suite.h"
@@ -189,6 +190,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_upkeep_suite();
   conclave::sim::add_layers_suite();
   conclave::sim::add_access_suite();
+  conclave::sim::add_formation_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();
   conclave::sim::add_raft_graphs_suite();

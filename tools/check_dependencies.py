@@ -24,13 +24,14 @@ ALLOWED = {
     "net": {"base", "env"},
     "api": {"base", "access", "env", "keyspace", "layers", "net", "node", "proto"},
     "client": {"base", "env", "env/posix", "net", "proto"},
-    "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "layers", "node", "net", "api", "proto"},
-    "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "proto"},
-    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "layers", "node", "net", "api", "client", "proto"},
+    "server/formation": {"base"},
+    "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "layers", "node", "net", "api", "server/formation", "proto"},
+    "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "server/formation", "proto"},
+    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "layers", "node", "net", "api", "client", "server/formation", "proto"},
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
-PURE = {"base", "access", "raft", "keyspace", "wal", "layers", "node"}
+PURE = {"base", "access", "raft", "keyspace", "wal", "layers", "node", "server/formation"}
 # And of rooms with IO what the simulator runs too.
 PURE_FILES = {f"client/{name}.{suffix}" for suffix in ("h", "cc")
               for name in ("observed_elections", "owned_items", "session_core", "session_operations", "session_outbox")}
@@ -67,8 +68,8 @@ def folder_of(path: pathlib.PurePosixPath, root: pathlib.Path | None = None) -> 
         return "client"  # its public face; proto/conclave has directories of versions
     if root is not None and (root / "proto" / parts[0]).is_dir():
         return "proto"  # generated from there
-    if parts[0] == "env" and len(parts) > 2 and parts[1] == "posix":
-        return "env/posix"
+    if len(parts) > 2 and (inner := "/".join(parts[:2])) in ("env/posix", "server/formation"):
+        return inner
     return parts[0]
 
 

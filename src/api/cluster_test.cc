@@ -510,13 +510,26 @@ TEST_F(ClusterTest, Reflection) {
     EXPECT_EQ(list.original_request().SerializeAsString(), request.SerializeAsString());
     std::set<std::string> names;
     for (const auto& service : list.list_services_response().service()) names.insert(service.name());
-    EXPECT_EQ(names, (std::set<std::string>{
-                         "conclave.v1.Auth", "conclave.v1.Cluster", "conclave.v1.Elections", "conclave.v1.Groups",
-                         "conclave.v1.Locks", "conclave.v1.Pools", "conclave.v1.Queues", "conclave.v1.Sessions",
-                         "etcdserverpb.Auth", "etcdserverpb.Cluster", "etcdserverpb.KV", "etcdserverpb.Lease",
-                         "etcdserverpb.Maintenance", "etcdserverpb.Watch", "grpc.health.v1.Health",
-                         "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
-                         "v3electionpb.Election", "v3lockpb.Lock"}));
+    EXPECT_EQ(names, (std::set<std::string>{"conclave.v1.Auth",
+                                            "conclave.v1.Cluster",
+                                            "conclave.v1.Elections",
+                                            "conclave.v1.Endpoint",
+                                            "conclave.v1.Groups",
+                                            "conclave.v1.Locks",
+                                            "conclave.v1.Pools",
+                                            "conclave.v1.Queues",
+                                            "conclave.v1.Sessions",
+                                            "etcdserverpb.Auth",
+                                            "etcdserverpb.Cluster",
+                                            "etcdserverpb.KV",
+                                            "etcdserverpb.Lease",
+                                            "etcdserverpb.Maintenance",
+                                            "etcdserverpb.Watch",
+                                            "grpc.health.v1.Health",
+                                            "grpc.reflection.v1.ServerReflection",
+                                            "grpc.reflection.v1alpha.ServerReflection",
+                                            "v3electionpb.Election",
+                                            "v3lockpb.Lock"}));
     // Each response includes all imports, so that a client can build a descriptor pool from it.
     for (const std::string& name : names) {
       request.set_file_containing_symbol(name);

@@ -8,6 +8,7 @@
 
 #include "api/stream_call.h"
 #include "base/assert.h"
+#include "conclave/v1/endpoint.pb.h"
 #include "etcd/health.pb.h"
 #include "grpc/reflection_v1.pb.h"
 #include "grpc/reflection_v1alpha.pb.h"
@@ -165,7 +166,8 @@ class ReflectionCall final : public StreamCall {
         response.mutable_all_extension_numbers_response()->set_base_type_name(request.all_extension_numbers_of_type());
         return;
       case Request::kListServices: {
-        std::set<std::string_view> names;
+        // The server answers this service without the API.
+        std::set<std::string_view> names = {v1::IdentifyRequest::descriptor()->file()->service(0)->full_name()};
         for (size_t i = 0; i < kMethodCount; ++i) {
           const std::string_view path = path_of(static_cast<Method>(i)).substr(1);
           names.insert(path.substr(0, path.find('/')));

@@ -1,6 +1,6 @@
 conclave_library(conclave_base
-  SOURCES assert.cc bytes.cc crc32c.cc entry.cc error.cc mark.cc membership.cc node_id.cc random.cc
+  SOURCES assert.cc bytes.cc cluster_name.cc crc32c.cc entry.cc error.cc mark.cc membership.cc node_id.cc random.cc
   DEPENDS fmt::fmt)
 conclave_test(base_test
-  SOURCES bytes_test.cc crc32c_test.cc mark_test.cc membership_test.cc random_test.cc ring_test.cc types_test.cc
+  SOURCES bytes_test.cc cluster_name_test.cc crc32c_test.cc mark_test.cc membership_test.cc random_test.cc ring_test.cc types_test.cc
   DEPENDS conclave_base)

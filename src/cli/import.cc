@@ -346,7 +346,7 @@ Outcome<> prepare(const server::EmptyClusterOptions& options) {
   if (!revision) {
     return failed(revision.error().code == ErrorCode::kInvalidArgument ? kUsage : kLocalIo, revision.error().message);
   }
-  fmt::print("{}: server '{}' of an empty cluster at revision {}\n", escape_controls(options.data),
+  fmt::print("{}: server '{}' of an empty cluster above revision {}\n", escape_controls(options.data),
              escape_controls(options.name), *revision);
   std::fflush(stdout);
   print_progress(options.join.empty()
@@ -387,7 +387,7 @@ void add_import(const Command& top) {
       "--join", "LIST", options->join,
       "the cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   prepare_command.add_number("--above", options->above, {0, server::kBaseRevisionMax},
-                             "start a trillion revisions above this one, the same on all servers (default 0)");
+                             "start above this revision, the same on all servers (default 0)");
   prepare_command.on_run([options] { return exit_code_of(prepare(*options)); });
 }
 

@@ -128,6 +128,15 @@ std::string start_command_line(const MemberListResponse& members, const server::
   return line;
 }
 
+// A server without --join founds a cluster if its directory is empty and none of the others calls in time.
+void advise_founder(const etcdserverpb::MemberListResponse& members, uint64_t added_id) {
+  const auto& founder = members.members(members.members(0).id() == added_id ? 1 : 0);
+  print_progress(fmt::format(
+      "from its next start on, {} needs a --join that names the members, unless it has one: without it, it may found a "
+      "second cluster if it loses its disk",
+      name_of(founder)));
+}
+
 // Adds a member, optionally in place of `arguments.member`.
 int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const auto parsed = server::parse_join(arguments.server_entry);
@@ -162,6 +171,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
   const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
+  if (!replaces && members->members_size() == 2) advise_founder(*members, answer->id());
   if (arguments.json) {
     JsonBuilder fields;
     fields.field("cluster", json_string(fmt::format("{:x}", answer->cluster_id())));

@@ -140,6 +140,8 @@ void add_recover(const Command& top) {
   apply.add_required("--name", options->name, "the name of the server that will use the directory");
   apply.add_required("--join", options->join,
                      "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them");
+  apply.add_number("--above", options->above, {0, server::kBaseRevisionMax},
+                   "the highest revision or token that was ever given; needed only if the clock is not above it");
   apply.on_run([options] { return run_apply(*options); });
 }
 

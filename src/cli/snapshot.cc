@@ -234,7 +234,7 @@ void add_snapshot(const Command& top) {
       "--join", "TEXT", options->join,
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   verb.add_number("--above", options->above, {0, server::kBaseRevisionMax},
-                  "after an earlier restore or recovery: the revision that it printed, so that no token repeats");
+                  "the highest revision or token that was ever given; needed only if the clock is not above it");
   verb.on_run([options] { return run_restore(*options); });
 }
 

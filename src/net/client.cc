@@ -60,6 +60,11 @@ class TcpChannel final : public Channel {
     if (connection_) connection_->set_metadata(metadata_name_, metadata_value_);
   }
 
+  void set_cluster(std::string name) override {
+    cluster_ = std::move(name);
+    if (connection_) connection_->set_cluster(cluster_);
+  }
+
   [[nodiscard]] bool is_connected() const override { return connection_ && connection_->is_connected(); }
 
  private:
@@ -75,6 +80,7 @@ class TcpChannel final : public Channel {
     if (!connection_) {
       connection_ = Http2Client::connect(loop_, host_, port_, tls_);
       connection_->set_metadata(metadata_name_, metadata_value_);
+      connection_->set_cluster(cluster_);
     }
     return *connection_;
   }
@@ -85,6 +91,7 @@ class TcpChannel final : public Channel {
   const std::shared_ptr<const TlsContext> tls_;
   std::string metadata_name_;
   std::string metadata_value_;
+  std::string cluster_;
   std::shared_ptr<Http2Client> connection_;
   std::vector<std::shared_ptr<Http2Client>> retired_connections_;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

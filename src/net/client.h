@@ -55,6 +55,8 @@ class Channel {
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
   // Sets a metadata header for all later calls. Only one such header is kept, and an empty value removes it.
   virtual void set_metadata(std::string name, std::string value) = 0;
+  // Sets the header kClusterHeader for all later calls. An empty value removes it.
+  virtual void set_cluster(std::string name) = 0;
   [[nodiscard]] virtual bool is_connected() const = 0;
 };
 

@@ -1,5 +1,6 @@
 #include "net/endpoint.h"
 
+#include <cstdlib>
 #include <utility>
 
 #include <fmt/format.h>
@@ -64,6 +65,19 @@ Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFil
     endpoint.tls = tls;
   }
   return endpoints;
+}
+
+Status pin_cluster(std::vector<Endpoint>& endpoints, std::string_view cluster) {
+  const char* const variable = std::getenv("CONCLAVE_CLUSTER_ID");  // NOLINT(concurrency-mt-unsafe): it is only read
+  const std::string_view text = cluster.empty() && variable != nullptr ? variable : cluster;
+  if (text.empty()) return {};
+  const std::optional<ClusterName> name = ClusterName::parse(text);
+  if (!name) {
+    return fail(ErrorCode::kInvalidArgument, "{} must be a cluster's id in hexadecimal, as `conclave status` shows it",
+                cluster.empty() ? "CONCLAVE_CLUSTER_ID" : "cluster_id");
+  }
+  for (Endpoint& endpoint : endpoints) endpoint.cluster = name;
+  return {};
 }
 
 }  // namespace conclave::net

@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/cluster_name.h"
 #include "base/error.h"
 #include "net/tls.h"
 
@@ -24,6 +25,7 @@ struct Endpoint {
   std::optional<bool> wants_tls;                     // set if the address has an https:// or http:// prefix
   std::shared_ptr<const TlsContext> tls;             // null for plaintext
   std::shared_ptr<const Credentials> credentials{};  // null for anonymous calls
+  std::optional<ClusterName> cluster{};              // set if the server must belong to this cluster
   [[nodiscard]] std::string text() const;
 };
 
@@ -32,5 +34,7 @@ struct Endpoint {
 [[nodiscard]] Result<std::vector<Endpoint>> parse_endpoints(std::string_view list);
 // Parses the list and loads the TLS files. Endpoints without a scheme use TLS if any file is given.
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(std::string_view list, const TlsFiles& files);
+// Pins the endpoints to `cluster`, or to CONCLAVE_CLUSTER_ID if that is empty. Does nothing if both are empty.
+[[nodiscard]] Status pin_cluster(std::vector<Endpoint>& endpoints, std::string_view cluster);
 
 }  // namespace conclave::net

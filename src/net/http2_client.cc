@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "base/assert.h"
+#include "base/cluster_name.h"
 #include "net/address.h"
 #include "net/grpc_framing.h"
 #include "net/tcp.h"
@@ -164,6 +165,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
     metadata_name_ = name;
     metadata_value_ = value;
   }
+  void set_cluster(const std::string& name) override { cluster_ = name; }
   void abandon() override;
 
   void on_connected() override;
@@ -191,6 +193,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   const std::string authority_;
   std::string metadata_name_;
   std::string metadata_value_;
+  std::string cluster_;
   nghttp2_session* session_ = nullptr;
   std::unique_ptr<TcpSocket> socket_;
   Stream* streams_ = nullptr;
@@ -499,7 +502,7 @@ std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvent
 }
 
 void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
-  std::array<nghttp2_nv, 8> headers = {static_header(":method", "POST"),
+  std::array<nghttp2_nv, 9> headers = {static_header(":method", "POST"),
                                        static_header(":scheme", socket_->tls() == nullptr ? "http" : "https"),
                                        header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
                                        static_header(":authority", authority_),
@@ -507,6 +510,7 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
                                        static_header("te", "trailers")};
   size_t count = 6;
   if (!metadata_value_.empty()) headers[count++] = header(metadata_name_, metadata_value_, NGHTTP2_NV_FLAG_NONE);
+  if (!cluster_.empty()) headers[count++] = header(kClusterHeader, cluster_, NGHTTP2_NV_FLAG_NO_COPY_NAME);
   std::string timeout_text;
   if (timeout > Duration::zero()) {
     timeout_text = format_grpc_timeout(timeout);

@@ -19,7 +19,7 @@ enum class PeerVerdict : uint8_t {
   kAccepted = 0,
   kWrongCluster = 1,
   kWrongReceiver = 2,  // the hello was meant for another server: an address is wrong
-  kStaleBoot = 3,      // a newer process of the sender is already connected
+  kStaleBoot = 3,      // another process of the sender is connected, or is being looked for
   kTooManyLinks = 4,   // too many links
   kVersion = 5,        // not a version the receiver speaks
   kUntrusted = 6,      // with TLS: no certificate of the peers' CA, or one that does not name the member

@@ -20,6 +20,8 @@ namespace {
 constexpr size_t kIncomingLinksMax = 64;
 constexpr Duration kHelloTimeout = std::chrono::seconds(2);
 constexpr Duration kAckTimeout = std::chrono::seconds(3);
+// A refused link is read only this far for its greeting.
+constexpr size_t kGreetingBytesMax = 1024;
 
 class TcpPeerLinks;
 
@@ -50,6 +52,7 @@ class PeerReader final : public TcpEvents {
   // Returns how many of the bytes belonged to the hello.
   [[nodiscard]] size_t consume_hello_bytes(ByteView bytes);
   void handle_hello(const PeerHello& hello);
+  void read_greeting(ByteView bytes);
   [[nodiscard]] bool answer(PeerVerdict verdict, NodeId to);
   void break_link();
 
@@ -57,6 +60,8 @@ class PeerReader final : public TcpEvents {
   std::unique_ptr<TcpSocket> socket_;
   std::string hello_bytes_;
   PeerFrameReader frame_reader_;
+  std::optional<PeerHello> refused_hello_;  // set while a refused link is read for its greeting
+  size_t greeting_bytes_ = 0;
   NodeId from_;
   BootNumber boot_;
   TimerId timer_ = 0;
@@ -88,6 +93,7 @@ class TcpPeerLinks final : public PeerLinks {
   }
   [[nodiscard]] uint16_t port() const override { return port_; }
   void set_peers(std::vector<PeerAddress> peers) override;
+  void set_identity(ClusterId cluster, NodeId self, BootNumber boot) override;
   void reconnect_now() override {
     for (const auto& sender : senders_) sender->reconnect_now();
   }
@@ -111,8 +117,8 @@ class TcpPeerLinks final : public PeerLinks {
   const PeerLinksOptions& options() { return options_; }
   // Decides whether to accept the hello. An accepted link replaces an earlier link from the same peer.
   [[nodiscard]] PeerVerdict check_hello(const PeerHello& hello, PeerReader& reader);
-  void on_incoming_link(NodeId from, BootNumber boot) {
-    if (PeerSender* sender = find(from)) sender->on_incoming_link(boot);
+  void on_incoming_link(NodeId from) {
+    if (PeerSender* sender = find(from)) sender->reconnect_now();
   }
   void count_corruption(NodeId from) { count(corrupt_link_counts_, from); }
   void count_received(NodeId from, size_t bytes) {
@@ -199,10 +205,9 @@ void PeerReader::on_closed(CloseReason) {
 }
 
 void PeerReader::on_bytes(ByteView bytes) {
-  if (!from_.is_set()) {
-    bytes.remove_prefix(consume_hello_bytes(bytes));
-    if (!from_.is_set()) return;
-  }
+  if (!from_.is_set() && !refused_hello_) bytes.remove_prefix(consume_hello_bytes(bytes));
+  if (refused_hello_) return read_greeting(bytes);
+  if (!from_.is_set()) return;
   links_.count_received(from_, bytes.size());
   frame_reader_.feed(bytes);
   while (!closed_) {
@@ -219,6 +224,18 @@ void PeerReader::on_bytes(ByteView bytes) {
         return break_link();
     }
   }
+}
+
+void PeerReader::read_greeting(ByteView bytes) {
+  if (closed_) return;
+  greeting_bytes_ += bytes.size();
+  if (greeting_bytes_ > kGreetingBytesMax) return close();
+  frame_reader_.feed(bytes);
+  PeerFrame frame;
+  const PeerFrameReader::Next next = frame_reader_.next(frame);
+  if (next == PeerFrameReader::Next::kNeedMoreInput) return;
+  closed_ = true;
+  if (next == PeerFrameReader::Next::kFrame) links_.options().on_refused_greeting(*refused_hello_, frame.payload);
 }
 
 size_t PeerReader::consume_hello_bytes(ByteView bytes) {
@@ -243,13 +260,19 @@ void PeerReader::handle_hello(const PeerHello& hello) {
   if (!answer(verdict, hello.member) || verdict != PeerVerdict::kAccepted) {
     // Shut down cleanly, so that the peer receives the refusal.
     socket_->shutdown_write();
-    closed_ = true;
+    const bool is_misaddressed = verdict == PeerVerdict::kWrongCluster || verdict == PeerVerdict::kWrongReceiver;
+    if (is_misaddressed && links_.options().on_refused_greeting) {
+      refused_hello_ = hello;
+    } else {
+      closed_ = true;
+    }
     return;
   }
   links_.loop().cancel(std::exchange(timer_, 0));
   from_ = hello.member;
   boot_ = hello.boot;
-  links_.on_incoming_link(from_, boot_);
+  if (links_.options().on_accepted) links_.options().on_accepted(hello);
+  links_.on_incoming_link(from_);
 }
 
 bool PeerReader::answer(PeerVerdict verdict, NodeId to) {
@@ -290,6 +313,9 @@ PeerVerdict TcpPeerLinks::check_hello(const PeerHello& hello, PeerReader& reader
   } else if (options_.is_known && !options_.is_known(hello.member)) {
     REACHED(net_peer_stranger);
     return PeerVerdict::kUnknownMember;
+  }
+  if (PeerSender* const sender = find(hello.member); sender != nullptr && sender->contests(hello.boot)) {
+    return PeerVerdict::kStaleBoot;
   }
   for (const auto& other : readers_) {
     if (other.get() == &reader || other->is_closed() || other->from() != hello.member) continue;
@@ -341,16 +367,33 @@ void TcpPeerLinks::set_peers(std::vector<PeerAddress> peers) {
       senders_.back()->set_address(std::move(peer));
       continue;
     }
-    senders_.push_back(std::make_unique<PeerSender>(
-        loop_, receiver_,
-        PeerSender::LocalIdentity{
-            .cluster = options_.cluster, .id = options_.self, .boot = options_.boot, .features = options_.features},
-        std::move(peer), options_.tls));
+    senders_.push_back(std::make_unique<PeerSender>(loop_, receiver_,
+                                                    PeerSender::LocalIdentity{.cluster = options_.cluster,
+                                                                              .id = options_.self,
+                                                                              .boot = options_.boot,
+                                                                              .features = options_.features,
+                                                                              .greeting = options_.greeting},
+                                                    std::move(peer), options_.tls));
     senders_.back()->start();
   }
   for (auto& sender : before) {
     if (sender) retire(std::move(sender));
   }
+}
+
+void TcpPeerLinks::set_identity(ClusterId cluster, NodeId self, BootNumber boot) {
+  options_.cluster = cluster;
+  options_.self = self;
+  options_.boot = boot;
+  for (const auto& reader : readers_) reader->close();
+  std::vector<PeerAddress> peers;
+  for (const auto& sender : senders_) peers.push_back(sender->address());
+  for (RemovedPeer& leaving : std::exchange(removed_peers_, {})) senders_.push_back(std::move(leaving.sender));
+  for (auto& sender : std::exchange(senders_, {})) {
+    sender->stop();
+    stopped_senders_.push_back(std::move(sender));
+  }
+  set_peers(std::move(peers));
 }
 
 void TcpPeerLinks::retire(std::unique_ptr<PeerSender> sender) {

@@ -51,6 +51,12 @@ struct PeerLinksOptions {
   std::function<bool(NodeId)> is_known;
   // Called when an incoming link fails its TLS handshake, or only one side uses TLS. May be null.
   OnTlsRefused on_tls_refused;
+  // Returns a frame to send right behind the hello, or an empty string. It reaches the peer even if that refuses the
+  // link for its cluster or its id. A greeted peer is dialled again within a second. The three functions may be null.
+  std::function<std::string(NodeId to)> greeting;
+  std::function<void(const PeerHello&, ByteView greeting)> on_refused_greeting;
+  // Called before the first frame of an incoming link.
+  std::function<void(const PeerHello&)> on_accepted;
 };
 
 // A removed peer keeps its link for this long, which allows a round trip or two for the last messages.
@@ -87,6 +93,8 @@ class PeerLinks : public env::Network {
   // Replaces the set of peers. Links whose address is unchanged stay open. A removed peer still receives messages for
   // kRemovedPeerGracePeriod, so that it learns of its removal.
   virtual void set_peers(std::vector<PeerAddress> peers) = 0;
+  // Closes all links without notifying the receiver, and opens them again under these ids.
+  virtual void set_identity(ClusterId cluster, NodeId self, BootNumber boot) = 0;
   // Reconnects immediately to all peers that are in backoff.
   virtual void reconnect_now() = 0;
   // Replaces the TLS context for new links. The links must have been started with TLS.

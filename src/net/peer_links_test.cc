@@ -386,6 +386,47 @@ TEST_F(PeerLinksTest, ANewerBootReplacesALinkAndAnOlderIsRefused) {
   EXPECT_TRUE(run_until([&] { return one.recorder.frames.size() == 2; }));
 }
 
+TEST_F(PeerLinksTest, ANewerBootIsRefusedWhileTheOlderAnswersAtItsAddress) {
+  Machine& one = start(1);
+  start(2, 5);
+  configure_peers(1, {2});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
+  const auto verdict_for_clone = [&] {
+    RawPeer clone(loop, one.links->port());
+    clone.send(hello(2, 1, 6));
+    EXPECT_TRUE(run_until([&] { return clone.received().size() == kPeerHelloBytes; }));
+    return decode_peer_hello(clone.received())->verdict;
+  };
+  for (int attempt = 0; attempt < 2; ++attempt) {
+    EXPECT_EQ(verdict_for_clone(), PeerVerdict::kStaleBoot);
+    EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
+  }
+  EXPECT_EQ(one.recorder.broken_links[NodeId(2)], 0);
+  machines[2].links.reset();
+  EXPECT_TRUE(run_until([&] { return !is_established(1, 2); }));
+  EXPECT_EQ(verdict_for_clone(), PeerVerdict::kAccepted) << "it may be the same server, moved";
+}
+
+TEST_F(PeerLinksTest, ARefusedLinkDeliversOnlyItsGreeting) {
+  std::vector<std::string> greetings;
+  Machine& one = machines[1];
+  one.links =
+      PeerLinks::listen(loop, one.recorder,
+                        {.cluster = kCluster,
+                         .self = NodeId(1),
+                         .boot = BootNumber(1),
+                         .on_refused_greeting = [&](const PeerHello&, ByteView text) { greetings.emplace_back(text); }})
+          .value();
+  for (const std::string& greeting : {std::string(100'000, 'x'), std::string("you are ours")}) {
+    RawPeer stranger(loop, one.links->port());
+    stranger.send(hello(2, 1, 1, ClusterId(78)) + frame(Lane::kConsensus, greeting) + frame(Lane::kConsensus, "more"));
+    EXPECT_TRUE(run_until([&] { return stranger.is_closed(); }));
+  }
+  EXPECT_TRUE(run_until([&] { return !greetings.empty(); }));
+  EXPECT_EQ(greetings, std::vector<std::string>{"you are ours"});
+  EXPECT_TRUE(one.recorder.frames.empty());
+}
+
 TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   Machine& one = start(1);
   std::string damaged = hello(2, 1);

@@ -127,11 +127,17 @@ void PeerSender::on_connected() {
   phase_ = Phase::kAwaitingHello;
   socket_->set_ack_timeout(kAckTimeout);
   socket_->set_unsent_max(kBatchBytes);
-  const std::string hello = encode(PeerHello{.cluster = self_.cluster,
-                                             .member = self_.id,
-                                             .boot = self_.boot,
-                                             .receiver = address_.id,
-                                             .features = self_.features});
+  std::string hello = encode(PeerHello{.cluster = self_.cluster,
+                                       .member = self_.id,
+                                       .boot = self_.boot,
+                                       .receiver = address_.id,
+                                       .features = self_.features});
+  const std::string greeting = self_.greeting ? self_.greeting(address_.id) : std::string();
+  has_greeted_ = !greeting.empty();
+  if (has_greeted_) {
+    const auto head = encode_peer_frame_head(env::Lane::kConsensus, greeting);
+    hello.append(head.data(), head.size()).append(greeting);
+  }
   const ByteView piece = hello;
   if (socket_->write({&piece, 1}) != hello.size()) return reconnect_after(next_backoff());
   socket_->read_next();
@@ -161,6 +167,7 @@ void PeerSender::on_peer_hello(const PeerHello& hello) {
   if (hello.member != address_.id || hello.receiver != self_.id) return refuse(PeerVerdict::kWrongReceiver);
   if (!hello.features.overlaps(self_.features)) return refuse(PeerVerdict::kFeatures);
   loop_.cancel(std::exchange(timer_, 0));
+  finish_check(hello.boot == peer_boot_);
   phase_ = Phase::kEstablished;
   peer_boot_ = hello.boot;
   backoff_ = Duration::zero();
@@ -180,7 +187,8 @@ void PeerSender::refuse(PeerVerdict verdict) {
   // The three verdicts below are temporary, so retry soon. For example, a lagging peer learns of a new member late.
   const bool for_long = verdict != PeerVerdict::kTooManyLinks && verdict != PeerVerdict::kStaleBoot &&
                         verdict != PeerVerdict::kUnknownMember;
-  reconnect_after(for_long && !address_.alternate_address ? kRefusedBackoff : next_backoff());
+  // A greeting must soon reach a server that is started there with an empty directory.
+  reconnect_after(for_long && !address_.alternate_address && !has_greeted_ ? kRefusedBackoff : next_backoff());
 }
 
 void PeerSender::on_closed(CloseReason end) {
@@ -208,16 +216,24 @@ void PeerSender::reconnect_after(Duration wait) {
   socket_->close();
   drop_queued_frames();
   set_timer(wait, &PeerSender::connect);
+  finish_check(false);
 }
 
-void PeerSender::on_incoming_link(BootNumber boot) {
-  if (phase_ == Phase::kEstablished && peer_boot_ < boot) {
-    // The peer has restarted, so this link leads to a dead process.
+bool PeerSender::contests(BootNumber boot) {
+  if (phase_ != Phase::kEstablished || peer_boot_ >= boot) return is_checking_ && boot == contested_boot_;
+  if (boot != contested_boot_) {
+    // Either the peer has restarted and this link leads to a dead process, or there are two. A new link tells which.
     REACHED(net_peer_heard_in_new_boot);
+    contested_boot_ = boot;
     reconnect_after(Duration::zero());
-    receiver_.on_link_broken(address_.id);
+    is_checking_ = true;
+    reconnect_now();
   }
-  reconnect_now();
+  return true;
+}
+
+void PeerSender::finish_check(bool is_same_process) {
+  if (std::exchange(is_checking_, false) && !is_same_process) receiver_.on_link_broken(address_.id);
 }
 
 void PeerSender::send(env::Lane lane, std::string frame) {

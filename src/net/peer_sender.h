@@ -3,6 +3,7 @@
 #pragma once
 
 #include <array>
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -22,6 +23,7 @@ class PeerSender final : public TcpEvents {
     NodeId id;
     BootNumber boot;
     FeatureRange features;
+    std::function<std::string(NodeId to)> greeting;  // see PeerLinksOptions
   };
 
   PeerSender(Loop& loop, env::NetworkReceiver& receiver, const LocalIdentity& self, PeerAddress address,
@@ -43,8 +45,9 @@ class PeerSender final : public TcpEvents {
   void send(env::Lane lane, std::string frame);
   // Returns true if frames remain after this turn's byte limit.
   bool flush();
-  // Called when the peer has connected to this server, which shows that it is up with this boot number.
-  void on_incoming_link(BootNumber boot);
+  // A process with this boot number has connected under the peer's id. Returns true if it must be refused, because an
+  // older process still answers at the peer's address or may do so. The newcomer then runs on a copy of the directory.
+  [[nodiscard]] bool contests(BootNumber boot);
 
   [[nodiscard]] const PeerAddress& address() const { return address_; }
   [[nodiscard]] PeerLinkState state() const;
@@ -64,6 +67,7 @@ class PeerSender final : public TcpEvents {
   void connect();
   void on_peer_hello(const PeerHello& hello);
   void refuse(PeerVerdict verdict);
+  void finish_check(bool is_same_process);
   // Closes the socket and reconnects after `wait`.
   void reconnect_after(Duration wait);
   void drop_queued_frames();
@@ -90,6 +94,9 @@ class PeerSender final : public TcpEvents {
   TimerId timer_ = 0;             // either the backoff or the connect timeout
   int timeout_extensions_ = 0;    // how often the connect timeout was extended for a slow DNS lookup
   Duration backoff_{};
+  BootNumber contested_boot_;     // the last newer boot for which the peer's address was dialled again
+  bool is_checking_ = false;      // That attempt has not finished.
+  bool has_greeted_ = false;      // The current attempt has sent a greeting.
   bool link_just_broke_ = false;  // An established link broke, and no attempt has finished since.
 
   static constexpr size_t kLaneCount = 3;

@@ -1,6 +1,7 @@
 #include "server/cluster_formation.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <utility>
 #include <vector>
 
@@ -11,9 +12,8 @@
 namespace conclave::server {
 namespace {
 
-// An empty server that hears from a leader waits this long before it concludes that its disk was lost. If an init is in
-// progress, the request to bootstrap arrives within this time.
-constexpr Duration kJoinDelay = std::chrono::seconds(1);
+// EX_IOERR, as when a start finds that the directory must not be used.
+constexpr int kSupersededExitCode = 74;
 
 Membership initial_membership(const StartupPlan& plan) {
   std::vector<NodeId> voters;
@@ -25,82 +25,89 @@ Membership initial_membership(const StartupPlan& plan) {
 
 }  // namespace
 
-ClusterFormation::ClusterFormation(Dependencies dependencies, const GenerationRecord& generation, bool data_lost)
+ClusterFormation::ClusterFormation(Dependencies dependencies, const DirectoryContents& directory)
     : options_(dependencies.options),
       plan_(dependencies.plan),
       loop_(dependencies.loop),
+      clock_(dependencies.clock),
       random_(dependencies.random),
       storage_(dependencies.storage),
       peers_(dependencies.peers),
       start_replica_(std::move(dependencies.start_replica)),
       recovered_replica_(storage_.take_recovered()),
-      recovered_with_peers_(recovered_replica_ && membership_of(recovered_replica_->recovered).members().size() > 1),
-      was_added_to_cluster_(identity_.node != node_id_of(options_.name)),
-      has_lost_data_(data_lost),
-      has_no_state_(!recovered_replica_),
-      bootstrap_(make_bootstrap()),
-      generation_(make_generation(generation)) {
-  if (was_added_to_cluster_ || has_lost_data_) peers_.directory().expect_added_members();
+      is_prepared_with_peers_(directory.voters.size() > 1),
+      has_recorded_peers_(identity_.node != node_id_of(options_.name) ||
+                          (recovered_replica_ && membership_of(recovered_replica_->recovered).members().size() > 1)),
+      core_(core_options(), directory, *this) {
+  // A prepared server may come so late that the cluster has other members by then.
+  if (core_.awaits_leader() || core_.was_added() || is_prepared_with_peers_) peers_.directory().expect_added_members();
 }
 
-Bootstrap ClusterFormation::make_bootstrap() {
-  std::vector<std::pair<NodeId, std::string>> names;
+Formation::Options ClusterFormation::core_options() const {
+  Formation::Options core{.id_by_name = node_id_of(options_.name),
+                          .id_by_address = node_id_from_address(plan_.self),
+                          .has_join = !options_.join.empty(),
+                          .is_cluster_pinned = plan_.cluster.has_value(),
+                          .nonce = identity_.boot.value() << 16};
   for (const JoinEntry& server : plan_.servers) {
-    const NodeId id = node_id_of(server.name);
-    if (id != identity_.node && server.name != options_.name) names.emplace_back(id, server.name);
+    if (server.name != options_.name) core.listed_peers.emplace_back(node_id_of(server.name), server.name);
   }
-  return Bootstrap(identity_.node, std::move(names), identity_.boot.value() << 16,
-                   {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
-                    .state = [this] { return bootstrap_state(); },
-                    .begin = [this](NodeId coordinator) { create_cluster(coordinator); },
-                    .link_problem = [this](NodeId peer) { return peers_.link_problem(peer); }});
-}
-
-Generation ClusterFormation::make_generation(const GenerationRecord& on_disk) {
-  const auto peer_ids = [this] {
-    std::vector<NodeId> peers;
-    for (const net::PeerLinkState& link : peers_.links().states()) peers.push_back(link.id);
-    return peers;
-  };
-  return Generation({.number = recovered_replica_ ? on_disk.number : 0, .has_data = on_disk.has_data},
-                    {.send = std::bind_front(&PeerNetwork::send_control_frame, &peers_),
-                     .peers = peer_ids,
-                     .state = [this] { return replica_ == nullptr ? BootstrapState::kEmpty : bootstrap_state(); },
-                     .persist = std::bind_front(&LocalStorage::save_generation, &storage_)});
+  // No cluster can know a port that the kernel has only just chosen.
+  if (plan_.peer_listen.port == 0) core.listen_time = Duration::zero();
+  return core;
 }
 
 void ClusterFormation::start() {
-  if (recovered_replica_) {
-    generation_.mark_has_data();
-    start_replica(*std::exchange(recovered_replica_, std::nullopt));
-    if (is_standalone_despite_join()) {
-      log_warning(
-          "alone_beside_join",
-          "this server is a cluster of its own, which was created without --join, so the other servers in --join are "
-          "not members. Add them with `conclave member add`, or start this server with an empty directory");
-    }
-  } else if (was_added_to_cluster_) {
-    log_info("waits_to_join", "waiting for the leader; this server must have been added with `conclave member add`",
-             {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
-  } else if (options_.join.empty() && !has_lost_data_) {
-    create_cluster(NodeId());
-  } else if (has_lost_data_) {
-    log_info("waits_for_readmission", "waiting for a leader to re-admit this server");
-  } else {
-    log_info("waits_for_init", "waiting for `conclave init`; run it once against any server");
+  core_.start(loop_.now());
+  log_wait();
+  if (is_standalone_despite_join()) {
+    log_warning(
+        "alone_beside_join",
+        "this server is a cluster of its own, which was created without --join, so the other servers in --join are "
+        "not members. Add them with `conclave member add`, or start this server with an empty directory");
   }
 }
 
-void ClusterFormation::start_replica(node::RecoveredReplica state) {
-  has_no_state_ = false;
-  replica_ = &start_replica_(std::move(state));
+void ClusterFormation::log_wait() {
+  const StartupWait wait = waits_for();
+  if (wait == StartupWait::kInit && (options_.join.empty() || is_writing_first_entry_)) return;
+  if (wait == std::exchange(logged_wait_, wait) || wait == StartupWait::kNothing) return;
+  const Advice advice = advice_for(wait, options_.name);
+  const bool needs_operator = wait == StartupWait::kAgreeingClocks || wait == StartupWait::kEmptyDirectory ||
+                              wait == StartupWait::kSecondCluster || wait == StartupWait::kOtherClusterFlag;
+  (needs_operator ? log_error : log_info)(advice.event, fmt::format("{}. {}", advice.problem, advice.remedy),
+                                          {{"cluster", fmt::format("{:016x}", identity_.cluster.value())}});
 }
 
-void ClusterFormation::create_cluster(NodeId coordinator) {
-  if (!has_no_state_ || is_creating_cluster_) return;
-  is_creating_cluster_ = true;
-  // The generation is persisted before the first entry, so a server with data always knows its generation.
-  generation_.begin(coordinator, random_.next());
+bool ClusterFormation::is_waiting() const {
+  if (replica_ != nullptr) return false;
+  return is_prepared_with_peers_ || (!recovered_replica_ && (core_.awaits_leader() || !options_.join.empty()));
+}
+
+// ---- FormationHost ----
+
+std::vector<NodeId> ClusterFormation::peers() {
+  std::vector<NodeId> ids;
+  for (const net::PeerLinkState& link : peers_.links().states()) ids.push_back(link.id);
+  return ids;
+}
+
+DirectoryContents ClusterFormation::reopen(ClusterId cluster, NodeId node) {
+  const bool is_adopting = cluster != identity_.cluster || node != identity_.node;
+  recovered_replica_.reset();
+  DirectoryContents contents =
+      storage_.reopen(options_.data, clock_,
+                      {.identity = {.cluster = cluster, .node = node, .name = options_.name}, .cluster = cluster});
+  recovered_replica_ = storage_.take_recovered();
+  if (is_adopting) {
+    has_recorded_peers_ = true;
+    peers_.on_identity_adopted();
+  }
+  return contents;
+}
+
+void ClusterFormation::write_first_entry() {
+  is_writing_first_entry_ = true;
   storage_.add(
       node::PersistJob{.group = kRaftGroup,
                        .sequence = WriteSequence(1),
@@ -108,47 +115,65 @@ void ClusterFormation::create_cluster(NodeId coordinator) {
 }
 
 void ClusterFormation::on_storage_result(const node::StorageResult& result) {
-  if (!is_creating_cluster_ || !std::holds_alternative<node::WritePersisted>(result)) return;
+  if (!is_writing_first_entry_ || !std::holds_alternative<node::WritePersisted>(result)) return;
   log_info("cluster_begun", options_.join.empty() ? "created a single-server cluster" : "created a new cluster");
-  generation_.mark_has_data();
-  start_replica({.recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
-                 .keyspace = std::make_unique<keyspace::Keyspace>()});
-  generation_.poll();
-  bootstrap_.on_initialized();
+  recovered_replica_ = {
+      .recovered = node::Storage::bootstrap_state(kRaftGroup, identity_.node, initial_membership(plan_)),
+      .keyspace = std::make_unique<keyspace::Keyspace>()};
+  core_.on_first_entry_written();
 }
 
-// A leader treats this empty server as a member. Either the server was just added, or it has lost its disk.
-void ClusterFormation::on_leader_contact(NodeId leader) {
-  if (is_joining_cluster_ || is_creating_cluster_) return;
-  is_joining_cluster_ = true;
-  loop_.call_at(was_added_to_cluster_ ? loop_.now() : loop_.now() + kJoinDelay, [this, leader] {
-    if (replica_ != nullptr || is_creating_cluster_) return;
-    if (was_added_to_cluster_) {
-      log_info("joined", "contacted by the leader; joining the cluster");
-    } else {
-      log_warning("disk_lost",
-                  "the leader knows this server as a member, but its directory is empty; requesting re-admission");
-      has_lost_data_ = true;
-    }
+void ClusterFormation::start_replica() {
+  if (!recovered_replica_) {
     peers_.directory().expect_added_members();
-    generation_.adopt_from_leader(leader);
-    node::RecoveredReplica found{.recovered = {.group = kRaftGroup},
-                                 .keyspace = std::make_unique<keyspace::Keyspace>()};
-    start_replica(std::move(found));
-  });
+    recovered_replica_ = {.recovered = {.group = kRaftGroup}, .keyspace = std::make_unique<keyspace::Keyspace>()};
+  }
+  replica_ = &start_replica_(*std::exchange(recovered_replica_, std::nullopt));
 }
 
-StartupWait ClusterFormation::waits_for() const {
-  if (replica_ != nullptr) return StartupWait::kNothing;
-  if (was_added_to_cluster_) return StartupWait::kAddition;
-  return has_lost_data_ ? StartupWait::kReadmission : StartupWait::kInit;
+ReplicaFacts ClusterFormation::replica() {
+  const raft::Raft& raft = replica_->raft();
+  return {.has_seen_election = raft.term() > Term(1),
+          .has_leader = raft.leader().is_set(),
+          .membership = raft.membership()};
 }
 
-BootstrapState ClusterFormation::bootstrap_state() const {
-  if (has_lost_data_ || was_added_to_cluster_) return BootstrapState::kElectionSeen;
-  if (replica_ == nullptr) return BootstrapState::kEmpty;
-  return replica_->raft().status().term > Term(1) ? BootstrapState::kElectionSeen : BootstrapState::kInitialized;
+// Every moment more could grant a lock that is held in the real cluster, so no request is finished.
+void ClusterFormation::stop_superseded(ClusterId cluster) {
+  log_error("superseded", superseded_text(options_.data, cluster));
+  log_flush();
+  std::_Exit(kSupersededExitCode);
 }
+
+void ClusterFormation::report(Event event, NodeId peer) {
+  const LogFields ids = {{"cluster", fmt::format("{:016x}", identity_.cluster.value())},
+                         {"generation", fmt::format("{:016x}", core_.generation().record().number)}};
+  switch (event) {
+    case Event::kJoined:
+      return log_info("joined", "contacted by the leader; joining the cluster");
+    case Event::kDiskLost:
+      return log_warning(
+          "disk_lost", "the leader knows this server as a member, but its directory is empty; requesting re-admission");
+    case Event::kAdopted:
+      return log_warning("cluster_found", "a running cluster counts this empty server as a member; taking its id", ids);
+    case Event::kGenerationBegun:
+      return log_info("restore_begun", "began the restored cluster with a majority of its servers", ids);
+    case Event::kRestoreDropped:
+      return log_warning("restore_dropped",
+                         "the restored cluster already runs, so this server has deleted its own copy of the state and "
+                         "takes the leader's. To restore anew, stop all of the cluster's servers first",
+                         ids);
+    case Event::kOtherGeneration:
+      return log_error(
+          "data_of_another_cluster",
+          "this server and a peer have data from different clusters with the same id, such as two restores "
+          "of one snapshot, so they ignore each other. Start the one with the older data with an empty "
+          "directory",
+          {{"member", fmt::format("{:x}", peer.value())}, {"name", peers_.address_of(peer).name}});
+  }
+}
+
+// ---- Init ----
 
 bool ClusterFormation::is_complete() const {
   if (replica_ == nullptr || !replica_->raft().status().leader.is_set()) return false;
@@ -158,21 +183,26 @@ bool ClusterFormation::is_complete() const {
 }
 
 bool ClusterFormation::is_standalone_despite_join() const {
-  return replica_ != nullptr && !was_added_to_cluster_ && plan_.servers.size() > 1 &&
+  return replica_ != nullptr && !core_.was_added() && plan_.servers.size() > 1 &&
          replica_->raft().membership().members().size() == 1 && identity_.cluster != cluster_id_of(plan_.servers);
 }
 
 void ClusterFormation::init(Instant deadline, std::function<void(const Bootstrap::Outcome&)> done) {
   // Reconnect first, so that an error describes the links as they are now.
   peers_.links().reconnect_now();
-  bootstrap_.init(loop_.now(), deadline, std::move(done));
+  core_.init(loop_.now(), deadline, std::move(done));
 }
 
 std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outcome& outcome) const {
   // The server that reported an existing cluster may only have lost its data. If that cluster were running, its leader
   // would have contacted this server by now.
-  if (replica_ == nullptr && !is_joining_cluster_) {
-    if (was_added_to_cluster_)
+  if (replica_ == nullptr && !core_.is_joining()) {
+    if (const StartupWait wait = waits_for();
+        wait != StartupWait::kInit && wait != StartupWait::kAddition && wait != StartupWait::kReadmission) {
+      const Advice advice = advice_for(wait, options_.name);
+      return fmt::format("{}. {}", advice.problem, advice.remedy);
+    }
+    if (core_.was_added())
       return "this server waits for the leader of a running cluster: add it with `conclave member add`";
     return fmt::format(
         "no cluster has begun, and none can be created: {} has or has lost the data of an earlier cluster, and there "

@@ -1,53 +1,52 @@
-// ClusterFormation decides when the replica starts, and with which state. A server with data starts at once. An empty
-// server either creates a new cluster (alone, or with its peers after `conclave init`), or waits until a leader
-// contacts it. The class is used on the loop's thread.
+// ClusterFormation is the world in which a real server's Formation runs: its directory, its links and its log. It also
+// explains why an init has failed. The class is used on the loop's thread.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <optional>
 #include <string>
 
 #include "env/random.h"
-#include "server/bootstrap.h"
-#include "server/findings.h"
-#include "server/generation.h"
+#include "server/formation/formation.h"
 #include "server/local_storage.h"
 #include "server/peer_network.h"
 
 namespace conclave::server {
 
-class ClusterFormation {
+class ClusterFormation final : private FormationHost {
  public:
   // All references must outlive the ClusterFormation.
   struct Dependencies {
     const ServerOptions& options;
     const StartupPlan& plan;
     net::Loop& loop;
+    env::Clock& clock;
     env::Random& random;
     LocalStorage& storage;
     PeerNetwork& peers;
     // Called at most once. Returns the replica that it started.
     std::function<const node::Replica&(node::RecoveredReplica)> start_replica;
   };
-  // `generation` and `data_lost` describe the data directory as it was opened.
-  ClusterFormation(Dependencies dependencies, const GenerationRecord& generation, bool data_lost);
+  // `directory` describes the data directory as it was opened.
+  ClusterFormation(Dependencies dependencies, const DirectoryContents& directory);
   ClusterFormation(const ClusterFormation&) = delete;
   ClusterFormation& operator=(const ClusterFormation&) = delete;
 
   // Called in the first turn of the loop.
   void start();
-  // Until the replica has started, storage results and contacts from a leader are reported to these two functions.
+  // Called periodically. Logs what the server waits for, whenever that changes.
+  void log_wait();
+  // Until the replica has started, storage results are reported to this function.
   void on_storage_result(const node::StorageResult& result);
-  void on_leader_contact(NodeId leader);
 
-  [[nodiscard]] Bootstrap& bootstrap() { return bootstrap_; }
-  [[nodiscard]] Generation& generation() { return generation_; }
+  [[nodiscard]] Formation& core() { return core_; }
   [[nodiscard]] ClusterId cluster_id() const { return identity_.cluster; }
-  // Returns whether the data directory shows that the cluster has other members. Safe to call from any thread.
-  [[nodiscard]] bool has_recorded_peers() const { return was_added_to_cluster_ || recovered_with_peers_; }
-  // Returns whether the replica cannot start without `conclave init` or a leader.
-  [[nodiscard]] bool is_waiting() const { return has_no_state_ && (was_added_to_cluster_ || !options_.join.empty()); }
-  [[nodiscard]] StartupWait waits_for() const;
+  // Returns whether the server knows that its cluster has other members. Safe to call from any thread.
+  [[nodiscard]] bool has_recorded_peers() const { return has_recorded_peers_; }
+  // Returns whether the replica cannot start without `conclave init` or other servers.
+  [[nodiscard]] bool is_waiting() const;
+  [[nodiscard]] StartupWait waits_for() const { return core_.waits_for(loop_.now()); }
 
   // Runs `conclave init`; see Bootstrap::init().
   void init(Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
@@ -57,33 +56,42 @@ class ClusterFormation {
   [[nodiscard]] std::optional<std::string> init_failure(const Bootstrap::Outcome& outcome) const;
 
  private:
-  [[nodiscard]] Bootstrap make_bootstrap();
-  [[nodiscard]] Generation make_generation(const GenerationRecord& on_disk);
-  [[nodiscard]] BootstrapState bootstrap_state() const;
+  // FormationHost
+  void send(NodeId to, std::string frame) override { peers_.send_control_frame(to, std::move(frame)); }
+  std::vector<NodeId> peers() override;
+  Bootstrap::LinkProblem link_problem(NodeId peer) override { return peers_.link_problem(peer); }
+  uint64_t random() override { return random_.next(); }
+  int64_t wall_microseconds() override { return clock_.wall_milliseconds() * 1000; }
+  void save_generation(const GenerationRecord& record) override { storage_.save_generation(record); }
+  void save_origin(const Origin& origin) override { storage_.save_origin(origin); }
+  DirectoryContents reopen(ClusterId cluster, NodeId node) override;
+  void write_first_entry() override;
+  void start_replica() override;
+  ReplicaFacts replica() override;
+  void stop_superseded(ClusterId cluster) override;
+  void report(Event event, NodeId peer) override;
+
+  [[nodiscard]] Formation::Options core_options() const;
   // Returns whether the server created its cluster without --join, and now has a --join that names other servers.
   [[nodiscard]] bool is_standalone_despite_join() const;
-  void create_cluster(NodeId coordinator);
-  void start_replica(node::RecoveredReplica state);
 
   const ServerOptions& options_;
   const StartupPlan& plan_;
   net::Loop& loop_;
+  env::Clock& clock_;
   env::Random& random_;
   LocalStorage& storage_;
   PeerNetwork& peers_;
   const std::function<const node::Replica&(node::RecoveredReplica)> start_replica_;
   const Identity& identity_ = storage_.identity();
 
-  std::optional<node::RecoveredReplica> recovered_replica_;  // consumed by start()
-  const bool recovered_with_peers_;
-  const bool was_added_to_cluster_;  // The server was added to a running cluster, so it never creates one.
-  bool has_lost_data_;               // A server that lost its data never takes part in creating a cluster.
-  bool has_no_state_;
-  bool is_creating_cluster_ = false;
-  bool is_joining_cluster_ = false;
+  std::optional<node::RecoveredReplica> recovered_replica_;  // what start_replica() starts with
+  const bool is_prepared_with_peers_;
+  std::atomic<bool> has_recorded_peers_;
+  bool is_writing_first_entry_ = false;
+  StartupWait logged_wait_ = StartupWait::kNothing;
   const node::Replica* replica_ = nullptr;
-  Bootstrap bootstrap_;
-  Generation generation_;
+  Formation core_;
 };
 
 }  // namespace conclave::server

@@ -1,6 +1,7 @@
 #include "server/cluster_view.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include <fmt/format.h>
@@ -36,7 +37,8 @@ class ViewBuilder {
               .has_leader = leader.is_set(),
               .wall_seconds = inputs_.wall_seconds,
               .alarms = inputs_.alarms,
-              .pinned_feature_level = held_level},
+              .pinned_feature_level = held_level,
+              .remedies = remedies_},
              view_);
     return std::move(view_);
   }
@@ -66,11 +68,42 @@ class ViewBuilder {
       const auto place = std::ranges::find(places, id, &net::PeerAddress::id);
       if (place != places.end()) server.set_why_down(describe_link_failure(*link, *place));
     }
-    if (inputs_.generation.is_other_generation(id)) {
-      server.set_is_down(true);
-      server.set_why_down("its data is of another cluster, which began with the same --join");
+    if (is_linked && inputs_.generation.is_other_generation(id)) {
+      count_as_down(server, "its data is of another cluster with the same id, such as an earlier restore",
+                    "Start the server whose data is older with an empty directory. The leader then re-admits it.");
     }
     return server;
+  }
+
+  void count_as_down(v1::ServerStatus& server, std::string why, std::string remedy) {
+    server.set_is_down(true);
+    server.set_why_down(std::move(why));
+    remedies_[server.id()] = std::move(remedy);
+  }
+
+  // A connection proves little. A member helps the quorum only if it has its data and stores what the leader sends.
+  void check_replication(const Member& member, v1::ServerStatus& server) {
+    const raft::Raft& raft = inputs_.replica->raft();
+    const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
+    const bool is_known = peer != raft.peers().end();
+    const bool has_other_incarnation =
+        member.id == inputs_.identity.node
+            ? !raft.status().voter
+            : is_known && peer->boot.value() != 0 && !raft.membership().is_voter(member.id, peer->incarnation);
+    if (inputs_.generation.has_no_data(member.id) || (member.role == MemberRole::kVoter && has_other_incarnation)) {
+      return count_as_down(server, "it has none of the cluster's data",
+                           raft.leader().is_set() ? "The leader admits it automatically, and sends it the data."
+                                                  : "Only a leader can admit it, and that needs a majority with data.");
+    }
+    if (!view_.is_leaders_view() || !is_known) return;
+    const Instant last_response = peer->has_responded ? peer->last_response_at : inputs_.leads_since;
+    if (inputs_.now - last_response > kPeerSilenceTimeout) {
+      count_as_down(
+          server, "it does not answer the leader",
+          "Read its log. If a copy of its directory has run elsewhere, stop that copy and restart the server.");
+    } else if (server.condition().disk_full() && peer->match < raft.commit()) {
+      count_as_down(server, "it cannot store entries", "Free some space on its disk.");
+    }
   }
 
   void add(const Member& member, bool leads) {
@@ -90,6 +123,7 @@ class ViewBuilder {
       *server.mutable_client_urls() = record->clienturls();
     }
     server.set_role(leads ? "leader" : member.role == MemberRole::kVoter ? "follower" : "learner");
+    if (!server.is_down()) check_replication(member, server);
     if (!view_.is_leaders_view() || is_self) return;
     const raft::Raft& raft = inputs_.replica->raft();
     const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
@@ -116,6 +150,7 @@ class ViewBuilder {
 
   const ViewInputs& inputs_;
   v1::StatusResponse view_;
+  std::map<std::string, std::string> remedies_;
 };
 
 }  // namespace

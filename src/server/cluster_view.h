@@ -10,7 +10,7 @@
 #include "net/peer_links.h"
 #include "node/replica.h"
 #include "server/findings.h"
-#include "server/generation.h"
+#include "server/formation/generation.h"
 #include "server/identity.h"
 #include "server/peer_directory.h"
 #include "server/status_exchange.h"
@@ -30,6 +30,7 @@ struct ViewInputs {
   std::span<const net::PeerLinkState> links;
   const StatusExchange& status_exchange;
   const Generation& generation;
+  Instant leads_since;  // meaningful only while this server leads
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;
 };

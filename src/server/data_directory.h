@@ -27,7 +27,7 @@
 
 #include "env/posix/disk.h"
 #include "node/storage.h"
-#include "server/generation.h"
+#include "server/formation/formation.h"
 #include "server/identity.h"
 
 namespace conclave::server {
@@ -42,13 +42,25 @@ struct DataDirectory {
   std::unique_ptr<env::PosixDisk> disk;
   Identity identity;            // already persisted, with this run's boot number
   GenerationRecord generation;  // as read from disk
+  Origin origin;                // never kContinuing or kDiscarding, which opening finishes, nor kSuperseded
   node::Storage::Opened opened;
   // True if the directory once held data that is now lost. Such a server must never take part in creating a cluster.
   bool has_lost_data = false;
+
+  [[nodiscard]] DirectoryContents contents() const;
 };
 
+// The only Raft group that a server runs.
+inline constexpr GroupId kRaftGroup{1};
+
+// Fails with kInvalidArgument if `path` is not yet a data directory and was probably not meant to become one: it has a
+// stray character from an environment file, or holds etcd's data. A server there would found an empty cluster.
+[[nodiscard]] Status check_data_path(const std::string& path);
+// Says why a server whose origin is kSuperseded must not run, and what to do.
+[[nodiscard]] std::string superseded_text(const std::string& path, ClusterId cluster);
+
 // Creates the directory if it is missing. Fails with kLocked if another server uses it, with the errors of
-// check_identity(), or with kMalformed, kVersion, kIo or kNoSpace.
+// check_data_path() and check_identity(), or with kForeign, kMalformed, kVersion, kIo or kNoSpace.
 [[nodiscard]] Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock,
                                                         const RequestedIdentity& claim);
 

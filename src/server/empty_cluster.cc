@@ -16,10 +16,7 @@ Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options) {
   }
   keyspace::Keyspace keyspace;
   keyspace.skip(LogIndex(1));  // A snapshot covers at least one entry.
-  if (options.above > 0) keyspace.bump_revision(options.above);
-  // The cluster's id is derived from the revision, so servers that were given different revisions refuse each other.
-  const OldState origin{.cluster = ClusterId(static_cast<uint64_t>(keyspace.revision().value())),
-                        .last = {.term = Term(1), .index = keyspace.applied()}};
+  const OldState origin{.last = {.term = Term(1), .index = keyspace.applied()}, .above = options.above};
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
   ASSIGN_OR_RETURN(
       const RebuiltCluster cluster,

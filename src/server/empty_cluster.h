@@ -13,10 +13,10 @@ struct EmptyClusterOptions {
   std::string data;  // the new directory; must not exist, or be empty
   std::string name;  // the name of the server that will use it
   std::string join;  // the cluster's --join list; empty for a single server
-  // The revisions start kRevisionGap (rebuild_cluster.h) above this one. It must be the same for all servers.
+  // The revisions start above this one (formation/first_revision.h). It must be the same for all servers.
   int64_t above = 0;
 };
-// Creates the directory of one server, and returns the cluster's revision.
+// Creates the directory of one server, and returns a revision that the cluster will start above.
 [[nodiscard]] Result<int64_t> make_empty_cluster(const EmptyClusterOptions& options);
 
 }  // namespace conclave::server

@@ -29,11 +29,8 @@ class Diagnosis {
   Diagnosis(const DiagnosisInputs& inputs, v1::StatusResponse& view) : inputs_(inputs), view_(view) {}
 
   void run() {
-    if (inputs_.waits_for != StartupWait::kNothing) {
-      check_startup();
-    } else {
-      check_quorum();
-    }
+    if (inputs_.waits_for != StartupWait::kNothing) check_startup();
+    if (inputs_.waits_for == StartupWait::kNothing || inputs_.waits_for == StartupWait::kSecondCluster) check_quorum();
     for (const v1::ServerStatus& server : view_.servers()) {
       if (server.is_down()) {
         report_down_server(server);
@@ -69,17 +66,8 @@ class Diagnosis {
   }
 
   void check_startup() {
-    if (inputs_.waits_for == StartupWait::kReadmission) {
-      add_finding(kCritical, "data_lost", fmt::format("{} lost its data and waits to be re-admitted", view_.seen_by()),
-                  "A majority of its cluster re-admits it automatically. For a single server, use `conclave snapshot "
-                  "restore`.");
-    } else if (inputs_.waits_for == StartupWait::kAddition) {
-      add_finding(kCritical, "not_added", fmt::format("{} waits for a leader to reach it", view_.seen_by()),
-                  "Add it with `conclave member add`, if that was not done yet.");
-    } else {
-      add_finding(kCritical, "not_begun", "no cluster has begun: the servers wait for `conclave init`",
-                  "Start every server that --join names, then run `conclave init` once.");
-    }
+    Advice advice = advice_for(inputs_.waits_for, view_.seen_by());
+    add_finding(kCritical, advice.finding, std::move(advice.problem), advice.remedy);
   }
 
   void check_quorum() {
@@ -101,7 +89,7 @@ class Diagnosis {
       add_finding(kCritical, "no_quorum",
                   fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
                               fmt::join(down, ", ")),
-                  "Start them again. If their disks are lost for good: `conclave recover plan`.");
+                  "Start them again. If their data is lost for good: `conclave recover plan`.");
     } else if (!inputs_.has_leader) {
       add_finding(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
                   "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
@@ -112,6 +100,11 @@ class Diagnosis {
   }
 
   void report_down_server(const v1::ServerStatus& server) {
+    if (const auto remedy = inputs_.remedies.find(server.id()); remedy != inputs_.remedies.end()) {
+      return add_finding(kWarning, "server_down",
+                         fmt::format("{} runs, but does not replicate: {}", server.name(), server.why_down()),
+                         remedy->second);
+    }
     const std::string since = server.has_heard_ms()
                                   ? fmt::format("has not been heard for {}", format_period(server.heard_ms() / 1000))
                                   : std::string("was not heard yet");

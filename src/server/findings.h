@@ -3,11 +3,14 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <span>
+#include <string>
 
 #include "api/alarms.h"
 #include "conclave/v1/cluster.pb.h"
+#include "server/formation/advice.h"
 
 namespace conclave::server {
 
@@ -18,14 +21,6 @@ inline constexpr uint32_t kSlowDiskMicroseconds = 500'000;
 // A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
 inline constexpr uint64_t kFarBehindEntries = 10'000;
 
-// The event that a server without a state waits for.
-enum class StartupWait : uint8_t {
-  kNothing,
-  kInit,         // `conclave init`, which creates the cluster
-  kAddition,     // first contact from the leader, after the server was added
-  kReadmission,  // re-admission by the leader, after the server lost its data
-};
-
 struct DiagnosisInputs {
   StartupWait waits_for = StartupWait::kNothing;
   bool has_leader = false;
@@ -33,6 +28,8 @@ struct DiagnosisInputs {
   std::span<const api::Alarm> alarms;
   // Set if an operator has pinned the feature level (node/settings.h).
   std::optional<uint64_t> pinned_feature_level;
+  // By server id, what to do about each server that counts as down although it runs.
+  std::map<std::string, std::string> remedies;
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

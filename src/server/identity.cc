@@ -12,11 +12,13 @@ namespace {
 constexpr std::string_view kFile = "identity";
 constexpr std::string_view kHeaderPrefix = "conclave identity ";
 constexpr std::string_view kFirstLine = "conclave identity 1\n";
+constexpr std::string_view kPreparedFirstLine = "conclave identity 2\n";
 constexpr std::string_view kRemovedLine = "removed yes";
 constexpr std::string_view kDivergedKey = "diverged";
 
 std::string encode(const Identity& identity) {
-  std::string text = fmt::format("{}cluster {:016x}\nnode {:016x}\nname {}\nboot {}\n", kFirstLine,
+  const std::string_view first_line = identity.is_prepared ? kPreparedFirstLine : kFirstLine;
+  std::string text = fmt::format("{}cluster {:016x}\nnode {:016x}\nname {}\nboot {}\n", first_line,
                                  identity.cluster.value(), identity.node.value(), identity.name, identity.boot.value());
   if (identity.removed) text += fmt::format("{}\n", kRemovedLine);
   if (identity.diverged_at.value() != 0) text += fmt::format("{} {}\n", kDivergedKey, identity.diverged_at);
@@ -43,11 +45,12 @@ Result<Identity> decode(std::string_view whole) {
   std::string_view text = whole;
   std::string_view cluster, node, name, boot, removed, diverged, checksum;
   uint64_t cluster_number = 0, node_number = 0, boot_number = 0, diverged_number = 0, sum = 0;
-  bool good = text.starts_with(kFirstLine);
+  const bool is_prepared = text.starts_with(kPreparedFirstLine);
+  bool good = is_prepared || text.starts_with(kFirstLine);
   // Check the version before the checksum, because a later version may use a different layout.
   if (uint64_t version = 0; !good && text.starts_with(kHeaderPrefix)) {
     const std::string_view number = text.substr(kHeaderPrefix.size(), text.find('\n') - kHeaderPrefix.size());
-    if (parse_number(number, 10, version) && version > 1) {
+    if (parse_number(number, 10, version) && version > 2) {
       return fail(ErrorCode::kVersion, "the file {} is of version {}: a later build wrote it", kFile, version);
     }
   }
@@ -69,7 +72,8 @@ Result<Identity> decode(std::string_view whole) {
                   .name = std::string(name),
                   .boot = BootNumber(boot_number),
                   .removed = is_removed,
-                  .diverged_at = LogIndex(diverged_number)};
+                  .diverged_at = LogIndex(diverged_number),
+                  .is_prepared = is_prepared};
 }
 
 Result<JoinEntry> parse_entry(std::string_view text) {

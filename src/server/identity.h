@@ -29,6 +29,9 @@ struct Identity {
   // The entry after which this server's state differed from the majority's, or zero. A local snapshot may contain the
   // wrong state, so the whole directory is untrusted.
   LogIndex diverged_at;
+  // The directory is prepared (formation/origin.h). Earlier releases would run it without a generation, and at a
+  // revision that differs from its peers', so the file then has version 2, which they refuse.
+  bool is_prepared = false;
 };
 
 // One entry of --join, such as "n1=host:2380": a server's name and its peer address.

@@ -80,12 +80,12 @@ TEST_F(IdentityTest, EveryDamagedByteIsSeen) {
 }
 
 TEST_F(IdentityTest, ANewerVersionIsRejectedAndKept) {
-  const std::string later = "conclave identity 2\nsomething else\n";
+  const std::string later = "conclave identity 3\nsomething else\n";
   std::ofstream(path_ + "/identity", std::ios::binary) << later;
   const auto refused = read_identity(*disk_);
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().code, ErrorCode::kVersion);
-  EXPECT_EQ(refused.error().message, "the file identity is of version 2: a later build wrote it");
+  EXPECT_EQ(refused.error().message, "the file identity is of version 3: a later build wrote it");
   std::ifstream in(path_ + "/identity", std::ios::binary);
   EXPECT_EQ(std::string(std::istreambuf_iterator<char>(in), {}), later);
 }

@@ -1,9 +1,11 @@
 #include "server/local_storage.h"
 
 #include <algorithm>
+#include <cstdlib>
 #include <utility>
 
 #include "conclave/v1/cluster.pb.h"
+#include "server/formation_files.h"
 #include "server/log.h"
 
 namespace conclave::server {
@@ -26,14 +28,38 @@ void log_recovery(const node::Storage::Opened& opened) {
   }
 }
 
+// The exit code is EX_IOERR, as for any other failure of the disk.
+[[noreturn]] void exit_after_failure(std::string_view event, std::string_view text, const Error& error) {
+  log_error(event, text, {{"error", error.message}});
+  log_flush();
+  std::_Exit(74);
+}
+
 }  // namespace
 
 LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_result)
-    : on_result_(std::move(on_result)),
-      identity_(std::move(data.identity)),
-      disk_(std::move(data.disk)),
-      threads_(std::move(data.opened.storage), loop,
-               [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); }) {
+    : loop_(loop), on_result_(std::move(on_result)) {
+  take(std::move(data));
+}
+
+DirectoryContents LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
+  threads_.reset();
+  recovered_.reset();
+  disk_.reset();
+  disk_full_ = false;
+  Result<DataDirectory> data = open_data_directory(path, clock, claim);
+  if (!data)
+    exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", data.error());
+  DirectoryContents contents = data->contents();
+  take(std::move(*data));
+  return contents;
+}
+
+void LocalStorage::take(DataDirectory data) {
+  identity_ = std::move(data.identity);
+  disk_ = std::move(data.disk);
+  threads_.emplace(std::move(data.opened.storage), loop_,
+                   [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
   log_recovery(data.opened);
   const auto found = data.opened.replicas.find(kRaftGroup);
   if (found != data.opened.replicas.end()) recovered_ = std::move(found->second);
@@ -76,26 +102,32 @@ void LocalStorage::mark_diverged(LogIndex index) {
 void LocalStorage::save_generation(const GenerationRecord& record) {
   const Status written = write_generation(*disk_, record);
   if (!written) {
-    log_error("generation_not_written", "cannot record the cluster's generation", {{"error", written.error().message}});
+    exit_after_failure("generation_not_written", "cannot record the cluster's generation; exiting", written.error());
   }
 }
 
+void LocalStorage::save_origin(const Origin& origin) {
+  const Status written = write_origin(*disk_, origin);
+  if (!written)
+    exit_after_failure("origin_not_written", "cannot record the directory's origin; exiting", written.error());
+}
+
 void LocalStorage::log_slow_writes(Instant now) {
-  if (const auto line = slow_writes_.poll(now, threads_.gauge())) log_warning("slow_write", *line);
+  if (const auto line = slow_writes_.poll(now, threads_->gauge())) log_warning("slow_write", *line);
 }
 
 void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
-  const wal::WriteGauge& writes = threads_.gauge();
+  const wal::WriteGauge& writes = threads_->gauge();
   const Duration write = std::max(writes.last(), writes.running_for(now));
   condition.set_disk_us(static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count()));
-  condition.set_disk_full(disk_full_ || threads_.space().snapshot_out_of_space());
+  condition.set_disk_full(disk_full_ || threads_->space().snapshot_out_of_space());
 }
 
 api::DiskMetrics LocalStorage::metrics(Instant now) const {
   static_assert(api::DiskMetrics::kBucketBoundCount == wal::WriteGauge::kBucketCount);
   const auto seconds = [](Duration duration) { return std::chrono::duration<double>(duration).count(); };
-  const wal::WriteGauge& writes = threads_.gauge();
-  const wal::SpaceGauge& space = threads_.space();
+  const wal::WriteGauge& writes = threads_->gauge();
+  const wal::SpaceGauge& space = threads_->space();
   api::DiskMetrics metrics{.live_bytes = space.live_bytes(),
                            .spare_bytes = space.spare_bytes(),
                            .full = space.full(),

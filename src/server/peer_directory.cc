@@ -15,6 +15,7 @@ bool PeerDirectory::is_member_with_leader() const {
 
 void PeerDirectory::on_leader_known() {
   has_seen_leader_ = true;
+  expects_unlisted_members_ = false;
   announced_members_.clear();
 }
 
@@ -103,6 +104,7 @@ bool PeerDirectory::is_known(NodeId id) const {
     if (raft.membership().contains(id) || applied_membership().contains(id)) return true;
   }
   if (is_member_with_leader()) return false;
+  if (expects_unlisted_members_) return true;
   return std::ranges::find(announced_members_, id, &net::PeerAddress::id) != announced_members_.end() ||
          std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
            return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
@@ -113,6 +115,11 @@ bool PeerDirectory::on_member_addresses(ByteView frame) {
   if (is_member_with_leader()) return false;
   auto members = decode_member_addresses(frame);
   if (!members) return false;
+  // No peer lists itself, so its address is known only from another peer's list.
+  for (net::PeerAddress& earlier : announced_members_) {
+    const bool is_listed = std::ranges::find(*members, earlier.id, &net::PeerAddress::id) != members->end();
+    if (!is_listed && members->size() < kMembersMax) members->push_back(std::move(earlier));
+  }
   announced_members_ = std::move(*members);
   return true;
 }

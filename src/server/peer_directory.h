@@ -23,6 +23,8 @@ class PeerDirectory {
   void set_replica(const node::Replica& replica) { replica_ = &replica; }
   // Notes that the cluster already exists, so it may have added members, whose ids derive from their addresses.
   void expect_added_members() { expects_added_members_ = true; }
+  // Notes that a running cluster has claimed this empty server, whose --join may name none of its members.
+  void expect_unlisted_members() { expects_unlisted_members_ = true; }
 
   // Returns whether this server is a member and knows a leader. From then on --join is ignored.
   [[nodiscard]] bool is_member_with_leader() const;
@@ -52,9 +54,10 @@ class PeerDirectory {
   NodeId self_;
   const node::Replica* replica_ = nullptr;
   bool expects_added_members_ = false;
+  bool expects_unlisted_members_ = false;
   bool has_seen_leader_ = false;  // since this process started
   std::vector<net::PeerAddress>
-      announced_members_;  // the latest address list from a peer; used while there is no leader
+      announced_members_;  // the addresses that peers have listed; used while there is no leader
   std::map<NodeId, net::Address> self_reported_addresses_;  // the address that each peer last announced for itself
 };
 

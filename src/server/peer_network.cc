@@ -7,6 +7,12 @@
 #include "server/log.h"
 
 namespace conclave::server {
+namespace {
+
+// Every build that knows this feature level announces its generation on each link.
+constexpr uint16_t kLevelThatAnnouncesGeneration = 5;
+
+}  // namespace
 
 PeerNetwork::PeerNetwork(const StartupPlan& plan, const Identity& identity)
     : plan_(plan),
@@ -16,20 +22,38 @@ PeerNetwork::PeerNetwork(const StartupPlan& plan, const Identity& identity)
   directory_.set_self(identity.node);
 }
 
-Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, std::shared_ptr<const net::TlsContext> tls,
-                           net::OnTlsRefused on_tls_refused) {
-  ASSIGN_OR_RETURN(links_, net::PeerLinks::listen(loop, receiver,
-                                                  {.cluster = identity_.cluster,
-                                                   .self = identity_.node,
-                                                   .boot = identity_.boot,
-                                                   .features = {.highest = uint16_t{node::kFeatureLevelMax}},
-                                                   .address = plan_.peer_listen.host,
-                                                   .port = plan_.peer_listen.port,
-                                                   .peers = directory_.peers_to_link(),
-                                                   .tls = std::move(tls),
-                                                   .is_known = [this](NodeId id) { return directory_.is_known(id); },
-                                                   .on_tls_refused = std::move(on_tls_refused)}));
+Status PeerNetwork::listen(net::Loop& loop, env::NetworkReceiver& receiver, Formation& formation,
+                           std::shared_ptr<const net::TlsContext> tls, net::OnTlsRefused on_tls_refused) {
+  const net::PeerLinksOptions options{
+      .cluster = identity_.cluster,
+      .self = identity_.node,
+      .boot = identity_.boot,
+      .features = {.highest = uint16_t{node::kFeatureLevelMax}},
+      .address = plan_.peer_listen.host,
+      .port = plan_.peer_listen.port,
+      .peers = directory_.peers_to_link(),
+      .tls = std::move(tls),
+      .is_known = [this](NodeId id) { return directory_.is_known(id); },
+      .on_tls_refused = std::move(on_tls_refused),
+      .greeting = std::bind_front(&Formation::greeting, &formation),
+      .on_refused_greeting =
+          [&loop, &formation](const net::PeerHello& hello, ByteView greeting) {
+            formation.on_refused_greeting(loop.now(), hello.cluster, hello.receiver, greeting);
+          },
+      .on_accepted =
+          [&formation](const net::PeerHello& hello) {
+            formation.on_incoming_link(hello.member, hello.features.highest >= kLevelThatAnnouncesGeneration);
+          }};
+  ASSIGN_OR_RETURN(links_, net::PeerLinks::listen(loop, receiver, options));
   return {};
+}
+
+void PeerNetwork::on_identity_adopted() {
+  directory_.set_self(identity_.node);
+  directory_.expect_added_members();
+  directory_.expect_unlisted_members();
+  links_->set_identity(identity_.cluster, identity_.node, identity_.boot);
+  links_->set_peers(directory_.peers_to_link());
 }
 
 void PeerNetwork::on_link_up(Instant now, NodeId peer) {

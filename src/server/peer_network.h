@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "net/peer_links.h"
-#include "server/bootstrap.h"
+#include "server/formation/formation.h"
 #include "server/peer_directory.h"
 #include "server/plan.h"
 #include "server/round_trips.h"
@@ -24,8 +24,11 @@ class PeerNetwork {
   PeerNetwork& operator=(const PeerNetwork&) = delete;
 
   // Opens the peer port. Only directory() may be called before this has succeeded. `tls` is null for plaintext.
-  [[nodiscard]] Status listen(net::Loop& loop, env::NetworkReceiver& receiver,
+  // `formation` must outlive the links.
+  [[nodiscard]] Status listen(net::Loop& loop, env::NetworkReceiver& receiver, Formation& formation,
                               std::shared_ptr<const net::TlsContext> tls, net::OnTlsRefused on_tls_refused);
+  // Opens all links again, after this empty server has taken the ids that a running cluster knows it by.
+  void on_identity_adopted();
 
   [[nodiscard]] PeerDirectory& directory() { return directory_; }
   [[nodiscard]] net::PeerLinks& links() { return *links_; }

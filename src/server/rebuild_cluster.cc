@@ -2,81 +2,64 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <utility>
 
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
-#include "keyspace/snapshot.h"
-#include "node/storage.h"
+#include "server/data_directory.h"
+#include "server/formation_files.h"
+#include "server/prepared_state.h"
 
 namespace conclave::server {
 namespace {
 
-constexpr GroupId kRaftGroupId{1};
+// Earlier releases gave restored clusters no generation. With another id, theirs are never taken for one of ours.
+constexpr uint64_t kPreparedClusterSalt = 0x7072'6570'6172'6564;
 
 Status make_empty_directory(const std::string& path) {
+  RETURN_IF_ERROR(check_data_path(path));
   std::error_code error;
-  std::filesystem::create_directories(path, error);
-  if (!error && !std::filesystem::is_empty(path, error) && !error) {
-    return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
-  }
-  if (!error) std::filesystem::permissions(path, std::filesystem::perms::owner_all, error);
+  const bool is_new = std::filesystem::create_directories(path, error);
   if (error) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
+  for (std::filesystem::directory_iterator entry(path, error), end; !error && entry != end; entry.increment(error)) {
+    // A new volume is not quite empty.
+    if (entry->path().filename() != "lost+found") return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
+  }
+  if (error) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
+  // The root of a volume may belong to someone else, who has then chosen its permissions.
+  std::filesystem::permissions(path, std::filesystem::perms::owner_all, error);
+  if (error && is_new) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
   return {};
-}
-
-// Writes the state as a snapshot, and an empty log that starts after it.
-Status write_directory(env::Disk& disk, const Identity& identity, keyspace::Keyspace& keyspace,
-                       const SnapshotMetadata& metadata) {
-  env::PosixClock clock;
-  ASSIGN_OR_RETURN(auto opened, node::Storage::open(disk, clock,
-                                                    {.owner = {.cluster = identity.cluster, .node = identity.node},
-                                                     .write_path = wal::WritePath::kBuffered}));
-  std::vector<node::StorageResult> results;
-  const auto work = [&](node::StorageJob job) -> Status {
-    opened.storage->add(std::move(job));
-    while (opened.storage->has_work()) RETURN_IF_ERROR(opened.storage->work(results));
-    return {};
-  };
-  RETURN_IF_ERROR(work(node::SnapshotBeginJob{.group = kRaftGroupId, .metadata = metadata}));
-  keyspace::SnapshotReader reader(keyspace);
-  for (bool last = false; !last;) {
-    node::SnapshotContentJob job{.group = kRaftGroupId};
-    last = job.last = reader.read(job.content);
-    RETURN_IF_ERROR(work(std::move(job)));
-  }
-  if (!std::ranges::any_of(results,
-                           [](const auto& result) { return std::holds_alternative<node::SnapshotStored>(result); })) {
-    return fail(ErrorCode::kNoSpace, "no space for the state");
-  }
-  wal::Batch batch;
-  batch.install(kRaftGroupId, metadata);
-  batch.vote(kRaftGroupId,
-             {.term = metadata.last.term, .incarnation = metadata.membership.incarnation_of(identity.node)});
-  batch.commit(kRaftGroupId, metadata.last.index, {});
-  return work(node::PersistJob{.group = kRaftGroupId, .sequence = WriteSequence(1), .batch = std::move(batch)});
 }
 
 }  // namespace
 
 Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewServer& server, const OldState& old,
                                        Term term) {
+  env::PosixClock clock;
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
-  keyspace.bump_revision(kRevisionGap);
-  begun.revision = keyspace.revision().value();
-  while (keyspace.run_background_slice()) {
-  }
+  ASSIGN_OR_RETURN(begun.revision, first_revision({.saved_revision = begun.revision_before,
+                                                   .above = old.above,
+                                                   .wall_microseconds = clock.wall_milliseconds() * 1000}));
   std::vector<NodeId> voters;
   voters.reserve(server.servers.size());
   for (const JoinEntry& each : server.servers) voters.push_back(node_id_of(each.name));
   std::ranges::sort(voters);
   const SnapshotMetadata metadata{.last = {.term = term, .index = old.last.index},
                                   .membership = Membership::of_voters(voters)};
-  begun.cluster = cluster_id_of(server.servers, old.cluster, old.last);
-  const Identity identity{.cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name};
+  // --above changes the id, so servers that were given different revisions refuse each other.
+  const uint64_t source = old.cluster.value() ^ static_cast<uint64_t>(old.above) ^ kPreparedClusterSalt;
+  begun.cluster = cluster_id_of(server.servers, ClusterId(source), old.last);
+  const Identity identity{
+      .cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name, .is_prepared = true};
   RETURN_IF_ERROR(make_empty_directory(server.data));
   ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(server.data));
-  RETURN_IF_ERROR(write_directory(*disk, identity, keyspace, metadata));
+  // These come first, so that an interrupted restore leaves nothing that a server could take for an empty directory.
+  RETURN_IF_ERROR(write_generation(*disk, {.has_data = true}));
+  RETURN_IF_ERROR(write_origin(*disk, {.kind = Origin::Kind::kPrepared}));
+  ASSIGN_OR_RETURN(auto opened, node::Storage::open(*disk, clock,
+                                                    {.owner = {.cluster = identity.cluster, .node = identity.node},
+                                                     .write_path = wal::WritePath::kBuffered}));
+  RETURN_IF_ERROR(write_prepared_state(*opened.storage, identity.node, keyspace, begun.revision, metadata));
   // The identity is written last, because it marks the directory as complete.
   RETURN_IF_ERROR(write_identity(*disk, identity));
   return begun;

@@ -1,6 +1,7 @@
-// Creates a new cluster from the state of an old one, taken from a surviving data directory (recover.h) or from a saved
-// snapshot (restore.h). The new cluster has its own id, so old servers cannot join it by mistake. Its revisions start
-// far above the old ones, so no fencing token is issued twice.
+// Prepares the directory of one server of a new cluster from the state of an old one, taken from a surviving data
+// directory (recover.h) or from a saved snapshot (restore.h). The new cluster has its own id, so old servers cannot
+// join it by mistake. Its generation and its first revision are settled when its servers meet
+// (formation/restore_agreement.h).
 #pragma once
 
 #include <cstdint>
@@ -10,15 +11,10 @@
 #include "base/entry.h"
 #include "base/error.h"
 #include "keyspace/keyspace.h"
+#include "server/formation/first_revision.h"
 #include "server/identity.h"
 
 namespace conclave::server {
-
-// The revision jumps by more than the number of writes that can have been lost: eleven days at a million writes per
-// second.
-inline constexpr int64_t kRevisionGap = 1'000'000'000'000;
-// The highest revision that an operator may ask a new cluster to start above. It leaves room for all later revisions.
-inline constexpr int64_t kBaseRevisionMax = int64_t{1} << 60;
 
 // One server of the new cluster.
 struct NewServer {
@@ -29,15 +25,16 @@ struct NewServer {
 struct OldState {
   ClusterId cluster;
   Position last;
+  int64_t above = 0;  // the operator's --above, or zero
 };
 struct RebuiltCluster {
   ClusterId cluster;
   LogIndex index;  // the last entry of the old cluster that the state includes
   int64_t revision_before = 0;
-  int64_t revision = 0;
+  int64_t revision = 0;  // The new cluster's revisions will be higher.
 };
-// Writes the data directory of `server`. The same state and server list always yield the same cluster id. `term` must
-// be higher than every term in the old log.
+// Writes the data directory of `server`. The same state, server list and --above always yield the same cluster id.
+// `term` must be higher than every term in the old log.
 [[nodiscard]] Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewServer& server,
                                                      const OldState& old, Term term);
 

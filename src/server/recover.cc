@@ -7,6 +7,7 @@
 #include "env/posix/disk.h"
 #include "keyspace/keyspace.h"
 #include "node/storage.h"
+#include "server/formation_files.h"
 
 namespace conclave::server {
 namespace {
@@ -18,6 +19,7 @@ struct OpenSurvivor {
   std::unique_ptr<env::PosixDisk> disk;
   std::unique_ptr<env::DirectoryLock> lock;
   Identity identity;
+  uint64_t generation = 0;
   node::RecoveredReplica found;
 };
 
@@ -25,6 +27,8 @@ Result<OpenSurvivor> open_survivor(const std::string& directory) {
   OpenSurvivor opened;
   ASSIGN_OR_RETURN(opened.disk, env::PosixDisk::open_directory(directory));
   ASSIGN_OR_RETURN(opened.identity, read_identity(*opened.disk));
+  ASSIGN_OR_RETURN(const GenerationRecord generation, read_generation(*opened.disk));
+  opened.generation = generation.number;
   auto lock = opened.disk->lock();
   if (!lock) {
     if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
@@ -87,6 +91,7 @@ Result<Survivor> inspect_survivor(const std::string& directory) {
   const RecoveredState& recovered = opened.found.recovered;
   return Survivor{.directory = directory,
                   .identity = opened.identity,
+                  .generation = opened.generation,
                   .certainty = recovered.certainty,
                   .term = std::max(recovered.vote.term, recovered.last.term),
                   .last = recovered.last,
@@ -101,6 +106,13 @@ Result<RecoveryPlan> plan_recovery(std::vector<Survivor> survivors) {
     if (survivor.identity.cluster != survivors.front().identity.cluster) {
       return fail(ErrorCode::kInvalidArgument, "{} and {} belong to different clusters", survivors.front().directory,
                   survivor.directory);
+    }
+    // The positions of two generations say nothing about which one is newer.
+    for (const Survivor& other : survivors) {
+      if (survivor.generation == 0 || other.generation == 0 || survivor.generation == other.generation) continue;
+      return fail(ErrorCode::kInvalidArgument,
+                  "{} and {} belong to different clusters with the same id, such as two restores of one snapshot",
+                  survivor.directory, other.directory);
     }
   }
   // Order the logs as a Raft election does, preferring those that are fully readable. Diverged servers come last.
@@ -156,7 +168,9 @@ Result<RebuiltCluster> recover(const RecoverOptions& options) {
   // Start in a term that no entry of the old cluster has.
   const Term term = std::max(recovered.vote.term, recovered.last.term).next();
   return rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers},
-                         {.cluster = opened.identity.cluster, .last = {.term = recovered.last.term, .index = index}},
+                         {.cluster = ClusterId(opened.identity.cluster.value() ^ opened.generation),
+                          .last = {.term = recovered.last.term, .index = index},
+                          .above = options.above},
                          term);
 }
 

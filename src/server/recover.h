@@ -19,6 +19,7 @@ namespace conclave::server {
 struct Survivor {
   std::string directory;
   Identity identity;
+  uint64_t generation = 0;  // zero if unknown
   StateCertainty certainty = StateCertainty::kEmpty;
   Term term;               // the highest term that the server has seen
   Position last;           // the last entry of the log
@@ -51,6 +52,7 @@ struct RecoverOptions {
   std::string data;  // the new directory, which must be missing or empty
   std::string name;  // the name of the server that will use the new directory
   std::string join;  // the new cluster's --join list, identical on all servers
+  int64_t above = 0;  // for a clock that cannot be used (formation/first_revision.h), identical on all servers
 };
 // Creates the data directory of one server of the new cluster. Use the same survivor for every server, so that all get
 // the same state and cluster id.

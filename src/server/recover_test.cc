@@ -116,7 +116,7 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
   EXPECT_NE(a.cluster, kOldCluster);
   EXPECT_NE(a.cluster, cluster_id_of(parse_join(options(from, "a").join).value()));
   EXPECT_EQ(a.revision_before, 6);
-  EXPECT_EQ(a.revision, 6 + kRevisionGap);
+  EXPECT_GT(a.revision, kWallMicrosecondsMin);
   std::set<uint64_t> digests;
   for (const std::string name : {"a", "b"}) {
     const auto disk = env::PosixDisk::open_directory(root_ + "/new-" + name).value();

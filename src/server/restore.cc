@@ -106,19 +106,11 @@ Result<RebuiltCluster> restore(const RestoreOptions& options) {
     return fail(ErrorCode::kInvalidArgument, "--join does not name '{}'", options.name);
   }
   ASSIGN_OR_RETURN(const LoadedSnapshot saved, load_snapshot_file(options.file));
-  const int64_t saved_revision = saved.keyspace->revision().value();
-  OldState origin{.cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}};
-  if (options.above > saved_revision) {
-    saved.keyspace->bump_revision(options.above - saved_revision);
-    // This changes the new cluster's id, so servers that were given different revisions refuse each other.
-    origin.cluster = ClusterId(saved.id.value() ^ static_cast<uint64_t>(options.above));
-  }
+  const OldState origin{
+      .cluster = saved.id, .last = {.term = Term(1), .index = saved.keyspace->applied()}, .above = options.above};
   // Start in term 2, because servers take term 1 to mean that the cluster is still being created.
-  ASSIGN_OR_RETURN(RebuiltCluster cluster,
-                   rebuild_cluster(*saved.keyspace, {.data = options.data, .name = options.name, .servers = servers},
-                                   origin, Term(2)));
-  cluster.revision_before = saved_revision;
-  return cluster;
+  return rebuild_cluster(*saved.keyspace, {.data = options.data, .name = options.name, .servers = servers}, origin,
+                         Term(2));
 }
 
 }  // namespace conclave::server

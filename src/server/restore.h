@@ -27,8 +27,7 @@ struct RestoreOptions {
   std::string data;  // the new directory; must not exist, or be empty
   std::string name;  // the name of the server that will use the new directory
   std::string join;  // the new cluster's --join list; empty for a single server
-  // The revisions continue kRevisionGap above this one, if it is higher than the snapshot's. A cluster that was
-  // restored earlier has issued tokens that the snapshot knows nothing of. It must be the same for all servers.
+  // For a clock that cannot be used (formation/first_revision.h). It must be the same for all servers.
   int64_t above = 0;
 };
 // Creates the data directory of one server of the new cluster. Use the same file for every server.

@@ -14,6 +14,8 @@
 #include "keyspace/interface.h"
 #include "keyspace/snapshot.h"
 #include "node/storage.h"
+#include "server/data_directory.h"
+#include "server/formation_files.h"
 
 namespace conclave::server {
 namespace {
@@ -74,7 +76,7 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   const auto b = restore({.file = file, .data = root_ + "/b", .name = "b", .join = join});
   ASSERT_TRUE(a && b);
   EXPECT_EQ(a->cluster, b->cluster);
-  EXPECT_EQ(a->revision, 41 + kRevisionGap);
+  EXPECT_GT(a->revision, kWallMicrosecondsMin);
   const auto disk = env::PosixDisk::open_directory(root_ + "/a").value();
   env::PosixClock clock;
   auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a->cluster, .node = node_id_of("a")}}).value();
@@ -87,19 +89,48 @@ TEST_F(RestoreTest, ServersOfOneFileAreOneCluster) {
   EXPECT_NE(other->cluster, a->cluster);
 }
 
-TEST_F(RestoreTest, ASecondRestoreContinuesAboveTheFirst) {
+TEST_F(RestoreTest, AboveCountsIfTheClockIsNotAboveIt) {
   const std::string file = write(snapshot(40));
   const auto first = restore({.file = file, .data = root_ + "/first", .name = "a"});
   ASSERT_TRUE(first);
-  const auto second = restore({.file = file, .data = root_ + "/second", .name = "a", .above = first->revision});
+  const auto second = restore({.file = file, .data = root_ + "/second", .name = "a", .above = 2 * first->revision});
   ASSERT_TRUE(second);
   EXPECT_EQ(second->revision_before, 41);
-  EXPECT_EQ(second->revision, 41 + 2 * kRevisionGap);
+  EXPECT_EQ(second->revision, 2 * first->revision + kRevisionGap);
   EXPECT_NE(second->cluster, first->cluster);
   const auto too_low = restore({.file = file, .data = root_ + "/low", .name = "a", .above = 7});
   ASSERT_TRUE(too_low);
-  EXPECT_EQ(too_low->revision, first->revision) << "the snapshot's own revision is higher";
-  EXPECT_EQ(too_low->cluster, first->cluster);
+  EXPECT_GE(too_low->revision, first->revision);
+  EXPECT_LT(too_low->revision, first->revision + kRevisionGap);
+}
+
+// Each round stands for a crash after the directory was changed, but before its origin said so.
+TEST_F(RestoreTest, BeginningAndDiscardingMayBeRepeated) {
+  const std::string path = root_ + "/a";
+  const RebuiltCluster prepared = restore({.file = write(snapshot(40)), .data = path, .name = "a"}).value();
+  const RequestedIdentity claim{.identity = {.cluster = ClusterId(1), .node = node_id_of("a"), .name = "a"}};
+  env::PosixClock clock;
+  const auto open_with = [&](const Origin& origin) {
+    EXPECT_TRUE(write_origin(*env::PosixDisk::open_directory(path).value(), origin));
+    return open_data_directory(path, clock, claim).value();
+  };
+  EXPECT_TRUE(open_with({.kind = Origin::Kind::kPrepared}).identity.is_prepared);
+  for (int round = 0; round < 2; ++round) {
+    const DataDirectory begun =
+        open_with({.kind = Origin::Kind::kContinuing, .generation = 77, .revision = prepared.revision + 5});
+    const node::RecoveredReplica& replica = begun.opened.replicas.at(kRaftGroup);
+    EXPECT_EQ(begun.generation.number, 77U);
+    EXPECT_EQ(replica.keyspace->revision().value(), prepared.revision + 5);
+    EXPECT_EQ(replica.recovered.last.index, LogIndex(41));
+    EXPECT_EQ(keyspace::KeyspaceView(*replica.keyspace).get("key7")->value, "vvvvvvv");
+    EXPECT_EQ(read_origin(*begun.disk).value(), Origin());
+    EXPECT_FALSE(read_identity(*begun.disk).value().is_prepared) << "an earlier release may now run on it";
+  }
+  for (int round = 0; round < 2; ++round) {
+    const DataDirectory discarded = open_with({.kind = Origin::Kind::kDiscarding});
+    EXPECT_TRUE(discarded.has_lost_data);
+    EXPECT_EQ(discarded.identity.cluster, prepared.cluster);
+  }
 }
 
 TEST_F(RestoreTest, BadFilesAreRejectedWithAReason) {

@@ -21,6 +21,7 @@
 #include "server/certificates.h"
 #include "server/client_ports.h"
 #include "server/cluster_formation.h"
+#include "server/cluster_guard.h"
 #include "server/cluster_view.h"
 #include "server/connection_limit_monitor.h"
 #include "server/console.h"
@@ -101,9 +102,12 @@ class ServerProcess final : public Server,
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
 
   [[nodiscard]] Status open_data();
-  [[nodiscard]] Status listen(const TlsContexts& tls);
+  [[nodiscard]] net::OnTlsRefused tls_refusal_logger(std::string_view port);
+  [[nodiscard]] Status listen_for_peers(const TlsContexts& tls);
+  [[nodiscard]] Status listen_for_clients(const TlsContexts& tls);
   const node::Replica& start_replica(node::RecoveredReplica found);
   [[nodiscard]] api::ServiceOptions service_options();
+  [[nodiscard]] ServedCluster served_cluster() const;
   [[nodiscard]] const Identity& identity() const { return storage_->identity(); }
 
   void on_storage_result(node::StorageResult result);
@@ -138,6 +142,9 @@ class ServerProcess final : public Server,
       [this](NodeId id) { return id == identity().node ? options_.name : peers_->directory().name_of(id); }};
   DescriptorCounter descriptors_;
   const ServiceManager service_manager_;
+  bool has_client_ports_ = false;
+  Term term_led_;  // the last term in which this server led
+  Instant leads_since_;
   bool low_priority_work_posted_ = false;
   bool was_member_ = false;            // An applied configuration has included this server since it started.
   Instant removal_deadline_ = kNever;  // when a removed server shuts down
@@ -162,21 +169,25 @@ Status ServerProcess::open() {
   ASSIGN_OR_RETURN(const TlsContexts tls, load_tls(options_, plan_.servers.size() > 1));
   ASSIGN_OR_RETURN(const PortReservations reservations, reserve_ports(loop_, options_, plan_));
   RETURN_IF_ERROR(open_data());
-  RETURN_IF_ERROR(listen(tls));
+  RETURN_IF_ERROR(listen_for_peers(tls));
+  loop_.add_turn_end_callback([this](Instant now) { end_turn(now); });
+  loop_.set_deadline([this] { return next_deadline(); });
+  loop_.post([this] { formation_->start(); });
+  // Clients take an open port for a working server, so theirs stays closed while this one listens for its old cluster.
+  // end_turn() stops the loop after that.
+  if (formation_->core().will_listen()) loop_.run();
+  RETURN_IF_ERROR(listen_for_clients(tls));
   if (plan_.is_guessed) {
     log_warning("peer_url_guessed",
                 "--peer-listen is a wildcard address, so the advertised peer address is a guess. Set it with --join "
                 "NAME=HOST:PORT",
                 {{"host", plan_.self.host}});
   }
-  loop_.add_turn_end_callback([this](Instant now) { end_turn(now); });
-  loop_.set_deadline([this] { return next_deadline(); });
   warn_of_open_ports(options_, plan_);
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, false);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
   loop_.post([this] {
     poll_monitors();
-    formation_->start();
     check_peer_refusals();
   });
   return {};
@@ -185,8 +196,7 @@ Status ServerProcess::open() {
 Status ServerProcess::open_data() {
   ASSIGN_OR_RETURN(DataDirectory data,
                    open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_)));
-  const GenerationRecord generation = data.generation;
-  const bool data_lost = data.has_lost_data;
+  const DirectoryContents contents = data.contents();
   storage_ =
       std::make_unique<LocalStorage>(std::move(data), loop_, std::bind_front(&ServerProcess::on_storage_result, this));
   peers_ = std::make_unique<PeerNetwork>(plan_, identity());
@@ -194,31 +204,37 @@ Status ServerProcess::open_data() {
       ClusterFormation::Dependencies{.options = options_,
                                      .plan = plan_,
                                      .loop = loop_,
+                                     .clock = clock_,
                                      .random = random_,
                                      .storage = *storage_,
                                      .peers = *peers_,
                                      .start_replica = std::bind_front(&ServerProcess::start_replica, this)},
-      generation, data_lost);
+      contents);
   return {};
 }
 
-Status ServerProcess::listen(const TlsContexts& tls) {
+net::OnTlsRefused ServerProcess::tls_refusal_logger(std::string_view port) {
+  return [this, port](std::string_view why, const std::string& from) {
+    certificates_.log_tls_refusal(loop_.now(), port, why, from);
+  };
+}
+
+Status ServerProcess::listen_for_peers(const TlsContexts& tls) {
   if (tls.client) certificates_.set("client", *tls.client);
   if (tls.peer) certificates_.set("peer", *tls.peer);
-  const auto log_tls_refusal = [this](std::string_view port) {
-    return [this, port](std::string_view why, const std::string& from) {
-      certificates_.log_tls_refusal(loop_.now(), port, why, from);
-    };
-  };
-  const auto is_member_name = [this](std::string_view name) {
-    return options_.peer_tls != net::TlsFiles() && peers_->directory().has_name(name);
-  };
-  RETURN_IF_ERROR(peers_->listen(loop_, *this, tls.peer, log_tls_refusal("peer")));
-  RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, log_tls_refusal("client")));
   status_exchange_ = std::make_unique<StatusExchange>(
       StatusExchange::Callbacks{.send = std::bind_front(&PeerNetwork::send_control_frame, peers_.get()),
                                 .own = [this] { return condition(); },
                                 .view = [this] { return view(); }});
+  return peers_->listen(loop_, *this, formation_->core(), tls.peer, tls_refusal_logger("peer"));
+}
+
+Status ServerProcess::listen_for_clients(const TlsContexts& tls) {
+  const auto is_member_name = [this](std::string_view name) {
+    return options_.peer_tls != net::TlsFiles() && peers_->directory().has_name(name);
+  };
+  RETURN_IF_ERROR(ports_.listen(loop_, *this, tls.client, is_member_name, tls_refusal_logger("client")));
+  has_client_ports_ = true;
   return {};
 }
 
@@ -227,7 +243,7 @@ ReadyInfo ServerProcess::info() const {
           .client = {.host = options_.client_listen.host, .port = ports_.client_port().port()},
           .peer = {.host = plan_.peer_listen.host, .port = peers_->links().port()},
           .cluster = identity().cluster,
-          .is_single_node = options_.join.empty() && !formation_->has_recorded_peers(),
+          .is_single_node = options_.join.empty() && !formation_->has_recorded_peers() && !formation_->is_waiting(),
           .waiting = formation_->is_waiting()};
 }
 
@@ -337,7 +353,7 @@ void ServerProcess::poll_monitors() {
     log_warning("connections_refused", *line);
   }
   peers_->poll(loop_.now());
-  formation_->generation().poll();
+  formation_->log_wait();
   status_exchange_->poll(loop_.now(), peers_->links().states());
   loop_.call_at(loop_.now() + kMonitorInterval, [this] { poll_monitors(); });
 }
@@ -377,7 +393,8 @@ v1::StatusResponse ServerProcess::view() {
                              .peers = peers_->directory(),
                              .links = links,
                              .status_exchange = *status_exchange_,
-                             .generation = formation_->generation(),
+                             .generation = formation_->core().generation(),
+                             .leads_since = leads_since_,
                              .own = condition(),
                              .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>()});
 }
@@ -413,11 +430,13 @@ void ServerProcess::on_storage_result(node::StorageResult result) {
 }
 
 void ServerProcess::end_turn(Instant now) {
-  formation_->bootstrap().tick(now);
+  formation_->core().tick(now);
   if (replica_ != nullptr) {
     replica_->tick(now);
     replica_->flush(now);
     track_membership(now);
+    const raft::Raft& raft = replica_->raft();
+    if (raft.role() == raft::Role::kLeader && raft.term() != std::exchange(term_led_, raft.term())) leads_since_ = now;
   }
   // Requests wait for the peers and the disk, so flush those first. The peers go before the disk, because the disk
   // thread may preempt this thread as soon as it wakes.
@@ -428,7 +447,11 @@ void ServerProcess::end_turn(Instant now) {
     state_change_logger_.poll(now, *replica_, service_->role(), service_->alarms().active());
     post_low_priority_work();
   }
-  ports_.flush();
+  if (has_client_ports_) {
+    ports_.flush();
+  } else if (!formation_->core().is_listening()) {
+    loop_.stop();
+  }
 }
 
 // Runs the service's large reads in small steps, so that they do not delay other requests.
@@ -443,49 +466,36 @@ void ServerProcess::post_low_priority_work() {
 }
 
 Instant ServerProcess::next_deadline() const {
-  Instant deadline = formation_->bootstrap().next_deadline();
+  Instant deadline = formation_->core().next_deadline();
   if (replica_ == nullptr) return deadline;
   if (replica_->has_work() || service_->has_work()) return loop_.now();
   return std::min({deadline, replica_->next_deadline(), service_->next_deadline()});
 }
 
 void ServerProcess::on_frame(NodeId from, ByteView frame) {
-  if (frame.starts_with(kGenerationFrame)) {
-    if (formation_->generation().on_frame(from, frame)) {
-      log_error("data_of_another_cluster",
-                "this server and a peer have data from different clusters that were created with the same --join, so "
-                "they ignore each other. Start the one with the older data with an empty directory",
-                {{"member", fmt::format("{:x}", from.value())}, {"name", peers_->address_of(from).name}});
-    }
-    return;
-  }
-  // Ignore peers of another generation, except for their bootstrap frames.
-  if (formation_->generation().is_other_generation(from) && !frame.empty() && frame.front() != kBootstrapFrame) return;
+  if (!formation_->core().on_frame(loop_.now(), from, frame)) return;
   if (frame.starts_with(kConditionFrame)) {
     status_exchange_->on_frame(loop_.now(), from, frame);
     return;
   }
   status_exchange_->record_contact(loop_.now(), from);
-  if (frame.starts_with(kBootstrapFrame)) {
-    formation_->bootstrap().on_frame(from, frame);
-    return;
-  }
   if (peers_->on_frame(loop_.now(), from, frame)) return;
   if (replica_ != nullptr) {
     replica_->on_frame(loop_.now(), from, frame);
   } else if (node::is_from_leader(frame)) {
-    formation_->on_leader_contact(from);
+    formation_->core().on_leader_contact(loop_.now(), from);
   }
 }
 
 void ServerProcess::on_link_up(NodeId peer) {
-  formation_->generation().on_link_up(peer);
+  formation_->core().on_link_up(peer);
   peers_->on_link_up(loop_.now(), peer);
   status_exchange_->on_link_up(peer);
   if (replica_ != nullptr) replica_->on_link_up(loop_.now(), peer);
 }
 
 void ServerProcess::on_link_broken(NodeId peer) {
+  formation_->core().on_link_broken(peer);
   if (replica_ != nullptr) replica_->on_link_broken(loop_.now(), peer);
 }
 
@@ -513,17 +523,26 @@ void ServerProcess::on_unsupported_feature_level(uint64_t level) {
 
 // ---- Clients ----
 
+ServedCluster ServerProcess::served_cluster() const {
+  return {.name = {.id = identity().cluster.value(), .generation = formation_->core().generation().record().number},
+          .self = identity().node,
+          .raft = replica_ ? &replica_->raft() : nullptr};
+}
+
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {
+  if (auto decided = guard_call(call, served_cluster())) return decided;
   if (call.path() == kInitPath) return make_init_call(call, loop_, *formation_);
   if (service_ != nullptr) return service_->open(call);
   // Status needs no login here: a server without data has no users, and its operator must see what it is waiting for.
   if (call.path() == api::kClusterStatusPath) return api::make_cluster_status_call(call, fetch_status_);
-  return make_not_ready_call(call, formation_->waits_for());
+  return make_not_ready_call(call, formation_->waits_for(), options_.name);
 }
 
 std::unique_ptr<net::HttpHandler> ServerProcess::open_http(const net::HttpRequest& request,
                                                            net::HttpResponder& answer) {
-  if (const auto response = serve_console(options_, request, service_ && service_->is_access_control_enabled())) {
+  std::optional<net::HttpResponse> response = guard_request(request, served_cluster());
+  if (!response) response = serve_console(options_, request, service_ && service_->is_access_control_enabled());
+  if (response) {
     answer.answer(*response);
     return nullptr;
   }

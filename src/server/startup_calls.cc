@@ -5,6 +5,7 @@
 
 #include "api/status.h"
 #include "conclave/v1/cluster.pb.h"
+#include "server/decided_call.h"
 
 namespace conclave::server {
 namespace {
@@ -13,19 +14,6 @@ namespace {
 constexpr Duration kFirstLeaderTimeout = std::chrono::seconds(5);
 // Init responds this long before the client's deadline, so that the client learns the cause of a failure.
 constexpr Duration kResponseMargin = std::chrono::milliseconds(500);
-
-class RejectedCall final : public net::CallHandler {
- public:
-  RejectedCall(net::ServerCall& call, net::GrpcStatus status) : call_(call), status_(std::move(status)) {}
-  // Fail at the first message, because a streaming client may never half-close.
-  void on_message(ByteView) override { call_.finish(status_); }
-  void on_half_close() override { call_.finish(status_); }
-  void on_cancel() override {}
-
- private:
-  net::ServerCall& call_;
-  net::GrpcStatus status_;
-};
 
 class InitCall final : public net::CallHandler {
  public:
@@ -81,25 +69,36 @@ class InitCall final : public net::CallHandler {
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 
+// Clients recognize these texts by their first words (client/unary_caller.cc).
+std::string why_not_ready(StartupWait waits_for, std::string_view server_name) {
+  switch (waits_for) {
+    case StartupWait::kNothing:
+    case StartupWait::kInit:
+      return "the cluster has not begun: run `conclave init` once";
+    case StartupWait::kAddition:
+      return "this server waits for a leader to reach it: add it with `conclave member add`";
+    case StartupWait::kReadmission:
+      return "this server lost its data and waits to be re-admitted";
+    default:
+      return fmt::format("this server waits for a leader: {}", advice_for(waits_for, server_name).problem);
+  }
+}
+
 }  // namespace
 
 std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loop& loop, ClusterFormation& formation) {
   return std::make_unique<InitCall>(call, loop, formation);
 }
 
-std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for) {
-  // Clients recognize these texts by their first words (client/unary_caller.cc).
-  const std::string why = waits_for == StartupWait::kAddition
-                              ? "this server waits for a leader to reach it: add it with `conclave member add`"
-                          : waits_for == StartupWait::kReadmission
-                              ? "this server lost its data and waits to be re-admitted"
-                              : "the cluster has not begun: run `conclave init` once";
+std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for,
+                                                      std::string_view server_name) {
+  const std::string why = why_not_ready(waits_for, server_name);
   // The reason tells conclave.v1 clients that nothing was applied, so they retry.
   if (call.path().starts_with("/conclave.v1.")) {
-    return std::make_unique<RejectedCall>(
+    return std::make_unique<DecidedCall>(
         call, api::status_of(api::native_error(keyspace::GrpcCode::kUnavailable, api::kNoQuorumReason, why)));
   }
-  return std::make_unique<RejectedCall>(call, net::GrpcStatus{.code = net::grpc_code::kUnavailable, .message = why});
+  return std::make_unique<DecidedCall>(call, net::GrpcStatus{.code = net::grpc_code::kUnavailable, .message = why});
 }
 
 }  // namespace conclave::server

@@ -14,6 +14,7 @@ inline constexpr std::string_view kInitPath = "/conclave.v1.Cluster/Init";
 [[nodiscard]] std::unique_ptr<net::CallHandler> make_init_call(net::ServerCall& call, net::Loop& loop,
                                                                ClusterFormation& formation);
 // Returns a handler that fails the call with UNAVAILABLE and explains what the server is waiting for.
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for);
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_not_ready_call(net::ServerCall& call, StartupWait waits_for,
+                                                                    std::string_view server_name);
 
 }  // namespace conclave::server

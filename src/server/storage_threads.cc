@@ -149,7 +149,8 @@ void StorageThreads::post_results(std::vector<node::StorageResult>& results) {
   }
   results.clear();
   if (!post) return;
-  loop_.post([this] {
+  loop_.post([this, alive = std::weak_ptr<bool>(alive_)] {
+    if (alive.expired()) return;
     std::vector<node::StorageResult> done;
     {
       const std::lock_guard lock(mutex_);

@@ -67,6 +67,8 @@ class StorageThreads {
   std::mutex mutex_;
   std::vector<node::StorageResult> undelivered_results_;  // guarded by the mutex
   bool delivery_posted_ = false;                          // guarded by the mutex
+  // Tells a posted delivery that this object is gone, as it is when the directory is opened again.
+  const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   std::thread journal_thread_;
   std::thread housekeeping_thread_;
 };

@@ -38,6 +38,9 @@ std::string describe_link_failure(const net::PeerLinkState& link, const net::Pee
       return "its build and this server's cannot work together";
     case PeerVerdict::kUnknownMember:
       return "it does not know this server as a member";
+    case PeerVerdict::kStaleBoot:
+      return "it is connected to another process under this server's name; one of the two runs on a copy of the "
+             "directory, and must be stopped";
     default:
       return "";
   }

@@ -153,6 +153,7 @@ ROWS = [
     row(anybody, "grpc.reflection.v1.ServerReflection/ServerReflectionInfo", {"list_services": "*"}),
     row(anybody, "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", {"list_services": "*"}),
 
+    row(anybody, "v1.Endpoint/Identify"),
     row(anybody, "v1.Cluster/Init"),
     row(root, "v1.Cluster/AddMember", lambda c: {"name": "n1", "address": c.peer, "learner": True}),
     row(root, "v1.Cluster/ReplaceMember", lambda c: {"old_id": 12345, "name": "n2", "address": c.peer}),

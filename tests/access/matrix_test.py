@@ -22,7 +22,7 @@ BROKEN_ROW = re.compile(r"INVALID_ARGUMENT|UNIMPLEMENTED|DEADLINE_EXCEEDED|UNAVA
 
 def missing_rows():
     served = set(re.findall(r'X\(\w+,[\s\\]*"(/[^"]+)"', (rpc.ROOT / "src/api/methods.h").read_text()))
-    served.add("/conclave.v1.Cluster/Init")  # the server answers it without the API
+    served |= {"/conclave.v1.Cluster/Init", "/conclave.v1.Endpoint/Identify"}  # the server answers them without the API
     asked = {rpc.path_of(row.method) for row in etcd_rows.ROWS + conclave_rows.ROWS}
     yield from (f"{path} has no row" for path in sorted(served - asked))
     yield from (f"{path} is not in methods.h" for path in sorted(asked - served))

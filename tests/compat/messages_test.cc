@@ -11,7 +11,8 @@
 #include "node/replica.h"
 #include "raft/codec.h"
 #include "server/address_frames.h"
-#include "server/bootstrap.h"
+#include "server/formation/bootstrap.h"
+#include "server/formation/presence.h"
 #include "server/round_trips.h"
 #include "tests/compat/golden.h"
 #include "tests/compat/values.h"
@@ -420,6 +421,20 @@ Named written_wiring() {
   written.emplace_back("introduction", server::encode_member_addresses(introduced()));
   written.emplace_back("introduction_of_nobody", server::encode_member_addresses({}));
   return written;
+}
+
+// Older servers ignore these frames.
+TEST(Wiring, PresencesAreWrittenAsTheyWere) {
+  const server::Offer offer{.generation = 0x0102030405060709, .revision = 1'800'000'000'000'001, .founders = {7, 8}};
+  const std::vector<std::pair<std::string, server::Presence>> presences = {
+      {"member", {.relation = server::Relation::kMemberWithLeader, .generation = offer.generation}},
+      {"prepared", {.prepared = server::Prepared{.nonce = 7, .revision = 1'800'000'000'000'000}}},
+      {"offer", {.prepared = server::Prepared{.nonce = 7, .revision = 1'800'000'000'000'000, .offer = offer}}}};
+  Named written;
+  for (const auto& [name, presence] : presences) written.emplace_back(name, server::encode_presence(presence));
+  expect_golden_text("5/presences.txt", "Presences: docs/internals/formats/peer.md", written);
+  const auto golden = read_golden_text("5/presences.txt");
+  for (const auto& [name, presence] : presences) EXPECT_EQ(server::decode_presence(golden.at(name)), presence) << name;
 }
 
 // Pings were added after the level was frozen. Older servers ignore them, which is safe.

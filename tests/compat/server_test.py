@@ -91,9 +91,9 @@ class Directory(unittest.TestCase):
     def test_a_later_identity_is_refused(self):
         path = self.server.data / "identity"
         before = path.read_text()
-        path.write_text(before.replace("identity 1", "identity 2"))
-        self.assertIn("cannot start: the file identity is of version 2: a later build wrote it", self.refused())
-        self.assertEqual(path.read_text(), before.replace("identity 1", "identity 2"))
+        path.write_text(before.replace("identity 1", "identity 3"))
+        self.assertIn("cannot start: the file identity is of version 3: a later build wrote it", self.refused())
+        self.assertEqual(path.read_text(), before.replace("identity 1", "identity 3"))
 
 
 if __name__ == "__main__":

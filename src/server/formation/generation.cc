@@ -1,55 +1,9 @@
-#include "server/generation.h"
+#include "server/formation/generation.h"
 
 #include <algorithm>
-#include <charconv>
-#include <optional>
 #include <utility>
 
-#include <fmt/format.h>
-
-#include "base/crc32c.h"
-#include "server/small_file.h"
-
 namespace conclave::server {
-namespace {
-
-constexpr std::string_view kFile = "generation";
-constexpr std::string_view kFilePrefix = "conclave generation 1\nnumber ";
-constexpr size_t kNumberDigits = 16;
-
-std::string encode(const GenerationRecord& record) {
-  std::string text = fmt::format("{}{:016x}\ndata {}\n", kFilePrefix, record.number, record.has_data ? "yes" : "no");
-  text += fmt::format("crc32c {:08x}\n", crc32c(text));
-  return text;
-}
-
-std::optional<GenerationRecord> decode(std::string_view text) {
-  if (text.size() < kFilePrefix.size() + kNumberDigits) return std::nullopt;
-  GenerationRecord record;
-  const char* const digits = text.data() + kFilePrefix.size();
-  std::from_chars(digits, digits + kNumberDigits, record.number, 16);
-  for (const bool has_data : {false, true}) {
-    record.has_data = has_data;
-    if (encode(record) == text) return record;
-  }
-  return std::nullopt;
-}
-
-}  // namespace
-
-Result<GenerationRecord> read_generation(env::Disk& disk) {
-  const auto text = read_small_file(disk, kFile);
-  if (!text) {
-    const ErrorCode code = text.error().code;
-    if (code == ErrorCode::kNotFound || code == ErrorCode::kMalformed) return GenerationRecord();
-    return std::unexpected(text.error());
-  }
-  return decode(*text).value_or(GenerationRecord());
-}
-
-Status write_generation(env::Disk& disk, const GenerationRecord& record) {
-  return write_small_file(disk, kFile, encode(record));
-}
 
 void Generation::announce_to(NodeId peer) {
   std::string frame(1, kGenerationFrame);
@@ -86,6 +40,16 @@ void Generation::mark_has_data() {
   if (record_.has_data) return;
   record_.has_data = true;
   callbacks_.persist(record_);
+}
+
+void Generation::replace_record(const GenerationRecord& record) {
+  record_ = record;
+  for (const NodeId peer : callbacks_.peers()) announce_to(peer);
+}
+
+bool Generation::has_no_data(NodeId peer) const {
+  const auto announcement = announcements_.find(peer);
+  return announcement != announcements_.end() && announcement->second.state == BootstrapState::kEmpty;
 }
 
 void Generation::poll() {

@@ -1,4 +1,4 @@
-#include "server/bootstrap.h"
+#include "server/formation/bootstrap.h"
 
 #include <deque>
 #include <memory>

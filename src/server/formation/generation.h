@@ -1,7 +1,8 @@
 // Generation distinguishes clusters that were created with the same --join. Servers that are wiped and initialized
 // again keep their names, ids and addresses. If an old disk then comes back, its server would pass for a member and
-// could even become leader, because its entries have the same terms and indexes. Each initialization therefore draws a
-// random generation number, and servers ignore peers whose number differs.
+// could even become leader, because its entries have the same terms and indexes. The same goes for two restores of one
+// snapshot. Each initialization and each restore therefore draws a random generation number, and servers ignore peers
+// whose number differs.
 //
 // The class does no IO. There is one instance per run of a server.
 #pragma once
@@ -13,8 +14,7 @@
 #include <vector>
 
 #include "base/bytes.h"
-#include "env/disk.h"
-#include "server/bootstrap.h"
+#include "server/formation/bootstrap.h"
 
 namespace conclave::server {
 
@@ -29,9 +29,6 @@ struct GenerationRecord {
   bool has_data = false;
   friend bool operator==(const GenerationRecord&, const GenerationRecord&) = default;
 };
-// A missing or damaged file yields an unknown generation. Fails with kIo.
-[[nodiscard]] Result<GenerationRecord> read_generation(env::Disk& disk);
-[[nodiscard]] Status write_generation(env::Disk& disk, const GenerationRecord& record);
 
 class Generation {
  public:
@@ -50,6 +47,8 @@ class Generation {
   // Adopts the leader's generation, because this empty server is about to receive the leader's data.
   void adopt_from_leader(NodeId leader) { set_number(number_of(leader)); }
   void mark_has_data();
+  // Takes over a record that is already durable, and announces it.
+  void replace_record(const GenerationRecord& record);
 
   // Must be called before any other frame is sent to the peer.
   void on_link_up(NodeId peer) { announce_to(peer); }
@@ -58,6 +57,12 @@ class Generation {
   // Returns true if the frame reveals that the peer's data belongs to another generation.
   bool on_frame(NodeId from, ByteView frame);
   [[nodiscard]] bool is_other_generation(NodeId peer) const;
+  void forget(NodeId peer) { announcements_.erase(peer); }
+  [[nodiscard]] bool has_heard(NodeId peer) const { return announcements_.contains(peer); }
+  // Returns whether the peer has announced that it runs no replica.
+  [[nodiscard]] bool has_no_data(NodeId peer) const;
+  // Returns zero if the peer's generation is unknown.
+  [[nodiscard]] uint64_t number_of(NodeId peer) const;
   [[nodiscard]] const GenerationRecord& record() const { return record_; }
 
  private:
@@ -68,7 +73,6 @@ class Generation {
   void announce_to(NodeId peer);
   void set_number(uint64_t number);
   void resolve_conflict();
-  [[nodiscard]] uint64_t number_of(NodeId peer) const;
 
   GenerationRecord record_;
   Callbacks callbacks_;

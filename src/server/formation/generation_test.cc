@@ -1,15 +1,10 @@
-#include "server/generation.h"
+#include "server/formation/generation.h"
 
-#include <cstdlib>
 #include <deque>
-#include <filesystem>
-#include <fstream>
 #include <memory>
 #include <tuple>
 
 #include <gtest/gtest.h>
-
-#include "env/posix/disk.h"
 
 namespace conclave::server {
 namespace {
@@ -166,27 +161,6 @@ TEST(GenerationTest, FramesKeepTheirForm) {
     EXPECT_FALSE(generation.on_frame(NodeId(2), odd));
     EXPECT_FALSE(generation.is_other_generation(NodeId(2)));
   }
-}
-
-TEST(GenerationTest, TheFileIsReadBackAndDamageIsNoNumber) {
-  std::string path = testing::TempDir() + "conclave-generation-XXXXXX";
-  ASSERT_NE(::mkdtemp(path.data()), nullptr);
-  const auto disk = env::PosixDisk::open_directory(path).value();
-  EXPECT_EQ(read_generation(*disk).value(), GenerationRecord());
-  // Each write replaces the previous file by using its spare.
-  for (const bool has_data : {false, true, false}) {
-    const GenerationRecord record{.number = 0xfedcba9876543210, .has_data = has_data};
-    ASSERT_TRUE(write_generation(*disk, record));
-    EXPECT_EQ(read_generation(*disk).value(), record);
-  }
-  {
-    std::fstream file(path + "/generation", std::ios::binary | std::ios::in | std::ios::out);
-    file.seekp(30);
-    file.put('f');
-    file.put('f');
-  }
-  EXPECT_EQ(read_generation(*disk).value(), GenerationRecord());
-  std::filesystem::remove_all(path);
 }
 
 }  // namespace

@@ -1,0 +1,315 @@
+#include "sim/formation/process.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/assert.h"
+#include "raft/codec.h"
+#include "server/formation/first_revision.h"
+
+namespace conclave::sim {
+namespace {
+
+using Kind = server::Origin::Kind;
+
+constexpr char kRaftFrame = 1;
+// A real link keeps the frames that are sent while it connects, and writes them first.
+constexpr size_t kFramesKeptWhileDown = 3;
+
+// Like a real boot number, it follows the time. Nothing starts twice in one instant.
+BootNumber boot_at(Instant now) {
+  return BootNumber(static_cast<uint64_t>(to_milliseconds(now - Instant())));
+}
+
+ClusterId cluster_of_list(const std::vector<size_t>& join) {
+  std::string text = "cluster";
+  for (const size_t machine : join) text += machine_name(machine);
+  return ClusterId(hash_of_text(text));
+}
+
+size_t machine_of(NodeId id) {
+  for (size_t machine = 0; machine < kFormationMachines; ++machine) {
+    if (id == id_by_name(machine) || id == id_by_address(machine)) return machine;
+  }
+  UNREACHABLE();
+}
+
+std::string encode_snapshot(const HistoryState& state) {
+  std::string bytes;
+  ByteWriter writer(bytes);
+  writer.fixed(static_cast<uint64_t>(state.revision));
+  writer.fixed(state.point);
+  return bytes;
+}
+
+}  // namespace
+
+int64_t FormationProcess::Surroundings::wall_microseconds(size_t machine) const {
+  // Right clocks differ a little too.
+  const int64_t right = server::kWallMicrosecondsMin + int64_t{30} * 86'400'000'000 +
+                        to_milliseconds(now - Instant()) * 1000 + static_cast<int64_t>(machine) * 3000;
+  return right + clock_errors[machine];
+}
+
+FormationProcess::FormationProcess(Surroundings& surroundings, size_t machine, SimDirectory& directory,
+                                   StartCommand command)
+    : surroundings_(surroundings),
+      machine_(machine),
+      directory_(&directory),
+      command_(std::move(command)),
+      highest_token_at_start_(surroundings.check.highest_token(directory.snapshot)),
+      link_boot_(boot_at(surroundings.now)) {
+  server::Formation::Options options{.id_by_name = id_by_name(machine),
+                                     .id_by_address = id_by_address(machine),
+                                     .has_join = !command_.join.empty(),
+                                     .is_cluster_pinned = command_.cluster.has_value(),
+                                     .nonce = link_boot_.value() << 16};
+  for (const size_t other : command_.join) {
+    if (other != machine) options.listed_peers.emplace_back(id_by_name(other), machine_name(other));
+  }
+  const ClusterId derived = options.has_join ? cluster_of_list(command_.join) : ClusterId(random() | 1);
+  server::DirectoryContents contents =
+      open(command_.cluster.value_or(derived), command_.cluster ? options.id_by_address : options.id_by_name);
+  server::FormationHost& host = *this;
+  formation_ = std::make_unique<server::Formation>(std::move(options), std::move(contents), host);
+  update_links();
+  formation_->start(surroundings_.now);
+}
+
+// Does what server::open_data_directory() does with files.
+server::DirectoryContents FormationProcess::open(ClusterId cluster, NodeId node) {
+  SimDirectory& directory = *directory_;
+  if (directory.origin.kind == Kind::kDiscarding) {
+    directory.log.reset();
+    directory.snapshot = {};
+    directory.origin = {};
+  } else if (directory.origin.kind == Kind::kContinuing) {
+    directory.generation = {.number = directory.origin.generation, .has_data = true};
+    directory.snapshot = surroundings_.check.continue_at(directory.snapshot, directory.origin.revision);
+    directory.log->commit = directory.log->snapshot.last.index = directory.log->snapshot.last.index.next();
+    directory.origin = {};
+  }
+  if (!directory.log && !directory.generation.has_data) {
+    directory.cluster = cluster;
+    directory.node = node;
+  }
+  server::DirectoryContents contents{.cluster = directory.cluster,
+                                     .node = directory.node,
+                                     .has_state = directory.log.has_value(),
+                                     .has_lost_data = !directory.log && directory.generation.has_data,
+                                     .generation = directory.generation,
+                                     .origin = directory.origin,
+                                     .revision = directory.snapshot.revision};
+  if (directory.origin.kind == Kind::kPrepared) {
+    for (const Member& member : directory.log->snapshot.membership.members()) contents.voters.push_back(member.id);
+  }
+  return contents;
+}
+
+// ---- FormationHost ----
+
+void FormationProcess::send(NodeId to, std::string frame) {
+  const auto link = links_.find(to);
+  if (link == links_.end() || is_dead_) return;
+  std::deque<Frame>& frames = link->second.frames;
+  if (!link->second.connected_boot && frames.size() == kFramesKeptWhileDown) frames.pop_front();
+  frames.push_back({.bytes = std::move(frame), .sender = state_});
+}
+
+std::vector<NodeId> FormationProcess::peers() {
+  std::vector<NodeId> ids;
+  ids.reserve(links_.size());
+  for (const auto& [id, link] : links_) ids.push_back(id);
+  return ids;
+}
+
+void FormationProcess::die_perhaps() {
+  if (is_dead_ || !surroundings_.has_sudden_deaths || !surroundings_.random.chance(1, 20)) return;
+  ++surroundings_.counts["deaths behind a write"];
+  is_dead_ = true;
+  directory_after_death_ = *directory_;
+  directory_ = &directory_after_death_;
+}
+
+void FormationProcess::save_generation(const server::GenerationRecord& record) {
+  directory_->generation = record;
+  die_perhaps();
+}
+
+void FormationProcess::save_origin(const server::Origin& origin) {
+  directory_->origin = origin;
+  if (origin.kind == Kind::kContinuing && !is_dead_) {
+    surroundings_.check.on_generation_begun(origin.generation, directory_->node, origin.revision,
+                                            highest_token_at_start_);
+  }
+  die_perhaps();
+}
+
+server::DirectoryContents FormationProcess::reopen(ClusterId cluster, NodeId node) {
+  ASSERT(raft_ == nullptr);
+  if (cluster != directory_->cluster || node != directory_->node) {
+    has_adopted_ids_ = true;
+    link_boot_ = boot_at(surroundings_.now).next();
+    links_.clear();
+  }
+  return open(cluster, node);
+}
+
+void FormationProcess::finish_first_entry() {
+  is_writing_first_entry_ = false;
+  const Membership membership = founding_membership(command_.join.empty() ? std::vector{machine_} : command_.join);
+  std::string payload;
+  membership.encode(payload);
+  raft::DurableState& log = directory_->log.emplace();
+  log.group = kFormationGroup;
+  log.vote = {.term = Term(1), .incarnation = Incarnation(1)};
+  log.commit = LogIndex(1);
+  log.entries[LogIndex(1)] = {.index = LogIndex(1),
+                              .term = Term(1),
+                              .type = EntryType::kConfiguration,
+                              .payload = SharedBytes::copy_of(payload)};
+  ++surroundings_.counts["founders"];
+  formation_->on_first_entry_written();
+}
+
+void FormationProcess::start_replica() {
+  const raft::Options options{
+      .group = kFormationGroup, .self = directory_->node, .boot = boot_at(surroundings_.now), .seed = random()};
+  RecoveredState recovered = directory_->log ? directory_->log->recover() : RecoveredState{.group = kFormationGroup};
+  state_ = directory_->snapshot;
+  applied_ = recovered.snapshot.last.index;
+  raft_ = std::make_unique<raft::Raft>(options, std::move(recovered));
+  update_links();
+  step(raft::Start{});
+  for (const NodeId peer : peers()) {
+    if (links_[peer].connected_boot) step(raft::LinkUp{.peer = peer});
+  }
+}
+
+server::ReplicaFacts FormationProcess::replica() {
+  return {.has_seen_election = raft_->term() > Term(1),
+          .has_leader = raft_->leader().is_set(),
+          .membership = raft_->membership()};
+}
+
+void FormationProcess::stop_superseded(ClusterId) {
+  ++surroundings_.counts["accidental clusters stopped"];
+  is_dead_ = true;
+}
+
+void FormationProcess::report(Event event, NodeId) {
+  constexpr std::array kNames = {"added servers joined", "lost disks noticed", "cluster ids adopted",
+                                 "generations begun",    "restores dropped",   "other generations met"};
+  ++surroundings_.counts[kNames.at(static_cast<size_t>(event))];
+}
+
+// ---- Running ----
+
+// Like server::PeerDirectory: the members, and without a leader also every server that it has heard of, by both ids.
+void FormationProcess::update_links() {
+  std::vector<NodeId> wanted;
+  if (raft_ != nullptr) {
+    for (const Member& member : raft_->membership().members()) wanted.push_back(member.id);
+  }
+  if (raft_ == nullptr || !raft_->leader().is_set() || !raft_->membership().contains(directory_->node)) {
+    for (size_t machine = 0; machine < kFormationMachines; ++machine) {
+      if (!has_adopted_ids_ && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
+      wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
+    }
+  }
+  std::erase_if(links_, [&](const auto& link) { return std::ranges::find(wanted, link.first) == wanted.end(); });
+  for (const NodeId id : wanted) {
+    if (machine_of(id) != machine_) links_.try_emplace(id, Link{.machine = machine_of(id)});
+  }
+}
+
+void FormationProcess::tick() {
+  if (is_writing_first_entry_) finish_first_entry();
+  formation_->tick(surroundings_.now);
+  if (raft_ != nullptr && raft_->next_deadline() <= surroundings_.now) step(raft::Tick{});
+  update_links();
+}
+
+void FormationProcess::propose(uint64_t command) {
+  std::string text;
+  ByteWriter(text).fixed(command);
+  const SharedBytes bytes = SharedBytes::copy_of(text);
+  step(raft::Propose{.commands = {&bytes, 1}});
+}
+
+void FormationProcess::add_member(size_t machine) {
+  Membership target = raft_->membership();
+  target.set({.id = id_by_address(machine), .role = MemberRole::kPromotable});
+  step(raft::ProposeMembership{.target = target});
+}
+
+void FormationProcess::on_link_up(NodeId peer) {
+  formation_->on_link_up(peer);
+  if (raft_ != nullptr) step(raft::LinkUp{.peer = peer});
+}
+
+void FormationProcess::on_link_broken(NodeId peer) {
+  formation_->on_link_broken(peer);
+  if (raft_ != nullptr) step(raft::LinkBroken{.peer = peer});
+}
+
+void FormationProcess::on_frame(NodeId from, const Frame& frame) {
+  if (!formation_->on_frame(surroundings_.now, from, frame.bytes)) return;
+  ASSERT(frame.bytes.starts_with(kRaftFrame));
+  const Result<raft::OwnedMessage> decoded = raft::OwnedMessage::decode(ByteView(frame.bytes).substr(1));
+  ASSERT(decoded.has_value());
+  const raft::Message& message = decoded->message();
+  if (raft_ != nullptr) {
+    surroundings_.check.on_message(frame.sender, state_);
+    step(raft::Receive{.message = message});
+    return;
+  }
+  const auto* chunk = std::get_if<raft::SnapshotChunk>(&message.body);
+  if (std::holds_alternative<raft::AppendRequest>(message.body) || (chunk != nullptr && chunk->fetch_id == 0)) {
+    formation_->on_leader_contact(surroundings_.now, from);
+  }
+}
+
+void FormationProcess::step(const raft::Input& input) {
+  if (is_dead_) return;
+  raft::Output output;
+  raft_->step(surroundings_.now, input, output);
+  if (output.write) {
+    if (!directory_->log) directory_->log.emplace().group = kFormationGroup;
+    directory_->log->apply(raft::OwnedWrite(*output.write));
+    directory_->log->durable_watermarks = raft_->durable_watermarks();
+  }
+  if (output.install) {
+    state_ = directory_->snapshot = received_snapshot_;
+    applied_ = output.install->last.index;
+  }
+  const std::string snapshot = encode_snapshot(directory_->snapshot);
+  for (raft::OutgoingMessage& outgoing : output.messages) {
+    if (auto* chunk = std::get_if<raft::SnapshotChunk>(&outgoing.message.body)) {
+      chunk->total = snapshot.size();
+      chunk->bytes = ByteView(snapshot).substr(chunk->offset);
+    }
+    std::string frame(1, kRaftFrame);
+    encode(outgoing.message, frame);
+    send(outgoing.message.header.to, std::move(frame));
+  }
+  for (; applied_ < raft_->commit(); applied_ = applied_.next()) {
+    const Entry& entry = raft_->entry(applied_.next());
+    if (entry.type != EntryType::kCommand || entry.payload.view().empty()) continue;
+    state_ = surroundings_.check.apply(state_, ByteReader(entry.payload.view()).fixed<uint64_t>());
+  }
+  if (output.write) step(raft::WriteDone{.sequence = output.write->sequence});
+  if (output.chunk) {
+    const raft::ChunkToStore& chunk = *output.chunk;
+    const bool is_whole = chunk.offset == 0 && chunk.bytes.size() == chunk.total;
+    if (is_whole) {
+      ByteReader reader(chunk.bytes);
+      received_snapshot_.revision = static_cast<int64_t>(reader.fixed<uint64_t>());
+      received_snapshot_.point = reader.fixed<uint64_t>();
+    }
+    step(raft::ChunkStored{
+        .from = chunk.from, .metadata = chunk.metadata, .offset = is_whole ? chunk.total : 0, .complete = is_whole});
+  }
+}
+
+}  // namespace conclave::sim

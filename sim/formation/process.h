@@ -1,0 +1,104 @@
+// One simulated server process: the production Formation and Raft on a SimDirectory. Writes are durable at once, but
+// the process may die right behind one of Formation's.
+#pragma once
+
+#include <deque>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/random.h"
+#include "raft/raft.h"
+#include "server/formation/formation.h"
+#include "sim/formation/machine.h"
+
+namespace conclave::sim {
+
+class FormationProcess final : private server::FormationHost {
+ public:
+  // What the world shares with its processes. It must outlive them.
+  struct Surroundings {
+    Instant now{std::chrono::seconds(1000)};
+    Random random;
+    FormationCheck check;
+    std::vector<int64_t> clock_errors = std::vector<int64_t>(kFormationMachines);  // in microseconds, by machine
+    bool has_sudden_deaths = true;
+    std::map<std::string, uint64_t> counts;
+
+    [[nodiscard]] int64_t wall_microseconds(size_t machine) const;
+  };
+  struct Frame {
+    std::string bytes;
+    HistoryState sender;
+  };
+  // An outgoing link, which FormationWorld connects and drains.
+  struct Link {
+    size_t machine = 0;
+    std::optional<BootNumber> connected_boot;  // of the process at the other end
+    Instant next_dial_at{};
+    std::deque<Frame> frames;
+  };
+
+  // `directory` must outlive the process, and its origin must not be kSuperseded.
+  FormationProcess(Surroundings& surroundings, size_t machine, SimDirectory& directory, StartCommand command);
+
+  void tick();
+  void propose(uint64_t command);
+  void add_member(size_t machine);
+  void on_link_up(NodeId peer);
+  void on_link_broken(NodeId peer);
+  void on_frame(NodeId from, const Frame& frame);
+
+  [[nodiscard]] server::Formation& formation() { return *formation_; }
+  [[nodiscard]] const raft::Raft* raft() const { return raft_.get(); }  // null until the replica starts
+  [[nodiscard]] std::map<NodeId, Link>& links() { return links_; }
+  [[nodiscard]] const SimDirectory& directory() const { return *directory_; }
+  [[nodiscard]] const HistoryState& state() const { return state_; }
+  // It also changes when the process takes other ids, since that closes its links.
+  [[nodiscard]] BootNumber link_boot() const { return link_boot_; }
+  [[nodiscard]] bool is_dead() const { return is_dead_; }
+  [[nodiscard]] bool is_founding() const { return is_writing_first_entry_; }
+
+ private:
+  // server::FormationHost
+  void send(NodeId to, std::string frame) override;
+  std::vector<NodeId> peers() override;
+  server::Bootstrap::LinkProblem link_problem(NodeId) override { return {}; }
+  uint64_t random() override { return surroundings_.random.next(); }
+  int64_t wall_microseconds() override { return surroundings_.wall_microseconds(machine_); }
+  void save_generation(const server::GenerationRecord& record) override;
+  void save_origin(const server::Origin& origin) override;
+  server::DirectoryContents reopen(ClusterId cluster, NodeId node) override;
+  void write_first_entry() override { is_writing_first_entry_ = true; }
+  void start_replica() override;
+  server::ReplicaFacts replica() override;
+  void stop_superseded(ClusterId cluster) override;
+  void report(Event event, NodeId peer) override;
+
+  [[nodiscard]] server::DirectoryContents open(ClusterId cluster, NodeId node);
+  void die_perhaps();
+  void update_links();
+  void finish_first_entry();
+  void step(const raft::Input& input);
+
+  Surroundings& surroundings_;
+  const size_t machine_;
+  SimDirectory* directory_;
+  SimDirectory directory_after_death_;  // takes the writes of a dead process until the world removes it
+  const StartCommand command_;
+  const int64_t highest_token_at_start_;
+  BootNumber link_boot_;
+  bool has_adopted_ids_ = false;
+  bool is_writing_first_entry_ = false;
+  bool is_dead_ = false;
+  std::map<NodeId, Link> links_;
+  std::unique_ptr<server::Formation> formation_;
+  std::unique_ptr<raft::Raft> raft_;
+  HistoryState state_;
+  HistoryState received_snapshot_;
+  LogIndex applied_;
+};
+
+}  // namespace conclave::sim

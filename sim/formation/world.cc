@@ -1,0 +1,144 @@
+#include "sim/formation/world.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace conclave::sim {
+namespace {
+
+using std::chrono::milliseconds;
+
+constexpr Duration kStep = milliseconds(10);
+// These are net/peer_sender.cc's.
+constexpr Duration kBackoffMax = milliseconds(1000);
+constexpr Duration kRefusedBackoff = milliseconds(5000);
+
+}  // namespace
+
+void FormationWorld::start(size_t machine) {
+  Machine& started = machines_.at(machine);
+  if (started.process != nullptr || started.directory.origin.kind == server::Origin::Kind::kSuperseded) return;
+  // The peers notice that the last process has gone, and the new one gets a boot number of its own.
+  step();
+  started.process = std::make_unique<FormationProcess>(surroundings_, machine, started.directory, started.command);
+}
+
+FormationProcess* FormationWorld::leader() {
+  FormationProcess* best = nullptr;
+  for (Machine& machine : machines_) {
+    const raft::Raft* raft = machine.process == nullptr ? nullptr : machine.process->raft();
+    if (raft == nullptr || raft->role() != raft::Role::kLeader) continue;
+    if (best == nullptr || raft->membership().members().size() > best->raft()->membership().members().size()) {
+      best = machine.process.get();
+    }
+  }
+  return best;
+}
+
+void FormationWorld::run_for(Duration duration) {
+  const Instant end = surroundings_.now + duration;
+  while (surroundings_.now < end && surroundings_.check.violation().empty()) step();
+}
+
+FormationProcess* FormationWorld::reachable(size_t from, size_t to) {
+  FormationProcess* const process = machines_.at(to).process.get();
+  const bool is_cut = machines_.at(from).is_cut_off || machines_.at(to).is_cut_off;
+  return is_cut || process == nullptr || process->is_dead() ? nullptr : process;
+}
+
+void FormationWorld::step() {
+  surroundings_.now += kStep;
+  for (size_t index = 0; index < kFormationMachines; ++index) {
+    std::unique_ptr<FormationProcess>& process = machines_.at(index).process;
+    if (process != nullptr && process->is_dead()) process.reset();
+    for (size_t other = 0; other < kFormationMachines; ++other) check_claim(other, index);
+    if (process == nullptr) continue;
+    // An incoming link ends with its sender's.
+    for (size_t other = 0; other < kFormationMachines; ++other) {
+      NodeId& id = incoming_ids_.at(index).at(other);
+      FormationProcess* const sender = reachable(index, other);
+      const bool is_open = sender != nullptr && std::ranges::any_of(sender->links(), [&](const auto& link) {
+                             return link.second.machine == index && link.second.connected_boot == process->link_boot();
+                           });
+      if (id.is_set() && !is_open) process->on_link_broken(std::exchange(id, NodeId()));
+    }
+    process->tick();
+    const bool leads = process->raft() != nullptr && process->raft()->role() == raft::Role::kLeader;
+    if (leads && surroundings_.random.chance(1, 10)) process->propose(++last_command_);
+    for (auto& [id, link] : process->links()) serve_link(index, id, link);
+  }
+}
+
+void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& link) {
+  FormationProcess& sender = *machines_.at(from).process;
+  FormationProcess* const receiver = reachable(from, link.machine);
+  if (link.connected_boot && (receiver == nullptr || receiver->link_boot() != *link.connected_boot)) {
+    link = {.machine = link.machine, .next_dial_at = surroundings_.now + kStep};
+    sender.on_link_broken(to);
+  }
+  if (!link.connected_boot) {
+    if (surroundings_.now < link.next_dial_at || sender.is_dead()) return;
+    link.next_dial_at = surroundings_.now + surroundings_.random.between(kBackoffMax / 2, kBackoffMax - kStep);
+    if (receiver == nullptr) return;
+    dial(sender, to, link);
+    if (!link.connected_boot) return;
+    incoming_ids_.at(link.machine).at(from) = sender.directory().node;
+  }
+  // Frames stay in order, but some wait for a later step.
+  while (!link.frames.empty() && !receiver->is_dead() && surroundings_.random.chance(9, 10)) {
+    const FormationProcess::Frame frame = std::move(link.frames.front());
+    link.frames.pop_front();
+    receiver->on_frame(sender.directory().node, frame);
+  }
+}
+
+void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess::Link& link) {
+  FormationProcess& receiver = *machines_.at(link.machine).process;
+  const ClusterId cluster = sender.directory().cluster;
+  std::string greeting = sender.formation().greeting(to);
+  if (receiver.directory().cluster != cluster || receiver.directory().node != to) {
+    if (greeting.empty()) {
+      link.next_dial_at = surroundings_.now + kRefusedBackoff;
+    } else {
+      receiver.formation().on_refused_greeting(surroundings_.now, cluster, to, greeting);
+    }
+    return;
+  }
+  link.connected_boot = receiver.link_boot();
+  if (!greeting.empty()) link.frames.push_front({.bytes = std::move(greeting)});
+  receiver.formation().on_incoming_link(sender.directory().node, true);
+  if (const auto back = receiver.links().find(sender.directory().node); back != receiver.links().end()) {
+    back->second.next_dial_at = surroundings_.now;
+  }
+  sender.on_link_up(to);
+}
+
+void FormationWorld::check_claim(size_t from, size_t to) {
+  StandingClaim& claim = claims_.at(from).at(to);
+  const FormationProcess* const claimant = machines_.at(from).process.get();
+  const raft::Raft* const raft = claimant == nullptr || claimant->is_dead() ? nullptr : claimant->raft();
+  if (from == to || raft == nullptr || raft->term() <= Term(1) || !raft->membership().contains(id_by_name(to))) {
+    claim = {};
+    return;
+  }
+  const Instant now = surroundings_.now;
+  claim.since = std::min(claim.since, now);
+  const FormationProcess* const member = reachable(from, to);
+  const bool is_elsewhere = member != nullptr && member->directory().cluster != claimant->directory().cluster;
+  claim.reachable_since = is_elsewhere ? std::min(claim.reachable_since, now) : kNever;
+  // A claimant that was refused before it had anything to claim waits longer before it dials again.
+  if (!is_elsewhere || now - claim.reachable_since < kBackoffMax + 10 * kStep ||
+      now - claim.since < kRefusedBackoff + 2 * kBackoffMax) {
+    return;
+  }
+  if (member->is_founding()) {
+    surroundings_.check.violate(fmt::format("{} founded a second cluster, although {} had reached it as a member",
+                                            machine_name(to), machine_name(from)));
+  } else if (member->raft() != nullptr && member->directory().origin.kind == server::Origin::Kind::kFoundedAlone) {
+    surroundings_.check.violate(
+        fmt::format("{} goes on as a cluster of its own, although {} has reached it as a member", machine_name(to),
+                    machine_name(from)));
+  }
+}
+
+}  // namespace conclave::sim

@@ -1,0 +1,60 @@
+#include "server/formation/advice.h"
+
+#include <fmt/format.h>
+
+#include "base/assert.h"
+
+namespace conclave::server {
+
+Advice advice_for(StartupWait wait, std::string_view server_name) {
+  switch (wait) {
+    case StartupWait::kInit:
+      return {"not_begun", "waits_for_init", "no cluster has begun: the servers wait for `conclave init`",
+              "Start every server that --join names, then run `conclave init` once."};
+    case StartupWait::kAddition:
+      return {"not_added", "waits_to_join", fmt::format("{} waits for a leader to reach it", server_name),
+              "Add it with `conclave member add`, if that was not done yet."};
+    case StartupWait::kReadmission:
+      return {
+          "data_lost", "waits_for_readmission",
+          fmt::format("{} has none of its cluster's data, and waits to be re-admitted", server_name),
+          "The leader re-admits it automatically; with TLS, its --join must name the other members. If most members "
+          "have lost their data, use `conclave recover plan` on what is left, or `conclave snapshot restore`."};
+    case StartupWait::kPreparedMajority:
+      return {"restore_incomplete", "waits_for_restored_servers",
+              fmt::format("{} is restored, and waits for a majority of the restored servers", server_name),
+              "Make the other servers' directories from the same source, with the same --join and --above, and start "
+              "them. `conclave init` is not needed."};
+    case StartupWait::kAgreeingClocks:
+      return {"clocks_apart", "restored_clocks_apart",
+              fmt::format("the clock of {} is over an hour from the other restored servers' clocks, or was when it was "
+                          "restored, and the new cluster's revisions continue at the clock",
+                          server_name),
+              "Set the clock that is wrong. Then make that server's directory again, and start it."};
+    case StartupWait::kEmptyDirectory:
+      return {"other_history", "data_of_another_cluster",
+              fmt::format("{} is a member of a running cluster, but its data is from another one, such as the cluster "
+                          "before a restore. The two ignore each other",
+                          server_name),
+              fmt::format("Stop {}, move its directory away, and start it again. The leader then re-admits it.",
+                          server_name)};
+    case StartupWait::kSecondCluster:
+      return {
+          "second_cluster", "second_cluster",
+          fmt::format("{} serves one cluster, but another that is running counts it as a member. Both can grant the "
+                      "same lock",
+                      server_name),
+          fmt::format("Stop the cluster that is not wanted. If that is this one, move the directory of {} away, and "
+                      "start it again with a --join that names the other cluster's members.",
+                      server_name)};
+    case StartupWait::kOtherClusterFlag:
+      return {"other_cluster_flag", "other_cluster_flag",
+              fmt::format("a running cluster counts {} as a member, but its --cluster names another one", server_name),
+              "Start it without --cluster. The leader then re-admits it."};
+    case StartupWait::kNothing:
+      break;
+  }
+  UNREACHABLE();
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,349 @@
+#include "server/formation/formation.h"
+
+#include <algorithm>
+
+#include "base/assert.h"
+
+namespace conclave::server {
+namespace {
+
+// An empty server that hears from a leader waits this long before it concludes that its disk was lost. If an init is in
+// progress, the request to bootstrap arrives within this time.
+constexpr Duration kJoinDelay = std::chrono::seconds(1);
+// A refused server repeats its claim every second. After this long without one, it has stopped or changed its mind.
+constexpr Duration kClaimLifetime = std::chrono::seconds(5);
+// How often peers learn of changes. A server that waits looks more often, since others are waiting for it too.
+constexpr Duration kPollInterval = std::chrono::milliseconds(500);
+constexpr Duration kWaitingPollInterval = std::chrono::milliseconds(50);
+
+}  // namespace
+
+Formation::Formation(Options options, DirectoryContents directory, FormationHost& host)
+    : options_(std::move(options)),
+      host_(host),
+      bootstrap_(options_.id_by_name, options_.listed_peers, options_.nonce,
+                 {.send = std::bind_front(&FormationHost::send, &host),
+                  .state = [this] { return bootstrap_state(); },
+                  .begin = [this](NodeId coordinator) { found_cluster(coordinator); },
+                  .link_problem = std::bind_front(&FormationHost::link_problem, &host)}) {
+  take_directory(std::move(directory));
+}
+
+void Formation::take_directory(DirectoryContents directory) {
+  directory_ = std::move(directory);
+  has_lost_data_ = has_lost_data_ || directory_.has_lost_data;
+  const bool has_history = directory_.has_state && directory_.origin.kind != Origin::Kind::kPrepared;
+  const GenerationRecord record{.number = has_history ? directory_.generation.number : 0,
+                                .has_data = directory_.generation.has_data};
+  if (generation_) return generation_->replace_record(record);
+  generation_.emplace(record, Generation::Callbacks{
+                                  .send = std::bind_front(&FormationHost::send, &host_),
+                                  .peers = std::bind_front(&FormationHost::peers, &host_),
+                                  .state = [this] { return has_replica_ ? bootstrap_state() : BootstrapState::kEmpty; },
+                                  .persist = std::bind_front(&FormationHost::save_generation, &host_)});
+}
+
+BootstrapState Formation::bootstrap_state() const {
+  if (has_lost_data_ || was_added() || agreement_) return BootstrapState::kElectionSeen;
+  if (!has_replica_) return BootstrapState::kEmpty;
+  return host_.replica().has_seen_election ? BootstrapState::kElectionSeen : BootstrapState::kInitialized;
+}
+
+// ---- Time ----
+
+void Formation::start(Instant now) {
+  ASSERT(directory_.origin.kind != Origin::Kind::kSuperseded);
+  has_started_ = true;
+  next_poll_at_ = now;
+  if (directory_.origin.kind == Origin::Kind::kPrepared) {
+    agreement_.emplace(RestoreAgreement::Options{.self = directory_.node,
+                                                 .voters = directory_.voters,
+                                                 .revision = directory_.revision,
+                                                 .nonce = host_.random()},
+                       host_.wall_microseconds());
+  } else if (directory_.has_state) {
+    generation_->mark_has_data();
+    start_replica();
+  } else if (will_listen()) {
+    founds_alone_at_ = now + options_.listen_time;
+  }
+  tick(now);
+}
+
+void Formation::tick(Instant now) {
+  if (!has_started_) return;
+  bootstrap_.tick(now);
+  if (now < std::min(next_poll_at_, founds_alone_at_)) return;
+  if (agreement_) advance_prepared(now);
+  if (!agreement_ && !has_replica_ && !is_founding_) advance_empty(now);
+  if (has_replica_ && directory_.origin.kind == Origin::Kind::kFoundedAlone &&
+      host_.replica().membership.members().size() > 1) {
+    // The operator has added a member, and so has chosen this cluster.
+    directory_.origin = {};
+    host_.save_origin(directory_.origin);
+  }
+  generation_->poll();
+  announce_changes();
+  next_poll_at_ = now + (has_replica_ ? kPollInterval : kWaitingPollInterval);
+}
+
+Instant Formation::next_deadline() const {
+  return std::min({bootstrap_.next_deadline(), next_poll_at_, founds_alone_at_});
+}
+
+// ---- A prepared directory ----
+
+void Formation::advance_prepared(Instant now) {
+  agreement_->tick(now, host_.wall_microseconds(), host_.random());
+  if (const std::optional<Offer> offer = agreement_->agreed()) {
+    // Rewriting a large state takes seconds. The peers must first hear that this server holds the offer, or they would
+    // take it for gone and make another.
+    const bool have_peers_heard = std::ranges::all_of(sent_presences_, [&](const auto& sent) {
+      return sent.second.prepared && sent.second.prepared->offer == offer;
+    });
+    if (!have_peers_heard) return;
+    host_.save_origin(
+        {.kind = Origin::Kind::kContinuing, .generation = offer->generation, .revision = offer->revision});
+    agreement_.reset();
+    take_directory(host_.reopen(directory_.cluster, directory_.node));
+    host_.report(FormationHost::Event::kGenerationBegun, NodeId());
+    // If the disk has lost the state meanwhile, the server waits to be readmitted.
+    if (directory_.has_state) start_replica();
+    return;
+  }
+  const bool has_generation_begun_without_it = std::ranges::any_of(
+      presences_, [](const auto& peer) { return peer.second.relation == Relation::kMemberWithLeader; });
+  if (!has_generation_begun_without_it) return;
+  host_.save_origin({.kind = Origin::Kind::kDiscarding});
+  agreement_.reset();
+  take_directory(host_.reopen(directory_.cluster, directory_.node));
+  host_.report(FormationHost::Event::kRestoreDropped, NodeId());
+}
+
+// ---- An empty directory ----
+
+void Formation::advance_empty(Instant now) {
+  if (leader_contact_) {
+    if (now >= leader_contact_->join_at) join(*leader_contact_);
+    return;
+  }
+  // The links of an adopted cluster need a moment, so a second cluster's claim has to wait for that.
+  const bool may_adopt = !directory_.has_lost_data && (adopted_at_ == kNever || now - adopted_at_ > kClaimLifetime);
+  if (may_adopt && is_claimed_by_running_cluster(now) &&
+      (!options_.is_cluster_pinned || refused_claim_->cluster == directory_.cluster)) {
+    const Claim claim = *std::exchange(refused_claim_, std::nullopt);
+    has_lost_data_ = true;
+    adopted_at_ = now;
+    founds_alone_at_ = kNever;
+    presences_.clear();
+    sent_presences_.clear();
+    generation_.reset();
+    take_directory(host_.reopen(claim.cluster, claim.addressed_as));
+    host_.report(FormationHost::Event::kAdopted, NodeId());
+    return;
+  }
+  if (!is_listening()) return;
+  if (is_claimed(now)) {
+    has_lost_data_ = true;
+    founds_alone_at_ = kNever;
+  } else if (now >= founds_alone_at_) {
+    found_cluster(NodeId());
+  }
+}
+
+void Formation::init(Instant now, Instant deadline, std::function<void(const Bootstrap::Outcome&)> done) {
+  if (bootstrap_state() == BootstrapState::kEmpty && is_claimed(now)) {
+    return done({.error = fmt::format(
+                     "a server of cluster {:016x} counts this one as its member, so no new cluster was begun. If that "
+                     "cluster has a leader, it re-admits this server. If it is obsolete, stop its servers first",
+                     refused_claim_->cluster.value())});
+  }
+  bootstrap_.init(now, deadline, std::move(done));
+}
+
+void Formation::found_cluster(NodeId coordinator) {
+  if (has_replica_ || is_founding_) return;
+  is_founding_ = true;
+  founds_alone_at_ = kNever;
+  // The origin and the generation are persisted before the first entry, so a server with data always knows them.
+  const Origin origin{.kind = options_.listed_peers.empty() ? Origin::Kind::kFoundedAlone : Origin::Kind::kNone};
+  if (origin != directory_.origin) host_.save_origin(origin);
+  directory_.origin = origin;
+  generation_->begin(coordinator, host_.random());
+  host_.write_first_entry();
+}
+
+void Formation::on_first_entry_written() {
+  generation_->mark_has_data();
+  start_replica();
+  bootstrap_.on_initialized();
+}
+
+// Either the server was just added, or it has lost its disk.
+void Formation::on_leader_contact(Instant now, NodeId leader) {
+  if (!has_started_ || has_replica_ || is_founding_ || agreement_ || leader_contact_) return;
+  leader_contact_ = {.leader = leader,
+                     .generation = generation_->number_of(leader),
+                     .join_at = awaits_leader() ? now : now + kJoinDelay};
+  next_poll_at_ = now;
+}
+
+void Formation::join(const LeaderContact& contact) {
+  const NodeId leader = contact.leader;
+  // Another process may have taken the leader's place since. A leader that is still there will call again.
+  if (generation_->number_of(leader) != contact.generation) return leader_contact_.reset();
+  const bool is_new = was_added() && !has_lost_data_;
+  host_.report(is_new ? FormationHost::Event::kJoined : FormationHost::Event::kDiskLost, leader);
+  has_lost_data_ = has_lost_data_ || !is_new;
+  if (directory_.origin != Origin()) host_.save_origin({});
+  directory_.origin = {};
+  generation_->adopt_from_leader(leader);
+  start_replica();
+}
+
+void Formation::start_replica() {
+  host_.start_replica();
+  has_replica_ = true;
+  generation_->poll();
+}
+
+// ---- Peers ----
+
+Presence Formation::presence_for(NodeId peer) {
+  if (agreement_) return {.prepared = agreement_->own()};
+  Presence presence{.generation = generation_->record().number};
+  if (!has_replica_) return presence;
+  // Before its first election a cluster has given nothing away, and its init may be repeated with another list.
+  const ReplicaFacts replica = host_.replica();
+  if (replica.has_seen_election && replica.membership.contains(peer)) {
+    presence.relation = replica.has_leader ? Relation::kMemberWithLeader : Relation::kMember;
+  }
+  return presence;
+}
+
+std::string Formation::greeting(NodeId peer) {
+  const Presence presence = presence_for(peer);
+  return presence.relation == Relation::kStranger ? std::string() : encode_presence(presence);
+}
+
+void Formation::on_link_up(NodeId peer) {
+  generation_->on_link_up(peer);
+  const Presence presence = presence_for(peer);
+  sent_presences_[peer] = presence;
+  host_.send(peer, encode_presence(presence));
+}
+
+void Formation::announce_changes() {
+  const std::vector<NodeId> peers = host_.peers();
+  std::erase_if(sent_presences_, [&](const auto& sent) { return std::ranges::find(peers, sent.first) == peers.end(); });
+  for (auto& [peer, sent] : sent_presences_) {
+    Presence presence = presence_for(peer);
+    if (presence == sent) continue;
+    sent = std::move(presence);
+    host_.send(peer, encode_presence(sent));
+  }
+}
+
+void Formation::on_incoming_link(NodeId peer, bool announces_generation) {
+  // The link may come from another process on another directory, so nothing that the last one said still holds.
+  generation_->forget(peer);
+  presences_.erase(peer);
+  if (agreement_) agreement_->on_peer_lost(peer);
+  if (announces_generation) {
+    unannounced_.insert(peer);
+  } else {
+    unannounced_.erase(peer);
+  }
+}
+
+void Formation::on_link_broken(NodeId peer) {
+  presences_.erase(peer);
+  if (agreement_) agreement_->on_peer_lost(peer);
+}
+
+bool Formation::on_frame(Instant now, NodeId from, ByteView frame) {
+  if (frame.starts_with(kPresenceFrame)) {
+    if (const std::optional<Presence> presence = decode_presence(frame)) on_presence(now, from, *presence);
+    return false;
+  }
+  if (frame.starts_with(kGenerationFrame)) {
+    if (generation_->on_frame(from, frame)) host_.report(FormationHost::Event::kOtherGeneration, from);
+    if (generation_->has_heard(from)) unannounced_.erase(from);
+    return false;
+  }
+  // A sender writes what it queued while it was connecting ahead of its generation. All of that is sent again.
+  if (unannounced_.contains(from)) return false;
+  if (frame.starts_with(kBootstrapFrame)) {
+    bootstrap_.on_frame(from, frame);
+    return false;
+  }
+  return !generation_->is_other_generation(from);
+}
+
+void Formation::on_presence(Instant now, NodeId from, const Presence& presence) {
+  presences_[from] = presence;
+  if (!agreement_) return;
+  const std::optional<Offer> held = agreement_->own().offer;
+  agreement_->on_presence(from, presence);
+  if (agreement_->own().offer != held || agreement_->agreed()) next_poll_at_ = now;
+}
+
+void Formation::on_refused_greeting(Instant now, ClusterId cluster, NodeId addressed_as, ByteView frame) {
+  const std::optional<Presence> presence = decode_presence(frame);
+  if (!presence || presence->relation == Relation::kStranger || cluster.value() == 0) return;
+  // With any other id, the sender merely has a wrong address for one of its members.
+  if (addressed_as != options_.id_by_name && addressed_as != options_.id_by_address) return;
+  on_claim({.cluster = cluster,
+            .addressed_as = addressed_as,
+            .has_leader = presence->relation == Relation::kMemberWithLeader,
+            .heard_at = now});
+}
+
+void Formation::on_claim(const Claim& claim) {
+  // An id by address may just be a `member add` with the wrong address, which must not stop this cluster.
+  if (directory_.origin.kind == Origin::Kind::kFoundedAlone && (has_replica_ || is_founding_) &&
+      claim.cluster != directory_.cluster && claim.addressed_as == options_.id_by_name) {
+    directory_.origin = {.kind = Origin::Kind::kSuperseded, .cluster = claim.cluster};
+    host_.save_origin(directory_.origin);
+    return host_.stop_superseded(claim.cluster);
+  }
+  if (claim.has_leader || !is_claimed_by_running_cluster(claim.heard_at)) refused_claim_ = claim;
+  if (!has_replica_) next_poll_at_ = claim.heard_at;
+}
+
+bool Formation::is_claimed(Instant now) const {
+  return refused_claim_ && now - refused_claim_->heard_at < kClaimLifetime;
+}
+
+bool Formation::is_claimed_by_running_cluster(Instant now) const {
+  return is_claimed(now) && refused_claim_->has_leader;
+}
+
+// ---- Advice ----
+
+StartupWait Formation::waits_for(Instant now) const {
+  const bool is_wanted_by_other_generation = std::ranges::any_of(presences_, [this](const auto& peer) {
+    return peer.second.relation == Relation::kMemberWithLeader && generation_->is_other_generation(peer.first);
+  });
+  if (has_replica_) {
+    const bool is_wanted_elsewhere = is_wanted_by_other_generation || is_claimed_by_running_cluster(now);
+    if (!is_wanted_elsewhere) return StartupWait::kNothing;
+    // Unlike an empty one that was founded by accident, this cluster may be the one that the operator wants.
+    return host_.replica().has_leader ? StartupWait::kSecondCluster : StartupWait::kEmptyDirectory;
+  }
+  if ((agreement_ || directory_.has_lost_data) && is_claimed_by_running_cluster(now)) {
+    return StartupWait::kEmptyDirectory;
+  }
+  if (is_claimed_by_running_cluster(now) && options_.is_cluster_pinned &&
+      refused_claim_->cluster != directory_.cluster) {
+    return StartupWait::kOtherClusterFlag;
+  }
+  if (agreement_) return agreement_->are_clocks_apart() ? StartupWait::kAgreeingClocks : StartupWait::kPreparedMajority;
+  const bool is_claimed_by_peer =
+      std::ranges::any_of(presences_, [](const auto& peer) { return peer.second.relation != Relation::kStranger; });
+  if (was_added() && !has_lost_data_) return StartupWait::kAddition;
+  if (is_founding_) return StartupWait::kInit;
+  return has_lost_data_ || is_claimed(now) || is_claimed_by_peer ? StartupWait::kReadmission : StartupWait::kInit;
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,195 @@
+// Formation decides which cluster a data directory belongs to, and when its replica starts. It keeps rules 7 to 9 of
+// docs/internals/safety.md. A history is named by a cluster id and a generation. Links refuse another cluster id, and
+// on_frame() keeps the frames of another generation from the replica.
+//
+//   the directory    the server
+//   has data         starts its replica at once.
+//   is prepared      begins a generation with a majority of its like (restore_agreement.h). If a generation already has
+//                    a leader, it deletes its state and is readmitted, because it may have voted there and forgotten.
+//   is empty         takes the cluster id of a running cluster that counts it as a member, and is readmitted. It founds
+//                    a cluster only if none has claimed it: alone after listening for kListenTime, or with its peers on
+//                    `conclave init` (bootstrap.h).
+//   lost its data    waits to be readmitted, and never founds a cluster.
+//
+// The class does no IO and reads no clock. The server and the simulator each give it a FormationHost, and there is one
+// instance per process. tests/model/formation.pml is a model of the same rules.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "base/membership.h"
+#include "server/formation/advice.h"
+#include "server/formation/bootstrap.h"
+#include "server/formation/generation.h"
+#include "server/formation/origin.h"
+#include "server/formation/presence.h"
+#include "server/formation/restore_agreement.h"
+
+namespace conclave::server {
+
+// A cluster dials a missing member at least once a second (net/peer_sender.cc), so it is heard within this time.
+inline constexpr Duration kListenTime = std::chrono::milliseconds(1250);
+
+// What a data directory holds once it is open.
+struct DirectoryContents {
+  ClusterId cluster;
+  NodeId node;
+  bool has_state = false;      // There is a replica to recover.
+  bool has_lost_data = false;  // There is none, although there once was.
+  GenerationRecord generation;
+  Origin origin;
+  // These two are set only for a prepared directory.
+  int64_t revision = 0;
+  std::vector<NodeId> voters;
+};
+
+struct ReplicaFacts {
+  bool has_seen_election = false;
+  bool has_leader = false;
+  const Membership& membership;  // the newest configuration
+};
+
+class FormationHost {
+ public:
+  virtual ~FormationHost() = default;
+
+  virtual void send(NodeId to, std::string frame) = 0;
+  [[nodiscard]] virtual std::vector<NodeId> peers() = 0;
+  [[nodiscard]] virtual Bootstrap::LinkProblem link_problem(NodeId peer) = 0;
+  [[nodiscard]] virtual uint64_t random() = 0;
+  [[nodiscard]] virtual int64_t wall_microseconds() = 0;
+
+  // Each makes its record durable before it returns.
+  virtual void save_generation(const GenerationRecord& record) = 0;
+  virtual void save_origin(const Origin& origin) = 0;
+  // Opens the directory again, which finishes what its origin records. A blank directory takes the given ids, and so do
+  // the links. It is called only from Formation::start() and tick(), and never once the replica runs.
+  [[nodiscard]] virtual DirectoryContents reopen(ClusterId cluster, NodeId node) = 0;
+  // Persists the first entry of a new cluster, and later calls Formation::on_first_entry_written().
+  virtual void write_first_entry() = 0;
+
+  // Starts the replica with what the directory holds, which may be nothing.
+  virtual void start_replica() = 0;
+  // Must only be called once the replica runs.
+  [[nodiscard]] virtual ReplicaFacts replica() = 0;
+  // Ends the process at once. `cluster` is the one that this server really belongs to.
+  virtual void stop_superseded(ClusterId cluster) = 0;
+
+  enum class Event : uint8_t {
+    kJoined,           // An added server has heard from the leader.
+    kDiskLost,         // An empty server has heard from a leader that knows it.
+    kAdopted,          // An empty server has taken the ids that a running cluster knows it by.
+    kGenerationBegun,  // A prepared server has begun a generation.
+    kRestoreDropped,   // A prepared server has deleted its state, to be readmitted.
+    kOtherGeneration,  // The data of `peer` is of another generation.
+  };
+  virtual void report(Event event, NodeId peer) = 0;
+};
+
+class Formation {
+ public:
+  struct Options {
+    // A founder's id derives from its name, and that of an added server from its address.
+    NodeId id_by_name;
+    NodeId id_by_address;
+    std::vector<std::pair<NodeId, std::string>> listed_peers;  // the other servers in --join, by name
+    bool has_join = false;
+    bool is_cluster_pinned = false;  // --cluster was given
+    Duration listen_time = kListenTime;
+    uint64_t nonce = 0;  // for Bootstrap
+  };
+  // `host` must outlive this object, and is first called in start().
+  Formation(Options options, DirectoryContents directory, FormationHost& host);
+  Formation(const Formation&) = delete;
+  Formation& operator=(const Formation&) = delete;
+
+  void start(Instant now);
+  void tick(Instant now);
+  [[nodiscard]] Instant next_deadline() const;
+  void on_first_entry_written();
+  // Runs `conclave init`; see Bootstrap::init().
+  void init(Instant now, Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
+
+  // Returns the frame to send behind the hello of a link to `peer`, or an empty string.
+  [[nodiscard]] std::string greeting(NodeId peer);
+  void on_link_up(NodeId peer);
+  // A link from `peer` was accepted. Only the first release does not announce its generation.
+  void on_incoming_link(NodeId peer, bool announces_generation);
+  void on_link_broken(NodeId peer);
+  // A server of `cluster` called this one `addressed_as`, was refused for that or for its cluster, and sent a greeting.
+  void on_refused_greeting(Instant now, ClusterId cluster, NodeId addressed_as, ByteView frame);
+  // Returns true if the frame is for the rest of the server, which it is only if the sender shares this one's history.
+  [[nodiscard]] bool on_frame(Instant now, NodeId from, ByteView frame);
+  // A frame that only a leader sends has passed on_frame(), and there is no replica for it.
+  void on_leader_contact(Instant now, NodeId leader);
+
+  // Returns whether start() will begin by listening.
+  [[nodiscard]] bool will_listen() const { return !directory_.has_state && !options_.has_join && !awaits_leader(); }
+  // True while an empty server without --join waits to hear whether it belongs to a cluster.
+  [[nodiscard]] bool is_listening() const { return founds_alone_at_ != kNever; }
+  [[nodiscard]] StartupWait waits_for(Instant now) const;
+  // Returns whether this server knows that it belongs to an existing cluster, of which it has no data.
+  [[nodiscard]] bool awaits_leader() const { return !has_replica_ && (has_lost_data_ || was_added()); }
+  [[nodiscard]] bool is_joining() const { return leader_contact_.has_value(); }
+  [[nodiscard]] bool was_added() const { return directory_.node != options_.id_by_name; }
+  [[nodiscard]] const Generation& generation() const { return *generation_; }
+
+ private:
+  // A server with data has said that it counts this one as a member.
+  struct Claim {
+    ClusterId cluster;
+    NodeId addressed_as;
+    bool has_leader = false;
+    Instant heard_at;
+  };
+  struct LeaderContact {
+    NodeId leader;
+    uint64_t generation = 0;
+    Instant join_at;
+  };
+
+  void take_directory(DirectoryContents directory);
+  [[nodiscard]] BootstrapState bootstrap_state() const;
+  [[nodiscard]] Presence presence_for(NodeId peer);
+  void announce_changes();
+  void on_presence(Instant now, NodeId from, const Presence& presence);
+  void on_claim(const Claim& claim);
+  [[nodiscard]] bool is_claimed(Instant now) const;
+  [[nodiscard]] bool is_claimed_by_running_cluster(Instant now) const;
+
+  void advance_prepared(Instant now);
+  void advance_empty(Instant now);
+  void found_cluster(NodeId coordinator);
+  void join(const LeaderContact& contact);
+  void start_replica();
+
+  const Options options_;
+  FormationHost& host_;
+  DirectoryContents directory_;
+  Bootstrap bootstrap_;
+  std::optional<Generation> generation_;       // always set; replaced when the directory is reopened
+  std::optional<RestoreAgreement> agreement_;  // set while the directory is prepared
+
+  bool has_started_ = false;
+  bool has_replica_ = false;
+  bool has_lost_data_ = false;  // A server that lost its data never takes part in founding a cluster.
+  bool is_founding_ = false;
+  Instant founds_alone_at_ = kNever;
+  Instant next_poll_at_ = kNever;
+  Instant adopted_at_ = kNever;
+  std::optional<LeaderContact> leader_contact_;
+
+  std::optional<Claim> refused_claim_;         // the best recent claim from another cluster, or for another id
+  std::map<NodeId, Presence> presences_;       // of the connected peers
+  std::map<NodeId, Presence> sent_presences_;  // what each peer was last told
+  std::set<NodeId> unannounced_;               // peers whose generation has not yet arrived on their current link
+};
+
+}  // namespace conclave::server

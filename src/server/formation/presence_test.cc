@@ -1,0 +1,31 @@
+#include "server/formation/presence.h"
+
+#include <gtest/gtest.h>
+
+namespace conclave::server {
+namespace {
+
+Presence with_offer() {
+  return {.prepared = Prepared{
+              .nonce = 7, .revision = 8, .offer = Offer{.generation = 9, .revision = 10, .founders = {7, 11}}}};
+}
+
+TEST(PresenceTest, EveryFormIsReadBack) {
+  for (const Presence& presence : {Presence(), Presence{.relation = Relation::kMemberWithLeader, .generation = 5},
+                                   Presence{.prepared = Prepared{.nonce = 7, .revision = 8}}, with_offer()}) {
+    EXPECT_EQ(decode_presence(encode_presence(presence)), presence);
+    EXPECT_EQ(decode_presence(encode_presence(presence) + "of a later release"), presence);
+  }
+}
+
+TEST(PresenceTest, WhatIsCutShortOrOutOfRangeIsDropped) {
+  const std::string whole = encode_presence(with_offer());
+  for (size_t size = 0; size < whole.size(); ++size)
+    EXPECT_EQ(decode_presence(whole.substr(0, size)), std::nullopt) << size;
+  for (const int64_t revision : {int64_t{0}, int64_t{-1}, INT64_MAX}) {
+    EXPECT_EQ(decode_presence(encode_presence({.prepared = Prepared{.revision = revision}})), std::nullopt) << revision;
+  }
+}
+
+}  // namespace
+}  // namespace conclave::server
