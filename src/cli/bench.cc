@@ -86,6 +86,7 @@ std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Dur
   const auto credentials = servers.front().credentials;
   for (Endpoint& server : servers) server.credentials = nullptr;
   Endpoints endpoints(std::move(servers));
+  RETURN_IF_ERROR(endpoints.choose_cluster(timeout));
   if (!credentials) {
     const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, RetryPolicy::kIdempotent, timeout);
     if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
@@ -122,6 +123,7 @@ BenchContext::BenchContext(const BenchOptions& options) : options_(options) {
     const Endpoint& endpoint = options_.endpoints[i % options_.endpoints.size()];
     channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
     channels_.back()->set_metadata("token", options_.token);
+    if (endpoint.cluster) channels_.back()->set_cluster(endpoint.cluster->text());
   }
 }
 

@@ -218,6 +218,8 @@ std::expected<void, Failure> ClaimCommand::open_session() {
     if (client::is_access_refusal(opened.error().reason)) {
       return std::unexpected(access_failure(opened.error().reason, opened.error().message));
     }
+    if (opened.error().reason == client::reason::kClustersDiffer)
+      return std::unexpected(Failure{kUnavailable, opened.error().message, ""});
     if (opened.error().kind == ErrorKind::kRejected)
       return std::unexpected(Failure{kNegativeResult, opened.error().message, ""});
     if (now() >= (has_reached_cluster_ ? acquire_deadline_ : connect_deadline_)) {

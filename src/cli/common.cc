@@ -93,6 +93,7 @@ Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common) {
   if (!endpoints && common.endpoints.empty() && !parse_endpoints(list)) {
     return fail(endpoints.error().code, "CONCLAVE_ENDPOINTS: {}", endpoints.error().message);
   }
+  if (endpoints) RETURN_IF_ERROR(net::pin_cluster(*endpoints, ""));
   // The local socket needs no password, so that it works when the password is lost.
   const auto is_local = [](const Endpoint& endpoint) { return endpoint.host.starts_with("unix:"); };
   if (!endpoints || std::ranges::all_of(*endpoints, is_local)) return endpoints;

@@ -29,7 +29,7 @@ class Doctor {
 
   Outcome<Diagnosis> run() {
     ASSIGN_OR_RETURN(const bool is_reachable, check_endpoints());
-    if (is_reachable) {
+    if (is_reachable && check_clusters()) {
       ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
       check_servers(view);
     }
@@ -72,14 +72,13 @@ class Doctor {
       }));
     }
     std::vector<Failure> failures;
-    std::map<std::string, std::string> endpoint_of_cluster;
     for (auto& call : calls) {
       const Answer answer = call.get();
       if (client::is_access_refusal(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
       if (v1::StatusResponse view; !answer.status.ok() || !view.ParseFromString(answer.message)) {
         failures.push_back(endpoints.failure_from_status(answer));
       } else if (view.voters() > 0) {
-        endpoint_of_cluster.emplace(view.cluster_id(), endpoints.at(answer.endpoint).text());
+        endpoint_of_cluster_.emplace(view.cluster_id(), endpoints.at(answer.endpoint).text());
       }
     }
     const bool is_reachable = failures.size() < endpoints.size();
@@ -88,14 +87,21 @@ class Doctor {
       add(is_reachable ? kWarning : kCritical, "endpoint_unreachable", "no answer from " + failure.message,
           is_tls ? failure.hint : "Start that server, or correct --endpoints or CONCLAVE_ENDPOINTS.");
     }
-    if (endpoint_of_cluster.size() > 1) {
-      add(kCritical, "clusters_differ",
-          fmt::format("{} and {} belong to different clusters, so two clients can hold the same lock",
-                      endpoint_of_cluster.begin()->second, endpoint_of_cluster.rbegin()->second),
-          "Correct --endpoints or CONCLAVE_ENDPOINTS.");
-    }
     diagnosis_.checked.push_back(fmt::format("endpoints: {}", endpoints.size()));
     return is_reachable;
+  }
+
+  // Returns whether there is one cluster to go on with.
+  bool check_clusters() {
+    const Outcome<> chosen = cluster_.endpoints().choose_cluster(cluster_.timeout());
+    // The ids also show a cluster that has no quorum now, or runs an older release.
+    if (chosen && endpoint_of_cluster_.size() <= 1) return true;
+    add(kCritical, "clusters_differ",
+        chosen ? fmt::format("{} and {} belong to different clusters, so two clients can hold the same lock",
+                             endpoint_of_cluster_.begin()->second, endpoint_of_cluster_.rbegin()->second)
+               : chosen.error().message,
+        "Correct --endpoints or CONCLAVE_ENDPOINTS.");
+    return chosen.has_value();
   }
 
   // Adds the servers' own findings, and checks the client's endpoints and version against the servers. Version
@@ -184,6 +190,7 @@ class Doctor {
 
   ClusterCalls& cluster_;
   const int64_t long_wait_ms_;
+  std::map<std::string, std::string> endpoint_of_cluster_;
   Diagnosis diagnosis_;
 };
 

@@ -68,11 +68,24 @@ void Endpoints::run_on_loop(std::move_only_function<void()> work) {
   });
 }
 
+Outcome<> Endpoints::choose_cluster(Duration timeout) {
+  const auto status =
+      io_->post_and_wait<net::GrpcStatus>([=](client::Io& io, client::Promise<net::GrpcStatus> promise) {
+        client::ClusterChoice& choice = io.calls().cluster_choice();
+        if (choice.is_made()) return promise.set_value(net::GrpcStatus());
+        choice.make(io.loop().now() + timeout,
+                    [promise = std::move(promise)](const net::GrpcStatus& made) mutable { promise.set_value(made); });
+      });
+  if (!client::do_clusters_differ(*status)) return {};
+  return std::unexpected(failure_from_status({.status = *status}));
+}
+
 Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout) {
   auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
     io.calls().channel(endpoint).call(
         path, request, timeout,
-        [endpoint, promise = std::move(promise)](const net::GrpcStatus& status, ByteView response) mutable {
+        [&io, endpoint, promise = std::move(promise)](const net::GrpcStatus& status, ByteView response) mutable {
+          io.calls().cluster_choice().on_call_failed(status);
           promise.set_value(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
         });
   });
@@ -91,6 +104,10 @@ Answer Endpoints::call(std::string_view path, std::string_view request, RetryPol
 std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   const Instant end = clock_.now() + timeout;
   view_access_failure_.reset();
+  if (const Outcome<> chosen = choose_cluster(timeout / 2); !chosen) {
+    view_access_failure_ = chosen.error();
+    return std::nullopt;
+  }
   size_t first = 0;
   run_on_loop([&] { first = calls().preferred_endpoint(); });
   std::optional<v1::StatusResponse> best;
@@ -108,7 +125,8 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
       v1::StatusResponse view;
       if (!answer.status.ok() || !view.ParseFromString(answer.message)) continue;
       if (view.is_leaders_view()) return view;
-      if (!best || best->findings().empty()) best = std::move(view);
+      // A server with data knows more than one that waits for it.
+      if (!best || best->findings().empty() || view.voters() > best->voters()) best = std::move(view);
     }
     const bool is_electing = best && std::ranges::any_of(best->findings(), [](const v1::Finding& finding) {
                                return finding.name() == "no_leader";
@@ -131,6 +149,12 @@ Failure Endpoints::failure_of(const Answer& answer) {
 Failure Endpoints::failure_from_status(const Answer& answer) const {
   const std::string text = fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
   if (answer.may_have_applied) return unknown_outcome_failure(text);
+  if (client::do_clusters_differ(answer.status)) {
+    return {kUnavailable, client::clusters_differ_error(answer.status).message, ""};
+  }
+  if (answer.status.message.starts_with(client::reason::kWrongCluster)) {
+    return {kUnavailable, text, "Check CONCLAVE_CLUSTER_ID and the endpoints. A restored cluster has a new id."};
+  }
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
   if (answer.status.message.find("does not speak TLS") != std::string::npos) {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};

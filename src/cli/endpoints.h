@@ -14,6 +14,7 @@
 
 #include "base/time.h"
 #include "cli/failure.h"
+#include "cli/outcome.h"
 #include "client/io.h"
 #include "conclave/v1/cluster.pb.h"
 #include "env/posix/clock.h"
@@ -48,6 +49,9 @@ class Endpoints {
   // Blocks for at most `timeout`, including all retries.
   [[nodiscard]] Answer call(std::string_view path, std::string_view request, RetryPolicy retry_policy,
                             Duration timeout);
+  // Must precede call_at() and streams, unless they are meant to reach every cluster. Fails only if the endpoints
+  // belong to different clusters.
+  [[nodiscard]] Outcome<> choose_cluster(Duration timeout);
   // Makes a single attempt at one endpoint.
   [[nodiscard]] Answer call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout);
 
@@ -71,7 +75,7 @@ class Endpoints {
   // Returns the leader's view of the cluster, or some server's view if there is no leader. Returns nullopt if no server
   // responds or supports the call.
   [[nodiscard]] std::optional<v1::StatusResponse> view(Duration timeout);
-  // Set if access control refused the last view().
+  // Set if access control refused the last view(), or if the endpoints belong to different clusters.
   [[nodiscard]] const std::optional<Failure>& view_access_failure() const { return view_access_failure_; }
   [[nodiscard]] Failure unparsable_response_failure(size_t endpoint) const;
   [[nodiscard]] env::Clock& clock() { return clock_; }

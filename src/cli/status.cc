@@ -155,6 +155,7 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
   if (view.voters() > 0) {
     const auto alive = std::ranges::count_if(
         view.servers(), [](const v1::ServerStatus& server) { return server.role() != "learner" && !server.is_down(); });
+    text += fmt::format("cluster {}\n", view.cluster_id());
     text += fmt::format("{}: {} of {} members are there{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive,
                         view.voters(),
                         view.has_quorum() ? fmt::format("; tolerates {} more failure{}", view.failures_tolerated(),

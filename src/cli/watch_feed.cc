@@ -26,12 +26,25 @@ WatchFeed::~WatchFeed() {
 }
 
 void WatchFeed::open() {
+  client::ClusterChoice& choice = endpoints_.calls().cluster_choice();
+  if (choice.is_made()) return open_stream();
+  call_.reset();
+  choice.make(kNever, [this, &choice, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status) {
+    if (alive.expired()) return;
+    endpoint_index_ = choice.with_quorum(endpoint_index_);
+    if (status.ok()) return open_stream();
+    if (!std::exchange(has_ended_, true)) callbacks_.on_failed(endpoints_.failure_from_status({.status = status}));
+  });
+}
+
+void WatchFeed::open_stream() {
   call_ = endpoints_.calls()
               .channel(endpoint_index_)
               .open("/etcdserverpb.Watch/Watch",
                     {.on_message = [this](ByteView message) { on_message(message); },
                      .on_finished =
                          [this](const net::GrpcStatus& status) {
+                           endpoints_.calls().cluster_choice().on_call_failed(status);
                            if (!client::is_access_refusal(status)) return reopen_later();
                            if (!std::exchange(has_ended_, true))
                              callbacks_.on_failed(access_failure(client::reason_of(status), status.message));

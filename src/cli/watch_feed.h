@@ -28,6 +28,7 @@ class WatchFeed {
 
  private:
   void open();
+  void open_stream();
   void on_message(ByteView message);
   void reopen_later();
 
@@ -38,6 +39,7 @@ class WatchFeed {
   std::unique_ptr<net::ClientCall> call_;
   net::TimerId reopen_timer_ = 0;
   bool has_ended_ = false;
+  const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };
 
 }  // namespace conclave::cli

@@ -11,6 +11,7 @@ Instant boot_clock_now() {
 
 int report_error(const client::Error& error, const std::string& hint) {
   if (client::is_access_refusal(error.reason)) return report(access_failure(error.reason, error.message));
+  if (error.reason == client::reason::kClustersDiffer) return report({kUnavailable, error.message, ""});
   ExitCode code = kUnavailable;
   if (error.kind == client::ErrorKind::kRejected) code = error.reason.starts_with("INVALID") ? kUsage : kNegativeResult;
   if (error.kind == client::ErrorKind::kOutcomeUnknown) code = kOutcomeUnknown;

@@ -8,9 +8,10 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
 # of include/. tests/client builds programs against the installed copy.
 conclave_library(conclave_client
-  SOURCES administration.cc client.cc consumer.cc election.cc election_observers.cc group.cc group_watch.cc held.cc
-          held_claims.cc held_state.cc io.cc kv.cc names.cc pending_claim.cc pool.cc queue.cc session.cc
-          session_manager.cc session_stream.cc unary_caller.cc worker.cc working_session.cc
+  SOURCES administration.cc client.cc cluster_choice.cc cluster_survey.cc consumer.cc election.cc
+          election_observers.cc group.cc group_watch.cc held.cc held_claims.cc held_state.cc io.cc kv.cc names.cc
+          pending_claim.cc pool.cc queue.cc session.cc session_manager.cc session_stream.cc unary_caller.cc
+          worker.cc working_session.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
   BATCHED APART kv.cc queue.cc unary_caller.cc)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
@@ -51,5 +52,5 @@ configure_file(package/conclave-client.pc.in ${CMAKE_BINARY_DIR}/package/conclav
 install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT client)
 
 conclave_test(client_test
-  SOURCES administration_test.cc client_test.cc
+  SOURCES administration_test.cc client_test.cc cluster_choice_test.cc
   DEPENDS conclave_client conclave_proto)

@@ -57,6 +57,9 @@ std::expected<Client, Error> Client::open(const ClientOptions& options) {
                                        {.certificate = options.certificate, .key = options.key, .ca = options.ca});
   if (!endpoints)
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, endpoints.error().message});
+  if (const auto pinned = net::pin_cluster(*endpoints, options.cluster_id); !pinned) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, pinned.error().message});
+  }
   if (options.request_timeout <= 0ms) {
     return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidOptions, "request_timeout must be positive"});
   }

@@ -61,7 +61,22 @@ void GroupWatch::State::log_in() {
                       });
 }
 
+void GroupWatch::State::choose_cluster() {
+  call_.reset();
+  io_->calls().cluster_choice().make(kNever, [self = shared_from_this()](const net::GrpcStatus& status) {
+    if (!self->io_->group_watches().contains(self)) return;
+    if (!status.ok()) return self->fail(status);
+    self->endpoint_index_ = self->io_->calls().cluster_choice().with_quorum(self->endpoint_index_);
+    self->open_stream();
+  });
+}
+
 void GroupWatch::State::open() {
+  if (!io_->calls().cluster_choice().is_made()) return choose_cluster();
+  open_stream();
+}
+
+void GroupWatch::State::open_stream() {
   if (io_->calls().needs_login()) return log_in();
   auth_token_ = io_->calls().token();
   partial_view_.reset();
@@ -85,6 +100,7 @@ void GroupWatch::State::schedule_reopen() {
 }
 
 void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
+  io_->calls().cluster_choice().on_call_failed(status);
   if (io_->calls().may_login_help(status, auth_token_) && !std::exchange(was_access_refused_, true)) {
     io_->calls().forget_token(auth_token_);
     return schedule_reopen();

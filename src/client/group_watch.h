@@ -38,7 +38,9 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
 
  private:
   void schedule_reopen();
+  void choose_cluster();
   void log_in();
+  void open_stream();
   void fail(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);

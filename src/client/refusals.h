@@ -33,6 +33,14 @@ namespace conclave::client {
   return is_unauthenticated(status) || is_permission_denied(status);
 }
 
+[[nodiscard]] inline bool do_clusters_differ(const net::GrpcStatus& status) {
+  return status.message.starts_with(reason::kClustersDiffer);
+}
+
+[[nodiscard]] inline Error clusters_differ_error(const net::GrpcStatus& status) {
+  return {ErrorKind::kRejected, reason::kClustersDiffer, status.message.substr(status.message.find(' ') + 1)};
+}
+
 // Returns whether a long-running loop should stop retrying. The CORRUPT alarm is no reason to stop, because an operator
 // will clear it.
 [[nodiscard]] inline bool is_permanent(const Error& error) {

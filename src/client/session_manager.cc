@@ -109,14 +109,10 @@ void SessionManager::open(SessionCoreOptions core, const SessionOptions& options
   managed.timer = loop_.call_at(now + timeout, [this, id] {
     ManagedSession* const late = find(id);
     if (late == nullptr || !late->opened) return;
-    late->timer = 0;
     const std::string& failure = stream_.last_failure();
-    std::exchange(late->opened, nullptr)(std::unexpected(
-        Error{ErrorKind::kNotApplied, reason::kNoServer,
-              fmt::format("no server opened the session in time{}{}", failure.empty() ? "" : ": ", failure)}));
-    close_in_background(*late);
-    late->core.close(loop_.now());
-    process_output(*late);
+    give_up_opening(*late,
+                    {ErrorKind::kNotApplied, reason::kNoServer,
+                     fmt::format("no server opened the session in time{}{}", failure.empty() ? "" : ": ", failure)});
   });
   sessions_.emplace(id, std::move(made));
   session_ttls_.insert(managed.ttl);
@@ -124,6 +120,25 @@ void SessionManager::open(SessionCoreOptions core, const SessionOptions& options
   stream_.set_needed(true);
   if (stream_.is_connected()) managed.core.on_connected(now);
   process_output(managed);
+}
+
+void SessionManager::give_up_opening(ManagedSession& managed, const Error& error) {
+  loop_.cancel(std::exchange(managed.timer, 0));
+  std::exchange(managed.opened, nullptr)(std::unexpected(error));
+  close_in_background(managed);
+  managed.core.close(loop_.now());
+  process_output(managed);
+}
+
+void SessionManager::on_clusters_differ(const Error& error) {
+  std::vector<int64_t> opening;
+  for (const auto& [id, managed] : sessions_) {
+    if (managed->opened) opening.push_back(id);
+  }
+  for (const int64_t id : opening) {
+    if (ManagedSession* const managed = find(id); managed != nullptr && managed->opened)
+      give_up_opening(*managed, error);
+  }
 }
 
 void SessionManager::close(int64_t session, Duration timeout, std::move_only_function<void(bool)> closed) {

@@ -62,6 +62,7 @@ class SessionManager final : public SessionStreamEvents {
 
   void on_connected(Instant now) override;
   void on_disconnected(Instant now) override;
+  void on_clusters_differ(const Error& error) override;
   void on_response(Instant now, const v1::SessionResponse& response) override;
   void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) override;
 
@@ -76,6 +77,7 @@ class SessionManager final : public SessionStreamEvents {
   void refuse_observers(ManagedSession& managed, const std::string& name, const v1::Error& error);
   void on_state(ManagedSession& managed, const StateChanged& changed);
   void update_session_view(ManagedSession& managed);
+  void give_up_opening(ManagedSession& managed, const Error& error);
   void finish_closing(ManagedSession& managed, bool confirmed);
   void close_in_background(ManagedSession& managed);
   void remove(int64_t session);

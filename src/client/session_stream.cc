@@ -102,6 +102,20 @@ void SessionStream::tick(Instant now) {
   if (!call_ && now >= next_connect_at_) connect(now);
 }
 
+void SessionStream::choose_cluster() {
+  next_connect_at_ = kNever;
+  if (last_failure_.empty()) last_failure_ = fmt::format("{}: no answer", endpoints_[endpoint_index_].text());
+  unary_caller_.cluster_choice().make(kNever, [this](const net::GrpcStatus& status) {
+    has_surveyed_ = status.ok() && is_needed_;
+    next_connect_at_ = loop_.now() + (status.ok() ? Duration::zero() : kBackoffMax);
+    endpoint_index_ = unary_caller_.cluster_choice().with_quorum(endpoint_index_);
+    if (status.ok()) return;
+    const Error error = clusters_differ_error(status);
+    last_failure_ = error.message;
+    events_.on_clusters_differ(error);
+  });
+}
+
 void SessionStream::log_in() {
   if (std::exchange(is_logging_in_, true)) return;
   last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_index_].text());
@@ -137,11 +151,16 @@ bool SessionStream::retries_after_login(Instant now, v1::SessionResponse& respon
 }
 
 void SessionStream::connect(Instant now) {
+  ClusterChoice& choice = unary_caller_.cluster_choice();
+  if (!choice.is_made() && !has_surveyed_) return choose_cluster();
+  // Later streams go round all endpoints, because the survey is old by then.
+  if (!std::exchange(has_connected_, true)) endpoint_index_ = choice.with_quorum(endpoint_index_);
   if (unary_caller_.can_log_in() && unary_caller_.token().empty() && !has_tried_login_ && !is_logging_in_) {
     // Wait only briefly for the login: a session opened before access control was enabled can attach without a token.
     next_connect_at_ = now + response_timeout_ / 2;
     return log_in();
   }
+  has_surveyed_ = false;
   has_tried_login_ = false;
   awaits_login_ = false;
   no_relogin_until_ = std::exchange(is_login_conclusive_, false) ? now + response_timeout_ : Instant{};
@@ -149,6 +168,7 @@ void SessionStream::connect(Instant now) {
   const net::Endpoint& endpoint = endpoints_[endpoint_index_];
   channel_ = net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls);
   channel_->set_metadata("token", auth_token_);
+  channel_->set_cluster(choice.header());
   opened_at_ = now;
   last_response_at_ = kNever;
   unrenewed_since_ = kNever;
@@ -157,6 +177,7 @@ void SessionStream::connect(Instant now) {
                                         .on_finished =
                                             [this](const net::GrpcStatus& status) {
                                               is_broken_ = true;
+                                              unary_caller_.cluster_choice().on_call_failed(status);
                                               last_failure_ = fmt::format("{}: {}", endpoints_[endpoint_index_].text(),
                                                                           status.message);
                                             }});

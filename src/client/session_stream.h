@@ -28,6 +28,8 @@ class SessionStreamEvents {
   virtual ~SessionStreamEvents() = default;
   virtual void on_connected(Instant now) = 0;
   virtual void on_disconnected(Instant now) = 0;
+  // No stream was opened, because the endpoints belong to different clusters.
+  virtual void on_clusters_differ(const Error& error) = 0;
   virtual void on_response(Instant now, const v1::SessionResponse& response) = 0;
   virtual void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) = 0;
 };
@@ -68,6 +70,7 @@ class SessionStream {
     std::vector<int64_t> sessions;
   };
 
+  void choose_cluster();
   void log_in();
   void on_login(const UnaryCaller::Answer& answer);
   // Returns true if the refused request will be repeated on a new stream after a login.
@@ -90,6 +93,8 @@ class SessionStream {
   size_t consecutive_failures_ = 0;  // the number of consecutive streams that failed
   std::string last_failure_;
 
+  bool has_surveyed_ = false;  // The endpoints were surveyed for the next stream.
+  bool has_connected_ = false;
   bool is_logging_in_ = false;
   bool has_tried_login_ = false;      // A login was attempted for the next stream.
   bool is_login_conclusive_ = false;  // another login would not help the next stream

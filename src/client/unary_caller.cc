@@ -43,6 +43,7 @@ bool is_not_applied(const net::GrpcStatus& status) {
   if (status.code == net::grpc_code::kResourceExhausted) return true;
   if (status.code != net::grpc_code::kUnavailable) return false;
   return status.message == kNoLeaderMessage || status.message.starts_with(reason::kNoQuorum) ||
+         status.message.starts_with(reason::kWrongCluster) ||
          std::ranges::any_of(kNotReadyPrefixes,
                              [&](std::string_view text) { return status.message.starts_with(text); });
 }
@@ -91,14 +92,18 @@ struct UnaryCaller::Call {
   size_t servers_tried = 0;  // the number of servers tried in this round
   std::string token{};       // sent with the last attempt
   bool was_refused = false;
+  bool has_surveyed = false;  // The endpoints were surveyed for this round.
   Answer failure;  // the most significant error of this round
   AnswerCallback on_result;
 };
 
 UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
-    : loop_(loop), endpoints_(std::move(endpoints)) {
+    : loop_(loop),
+      endpoints_(std::move(endpoints)),
+      cluster_choice_(loop, endpoints_, [this] { on_cluster_chosen(); }) {
   for (const net::Endpoint& endpoint : endpoints_) {
     channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+    channels_.back()->set_cluster(cluster_choice_.header());
     if (endpoint.credentials) credentials_ = endpoint.credentials;
   }
 }
@@ -107,6 +112,7 @@ UnaryCaller::~UnaryCaller() = default;
 
 void UnaryCaller::shut_down() {
   is_shut_down_ = true;
+  cluster_choice_.shut_down();
   channels_.clear();
   while (!pending_calls_.empty()) finish(std::shared_ptr(*pending_calls_.begin()), {});
 }
@@ -132,6 +138,7 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
                  error.kind = ErrorKind::kRejected;
                  error.reason = reason_of(answer.status);
                }
+               if (error.reason == reason::kClustersDiffer) error = clusters_differ_error(answer.status);
                done(std::unexpected(std::move(error)));
              });
 }
@@ -158,6 +165,23 @@ void UnaryCaller::start_call(std::string_view path, std::string request, RetryPo
   });
   pending_calls_.insert(call);
   attempt(call);
+}
+
+void UnaryCaller::on_cluster_chosen() {
+  for (const auto& channel : channels_) channel->set_cluster(cluster_choice_.header());
+  preferred_endpoint_ = cluster_choice_.with_quorum(preferred_endpoint_);
+}
+
+void UnaryCaller::choose_cluster_for(const std::shared_ptr<Call>& call) {
+  cluster_choice_.make(call->end, [this, call](const net::GrpcStatus& status) {
+    call->has_surveyed = true;
+    const bool has_tried_a_server = call->backoff > kBackoffMin;
+    // If the time is up, what a server said in an earlier round explains more.
+    if (!status.ok() && (is_final_error(status) || !has_tried_a_server)) call->failure.status = status;
+    if (!status.ok()) return finish(call, std::move(call->failure));
+    call->endpoint = cluster_choice_.with_quorum(call->endpoint);
+    attempt(call);
+  });
 }
 
 void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_result) {
@@ -212,6 +236,7 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
+  if (!cluster_choice_.is_made() && !call->has_surveyed) return choose_cluster_for(call);
   if (needs_login() && call->path != kLoginPath) return log_in_for(call);
   net::Channel& channel = *channels_[call->endpoint];
   const bool may_lead = channel.is_connected() && call->failure.status.message != kNoLeaderMessage;
@@ -255,6 +280,7 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
 }
 
 void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error) {
+  cluster_choice_.on_call_failed(error);
   // The order of the endpoints must not decide whether the call is retried, or which error it reports.
   if (call->servers_tried == 0 || significance_of(error) >= significance_of(call->failure.status)) {
     call->failure = {.status = error, .message = {}, .endpoint = call->endpoint};
@@ -264,6 +290,7 @@ void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net
   if (!call->waits_for_server && !is_temporary_error(call->failure.status))
     return finish(call, std::move(call->failure));
   call->servers_tried = 0;
+  call->has_surveyed = false;
   loop_.call_at(std::min(loop_.now() + call->backoff, call->end), [this, call] { attempt(call); });
   call->backoff = std::min(2 * call->backoff, kBackoffMax);
 }

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/time.h"
+#include "client/cluster_choice.h"
 #include "client/refusals.h"
 #include "conclave/error.h"
 #include "net/client.h"
@@ -57,6 +58,8 @@ class UnaryCaller {
   [[nodiscard]] size_t endpoints() const { return endpoints_.size(); }
   // Returns the endpoint that responded last.
   [[nodiscard]] size_t preferred_endpoint() const { return preferred_endpoint_; }
+  // Unary calls consult it automatically. Whoever uses channel() must do so too.
+  [[nodiscard]] ClusterChoice& cluster_choice() { return cluster_choice_; }
   // Fails all pending calls with an unknown outcome.
   void shut_down();
 
@@ -78,6 +81,8 @@ class UnaryCaller {
   void start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
                   bool waits_for_server, size_t endpoint, AnswerCallback on_result);
   void set_token(std::string token);
+  void on_cluster_chosen();
+  void choose_cluster_for(const std::shared_ptr<Call>& call);
   void log_in_for(const std::shared_ptr<Call>& call);
   void attempt(const std::shared_ptr<Call>& call);
   void send_request(const std::shared_ptr<Call>& call);
@@ -88,6 +93,7 @@ class UnaryCaller {
   net::Loop& loop_;
   const std::vector<net::Endpoint> endpoints_;
   std::vector<std::unique_ptr<net::Channel>> channels_;
+  ClusterChoice cluster_choice_;
   std::shared_ptr<const net::Credentials> credentials_;
   std::string token_;
   bool is_access_control_off_ = false;  // according to the last login

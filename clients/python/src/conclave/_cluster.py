@@ -4,6 +4,7 @@ import contextlib
 import random
 from collections.abc import AsyncGenerator
 
+from ._choice import ClusterChoice
 from ._errors import NotApplied, Rejected, Unknown
 from ._http import ConnectionPool, NoAnswer, NotSent, describe
 from ._operations import RETRY_DELAY
@@ -79,6 +80,7 @@ class Cluster:
         # The token is None while a login is due, and empty if none is needed.
         self._token = None if options.user else ""
         self._logins: dict[Endpoint, asyncio.Task[str]] = {}
+        self._choice = ClusterChoice(options)
         self._failover = Failover(options)
         self._trusted_until = 0.0
         self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
@@ -120,21 +122,22 @@ class Cluster:
         """Makes a call on one server. Raises Rejected or NoAnswer."""
         token = await self._current_token(pool)
         try:
-            return await _post(pool, path, request, token, timeout)
+            return await self._post(pool, path, request, token, timeout)
         except Rejected as error:
             if not self._should_log_in_again(token, error):
                 raise
-        return await _post(pool, path, request, await self._current_token(pool), timeout)
+        return await self._post(pool, path, request, await self._current_token(pool), timeout)
 
     async def stream(self, pool: ConnectionPool, path: str, request: Message) -> AsyncGenerator[Message, None]:
         """Yields the messages of a stream from one server. It always ends by raising Rejected or NoAnswer."""
         token = await self._current_token(pool)
+        cluster = await self._choice.header_for(pool.endpoint)
         connection = await pool.take()
         try:
-            async with contextlib.aclosing(connection.stream(path, request, token)) as lines:
+            async with contextlib.aclosing(connection.stream(path, request, token, cluster)) as lines:
                 async for status, line in lines:
                     if "result" not in line:
-                        raise _error_of(path, status, line)
+                        raise self._refusal(path, status, line)
                     yield line["result"]
         except Rejected as error:
             if not self._should_log_in_again(token, error):
@@ -165,7 +168,7 @@ class Cluster:
     async def _log_in(self, pool: ConnectionPool) -> str:
         credentials = {"name": self.options.user, "password": self.options.password}
         try:
-            token: str = (await _post(pool, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2)).get("token", "")
+            token: str = (await self._post(pool, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2)).get("token", "")
         except NoAnswer as error:
             raise NotSent(f"cannot log in: {error}") from None
         except Rejected as error:
@@ -181,24 +184,31 @@ class Cluster:
         else:
             del self._logins[endpoint]
 
+    async def _post(self, pool: ConnectionPool, path: str, request: Message, token: str, timeout: float) -> Message:
+        cluster = await self._choice.header_for(pool.endpoint)
+        connection = await pool.take()
+        try:
+            status, response = await connection.post(path, request, token, timeout, cluster)
+        except BaseException:
+            connection.close()
+            raise
+        if status == 200:
+            pool.put_back(connection)
+            return response
+        refusal = self._refusal(path, status, response)
+        # Behind a load balancer, a new connection may reach the server that has the session.
+        if isinstance(refusal, Rejected) and refusal.reason != "NOT_ATTACHED":
+            pool.put_back(connection)
+        else:
+            connection.close()
+        raise refusal
 
-async def _post(pool: ConnectionPool, path: str, request: Message, token: str, timeout: float) -> Message:
-    connection = await pool.take()
-    try:
-        status, response = await connection.post(path, request, token, timeout)
-    except BaseException:
-        connection.close()
-        raise
-    if status == 200:
-        pool.put_back(connection)
-        return response
-    refusal = _error_of(path, status, response)
-    # Behind a load balancer, a new connection may reach the server that has the session.
-    if isinstance(refusal, Rejected) and refusal.reason != "NOT_ATTACHED":
-        pool.put_back(connection)
-    else:
-        connection.close()
-    raise refusal
+    def _refusal(self, path: str, status: int, response: Message) -> Rejected | NoAnswer:
+        error = _error_of(path, status, response)
+        if isinstance(error, Rejected) and error.reason == "WRONG_CLUSTER":
+            self._choice.on_wrong_cluster()
+            return NotSent(error.message)
+        return error
 
 
 def _error_of(path: str, status: int, response: Message) -> Rejected | NoAnswer:

@@ -28,7 +28,7 @@ class NoAnswer(Exception):
 
 
 class NotSent(NoAnswer):
-    """The request never left this process."""
+    """The request never left this process, or never reached its cluster."""
 
 
 class Head(NamedTuple):
@@ -79,12 +79,12 @@ class Connection:
     def close(self) -> None:
         self._transport.abort()
 
-    async def post(self, path: str, request: Message, token: str, timeout: float = math.inf) -> tuple[int, Message]:
+    async def post(self, path: str, request: Message, token: str, timeout: float = math.inf, cluster: str = "") -> tuple[int, Message]:
         """Returns the response's status and message."""
         self._deadline = now() + timeout
         self._alarm.ring_by(self._deadline)
         try:
-            head = await self._send(path, request, token)
+            head = await self._send(path, request, token, cluster)
             message = _parse_body(head.status, await self._read_body(head))
         except _READ_ERRORS as error:
             raise NoAnswer(describe(error)) from error
@@ -94,10 +94,10 @@ class Connection:
             self.close()
         return head.status, message
 
-    async def stream(self, path: str, request: Message, token: str) -> AsyncGenerator[tuple[int, Message], None]:
+    async def stream(self, path: str, request: Message, token: str, cluster: str = "") -> AsyncGenerator[tuple[int, Message], None]:
         """Yields the response's status with each of its lines."""
         try:
-            head = await self._send(path, request, token)
+            head = await self._send(path, request, token, cluster)
             if head.status != 200 or head.length is not None:
                 yield head.status, _parse_body(head.status, await self._read_body(head))
                 return
@@ -116,11 +116,12 @@ class Connection:
         else:
             self._alarm.ring_by(self._deadline)
 
-    async def _send(self, path: str, request: Message, token: str) -> Head:
+    async def _send(self, path: str, request: Message, token: str, cluster: str) -> Head:
         self._used_at = now()
         body = json.dumps(request)
         authorization = f"Authorization: {token}\r\n" if token else ""
-        self._transport.write(f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{authorization}"
+        cluster_header = f"Conclave-Cluster: {cluster}\r\n" if cluster else ""
+        self._transport.write(f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{authorization}{cluster_header}"
                               f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
         return _parse_head(await self._reader.readuntil(b"\r\n\r\n"))
 

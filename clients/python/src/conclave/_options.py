@@ -18,13 +18,14 @@ TTL_MAX = 30 * 24 * 3600
 
 
 class Arguments(TypedDict, total=False):
-    """The keyword arguments of connect(). The first five default to CONCLAVE_CACERT, CONCLAVE_CERT and so on."""
+    """The keyword arguments of connect(). The first six default to CONCLAVE_CACERT, CONCLAVE_CERT and so on."""
 
     cacert: Path | None
     cert: Path | None
     key: Path | None
     user: str | None
     password: str | None
+    cluster_id: str | None  # Only servers of this cluster are used. `conclave status` shows the id.
     ttl: float  # Others get this client's locks this many seconds after it was last heard of.
     timeout: float  # A call that waits for no other client gives up after this many seconds.
 
@@ -37,6 +38,22 @@ class Endpoint(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
+class ClusterName(NamedTuple):
+    id: int
+    generation: int  # Zero stands for any generation.
+
+    @staticmethod
+    def parse(text: str) -> "ClusterName | None":
+        found = re.fullmatch(r"(?:0x)?([0-9a-f]{1,16})(?:-(?:0x)?([0-9a-f]{1,16}))?", text.strip().lower())
+        return ClusterName(int(found[1], 16), int(found[2] or "0", 16)) if found and int(found[1], 16) else None
+
+    def matches(self, other: "ClusterName") -> bool:
+        return self.id == other.id and (self.generation == other.generation or 0 in (self.generation, other.generation))
+
+    def __str__(self) -> str:
+        return f"{self.id:x}-{self.generation:x}" if self.generation else f"{self.id:x}"
+
+
 @dataclass(frozen=True)
 class Options:
     endpoints: tuple[Endpoint, ...]
@@ -45,6 +62,7 @@ class Options:
     password: str = field(repr=False)
     ttl: float
     timeout: float
+    cluster: ClusterName | None = None
 
     @property
     def attempt_timeout(self) -> float:
@@ -75,8 +93,16 @@ def read_options(endpoints: Endpoints, arguments: Arguments) -> Options:
     timeout = checked_seconds("timeout", arguments.get("timeout", 10.0))
     if not 0 < timeout <= TTL_MAX:
         _refuse(f"timeout is in seconds, above zero and up to 30 days, not {timeout}")
+    cluster_id = arguments.get("cluster_id")
+    if not isinstance(cluster_id, str | None):
+        raise TypeError(f"cluster_id must be a str, not {type(cluster_id).__name__}")
+    pin = _setting(cluster_id, "CLUSTER_ID")
+    cluster = ClusterName.parse(pin)
+    if pin and not cluster:
+        _refuse(f"cluster_id or CONCLAVE_CLUSTER_ID must be a cluster's id in hexadecimal, as `conclave status` shows it, not {pin!r}")
     return Options(endpoints=tuple(_parse_endpoint(address, uses_tls) for address in addresses),
-                   tls=_tls_context(cacert, cert, key) if uses_tls else None, user=user, password=password, ttl=ttl, timeout=timeout)
+                   tls=_tls_context(cacert, cert, key) if uses_tls else None, user=user, password=password, ttl=ttl, timeout=timeout,
+                   cluster=cluster)
 
 
 def _refuse(message: str) -> NoReturn:

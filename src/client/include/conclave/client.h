@@ -35,6 +35,9 @@ struct ClientOptions {
   // off.
   std::string user{};
   std::string password{};
+  // Only servers of this cluster are used. It is the id that `conclave status` shows, and defaults to
+  // CONCLAVE_CLUSTER_ID. Without it, the client uses the one live cluster among its endpoints.
+  std::string cluster_id{};
 };
 
 struct ElectOptions {

@@ -34,6 +34,8 @@ inline constexpr char kPermissionDenied[] = "PERMISSION_DENIED";
 inline constexpr char kCancelled[] = "CANCELLED";
 // The Client was destroyed.
 inline constexpr char kClientClosed[] = "CLIENT_CLOSED";
+// The endpoints belong to two live clusters, and the client does not choose between them. CONCLAVE_CLUSTER_ID pins one.
+inline constexpr char kClustersDiffer[] = "CLUSTERS_DIFFER";
 // The revision that a listing continues from has been compacted. Start again at the first page.
 inline constexpr char kCompacted[] = "COMPACTED";
 // The cluster has the CORRUPT alarm, and refuses new sessions and claims until an operator clears it.
@@ -56,6 +58,8 @@ inline constexpr char kTimedOut[] = "TIMED_OUT";
 inline constexpr char kUnknownOutcome[] = "UNKNOWN_OUTCOME";
 // The server's response is malformed.
 inline constexpr char kUnreadable[] = "UNREADABLE";
+// The server belongs to another cluster than the call names. Clients go on to their next endpoint.
+inline constexpr char kWrongCluster[] = "WRONG_CLUSTER";
 
 // ---- Sessions ----
 

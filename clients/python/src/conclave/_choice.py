@@ -1,0 +1,136 @@
+"""Makes a client talk to one cluster, although its endpoints may belong to several. It runs on the IO thread.
+
+Before the first call, all endpoints are asked which cluster they belong to. The client chooses the one live cluster, and
+refuses to choose between two. Every call then names that cluster, so a server of another one refuses it. Such a refusal
+starts a new survey, and the client moves on only if its cluster is no longer live, as after a restore.
+"""
+import asyncio
+import contextlib
+import math
+from dataclasses import dataclass, field
+
+from ._errors import Rejected
+from ._http import ConnectionPool, NoAnswer, NotSent
+from ._options import ClusterName, Endpoint, Options
+from ._runtime import now, spawn
+from ._wire import Message
+
+IDENTIFY_PATH = "/v1/endpoint/identify"
+# Once a server has answered, silent ones get only this many seconds, so that a dead machine delays a client little. If most
+# endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
+SILENCE_MAX = 0.5
+SILENCE_MAX_BESIDE_MAJORITY = 0.2
+SURVEY_INTERVAL_MIN = 0.2
+# An endpoint that was silent, or had no quorum while others had one, is skipped for this many seconds.
+SKIP_FOR = 1.0
+
+
+@dataclass
+class _FoundCluster:
+    name: ClusterName
+    answers: dict[Endpoint, Message] = field(default_factory=dict)
+
+    def is_live(self) -> bool:
+        """It has a leader, or a majority of its voters answer and will elect one."""
+        answers = self.answers.values()
+        voter_ids = {answer["voter_id"] for answer in answers if answer.get("voter_id")}
+        voters = max(int(answer.get("voters", 0)) for answer in answers)
+        return any(answer.get("has_leader") for answer in answers) or len(voter_ids) > voters // 2
+
+    def __str__(self) -> str:
+        return f"{min(self.answers)} belongs to {self.name}"
+
+
+class ClusterChoice:
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._chosen = options.cluster
+        # A single endpoint leaves nothing to choose.
+        self._is_made = len(options.endpoints) == 1
+        self._survey: asyncio.Task[str] | None = None
+        self._surveyed_at = -math.inf
+        self._skipped: dict[Endpoint, str] = {}
+
+    async def header_for(self, endpoint: Endpoint) -> str:
+        """Returns the cluster's name for a call to `endpoint`, which may be empty. Raises Rejected or NotSent.
+
+        If no cluster is live, the call goes ahead and gets the server's own explanation.
+        """
+        # Concurrent calls share one survey, which continues even if they give up.
+        if not self._is_made and (conflict := await asyncio.shield(self._start_survey())):
+            raise Rejected("CLUSTERS_DIFFER", conflict)
+        if endpoint in self._skipped and now() < self._surveyed_at + SKIP_FOR:
+            raise NotSent(self._skipped[endpoint])
+        return str(self._chosen or "")
+
+    def on_wrong_cluster(self) -> None:
+        if len(self._options.endpoints) > 1 and now() >= self._surveyed_at + SURVEY_INTERVAL_MIN:
+            self._start_survey()
+
+    def _start_survey(self) -> asyncio.Task[str]:
+        if self._survey is None or self._survey.done():
+            self._survey = spawn(self._choose())
+        return self._survey
+
+    async def _choose(self) -> str:
+        """Returns why no choice may be made, or an empty string."""
+        answers = await self._ask_all()
+        live = self._live_clusters(answers)
+        live = [cluster for cluster in live if self._is_made and cluster.name == self._chosen] or live
+        self._surveyed_at = now()
+        self._skipped = {endpoint: "no answer in time" for endpoint in self._options.endpoints if endpoint not in answers}
+        if len(live) > 1:
+            return (f"the endpoints belong to different clusters, which could both grant a lock: {live[0]}, and {live[1]}. "
+                    "Stop the wrong cluster, or name the right one in CONCLAVE_CLUSTER_ID")
+        # An older server does not know the call, and ignores the cluster's name.
+        older = {endpoint for endpoint, answer in answers.items() if answer is None}
+        self._is_made = self._is_made or bool(older or live)
+        if live:
+            self._chosen = live[0].name
+            if with_quorum := {endpoint for endpoint, answer in live[0].answers.items() if answer.get("has_leader")}:
+                self._skipped |= dict.fromkeys(answers.keys() - with_quorum - older, "it has no quorum, or belongs to another cluster")
+        return ""
+
+    async def _ask_all(self) -> dict[Endpoint, Message | None]:
+        """Leaves out the endpoints that are silent."""
+        answers: dict[Endpoint, Message | None] = {}
+        loop = asyncio.get_running_loop()
+
+        async def ask(endpoint: Endpoint) -> None:
+            try:
+                answers[endpoint] = await self._identify(endpoint)
+            except NoAnswer:
+                answers[endpoint] = {}
+            else:
+                has_majority = any(len(cluster.answers) > len(self._options.endpoints) // 2 for cluster in self._live_clusters(answers))
+                if not limit.expired():
+                    patience = SILENCE_MAX_BESIDE_MAJORITY if has_majority else SILENCE_MAX
+                    limit.reschedule(min(limit.when() or math.inf, loop.time() + patience))
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._options.timeout / 3) as limit:
+                await asyncio.gather(*map(ask, self._options.endpoints))
+        return answers
+
+    async def _identify(self, endpoint: Endpoint) -> Message | None:
+        """Returns None for a server that does not know the call."""
+        with contextlib.closing(await ConnectionPool(endpoint, self._options).take()) as connection:
+            status, answer = await connection.post(IDENTIFY_PATH, {}, "")
+        if status == 404:
+            return None
+        is_well_formed = isinstance(answer.get("voters", 0), int) and isinstance(answer.get("voter_id", ""), str)
+        return answer if status == 200 and is_well_formed else {}
+
+    def _live_clusters(self, answers: dict[Endpoint, Message | None]) -> list[_FoundCluster]:
+        pin = self._options.cluster
+        clusters: list[_FoundCluster] = []
+        for endpoint, answer in answers.items():
+            name = ClusterName.parse(f"{answer.get('cluster_id')}-{answer.get('generation')}") if answer else None
+            if not answer or not name or (pin and not pin.matches(name)):
+                continue
+            cluster = next((known for known in clusters if known.name.matches(name)), None)
+            if cluster is None:
+                clusters.append(cluster := _FoundCluster(name))
+            cluster.name = max(cluster.name, name)
+            cluster.answers[endpoint] = answer
+        return [cluster for cluster in clusters if cluster.is_live()]
