@@ -1,0 +1,49 @@
+#!/usr/bin/python3
+"""A slip in the name of the data directory founds no empty cluster, and a new volume counts as empty."""
+import os
+
+from history_tools import USAGE, Historian, cluster, main
+
+
+class Directories(Historian):
+    NODES = 1
+
+    def refused_start(self, data):
+        client, peer = cluster.free_ports(2)
+        before = sorted(self.cluster.directory.rglob("*"))
+        said = self.offline("start", "--client-listen", f"{cluster.HOST}:{client}", "--peer-listen", f"{cluster.HOST}:{peer}",
+                            code=USAGE, cwd=self.cluster.directory, env={**os.environ, "CONCLAVE_DATA": data})
+        self.assertEqual(sorted(self.cluster.directory.rglob("*")), before)
+        return said
+
+    def test_stray_characters_from_an_environment_file(self):
+        (self.cluster.directory / "data").mkdir()
+        for typed, cause in (("data\r", "carriage return"), ('"data"', "quotes"), ("'data'", "quotes"), ("data ", "space")):
+            with self.subTest(typed):
+                self.assertIn(cause, self.refused_start(typed))
+
+    def test_etcds_directory(self):
+        (self.cluster.directory / "default.etcd/member/wal").mkdir(parents=True)
+        for typed in ("default.etcd", "default.etcd/"):
+            self.assertIn("conclave import", self.refused_start(typed))
+
+    def test_a_new_volume(self):
+        self.cluster.start()
+        server = self.servers[0]
+        snapshot = self.save()
+        server.stop()
+        survivor = server.data.rename(self.cluster.directory / "survivor")
+        for command in (("snapshot", "restore", snapshot), ("recover", "apply", "--from", survivor, "--join", self.join),
+                        ("import", "prepare")):
+            with self.subTest(command[0]):
+                (server.data / "lost+found").mkdir(parents=True)
+                self.offline(*command, "--name", server.name, "--data", server.data)
+                self.start(server)
+                self.conclave("kv", "put", "key", "value")
+                server.stop()
+                self.assertIn("not empty", self.offline(*command, "--name", server.name, "--data", server.data, code=USAGE))
+                self.wipe(server)
+
+
+if __name__ == "__main__":
+    main(__doc__)

@@ -1,0 +1,135 @@
+#!/usr/bin/python3
+"""An empty server finds its cluster again and founds no second one, a clone shuts nobody out, and `status` tells the truth."""
+import shutil
+import signal
+
+from history_tools import HELD, LOCAL_IO, UNAVAILABLE, Historian, cluster, main
+
+
+class AFounderWithoutJoin(Historian):
+    NODES = 1
+
+    def setUp(self):
+        super().setUp()
+        self.cluster.start()
+        self.founder = self.servers[0]
+        _, self.advice = self.add("n2")
+        self.wait_whole(2)
+        self.add("n3")
+        self.wait_whole()
+        self.others = self.servers[1:]
+        self.hold("job", to=",".join(server.endpoint for server in self.others))
+
+    def test_it_is_readmitted(self):
+        self.assertRegex(self.advice, "n1 needs a --join")
+        self.wipe(self.founder)
+        self.start(self.founder)
+        self.conclave("lock", "job", "--try", "--", "true", code=HELD)
+        self.wait_whole()
+        self.conclave("lock", "job", "--try", "--", "true", at=self.founder, code=HELD)
+        self.assertEqual(self.founder.log.read_text().count("event=cluster_begun"), 1)
+
+    def test_it_stops_when_its_cluster_reaches_it_late(self):
+        self.kill(*self.others)
+        self.wipe(self.founder)
+        self.start(self.founder)
+        self.wait_healthy(self.founder)
+        self.start(*self.others)
+        self.assertEqual(self.founder.process.wait(timeout=60), LOCAL_IO)
+        self.wait_log(self.founder, "event=superseded", "--join")
+        self.founder.start()
+        self.assertEqual(self.founder.process.wait(timeout=60), LOCAL_IO, "a service manager would start it again")
+
+        self.wipe(self.founder)
+        self.founder.arguments = ["--name", "n1", "--join", self.join]
+        self.start(self.founder)
+        self.wait_whole()
+        self.conclave("lock", "job", "--try", "--", "true", at=self.founder, code=HELD)
+
+
+class AnEmptyDirectoryIsEnough(Historian):
+    def setUp(self):
+        super().setUp()
+        self.cluster.start()
+        self.conclave("kv", "put", "key", "value")
+
+    def is_readmitted(self, server):
+        self.wipe(server)
+        self.start(server)
+        self.wait_healthy(server)
+        self.wait_whole()
+        self.assertEqual(self.get("key", at=server), "value")
+
+    def test_after_a_restore(self):
+        self.restore(self.save(), *self.servers)
+        self.start(*self.servers)
+        self.wait_whole()
+        self.is_readmitted(self.servers[2])
+
+    def test_after_a_replacement_with_todays_list(self):
+        self.kill(self.servers.pop())
+        n4, _ = self.add("n4", "replace", "n3")
+        self.wait_whole()
+        for server in (self.servers[0], n4):
+            server.arguments = ["--name", server.name, "--join", self.join]
+            self.is_readmitted(server)
+
+    def test_unless_its_command_names_another_cluster(self):
+        n3 = self.servers[2]
+        self.wipe(n3)
+        n3.arguments = ["--name", "n3", "--join", self.join, "--cluster", "abc"]
+        self.start(n3)
+        self.assertIn("without --cluster", self.wait_finding("other_cluster_flag", at=n3)["what_to_do"])
+        self.kill(n3)
+        n3.arguments = None
+        self.start(n3)
+        self.wait_whole()
+
+
+class AnEmptyDirectoryIsEnoughWithTls(AnEmptyDirectoryIsEnough):
+    TLS = True
+
+    def new_server(self, name):
+        self.cluster.tls.issue_server(name)
+        return super().new_server(name)
+
+
+class Status(Historian):
+    def setUp(self):
+        super().setUp()
+        self.cluster.start()
+
+    def test_a_clone_does_not_shut_the_original_out(self):
+        n1, n2, n3 = self.servers
+        clone = cluster.Server(self.cluster, "clone", *cluster.free_ports(2))
+        self.addCleanup(clone.stop)
+        n3.process.send_signal(signal.SIGSTOP)
+        shutil.copytree(n3.data, clone.data, ignore=shutil.ignore_patterns("admin"))
+        n3.process.send_signal(signal.SIGCONT)
+        clone.arguments = ["--name", "n3", "--join", self.join, "--peer-listen", f"{cluster.HOST}:{clone.peer_port}"]
+        self.start(clone)
+        cluster.wait_until("the clone says why it is refused", lambda: "copy of the directory" in self.conclave("status", at=clone, code=None))
+        self.conclave("kv", "put", "key", "beside the clone", at=n3)
+        clone.kill()
+
+        self.wait_whole()
+        self.kill(n2)
+        self.wait_healthy(n1, n3)
+        self.conclave("kv", "put", "key", "with n1 and n3", "--timeout", "30s", at=n3)
+
+    def test_two_lost_disks_are_no_members(self):
+        n1, n2, n3 = self.servers
+        self.wipe(n2, n3)
+        self.start(n2, n3)
+        self.wait_finding("no_quorum", at=n1)
+        self.wait_finding("data_lost", at=n2)
+        for endpoints in ([n1, n2, n3], [n3, n2, n1]):
+            text = self.conclave("status", to=",".join(server.endpoint for server in endpoints), code=UNAVAILABLE)
+            self.assertIn("NO QUORUM: 1 of 3 members", text)
+            self.assertIn("conclave recover plan", text)
+            self.assertNotIn("conclave init", text)
+        self.assertIn("recover plan", self.conclave("doctor", code=None))
+
+
+if __name__ == "__main__":
+    main(__doc__)
