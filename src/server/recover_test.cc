@@ -14,6 +14,8 @@
 #include "keyspace/interface.h"
 #include "keyspace/keyspace.h"
 #include "node/storage.h"
+#include "server/data_directory.h"
+#include "server/formation_files.h"
 
 namespace conclave::server {
 namespace {
@@ -119,21 +121,24 @@ TEST_F(RecoverTest, ANewClusterHasTheStateFarAboveTheOldRevisions) {
   EXPECT_GT(a.revision, kWallMicrosecondsMin);
   std::set<uint64_t> digests;
   for (const std::string name : {"a", "b"}) {
-    const auto disk = env::PosixDisk::open_directory(root_ + "/new-" + name).value();
-    const Identity identity = read_identity(*disk).value();
+    // Each directory was prepared at a time of its own. Its server begins at the revision that they all agree on.
+    const std::string path = root_ + "/new-" + name;
+    const Origin begun{.kind = Origin::Kind::kContinuing, .generation = 1, .revision = b.revision + 1};
+    ASSERT_TRUE(write_origin(*env::PosixDisk::open_directory(path).value(), begun));
+    env::PosixClock clock;
+    DataDirectory directory = open_data_directory(path, clock, {.identity = {.name = name}}).value();
+    const Identity& identity = directory.identity;
     EXPECT_EQ(identity.node, node_id_of(name));
     EXPECT_EQ(identity.cluster, a.cluster);
-    env::PosixClock clock;
-    auto opened = node::Storage::open(*disk, clock, {.owner = {.cluster = a.cluster, .node = identity.node}}).value();
-    node::RecoveredReplica& found = opened.replicas.at(kGroup);
+    node::RecoveredReplica& found = directory.opened.replicas.at(kGroup);
     EXPECT_EQ(found.recovered.certainty, StateCertainty::kCertain);
-    EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(6)}));
-    EXPECT_EQ(found.recovered.commit, LogIndex(6));
+    EXPECT_EQ(found.recovered.last, (Position{.term = Term(4), .index = LogIndex(7)}));
+    EXPECT_EQ(found.recovered.commit, LogIndex(7));
     EXPECT_TRUE(found.recovered.snapshot.membership.is_voter(identity.node, found.recovered.vote.incarnation));
     EXPECT_EQ(found.recovered.snapshot.membership.members().size(), 2U);
     keyspace::Keyspace& keyspace = *found.keyspace;
-    EXPECT_EQ(keyspace.revision().value(), a.revision);
-    EXPECT_EQ(keyspace.compacted_revision(), a.revision);
+    EXPECT_EQ(keyspace.revision().value(), begun.revision);
+    EXPECT_EQ(keyspace.compacted_revision(), begun.revision);
     EXPECT_EQ(keyspace::KeyspaceView(keyspace).get("key4")->value, "value4");
     digests.insert(keyspace.digest());
   }
