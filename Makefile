@@ -54,10 +54,11 @@ interop:
 console-test:
 	@./test --all -L console
 
-## make upgrade   before a release: servers of the first release replaced by this build, and back, under load
+## make upgrade   before a release: servers of each earlier release replaced by this build, and back, under load
 upgrade:
 	$(call release,test,conclave client_holder)
 	@tests/upgrade/upgrade.py
+	@tests/upgrade/upgrade.py --from 207e9a1
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
 arm64-test: build

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Three servers of the first release of the formats are replaced one by one by this build, and back, while clients write,
-hold locks, lead and stand in line. Nothing that was acknowledged may be lost, and no session may end.
+hold locks, lead and stand in line. In each direction a server loses its disk. Nothing that was acknowledged may be
+lost, and no session may end.
 
 upgrade.py [--from COMMIT] [--conclave BINARY] [--holder BINARY]
 
@@ -13,6 +14,7 @@ import itertools
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import threading
@@ -212,7 +214,16 @@ class Holder:
         self.process.wait(timeout=30)
 
 
-def replace_all(cluster, binary, what, after_first=None):
+def lose_disk(cluster, server):
+    """The others, which run another build, must admit it again."""
+    server.kill()
+    shutil.rmtree(server.data)
+    server.start()
+    cluster.wait_healthy()
+    print(f"{server.name} is back with an empty directory", flush=True)
+
+
+def replace_all(cluster, binary, what, after_first=None, loses_disk=False):
     for server in cluster.servers:
         server.stop()
         server.binary = str(binary)
@@ -221,6 +232,8 @@ def replace_all(cluster, binary, what, after_first=None):
         print(f"{server.name} runs {what}", flush=True)
         if server is cluster.servers[0] and after_first:
             after_first(server.endpoint)
+        if server is cluster.servers[0] and loses_disk:
+            lose_disk(cluster, server)
         time.sleep(BETWEEN_SECONDS)
 
 
@@ -249,10 +262,10 @@ def run(options):
             time.sleep(BETWEEN_SECONDS)
             # The build before may not know that the level can be held: a server of this one is asked, before the last is replaced.
             replace_all(cluster, options.conclave, "this build",
-                        lambda endpoint: conclave(options, endpoint, "setting", "feature-level", "hold"))
+                        lambda endpoint: conclave(options, endpoint, "setting", "feature-level", "hold"), loses_disk=True)
             if "feature level is held" not in conclave(options, cluster.endpoints, "status"):
                 return ["`conclave status` does not say that the feature level is held"]
-            replace_all(cluster, before, options.before)
+            replace_all(cluster, before, options.before, loses_disk=True)
             replace_all(cluster, options.conclave, "this build again")
             for load in loads:
                 load.ends.set()
