@@ -133,8 +133,7 @@ void PeerSender::on_connected() {
                                        .receiver = address_.id,
                                        .features = self_.features});
   const std::string greeting = self_.greeting ? self_.greeting(address_.id) : std::string();
-  has_greeted_ = !greeting.empty();
-  if (has_greeted_) {
+  if (!greeting.empty()) {
     const auto head = encode_peer_frame_head(env::Lane::kConsensus, greeting);
     hello.append(head.data(), head.size()).append(greeting);
   }
@@ -188,7 +187,8 @@ void PeerSender::refuse(PeerVerdict verdict) {
   const bool for_long = verdict != PeerVerdict::kTooManyLinks && verdict != PeerVerdict::kStaleBoot &&
                         verdict != PeerVerdict::kUnknownMember;
   // A greeting must soon reach a server that is started there with an empty directory.
-  reconnect_after(for_long && !address_.alternate_address && !has_greeted_ ? kRefusedBackoff : next_backoff());
+  const bool has_greeting = self_.greeting && !self_.greeting(address_.id).empty();
+  reconnect_after(for_long && !address_.alternate_address && !has_greeting ? kRefusedBackoff : next_backoff());
 }
 
 void PeerSender::on_closed(CloseReason end) {

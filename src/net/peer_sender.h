@@ -96,7 +96,6 @@ class PeerSender final : public TcpEvents {
   Duration backoff_{};
   BootNumber contested_boot_;     // the last newer boot for which the peer's address was dialled again
   bool is_checking_ = false;      // That attempt has not finished.
-  bool has_greeted_ = false;      // The current attempt has sent a greeting.
   bool link_just_broke_ = false;  // An established link broke, and no attempt has finished since.
 
   static constexpr size_t kLaneCount = 3;

@@ -129,6 +129,8 @@ void ClusterFormation::start_replica() {
     recovered_replica_ = {.recovered = {.group = kRaftGroup}, .keyspace = std::make_unique<keyspace::Keyspace>()};
   }
   replica_ = &start_replica_(*std::exchange(recovered_replica_, std::nullopt));
+  // Members that have refused a link may be waiting for the greeting, which exists only now.
+  peers_.links().reconnect_now();
 }
 
 ReplicaFacts ClusterFormation::replica() {
