@@ -93,9 +93,17 @@ int run_plan(const PlanArguments& arguments) {
   std::vector<server::Survivor> survivors;
   for (const std::string& directory : arguments.directories) {
     auto survivor = server::inspect_survivor(directory);
+    // The servers that lost their disks are likely to be listed too.
+    if (!survivor && survivor.error().code == ErrorCode::kNotFound && arguments.directories.size() > 1 &&
+        survivor.error().message.ends_with("holds nothing")) {
+      print_progress(survivor.error().message);
+      continue;
+    }
     if (!survivor) return fail_with(survivor.error());
     survivors.push_back(std::move(*survivor));
   }
+  if (survivors.empty())
+    return report({kNegativeResult, "no directory holds any data", "Use `conclave snapshot restore`."});
   const auto plan = server::plan_recovery(std::move(survivors));
   if (!plan) return fail_with(plan.error());
   if (arguments.json) {
@@ -110,12 +118,16 @@ int run_apply(const server::RecoverOptions& options) {
   const auto outcome = server::recover(options);
   if (!outcome) return fail_with(outcome.error());
   fmt::print(
-      "{}: server '{}' of the new cluster {:x}, with the state after entry {}; revisions went up to {} and go on after "
+      "{}: server '{}' of the new cluster {:x}, with the state after entry {}; revisions went up to {} and will go on "
+      "above "
       "{}, what was before is compacted\n",
       options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
       outcome->revision);
   std::fflush(stdout);
-  print_progress("make the other servers' directories from the same one, then start them all with the same --join");
+  print_progress(
+      server::parse_join(options.join)->size() == 1
+          ? "start it with the same --join"
+          : "make the other servers' directories from the same one, then start them all with the same --join");
   return kOk;
 }
 

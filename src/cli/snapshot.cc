@@ -197,7 +197,7 @@ int run_restore(const server::RestoreOptions& options) {
   const auto begun = server::restore(options);
   if (!begun) return fail_with(begun.error());
   fmt::print(
-      "{}: server '{}' of the new cluster {:x}; revisions went up to {} and go on after {}, what was before is "
+      "{}: server '{}' of the new cluster {:x}; revisions went up to {} and will go on above {}, what was before is "
       "compacted\n",
       options.data, options.name, begun->cluster.value(), begun->revision_before, begun->revision);
   std::fflush(stdout);

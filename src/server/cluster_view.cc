@@ -13,6 +13,10 @@
 namespace conclave::server {
 namespace {
 
+constexpr std::string_view kOtherClusterRemedy =
+    "If its data is obsolete, start it with an empty directory, and the leader re-admits it. But if it was restored or "
+    "recovered to replace this cluster, stop this one now: both can grant the same lock.";
+
 class ViewBuilder {
  public:
   explicit ViewBuilder(const ViewInputs& inputs) : inputs_(inputs) {}
@@ -68,9 +72,18 @@ class ViewBuilder {
       const auto place = std::ranges::find(places, id, &net::PeerAddress::id);
       if (place != places.end()) server.set_why_down(describe_link_failure(*link, *place));
     }
+    // An empty server would have taken this cluster's id. Before init, a different --join is the likely cause.
+    const bool is_elsewhere = !is_linked && link != inputs_.links.end() && !link->connect_error &&
+                              link->refusal == net::PeerVerdict::kWrongCluster;
+    if (is_elsewhere && inputs_.replica != nullptr) {
+      count_as_down(server, "it belongs to another cluster", std::string(kOtherClusterRemedy));
+    } else if (is_elsewhere && inputs_.waits_for == StartupWait::kPreparedMajority) {
+      count_as_down(server, "it was not restored from the same source, with the same --join and --above",
+                    "Restore it as this server was restored.");
+    }
     if (is_linked && inputs_.generation.is_other_generation(id)) {
       count_as_down(server, "its data is of another cluster with the same id, such as an earlier restore",
-                    "Start the server whose data is older with an empty directory. The leader then re-admits it.");
+                    std::string(kOtherClusterRemedy));
     }
     return server;
   }

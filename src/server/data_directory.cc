@@ -144,6 +144,10 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
     return fail(ErrorCode::kLocked, "another server runs on the directory {}: stop it, or choose a different --data",
                 path);
   }
+  if (disk.open(kRestoringFile, {})) {
+    return fail(ErrorCode::kMalformed,
+                "the restore, recovery or `import prepare` that writes {} has not finished: run it again", path);
+  }
   Result<Origin> origin = read_origin(disk);
   if (!origin && origin.error().code != ErrorCode::kMalformed) return std::unexpected(origin.error());
   if (origin && origin->kind == Origin::Kind::kSuperseded) {

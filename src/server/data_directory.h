@@ -53,6 +53,9 @@ struct DataDirectory {
 // The only Raft group that a server runs.
 inline constexpr GroupId kRaftGroup{1};
 
+// This file exists while a restore writes the directory. No server starts on it, and another restore may empty it.
+inline constexpr std::string_view kRestoringFile = "restoring";
+
 // Fails with kInvalidArgument if `path` is not yet a data directory and was probably not meant to become one: it has a
 // stray character from an environment file, or holds etcd's data. A server there would found an empty cluster.
 [[nodiscard]] Status check_data_path(const std::string& path);

@@ -149,7 +149,9 @@ Status check_identity(const Identity& identity, const std::string& name, std::op
     return fail(ErrorCode::kForeign, "the directory belongs to server '{}', not to '{}'", identity.name, name);
   }
   if (cluster && identity.cluster != *cluster) {
-    return fail(ErrorCode::kForeign, "the directory belongs to cluster {:016x}, not to {:016x}",
+    return fail(ErrorCode::kForeign,
+                "the directory belongs to cluster {:016x}, not to {:016x}. To join that cluster, start with an empty "
+                "directory; if the directory is right, as after a restore, leave out --cluster",
                 identity.cluster.value(), cluster->value());
   }
   if (identity.removed) {

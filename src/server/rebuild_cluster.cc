@@ -15,20 +15,31 @@ namespace {
 // Earlier releases gave restored clusters no generation. With another id, theirs are never taken for one of ours.
 constexpr uint64_t kPreparedClusterSalt = 0x7072'6570'6172'6564;
 
-Status make_empty_directory(const std::string& path) {
+// Returns the directory, which holds only kRestoringFile. Whatever an interrupted restore has left there is deleted.
+Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path) {
   RETURN_IF_ERROR(check_data_path(path));
   std::error_code error;
   const bool is_new = std::filesystem::create_directories(path, error);
   if (error) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
-  for (std::filesystem::directory_iterator entry(path, error), end; !error && entry != end; entry.increment(error)) {
-    // A new volume is not quite empty.
-    if (entry->path().filename() != "lost+found") return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
-  }
-  if (error) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
+  ASSIGN_OR_RETURN(auto disk, env::PosixDisk::open_directory(path));
+  ASSIGN_OR_RETURN(std::vector<std::string> names, disk->list(""));
+  std::erase(names, "lost+found");  // A new volume is not quite empty.
+  const bool was_interrupted = std::erase(names, kRestoringFile) > 0;
+  if (!names.empty() && !was_interrupted) return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
+
   // The root of a volume may belong to someone else, who has then chosen its permissions.
   std::filesystem::permissions(path, std::filesystem::perms::owner_all, error);
   if (error && is_new) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
-  return {};
+  if (!was_interrupted) RETURN_IF_ERROR(disk->open(kRestoringFile, {.mode = env::OpenMode::kCreate}));
+  // The other restore may still be running.
+  ASSIGN_OR_RETURN(const auto lock, disk->lock());
+  std::erase(names, "lock");
+  for (const std::string& name : names) {
+    std::filesystem::remove_all(std::filesystem::path(path) / name, error);
+    if (error) return fail(ErrorCode::kIo, "{}/{}: {}", path, name, error.message());
+  }
+  RETURN_IF_ERROR(disk->sync_directory(""));
+  return disk;
 }
 
 }  // namespace
@@ -51,17 +62,16 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   begun.cluster = cluster_id_of(server.servers, ClusterId(source), old.last);
   const Identity identity{
       .cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name, .is_prepared = true};
-  RETURN_IF_ERROR(make_empty_directory(server.data));
-  ASSIGN_OR_RETURN(const auto disk, env::PosixDisk::open_directory(server.data));
-  // These come first, so that an interrupted restore leaves nothing that a server could take for an empty directory.
+  ASSIGN_OR_RETURN(const auto disk, begin_directory(server.data));
   RETURN_IF_ERROR(write_generation(*disk, {.has_data = true}));
   RETURN_IF_ERROR(write_origin(*disk, {.kind = Origin::Kind::kPrepared}));
   ASSIGN_OR_RETURN(auto opened, node::Storage::open(*disk, clock,
                                                     {.owner = {.cluster = identity.cluster, .node = identity.node},
                                                      .write_path = wal::WritePath::kBuffered}));
   RETURN_IF_ERROR(write_prepared_state(*opened.storage, identity.node, keyspace, begun.revision, metadata));
-  // The identity is written last, because it marks the directory as complete.
   RETURN_IF_ERROR(write_identity(*disk, identity));
+  RETURN_IF_ERROR(disk->remove(kRestoringFile));
+  RETURN_IF_ERROR(disk->sync_directory(""));
   return begun;
 }
 

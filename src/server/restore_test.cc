@@ -104,6 +104,18 @@ TEST_F(RestoreTest, AboveCountsIfTheClockIsNotAboveIt) {
   EXPECT_LT(too_low->revision, first->revision + kRevisionGap);
 }
 
+TEST_F(RestoreTest, AnUnfinishedDirectoryIsRefusedAndMayBeRestoredAgain) {
+  const RestoreOptions options{.file = write(snapshot(40)), .data = root_ + "/a", .name = "a"};
+  const RequestedIdentity claim{.identity = {.name = "a"}};
+  env::PosixClock clock;
+  ASSERT_TRUE(restore(options));
+  EXPECT_FALSE(restore(options)) << "a finished one is never overwritten";
+  std::ofstream(options.data + "/restoring").close();
+  EXPECT_TRUE(open_data_directory(options.data, clock, claim).error().message.ends_with("run it again"));
+  ASSERT_TRUE(restore(options));
+  EXPECT_EQ(open_data_directory(options.data, clock, claim).value().origin.kind, Origin::Kind::kPrepared);
+}
+
 // Each round stands for a crash after the directory was changed, but before its origin said so.
 TEST_F(RestoreTest, BeginningAndDiscardingMayBeRepeated) {
   const std::string path = root_ + "/a";

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""A slip in the name of the data directory founds no empty cluster, and a new volume counts as empty."""
+"""A slip in the name of the data directory founds no empty cluster, nor does an interrupted restore."""
 import os
+import subprocess
 
-from history_tools import USAGE, Historian, cluster, main
+from history_tools import LOCAL_IO, USAGE, Historian, cluster, main
 
 
 class Directories(Historian):
@@ -43,6 +44,28 @@ class Directories(Historian):
                 server.stop()
                 self.assertIn("not empty", self.offline(*command, "--name", server.name, "--data", server.data, code=USAGE))
                 self.wipe(server)
+
+    def test_an_interrupted_restore(self):
+        self.cluster.start()
+        server = self.servers[0]
+        self.conclave("kv", "put", "key", "saved")
+        restore = ("snapshot", "restore", str(self.save()), "--name", server.name, "--data", str(server.data))
+        self.wipe(server)
+        # Each run is killed as soon as it has made a file that no run before it had made.
+        seen = set()
+        while True:
+            before = len(seen)
+            with subprocess.Popen([self.OPTIONS.conclave, *restore], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as run:
+                while len(seen) == before and run.poll() is None:
+                    seen.update(os.listdir(server.data) if server.data.exists() else ())
+                run.kill()
+            if not (server.data / "restoring").exists():
+                break
+            server.start()
+            self.assertEqual(server.process.wait(timeout=30), LOCAL_IO)
+            self.assertIn("has not finished: run it again", server.last_words())
+        self.start(server)
+        self.assertEqual(self.get("key"), "saved")
 
 
 if __name__ == "__main__":

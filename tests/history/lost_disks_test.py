@@ -129,6 +129,10 @@ class Status(Historian):
             self.assertIn("conclave recover plan", text)
             self.assertNotIn("conclave init", text)
         self.assertIn("recover plan", self.conclave("doctor", code=None))
+        self.kill(*self.servers)
+        plan = self.offline("recover", "plan", *(server.data for server in self.servers))
+        self.assertIn(f"The most advanced is {n1.data}", plan)
+        self.assertIn("'n2' holds nothing", plan)
 
 
 if __name__ == "__main__":

@@ -95,6 +95,7 @@ class Restores(Historian):
         self.offline("snapshot", "restore", self.snapshot, "--name", "n3", "--data", n3.data)
         self.start(n3)
         self.wait_finding("second_cluster", at=n3)
+        self.assertIn("stop this one", self.wait_finding("server_down", "n3", "another cluster", at=self.servers[0])["what_to_do"])
         self.assertIn("different clusters", self.conclave("lock", "job", "--", "true", to=f"{n3.endpoint},{self.servers[0].endpoint}",
                                                           code=UNAVAILABLE))
 

@@ -44,7 +44,8 @@ Advice advice_for(StartupWait wait, std::string_view server_name) {
           fmt::format("{} serves one cluster, but another that is running counts it as a member. Both can grant the "
                       "same lock",
                       server_name),
-          fmt::format("Stop the cluster that is not wanted. If that is this one, move the directory of {} away, and "
+          fmt::format("Stop the cluster that is not wanted. After a restore or recovery that is the older one, whose "
+                      "tokens are lower. Only if this one is not wanted, move the directory of {} away, and "
                       "start it again with a --join that names the other cluster's members.",
                       server_name)};
     case StartupWait::kOtherClusterFlag:
