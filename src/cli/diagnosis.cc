@@ -29,11 +29,12 @@ class Doctor {
 
   Outcome<Diagnosis> run() {
     ASSIGN_OR_RETURN(const bool is_reachable, check_endpoints());
-    if (is_reachable && check_clusters()) {
+    const bool has_one_cluster = is_reachable && check_clusters();
+    if (has_one_cluster) {
       ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
       check_servers(view);
     }
-    if (diagnosis_.has_quorum) {
+    if (has_one_cluster && diagnosis_.has_quorum) {
       warn_if_check_failed("locks", check_locks());
       warn_if_check_failed("pools", check_pools());
       warn_if_check_failed("queues", check_queues());
@@ -101,6 +102,7 @@ class Doctor {
                              endpoint_of_cluster_.begin()->second, endpoint_of_cluster_.rbegin()->second)
                : chosen.error().message,
         "Correct --endpoints or CONCLAVE_ENDPOINTS.");
+    if (!chosen) diagnosis_.has_quorum = true;  // Both have one.
     return chosen.has_value();
   }
 

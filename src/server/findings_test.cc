@@ -84,7 +84,7 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
   lost.set_seen_by("n1");
   v1::StatusResponse added = lost;
   EXPECT_EQ(findings_text(lost, {.waits_for = StartupWait::kReadmission}),
-            "critical data_lost: n1 has none of its cluster's data, and waits to be re-admitted\n");
+            "critical data_lost: n1 lost its data and waits to be re-admitted\n");
   EXPECT_EQ(findings_text(added, {.waits_for = StartupWait::kAddition}),
             "critical not_added: n1 waits for a leader to reach it\n");
 }

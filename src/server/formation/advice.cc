@@ -17,9 +17,10 @@ Advice advice_for(StartupWait wait, std::string_view server_name) {
     case StartupWait::kReadmission:
       return {
           "data_lost", "waits_for_readmission",
-          fmt::format("{} has none of its cluster's data, and waits to be re-admitted", server_name),
-          "The leader re-admits it automatically; with TLS, its --join must name the other members. If most members "
-          "have lost their data, use `conclave recover plan` on what is left, or `conclave snapshot restore`."};
+          fmt::format("{} lost its data and waits to be re-admitted", server_name),
+          "The leader re-admits it automatically; with TLS, its --join must name the other members. If it is the only "
+          "member, or most have lost their data, use `conclave recover plan` on what is left, or `conclave snapshot "
+          "restore`."};
     case StartupWait::kPreparedMajority:
       return {"restore_incomplete", "waits_for_restored_servers",
               fmt::format("{} is restored, and waits for a majority of the restored servers", server_name),
