@@ -25,7 +25,9 @@ def clean_environment_and_log(monkeypatch, caplog):
 def site(request, monkeypatch):
     """Starts a server and points the environment at it. With the parameter "secured" it has TLS and access control."""
     is_secured = getattr(request, "param", "") == "secured"
-    with cluster.Cluster("conclave", 1, request.config.getoption("--conclave"), tls=is_secured) as servers:
+    servers = cluster.Cluster("conclave", 1, request.config.getoption("--conclave"), tls=is_secured)
+    servers.servers[0].peer_port = 0  # On a known port, a new server would first listen for an earlier cluster.
+    with servers:
         started = Site(servers)
         if is_secured:
             started.enable_access_control()
