@@ -280,7 +280,7 @@ class Import(Shell):
         rehearsal = self.conclave("dev", "--free-ports", "--for-import", "--", "conclave", "import", "--from", self.source)
         self.assertIn("equal: 1 key", rehearsal)
         # No etcd can be written up to such a revision, so a prepared Conclave plays the source.
-        self.start_destination(above=5 * 10**12)
+        self.start_destination(above=5 * 10**15)
         self.source = self.destination
         put(self.source, "k")
         self.assertIn("same cluster", self.refusal("import", "--from", self.source, code=USAGE))

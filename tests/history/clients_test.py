@@ -17,8 +17,11 @@ import conclave  # noqa: E402
 
 
 class Clients(Historian):
+    def identify(self, server):
+        return json.loads(self.http(f"http://{server.endpoint}/v1/endpoint/identify", {})[1])
+
     def name_of(self, server):
-        answer = json.loads(self.http(f"http://{server.endpoint}/v1/endpoint/identify", {})[1])
+        answer = self.identify(server)
         return f"{answer['cluster_id']}-{answer['generation']}"
 
     def pin(self, name):
@@ -46,7 +49,8 @@ class TwoClusters(Clients):
         both = f"{other.endpoint},{self.ours.endpoint}"
         for command in (("kv", "get", "owner"), ("kv", "put", "owner", "nobody"), ("kv", "watch", "owner"), ("lock", "job", "--", "true"),
                         ("elect", "leader", "--", "true"), ("group", "watch", "team"), ("queue", "work", "mail", "--", "true"),
-                        ("locks",), ("status",), ("member", "ls"), ("snapshot", "save", str(self.cluster.directory / "no.db")), ("bench", "kv")):
+                        ("locks",), ("status",), ("member", "ls"), ("snapshot", "save", str(self.cluster.directory / "no.db")),
+                        ("bench", "kv")):
             with self.subTest(command):
                 said = self.conclave(*command, to=both, code=UNAVAILABLE)
                 self.assertIn(f"{other.endpoint} belongs to {self.name_of(other)}", said)
@@ -114,7 +118,7 @@ class OneCluster(Clients):
         other = self.another_cluster(3)
         stale = other.servers[0]
         self.kill(*other.servers[1:])
-        cluster.wait_until("it has no leader", lambda: "has_leader" not in self.http(f"http://{stale.endpoint}/v1/endpoint/identify", {})[1])
+        cluster.wait_until("it has no leader", lambda: "has_leader" not in self.identify(stale))
         endpoints = f"{stale.endpoint},{self.servers[0].endpoint}"
         self.assertEqual(self.get("owner", to=endpoints), "ours")
         self.assertIn("3 of 3 members", self.conclave("status", to=endpoints))

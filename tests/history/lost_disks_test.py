@@ -108,7 +108,8 @@ class Status(Historian):
         n3.process.send_signal(signal.SIGCONT)
         clone.arguments = ["--name", "n3", "--join", self.join, "--peer-listen", f"{cluster.HOST}:{clone.peer_port}"]
         self.start(clone)
-        cluster.wait_until("the clone says why it is refused", lambda: "copy of the directory" in self.conclave("status", at=clone, code=None))
+        cluster.wait_until("the clone says why it is refused",
+                           lambda: "copy of the directory" in self.conclave("status", at=clone, code=None))
         self.conclave("kv", "put", "key", "beside the clone", at=n3)
         clone.kill()
 
