@@ -211,7 +211,8 @@ void FormationProcess::update_links() {
   if (raft_ != nullptr) {
     for (const Member& member : raft_->membership().members()) wanted.push_back(member.id);
   }
-  if (raft_ == nullptr || !raft_->leader().is_set() || !raft_->membership().contains(directory_->node)) {
+  if (raft_ == nullptr || !raft_->membership().contains(raft_->leader()) ||
+      !raft_->membership().contains(directory_->node)) {
     for (size_t machine = 0; machine < kFormationMachines; ++machine) {
       if (!has_adopted_ids_ && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
       wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});

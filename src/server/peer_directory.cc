@@ -9,8 +9,10 @@
 namespace conclave::server {
 
 bool PeerDirectory::is_member_with_leader() const {
-  return replica_ != nullptr && replica_->raft().status().leader.is_set() &&
-         replica_->raft().membership().contains(self_);
+  if (replica_ == nullptr || !replica_->raft().membership().contains(self_)) return false;
+  // A server that is far behind has no address for a leader that was added since, and must still reply to it.
+  const NodeId leader = replica_->raft().status().leader;
+  return leader.is_set() && (replica_->raft().membership().contains(leader) || applied_membership().contains(leader));
 }
 
 void PeerDirectory::on_leader_known() {
