@@ -29,7 +29,7 @@ LEAD_SECONDS = 0.5
 
 class Kind:
     def __init__(self, name, bound_mib=0, refused="ended_by_server", seconds=2.5, tls=False, fill=False, statuses=None,
-                 sanitized=1):
+                 sanitized=1, pace=1.0):
         self.name = name
         self.bound_mib = bound_mib  # the memory that the server's limits allow for this attack
         self.refused = refused      # the counter that shows a refusal; None if no refusal is required
@@ -38,6 +38,7 @@ class Kind:
         self.fill = fill
         self.statuses = statuses    # exactly these statuses must occur
         self.sanitized = sanitized  # the slowdown factor under a sanitizer
+        self.pace = pace            # the share of the attack's full rate at which its outcome is checked
 
 
 KINDS = [
@@ -57,9 +58,9 @@ KINDS = [
     Kind("ranges", bound_mib=8 * (64 + FILL_MIB) + 1536, refused=None, fill=True),
     # The transactions are deeply nested or malformed.
     Kind("transactions", refused="received", statuses={"0", "3"}),
-    # Each of two connections may queue 64 MiB of responses. On a slow server the stream limit closes the connection
-    # first.
-    Kind("plain_answers", bound_mib=2 * 64, refused="received", seconds=6, statuses={"HTTP 503"}, sanitized=4),
+    # Each of two connections may queue 64 MiB of responses. At the full rate, a slow server's stream limit closes the
+    # connection before a refusal has arrived.
+    Kind("plain_answers", bound_mib=2 * 64, refused="received", seconds=6, statuses={"HTTP 503"}, sanitized=4, pace=0.4),
     # Each of two connections may buffer 64 MiB of incomplete bodies, which time out after ten seconds.
     Kind("plain_bodies", bound_mib=2 * 64, refused="received", seconds=15, statuses={"HTTP 408", "HTTP 503"}),
     # Ten seconds is what a server gives for a whole request.
@@ -179,7 +180,7 @@ def once(options, kind):
     with Arena(options, kind) as arena:
         memory = Memory(arena.server.pid)
         slower = kind.sanitized if options.sanitized else 1
-        done, client = arena.attack(arena.port, kind.seconds * slower, pace=1 / slower)
+        done, client = arena.attack(arena.port, kind.seconds * slower, pace=kind.pace / slower)
         growth = memory.end()
         cluster.wait_until(f"{kind.name}: healthy again", arena.server.healthy, limit=20)
     print(f"{kind.name:16} connections {done['connects']:6}, ended {done['ended_by_server']:6}; sent {done['sent'] / 2**20:7.1f} MiB;"
