@@ -69,7 +69,7 @@ class Player {
   void call(const Fields& step, const std::string& suffix) {
     const std::string& kind = step.at("call").string_value();
     const std::string name = field(step, "name").string_value() + suffix;
-    const std::string& of = field(step, "of").string_value();
+    const std::string of = field(step, "of").string_value();
     OperationId id = 0;
     if (kind == "acquire") {
       id = core_.acquire(now_, {.names = {name},
