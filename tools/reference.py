@@ -42,7 +42,7 @@ def configuration(conclave: str) -> str:
     for setting in json.loads(output("config", "show", "--effective", "-o", "json")):
         flag = "--" + setting["name"].replace("_", "-")
         # The description follows the flag's type after two spaces or on the next line.
-        found = re.search(rf"^  {flag}(?: \S+)*(?:  +|\n +)(.*)", help_text, re.MULTILINE)
+        found = re.search(rf"^  {flag}(?: \S+)*(?: *\n +|  +)(.*)", help_text, re.MULTILINE)
         assert found, f"the help does not describe {flag}"
         rows.append([f"`{setting['name']}`", f"`{setting['value']}`" if setting["value"] else "", found[1]])
     return page(

@@ -7,6 +7,7 @@ import json
 import socket
 import subprocess
 import sys
+import time
 import unittest
 
 import operator_tools as tools
@@ -225,8 +226,11 @@ class Certificates(Operator):
         def openssl(*arguments):
             subprocess.run(["openssl", *arguments], check=True, capture_output=True, timeout=30, cwd=files)
         openssl("req", "-new", "-key", "server-n1.key", "-subj", "/CN=n1", "-out", "request")
-        openssl("x509", "-req", "-in", "request", "-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", "7", "-days", "-1",
+        openssl("x509", "-req", "-in", "request", "-CA", "ca.pem", "-CAkey", "ca.key", "-set_serial", "7", "-days", "0",
                 "-extfile", "names", "-out", "server-n1.pem")
+        # Newer releases of OpenSSL refuse a negative number of days, so the certificate ends in the second of its making.
+        made = time.time()
+        cluster.wait_until("it has expired", lambda: time.time() > made + 1)
         server = self.servers[0]
         server.start()
         cluster.wait_until("it listens", server.listening)
