@@ -46,6 +46,7 @@ class ClusterFormation final : private FormationHost {
   [[nodiscard]] bool has_recorded_peers() const { return has_recorded_peers_; }
   // Returns whether the replica cannot start without `conclave init` or other servers.
   [[nodiscard]] bool is_waiting() const;
+  [[nodiscard]] bool is_writing_first_entry() const { return is_writing_first_entry_; }
   [[nodiscard]] StartupWait waits_for() const { return core_.waits_for(loop_.now()); }
 
   // Runs `conclave init`; see Bootstrap::init().

@@ -143,6 +143,8 @@ class ServerProcess final : public Server,
   DescriptorCounter descriptors_;
   const ServiceManager service_manager_;
   bool has_client_ports_ = false;
+  // These would start the replica, which publishes the client port, so they wait until that is open.
+  std::vector<node::StorageResult> early_storage_results_;
   Term term_led_;  // the last term in which this server led
   Instant leads_since_;
   bool low_priority_work_posted_ = false;
@@ -173,10 +175,13 @@ Status ServerProcess::open() {
   loop_.add_turn_end_callback([this](Instant now) { end_turn(now); });
   loop_.set_deadline([this] { return next_deadline(); });
   loop_.post([this] { formation_->start(); });
-  // Clients take an open port for a working server, so theirs stays closed while this one listens for its old cluster.
-  // end_turn() stops the loop after that.
+  // Clients take an open port for a working server. So theirs stays closed while this one listens for its old cluster,
+  // and while it writes the first entry of its own. end_turn() stops the loop after that.
   if (formation_->core().will_listen()) loop_.run();
   RETURN_IF_ERROR(listen_for_clients(tls));
+  loop_.post([this] {
+    for (node::StorageResult& result : std::exchange(early_storage_results_, {})) on_storage_result(std::move(result));
+  });
   if (plan_.is_guessed) {
     log_warning("peer_url_guessed",
                 "--peer-listen is a wildcard address, so the advertised peer address is a guess. Set it with --join "
@@ -424,6 +429,8 @@ api::NetworkMetrics ServerProcess::network_metrics() const {
 void ServerProcess::on_storage_result(node::StorageResult result) {
   if (replica_ != nullptr) {
     replica_->on_storage(loop_.now(), std::move(result));
+  } else if (!has_client_ports_) {
+    early_storage_results_.push_back(std::move(result));
   } else {
     formation_->on_storage_result(result);
   }
@@ -449,7 +456,8 @@ void ServerProcess::end_turn(Instant now) {
   }
   if (has_client_ports_) {
     ports_.flush();
-  } else if (!formation_->core().is_listening()) {
+  } else if (!formation_->core().is_listening() &&
+             (!formation_->is_writing_first_entry() || !early_storage_results_.empty())) {
     loop_.stop();
   }
 }

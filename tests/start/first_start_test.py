@@ -4,12 +4,16 @@ says who keeps a cluster from beginning, and why.
 
 first_start_test.py [--conclave BINARY] [unittest's arguments]
 """
+import contextlib
+import http.client
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import subprocess
 import sys
+import time
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -63,6 +67,22 @@ class Alone(FirstStart):
             self.assertIn(f"cannot listen on 127.0.0.1:{port}: Address already in use", words)
         self.start(self.server)
         self.works()
+
+    def test_the_first_request_that_gets_through_is_served(self):
+        for _ in range(3):
+            self.server.start()
+            connection = http.client.HTTPConnection(self.server.endpoint, timeout=30)
+            self.addCleanup(connection.close)
+            give_up_at = time.monotonic() + 60
+            while connection.sock is None and time.monotonic() < give_up_at:
+                # No pause: the request has to arrive while a first write would still be under way.
+                with contextlib.suppress(ConnectionRefusedError):
+                    connection.connect()
+            connection.request("POST", "/v3/kv/put", b'{"key": "YQ=="}')
+            answer = connection.getresponse()
+            self.assertEqual(answer.status, 200, answer.read())
+            self.server.kill()
+            shutil.rmtree(self.server.data)
 
     def test_a_mistyped_certificate(self):
         code, words = self.fails("--client-cert", "/nowhere.pem", "--client-key", "/nowhere.key")
