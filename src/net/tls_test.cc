@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <malloc.h>
+#include <openssl/opensslv.h>
 
 #include "net/testing/test_certificates.h"
 
@@ -285,8 +286,11 @@ TEST_F(TlsTest, AnIdleSessionIsSmall) {
   clients.clear();
   const size_t one = (used() - before) / kSessions;
   std::printf("an idle session: %zu bytes accepted, %zu connected\n", one, both - one);
-  EXPECT_LT(one, 32U << 10);
-  EXPECT_LT(both - one, 32U << 10);
+  // From 3.5 on, OpenSSL keeps 8 KiB of post-quantum keys and 3 KiB of other state more. One record buffer that is not
+  // released adds 16 KiB, which exceeds either bound.
+  const size_t bytes_max = OPENSSL_VERSION_PREREQ(3, 5) ? 43U << 10 : 32U << 10;
+  EXPECT_LT(one, bytes_max);
+  EXPECT_LT(both - one, bytes_max);
 }
 
 }  // namespace
