@@ -12,13 +12,13 @@ if(TARGET conclave_keyspace)
 endif()
 
 # Waiters of a lock.
-if(TARGET conclave_layers)
-  conclave_binary(bench_locks SOURCES bench_locks.cc DEPENDS conclave_layers)
+if(TARGET conclave_coordination)
+  conclave_binary(bench_locks SOURCES bench_locks.cc DEPENDS conclave_coordination)
 endif()
 
 # The assignment of pool items to workers.
-if(TARGET conclave_layers)
-  conclave_binary(bench_planner SOURCES bench_planner.cc DEPENDS conclave_layers CLI11::CLI11)
+if(TARGET conclave_coordination)
+  conclave_binary(bench_planner SOURCES bench_planner.cc DEPENDS conclave_coordination CLI11::CLI11)
 endif()
 
 # Live sessions, at real servers or in memory.

@@ -20,7 +20,7 @@
 #include "base/assert.h"
 #include "bench/loopback.h"
 #include "etcd/rpc.pb.h"
-#include "net/certificates.h"
+#include "net/tls/certificates.h"
 
 namespace conclave::bench {
 namespace {

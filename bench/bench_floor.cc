@@ -23,7 +23,7 @@
 #include "bench/loopback.h"
 #include "env/posix/disk.h"
 #include "etcd/rpc.pb.h"
-#include "net/peer_links.h"
+#include "net/peer/peer_links.h"
 
 namespace conclave::bench {
 namespace {

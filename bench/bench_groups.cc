@@ -15,7 +15,7 @@
 #include "env/posix/clock.h"
 #include "net/client.h"
 #include "net/endpoint.h"
-#include "net/loop.h"
+#include "net/loop/loop.h"
 
 namespace conclave {
 namespace {

@@ -10,9 +10,9 @@
 #include <malloc.h>
 
 #include "base/assert.h"
-#include "layers/testing/fake_backend.h"
+#include "coordination/testing/fake_backend.h"
 
-namespace conclave::layers {
+namespace conclave::coordination {
 namespace {
 
 constexpr std::string_view kSecret = "0123456789abcdef";
@@ -112,14 +112,14 @@ class Bench {
 };
 
 }  // namespace
-}  // namespace conclave::layers
+}  // namespace conclave::coordination
 
 int main(int argc, char** argv) {
   const bool json = argc > 1 && std::string_view(argv[1]) == "--json";
   std::string lines;
   double few = 0;
   for (const size_t waiters : {size_t{10}, size_t{1000}, size_t{100'000}}) {
-    const conclave::layers::HandoverResult line = conclave::layers::Bench().run(waiters);
+    const conclave::coordination::HandoverResult line = conclave::coordination::Bench().run(waiters);
     if (few == 0) few = line.hand_over_us;
     fmt::print(
         "{:>7} waiters: hand-over {:.2f} us (p99 {:.2f}), {:.2f} of that with 10; {:.2f} woken by a release; "

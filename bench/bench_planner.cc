@@ -1,6 +1,6 @@
-// Measures the CPU time of the pool planner (layers/planner.h). It assigns a million items to 10,000 workers, then
-// loses, adds and drains a worker. Workers return items immediately. In one event loop turn, the server processes 256
-// changed items or plans one command of 128 steps.
+// Measures the CPU time of the pool planner (coordination/pool/planner.h). It assigns a million items to 10,000
+// workers, then loses, adds and drains a worker. Workers return items immediately. In one event loop turn, the server
+// processes 256 changed items or plans one command of 128 steps.
 #include <ctime>
 
 #include <algorithm>
@@ -12,14 +12,14 @@
 #include <fmt/format.h>
 #include <CLI/CLI.hpp>
 
-#include "layers/planner.h"
+#include "coordination/pool/planner.h"
 
 namespace {
 
 using conclave::Instant;
 using conclave::LeaseId;
 using conclave::Revision;
-using conclave::layers::Planner;
+using conclave::coordination::Planner;
 
 constexpr size_t kChangesPerTurn = 256;
 constexpr size_t kStepsPerTurn = 128;

@@ -21,8 +21,8 @@ endif()
 conclave_fuzz(fuzz_access SOURCES fuzz_access.cc DEPENDS conclave_access)
 
 # Sessions and the system records of the layers.
-if(TARGET conclave_layers AND TARGET conclave_node)
-  conclave_fuzz(fuzz_layers_sessions SOURCES fuzz_layers_sessions.cc DEPENDS conclave_layers conclave_node)
+if(TARGET conclave_coordination AND TARGET conclave_node)
+  conclave_fuzz(fuzz_layers_sessions SOURCES fuzz_layers_sessions.cc DEPENDS conclave_coordination conclave_node)
 endif()
 
 # Network protocols.

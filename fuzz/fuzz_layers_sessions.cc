@@ -6,18 +6,18 @@
 #include <cstdlib>
 #include <string>
 
-#include "layers/claim_record.h"
-#include "layers/pool_commands.h"
-#include "layers/pool_records.h"
-#include "layers/queue_records.h"
-#include "layers/session_end.h"
-#include "layers/testing/fake_backend.h"
+#include "coordination/lock/claim_record.h"
+#include "coordination/lock/session_end.h"
+#include "coordination/pool/pool_commands.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_records.h"
+#include "coordination/testing/fake_backend.h"
 #include "node/lease_checkpoints.h"
 
 namespace {
 
 using namespace conclave;
-using namespace conclave::layers;
+using namespace conclave::coordination;
 
 void require(bool condition) {
   if (!condition) std::abort();

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/assert.h"
-#include "net/grpc_framing.h"
+#include "net/grpc/grpc_framing.h"
 
 namespace {
 

@@ -4,7 +4,7 @@
 #include <string>
 
 #include "base/assert.h"
-#include "net/gzip.h"
+#include "net/grpc/gzip.h"
 
 namespace {
 

@@ -3,8 +3,8 @@
 #include <cstdint>
 
 #include "base/assert.h"
-#include "net/http1.h"
-#include "net/origin_guard.h"
+#include "net/http/http1.h"
+#include "net/http/origin_guard.h"
 
 using conclave::ByteView;
 using conclave::net::ChunkedBody;

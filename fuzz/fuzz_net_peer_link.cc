@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/assert.h"
-#include "net/peer_frame.h"
+#include "net/peer/peer_frame.h"
 
 namespace {
 

@@ -4,12 +4,12 @@
 
 #include "base/assert.h"
 #include "base/cluster_name.h"
-#include "server/address_frames.h"
 #include "server/formation/bootstrap.h"
 #include "server/formation/generation.h"
 #include "server/formation/presence.h"
 #include "server/formation/restore_agreement.h"
-#include "server/status_exchange.h"
+#include "server/monitoring/status_exchange.h"
+#include "server/peers/address_frames.h"
 
 namespace {
 

@@ -5,25 +5,25 @@ if(NOT CONCLAVE_COMMIT)
 endif()
 
 conclave_library(conclave_sim
-  SOURCES fault_overlay.cc clock.cc decisions.cc disk.cc faults.cc inode.cc nemesis.cc network.cc partitions.cc range.cc runner.cc
-    scheduler.cc shrink.cc swarm.cc world.cc world_suite.cc
+  SOURCES disk/fault_overlay.cc world/clock.cc run/decisions.cc disk/disk.cc world/faults.cc disk/inode.cc world/nemesis.cc world/network.cc world/partitions.cc run/range.cc run/runner.cc
+    world/scheduler.cc run/shrink.cc run/swarm.cc world/world.cc world/world_suite.cc
   DEPENDS conclave_base conclave_env)
-set_source_files_properties(range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COMMIT="${CONCLAVE_COMMIT}")
+set_source_files_properties(run/range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COMMIT="${CONCLAVE_COMMIT}")
 
 # The raft suites: Raft alone, with its clients and checkers.
 conclave_library(conclave_sim_raft
-  SOURCES hostile.cc log_sector.cc membership_changes.cc minimal_log.cc raft_check.cc raft_cluster.cc raft_graphs_suite.cc raft_history.cc raft_knobs.cc
-    raft_server.cc raft_suite.cc register_machine.cc snapshot_store.cc
+  SOURCES raft/hostile.cc raft/log_sector.cc raft/membership_changes.cc raft/minimal_log.cc raft/raft_check.cc raft/raft_cluster.cc raft/raft_graphs_suite.cc raft/raft_history.cc raft/raft_knobs.cc
+    raft/raft_server.cc raft/raft_suite.cc raft/register_machine.cc raft/snapshot_store.cc
   DEPENDS conclave_sim conclave_raft_testing)
 
 # The suites that run full servers without their network front end.
 conclave_library(conclave_sim_node
-  SOURCES candidate_check.cc claim_history.cc group_check.cc group_watcher.cc leader_check.cc lease_lateness.cc lock_check.cc lock_clients.cc node_check.cc
-    node_cluster.cc node_server.cc node_suite.cc operator_check.cc pool_check.cc pool_worker.cc queue_check.cc queue_worker.cc layers_check.cc layers_suite.cc session_call.cc
-    session_clients.cc session_link.cc session_operator.cc session_owner.cc session_process.cc upkeep_suite.cc
-    service_host.cc access_check.cc access_clients.cc access_cluster.cc access_operator.cc access_requests.cc access_rules.cc access_suite.cc
-  DEPENDS conclave_sim_raft conclave_api conclave_node conclave_layers conclave_session_core conclave_proto
-  BATCHED APART lock_clients.cc queue_worker.cc session_call.cc)
+  SOURCES coordination/checks/candidate_check.cc coordination/checks/claim_history.cc coordination/checks/group_check.cc coordination/group_watcher.cc coordination/checks/leader_check.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc node/node_check.cc
+    node/node_cluster.cc node/node_server.cc node/node_suite.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc coordination/pool_worker.cc coordination/checks/queue_check.cc coordination/queue_worker.cc coordination/checks/layers_check.cc coordination/layers_suite.cc coordination/session_call.cc
+    coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc coordination/session_owner.cc coordination/session_process.cc node/upkeep_suite.cc
+    node/service_host.cc access/access_check.cc access/access_clients.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc access/access_suite.cc
+  DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
+  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc coordination/session_call.cc)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
@@ -33,17 +33,17 @@ conclave_library(conclave_sim_formation
 conclave_binary(simulate SOURCES simulate.cc DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node CLI11::CLI11)
 
 conclave_test(sim_test
-  SOURCES clock_test.cc decisions_test.cc disk_test.cc network_test.cc partitions_test.cc range_test.cc scheduler_test.cc
-    swarm_test.cc world_test.cc
+  SOURCES world/clock_test.cc run/decisions_test.cc disk/disk_test.cc world/network_test.cc world/partitions_test.cc run/range_test.cc world/scheduler_test.cc
+    run/swarm_test.cc world/world_test.cc
   DEPENDS conclave_sim)
 
 conclave_test(sim_raft_test
-  SOURCES minimal_log_test.cc raft_check_test.cc
+  SOURCES raft/minimal_log_test.cc raft/raft_check_test.cc
   DEPENDS conclave_sim_raft)
 
 conclave_test(sim_node_test
-  SOURCES candidate_check_test.cc claim_history_test.cc leader_check_test.cc lease_lateness_test.cc lock_check_test.cc
-    operator_check_test.cc layers_check_test.cc
+  SOURCES coordination/checks/candidate_check_test.cc coordination/checks/claim_history_test.cc coordination/checks/leader_check_test.cc node/lease_lateness_test.cc node/lock_check_test.cc
+    coordination/checks/operator_check_test.cc coordination/checks/layers_check_test.cc
   DEPENDS conclave_sim_node)
 
 # Tests the command line: exit codes, --shrink and --replay.
@@ -123,7 +123,7 @@ foreach(suite raft node layers)
   set_tests_properties(simulate.${suite}.corpus PROPERTIES TIMEOUT 1800 COST 50)
 endforeach()
 
-# Negative controls. Each demands the exit code of its violation (sim/runner.h), so that a usage error cannot pass.
+# Negative controls. Each demands the exit code of its violation (sim/run/runner.h), so that a usage error cannot pass.
 function(failing_simulation name exit_code)
   add_test(NAME simulate.${name} COMMAND sh -c "\"$@\"; test $? -eq ${exit_code}" sh $<TARGET_FILE:simulate> ${ARGN})
 endfunction()
@@ -133,4 +133,4 @@ failing_simulation(raft.graphs.can_fail 3 raft-graphs --seeds 1-8 --set demand-a
 failing_simulation(canary 2 canary --seeds 1-2 --seconds 10)
 
 # A separate library, so that crash tests need not link the rest of the simulator.
-conclave_library(conclave_trace_disk SOURCES trace_disk.cc DEPENDS conclave_base conclave_env)
+conclave_library(conclave_trace_disk SOURCES disk/trace_disk.cc DEPENDS conclave_base conclave_env)

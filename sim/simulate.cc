@@ -7,15 +7,15 @@
 
 #include <CLI/CLI.hpp>
 
-#include "sim/access_suite.h"
+#include "sim/access/access_suite.h"
+#include "sim/coordination/layers_suite.h"
 #include "sim/formation/suite.h"
-#include "sim/layers_suite.h"
-#include "sim/node_suite.h"
-#include "sim/raft_suite.h"
-#include "sim/range.h"
-#include "sim/runner.h"
-#include "sim/upkeep_suite.h"
-#include "sim/world_suite.h"
+#include "sim/node/node_suite.h"
+#include "sim/node/upkeep_suite.h"
+#include "sim/raft/raft_suite.h"
+#include "sim/run/range.h"
+#include "sim/run/runner.h"
+#include "sim/world/world_suite.h"
 
 namespace conclave::sim {
 namespace {

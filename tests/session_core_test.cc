@@ -1,17 +1,17 @@
-#include "client/session_core.h"
+#include "client/core/session_core.h"
 
 #include <gtest/gtest.h>
 
-#include "layers/claim_record.h"
-#include "layers/command_builder.h"
-#include "layers/owned_claim.h"
-#include "layers/testing/fake_backend.h"
+#include "coordination/command_builder.h"
+#include "coordination/lock/claim_record.h"
+#include "coordination/lock/owned_claim.h"
+#include "coordination/testing/fake_backend.h"
 
 namespace conclave::client {
 namespace {
 
-using layers::FakeBackend;
-using layers::StreamId;
+using coordination::FakeBackend;
+using coordination::StreamId;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
@@ -425,9 +425,9 @@ TEST_F(SessionCoreTest, ATermRevokedDuringATransferReportsForced) {
   settle();
   EXPECT_EQ(told(), "1 done boss@2");
   disconnect(one_);
-  const auto claim = layers::owned_claim_of(backend_.view(), "boss");
+  const auto claim = coordination::owned_claim_of(backend_.view(), "boss");
   ASSERT_TRUE(claim);
-  backend_.apply({.kind = keyspace::CommandKind::kInternal}, layers::encode_forced_release(*claim, "enough"));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, coordination::encode_forced_release(*claim, "enough"));
   (void)one_.core.transfer(backend_.now, "boss", 2, 9);
   connect(one_);
   settle();
@@ -515,8 +515,8 @@ TEST_F(SessionCoreTest, ACandidacyThatIsLostEnds) {
   const OperationId waits = two.core.campaign(backend_.now, "boss", "two", 0);
   settle({&one_, &two});
   (void)told(two);
-  layers::CommandBuilder command;
-  command.erase_record(layers::candidate_record_key("boss", SessionId(2)));
+  coordination::CommandBuilder command;
+  command.erase_record(coordination::candidate_record_key("boss", SessionId(2)));
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
   settle({&one_, &two});
   EXPECT_EQ(told(two), fmt::format("{} lost CLAIM_LOST", waits));

@@ -11,7 +11,7 @@
 #include <google/protobuf/util/json_util.h>
 #include <gtest/gtest.h>
 
-#include "client/session_core.h"
+#include "client/core/session_core.h"
 
 namespace conclave::client {
 namespace {

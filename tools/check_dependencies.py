@@ -3,7 +3,7 @@
 
 Reads the includes of every source file and compares them with the table below (docs/internals/architecture.md). Prints
 each include that goes against an arrow and exits with 1, and likewise each file that writes as the cluster without being
-known to (src/api/gate.h) or that includes CLI11. It also fails if a name in its tables is no longer in the tree, because
+known to (src/api/auth/gate.h) or that includes CLI11. It also fails if a name in its tables is no longer in the tree, because
 a rename would otherwise switch a guard off. `--root DIR` checks another tree (its own test does that).
 """
 import argparse
@@ -19,21 +19,21 @@ ALLOWED = {
     "keyspace": {"base", "proto"},
     "wal": {"base", "env"},
     "access": {"base", "keyspace"},
-    "layers": {"base", "keyspace", "proto"},
-    "node": {"base", "env", "raft", "keyspace", "wal", "layers"},
+    "coordination": {"base", "keyspace", "proto"},
+    "node": {"base", "env", "raft", "keyspace", "wal", "coordination"},
     "net": {"base", "env"},
-    "api": {"base", "access", "env", "keyspace", "layers", "net", "node", "proto"},
+    "api": {"base", "access", "env", "keyspace", "coordination", "net", "node", "proto"},
     "client": {"base", "env", "env/posix", "net", "proto"},
     "server/formation": {"base"},
-    "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "layers", "node", "net", "api", "server/formation", "proto"},
+    "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "server/formation", "proto"},
     "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "server/formation", "proto"},
-    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "layers", "node", "net", "api", "client", "server/formation", "proto"},
+    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "client", "server/formation", "proto"},
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
-PURE = {"base", "access", "raft", "keyspace", "wal", "layers", "node", "server/formation"}
+PURE = {"base", "access", "raft", "keyspace", "wal", "coordination", "node", "server/formation"}
 # And of rooms with IO what the simulator runs too.
-PURE_FILES = {f"client/{name}.{suffix}" for suffix in ("h", "cc")
+PURE_FILES = {f"client/core/{name}.{suffix}" for suffix in ("h", "cc")
               for name in ("observed_elections", "owned_items", "session_core", "session_operations", "session_outbox")}
 FORBIDDEN_IN_CORE = re.compile(
     r"#\s*include\s*<(thread|mutex|condition_variable|future|random|unistd\.h|sys/socket\.h|sys/epoll\.h|time\.h|ctime)>"
@@ -41,23 +41,23 @@ FORBIDDEN_IN_CORE = re.compile(
 )
 # These files may write without an access check: a leader's decisions, the cluster's own records, and giving back.
 WRITES_AS_CLUSTER = {
-    "api/alarm_keeper.cc",
-    "api/claims.cc",
-    "api/replica_requests.cc",
-    "api/gate.cc",
-    "api/gate.h",
-    "api/members.cc",
-    "api/session_adoptions.cc",
-    "api/sessions.cc",
-    "api/sessions_host.cc",
-    "api/token_keys.cc",
+    "api/cluster/alarm_keeper.cc",
+    "api/etcd/claims.cc",
+    "api/call/replica_requests.cc",
+    "api/auth/gate.cc",
+    "api/auth/gate.h",
+    "api/cluster/members.cc",
+    "api/native/session_adoptions.cc",
+    "api/native/sessions.cc",
+    "api/native/sessions_host.cc",
+    "api/auth/token_keys.cc",
 }
 # The functions of this header that give a permit without an access check.
-GATE = "api/gate.h"
+GATE = "api/auth/gate.h"
 UNCHECKED_FUNCTIONS = ("of_cluster", "admit_unchecked", "admit_server_decision")
 UNCHECKED_PERMIT = re.compile(rf"\b({'|'.join(UNCHECKED_FUNCTIONS)})\(")
 # CLI11 adds many seconds to the compilation of each file that includes it.
-CLI11_USER = "cli/command_line.cc"
+CLI11_USER = "cli/framework/command_line.cc"
 CLI11_FOLDER = "CLI/"
 INCLUDE = re.compile(r'^\s*#\s*include\s*(?:"([^"]+)"|<([^>]+)>)')
 
@@ -90,7 +90,7 @@ def check(root: pathlib.Path) -> list[str]:
                 continue
             text = path.read_text()
             if UNCHECKED_PERMIT.search(text) and not is_test and relative.as_posix() not in WRITES_AS_CLUSTER:
-                problems.append(f"{path.relative_to(root)}: may not write as the cluster: ask the gate (api/gate.h)")
+                problems.append(f"{path.relative_to(root)}: may not write as the cluster: ask the gate (api/auth/gate.h)")
             for number, line in enumerate(text.splitlines(), 1):
                 where = f"{path.relative_to(root)}:{number}"
                 is_pure = own in PURE or relative.as_posix() in PURE_FILES
@@ -102,7 +102,7 @@ def check(root: pathlib.Path) -> list[str]:
                 included = match.group(1) or match.group(2)
                 if is_src and included.startswith(CLI11_FOLDER):
                     if relative.as_posix() != CLI11_USER:
-                        problems.append(f"{where}: only {CLI11_USER} may include CLI11: use cli/command_line.h")
+                        problems.append(f"{where}: only {CLI11_USER} may include CLI11: use cli/framework/command_line.h")
                     continue
                 target = folder_of(pathlib.PurePosixPath(included), root)
                 # In angle brackets our own headers are found as well as other people's.

@@ -32,23 +32,23 @@ class CheckDependenciesTest(unittest.TestCase):
     def test_follows_the_arrows(self):
         self.assertEqual([], self.problems({
             "src/raft/raft.cc": '#include "raft/raft.h"\n#include "base/types.h"\n#include <vector>\n',
-            "sim/world.cc": '#include "sim/world.h"\n#include "raft/raft.h"\n',
+            "sim/world/world.cc": '#include "sim/world/world.h"\n#include "raft/raft.h"\n',
             "src/env/posix/disk.cc": '#include "env/disk.h"\n#include "base/error.h"\n#include <unistd.h>\n',
         }))
 
     def test_raft_includes_nothing_but_base(self):
-        for other in ("env/disk.h", "wal/log.h", "keyspace/keyspace.h", "node/node.h", "sim/world.h"):
+        for other in ("env/disk.h", "wal/log.h", "keyspace/keyspace.h", "node/node.h", "sim/world/world.h"):
             found = self.problems({"src/raft/raft.cc": f'#include "{other}"\n'})
             self.assertEqual(1, len(found), other)
             self.assertIn("src/raft/raft.cc:1", found[0])
 
     def test_angle_brackets_are_no_way_around_an_arrow(self):
-        for other in ("wal/log.h", "sim/world.h", "env/posix/disk.h"):
+        for other in ("wal/log.h", "sim/world/world.h", "env/posix/disk.h"):
             self.assertEqual(1, len(self.problems({"src/raft/raft.cc": f"#include <{other}>\n"})), other)
         self.assertEqual([], self.problems({"src/raft/raft.cc": "#include <base/types.h>\n#include <sys/types.h>\n"}))
 
     def test_nothing_includes_sim_and_only_the_edge_is_real(self):
-        self.assertEqual(1, len(self.problems({"src/server/main.cc": '#include "sim/world.h"\n'})))
+        self.assertEqual(1, len(self.problems({"src/server/main.cc": '#include "sim/world/world.h"\n'})))
         self.assertEqual(1, len(self.problems({"src/wal/log.cc": '#include "env/posix/disk.h"\n'})))
         self.assertEqual([], self.problems({"src/wal/log_test.cc": '#include "env/posix/disk.h"\n'}))
 
@@ -56,8 +56,8 @@ class CheckDependenciesTest(unittest.TestCase):
         self.assertEqual(1, len(self.problems({"src/raft/raft.cc": "auto t = std::chrono::steady_clock::now();\n"})))
         self.assertEqual(1, len(self.problems({"src/keyspace/a.cc": "#include <thread>\n"})))
         self.assertEqual([], self.problems({"src/raft/raft.cc": "// never steady_clock::now()\n"}))
-        self.assertEqual(1, len(self.problems({"src/client/session_core.cc": "#include <mutex>\n"})))
-        self.assertEqual([], self.problems({"src/client/io.cc": "#include <mutex>\n"}))
+        self.assertEqual(1, len(self.problems({"src/client/core/session_core.cc": "#include <mutex>\n"})))
+        self.assertEqual([], self.problems({"src/client/transport/io.cc": "#include <mutex>\n"}))
 
     def test_each_way_to_the_world_is_found_in_the_core(self):
         headers = ["thread", "mutex", "condition_variable", "future", "random", "unistd.h", "sys/socket.h", "sys/epoll.h",
@@ -68,7 +68,7 @@ class CheckDependenciesTest(unittest.TestCase):
             self.assertEqual([], self.problems({"src/raft/raft_test.cc": text, "src/raft/testing/a.h": text}))
 
     def test_each_part_of_the_core_is_guarded(self):
-        folders = [f"{folder}/a.cc" for folder in ("base", "access", "raft", "keyspace", "wal", "layers", "node")]
+        folders = [f"{folder}/a.cc" for folder in ("base", "access", "raft", "keyspace", "wal", "coordination", "node")]
         for name in [*folders, *check_dependencies.PURE_FILES]:
             self.assert_found("the core owns no", f"src/{name}", "#include <thread>\n")
 
@@ -90,14 +90,14 @@ class CheckDependenciesTest(unittest.TestCase):
     def test_few_files_write_as_the_cluster(self):
         for permit in ("Permit::of_cluster()", "gate.admit_unchecked(keyspace, proposal)", "gate.admit_server_decision()"):
             text = f"write(ticket, {permit}, command);\n"
-            self.assert_found("may not write as the cluster", "src/api/kv.cc", text)
-            self.assertEqual([], self.problems({"src/api/members.cc": text, "src/api/kv_test.cc": text}))
+            self.assert_found("may not write as the cluster", "src/api/etcd/kv.cc", text)
+            self.assertEqual([], self.problems({"src/api/cluster/members.cc": text, "src/api/etcd/kv_test.cc": text}))
 
     def test_one_file_includes_cli11(self):
         for text in ("#include <CLI/CLI.hpp>\n", '#include "CLI/App.hpp"\n'):
-            for name in ("src/cli/kv.cc", "src/cli/command_line.h", "src/cli/config_test.cc", "src/server/server.cc"):
+            for name in ("src/cli/kv/kv.cc", "src/cli/framework/command_line.h", "src/cli/framework/config_test.cc", "src/server/server.cc"):
                 self.assert_found("may include CLI11", name, text)
-            self.assertEqual([], self.problems({"src/cli/command_line.cc": text}))
+            self.assertEqual([], self.problems({"src/cli/framework/command_line.cc": text}))
 
     def test_an_unknown_folder_is_a_problem(self):
         self.assertEqual(1, len(self.problems({"src/utils/a.cc": "\n"})))
@@ -114,28 +114,28 @@ class RenameTest(unittest.TestCase):
         self.assertEqual([], check_dependencies.missing_names(self.root))
 
     def test_a_renamed_function_is_noticed_even_if_a_comment_keeps_its_name(self):
-        gate = self.root / "src/api/gate.h"
+        gate = self.root / "src/api/auth/gate.h"
         text = gate.read_text()
         for name in ("of_cluster", "admit_unchecked", "admit_server_decision"):
             gate.write_text(text.replace(name, "renamed") + f"// {name}()\n")
             [problem] = check_dependencies.missing_names(self.root)
-            self.assertIn(f"{name}() in src/api/gate.h", problem)
+            self.assertIn(f"{name}() in src/api/auth/gate.h", problem)
 
     def test_a_moved_file_or_folder_is_noticed(self):
-        for name in ("src/client/session_core.h", "src/api/members.cc", "src/api/gate.h", "src/cli/command_line.cc",
+        for name in ("src/client/core/session_core.h", "src/api/cluster/members.cc", "src/api/auth/gate.h", "src/cli/framework/command_line.cc",
                      "src/raft", "src/env/posix", "sim", "proto"):
             (self.root / name).rename(self.root / "moved")
             self.assertIn(name, "\n".join(check_dependencies.missing_names(self.root)))
             (self.root / "moved").rename(self.root / name)
 
     def test_the_program_fails_for_both_kinds_of_problem(self):
-        (self.root / "src/client/session_core.h").unlink()
-        (self.root / "src/api/kv.cc").write_text("gate.admit_server_decision();\n")
+        (self.root / "src/client/core/session_core.h").unlink()
+        (self.root / "src/api/etcd/kv.cc").write_text("gate.admit_server_decision();\n")
         done = subprocess.run([sys.executable, check_dependencies.__file__, "--root", self.root], capture_output=True,
                               text=True, check=False)
         self.assertEqual(1, done.returncode)
-        self.assertIn("looks for src/client/session_core.h", done.stdout)
-        self.assertIn("src/api/kv.cc: may not write as the cluster", done.stdout)
+        self.assertIn("looks for src/client/core/session_core.h", done.stdout)
+        self.assertIn("src/api/etcd/kv.cc: may not write as the cluster", done.stdout)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 #include "sim/formation/suite.h"
 
 #include "sim/formation/operator.h"
-#include "sim/runner.h"
+#include "sim/run/runner.h"
 
 namespace conclave::sim {
 namespace {

@@ -9,7 +9,7 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr Duration kStep = milliseconds(10);
-// These are net/peer_sender.cc's.
+// These are net/peer/peer_sender.cc's.
 constexpr Duration kBackoffMax = milliseconds(1000);
 constexpr Duration kRefusedBackoff = milliseconds(5000);
 

@@ -1,6 +1,6 @@
 // Three machines with their directories, processes and links, advanced in fixed steps. Links behave as those of
-// net/peer_links.h do: they refuse another cluster or id, deliver a greeting even then, and are dialled again later.
-// The world also checks rule 9 of docs/internals/safety.md, because only it knows who could have reached whom.
+// net/peer/peer_links.h do: they refuse another cluster or id, deliver a greeting even then, and are dialled again
+// later. The world also checks rule 9 of docs/internals/safety.md, because only it knows who could have reached whom.
 #pragma once
 
 #include <array>

@@ -1,18 +1,18 @@
 find_package(OpenSSL REQUIRED COMPONENTS Crypto)
 
 conclave_library(conclave_api
-  SOURCES ages.cc alarm_keeper.cc alarms.cc audit.cc auth.cc auth_change.cc call.cc claim_history.cc claims.cc
-    cluster.cc cluster_status.cc context.cc election.cc gate.cc group_feed.cc group_list.cc groups.cc grpc_services.cc
-    hand_over.cc held_requests.cc http.cc inspection.cc jobs.cc json.cc kv.cc lease.cc lock.cc logins.cc
-    longest_wait.cc maintenance.cc members.cc methods.cc metrics_text.cc needs.cc pools.cc queues.cc
-    replica_requests.cc reserved.cc role_tracker.cc server_calls.cc service.cc session_adoptions.cc
-    session_stream_calls.cc session_streams.cc sessions.cc sessions_host.cc snapshot.cc snapshot_frame.cc status.cc
-    stream_call.cc stream_pump.cc timers.cc token_keys.cc verified_tokens.cc watch.cc
-  DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_layers conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART group_feed.cc groups.cc hand_over.cc json.cc metrics_text.cc pools.cc queues.cc server_calls.cc)
+  SOURCES monitoring/ages.cc cluster/alarm_keeper.cc cluster/alarms.cc auth/audit.cc auth/auth.cc auth/auth_change.cc call/call.cc monitoring/claim_history.cc etcd/claims.cc
+    cluster/cluster.cc cluster/cluster_status.cc call/context.cc etcd/election.cc auth/gate.cc native/group_feed.cc native/group_list.cc native/groups.cc monitoring/grpc_services.cc
+    native/hand_over.cc call/held_requests.cc monitoring/http.cc native/inspection.cc call/jobs.cc json.cc etcd/kv.cc etcd/lease.cc etcd/lock.cc auth/logins.cc
+    monitoring/longest_wait.cc etcd/maintenance.cc cluster/members.cc methods.cc monitoring/metrics_text.cc auth/needs.cc native/pools.cc native/queues.cc
+    call/replica_requests.cc auth/reserved.cc call/role_tracker.cc cluster/server_calls.cc service.cc native/session_adoptions.cc
+    native/session_stream_calls.cc native/session_streams.cc native/sessions.cc native/sessions_host.cc etcd/snapshot.cc etcd/snapshot_frame.cc call/status.cc
+    call/stream_call.cc call/stream_pump.cc call/timers.cc auth/token_keys.cc auth/verified_tokens.cc etcd/watch.cc
+  DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
+  BATCHED APART native/group_feed.cc native/groups.cc native/hand_over.cc json.cc monitoring/metrics_text.cc native/pools.cc native/queues.cc cluster/server_calls.cc)
 
 conclave_test(api_test
-  SOURCES access_test.cc alarms_test.cc cluster_test.cc errors_test.cc groups_test.cc inspection_test.cc json_test.cc
-    kv_test.cc lease_test.cc lock_test.cc logins_test.cc operators_test.cc pools_test.cc queues_test.cc
-    session_events_test.cc session_streams_test.cc sessions_test.cc watch_test.cc
+  SOURCES auth/access_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc native/groups_test.cc native/inspection_test.cc json_test.cc
+    etcd/kv_test.cc etcd/lease_test.cc etcd/lock_test.cc auth/logins_test.cc native/operators_test.cc native/pools_test.cc native/queues_test.cc
+    native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc etcd/watch_test.cc
   DEPENDS conclave_api)

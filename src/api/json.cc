@@ -15,7 +15,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "keyspace/errors.h"
-#include "net/grpc_framing.h"
+#include "net/grpc/grpc_framing.h"
 
 namespace conclave::api {
 namespace {

@@ -6,7 +6,7 @@
 #include <optional>
 #include <string_view>
 
-#include "api/context.h"
+#include "api/call/context.h"
 #include "api/methods.h"
 #include "net/server.h"
 

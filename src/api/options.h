@@ -6,9 +6,9 @@
 #include <string_view>
 #include <vector>
 
-#include "api/cluster_status.h"
-#include "api/metrics.h"
-#include "api/page_access.h"
+#include "api/auth/page_access.h"
+#include "api/cluster/cluster_status.h"
+#include "api/monitoring/metrics.h"
 #include "base/time.h"
 #include "base/types.h"
 

@@ -9,15 +9,15 @@
 #include <functional>
 #include <memory>
 
-#include "api/alarm_keeper.h"
-#include "api/claim_history.h"
-#include "api/claims.h"
-#include "api/context.h"
-#include "api/group_feed.h"
-#include "api/http.h"
-#include "api/members.h"
+#include "api/call/context.h"
+#include "api/cluster/alarm_keeper.h"
+#include "api/cluster/members.h"
+#include "api/etcd/claims.h"
+#include "api/monitoring/claim_history.h"
+#include "api/monitoring/http.h"
+#include "api/native/group_feed.h"
+#include "api/native/sessions_host.h"
 #include "api/options.h"
-#include "api/sessions_host.h"
 #include "env/clock.h"
 #include "net/server.h"
 #include "node/replica.h"

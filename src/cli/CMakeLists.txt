@@ -1,11 +1,11 @@
 # The helpers of the commands are a separate library, so that they can be tested.
 conclave_library(conclave_cli
-  SOURCES closest_match.cc command_line.cc common.cc config.cc durations.cc endpoints.cc event_waiter.cc failure.cc
-          files.cc help_texts.cc histogram.cc json.cc password.cc prefix.cc process/guardian.cc process/keeper.cc
-          process/process_table.cc process/supervisor.cc table.cc watch_feed.cc with_client.cc
+  SOURCES framework/closest_match.cc framework/command_line.cc framework/common.cc framework/config.cc framework/durations.cc calls/endpoints.cc framework/event_waiter.cc framework/failure.cc
+          framework/files.cc help/help_texts.cc bench/histogram.cc output/json.cc framework/password.cc calls/prefix.cc process/guardian.cc process/keeper.cc
+          process/process_table.cc process/supervisor.cc output/table.cc calls/watch_feed.cc calls/with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
-  SOURCES cli_test.cc config_test.cc histogram_test.cc process/process_test.cc
+  SOURCES cli_test.cc framework/config_test.cc bench/histogram_test.cc process/process_test.cc
   DEPENDS conclave_cli)
 if(CONCLAVE_TESTS)
   # Runs the tests in a terminal, which the child command must take and give back.
@@ -15,16 +15,16 @@ if(CONCLAVE_TESTS)
 endif()
 find_package(ZLIB REQUIRED)
 conclave_binary(conclave
-  SOURCES access.cc archive.cc bench.cc bench_loads.cc bench_queue.cc bench_sessions.cc cert.cc claim_command.cc
-          cluster_calls.cc cluster_queries.cc completion.cc debug.cc dev.cc dev_cluster.cc
-          dev_control.cc dev_faults.cc diagnosis.cc doctor.cc group.cc group_join.cc help.cc http_get.cc import.cc
-          import_changes.cc import_comparison.cc import_connection.cc import_leases.cc import_writer.cc init.cc
-          inspect.cc key_reader.cc kv.cc kv_txn.cc list_commands.cc listing_format.cc lock.cc main.cc manual.cc
-          member.cc operator_commands.cc pool.cc pool_serve.cc queue.cc queue_work.cc quoting.cc recover.cc screen.cc
-          setting.cc snapshot.cc start.cc status.cc top.cc value_passing.cc worker.cc
+  SOURCES operate/access.cc operate/archive.cc bench/bench.cc bench/bench_loads.cc bench/bench_queue.cc bench/bench_sessions.cc operate/cert.cc coordinate/claim_command.cc
+          calls/cluster_calls.cc calls/cluster_queries.cc help/completion.cc operate/debug.cc dev/dev.cc dev/dev_cluster.cc
+          dev/dev_control.cc dev/dev_faults.cc operate/diagnosis.cc operate/doctor.cc coordinate/group.cc coordinate/group_join.cc help/help.cc calls/http_get.cc import/import.cc
+          import/import_changes.cc import/import_comparison.cc import/import_connection.cc import/import_leases.cc import/import_writer.cc operate/init.cc
+          operate/inspect.cc coordinate/key_reader.cc kv/kv.cc kv/kv_txn.cc coordinate/list_commands.cc output/listing_format.cc coordinate/lock.cc main.cc help/manual.cc
+          operate/member.cc coordinate/operator_commands.cc coordinate/pool.cc coordinate/pool_serve.cc coordinate/queue.cc coordinate/queue_work.cc output/quoting.cc operate/recover.cc output/screen.cc
+          operate/setting.cc operate/snapshot.cc operate/start.cc operate/status.cc operate/top.cc coordinate/value_passing.cc coordinate/worker.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB)
 add_test(NAME conclave.inspect
-  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/compat/golden/1/log
+  COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/operate/inspect_test.sh $<TARGET_FILE:conclave> ${CMAKE_SOURCE_DIR}/tests/compat/golden/1/log
           ${CMAKE_CURRENT_BINARY_DIR}/inspect_test)
 add_test(NAME conclave.usage
   COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/usage_test.sh $<TARGET_FILE:conclave>)

@@ -5,12 +5,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cli/durations.h"
-#include "cli/endpoints.h"
-#include "cli/failure.h"
-#include "cli/json.h"
-#include "cli/prefix.h"
-#include "cli/table.h"
+#include "cli/calls/endpoints.h"
+#include "cli/calls/prefix.h"
+#include "cli/framework/durations.h"
+#include "cli/framework/failure.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
 #include "client/testing/fake_cluster.h"
 
 namespace conclave::cli {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/command_line.h"
+#include "cli/framework/command_line.h"
 
 namespace conclave::cli {
 

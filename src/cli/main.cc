@@ -16,10 +16,10 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include "cli/closest_match.h"
 #include "cli/commands.h"
-#include "cli/failure.h"
-#include "cli/password.h"
+#include "cli/framework/closest_match.h"
+#include "cli/framework/failure.h"
+#include "cli/framework/password.h"
 #include "cli/verbs.h"
 #include "server/build.h"
 

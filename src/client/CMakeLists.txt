@@ -1,6 +1,6 @@
 # The session state machine has no IO, so that the simulator can run it too.
 conclave_library(conclave_session_core
-  SOURCES observed_elections.cc owned_items.cc session_core.cc session_operations.cc
+  SOURCES core/observed_elections.cc core/owned_items.cc core/session_core.cc core/session_operations.cc
   DEPENDS conclave_base conclave_native_proto
   BATCHED)
 target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
@@ -8,12 +8,12 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
 # of include/. tests/client builds programs against the installed copy.
 conclave_library(conclave_client
-  SOURCES administration.cc client.cc cluster_choice.cc cluster_survey.cc consumer.cc election.cc
-          election_observers.cc group.cc group_watch.cc held.cc held_claims.cc held_state.cc io.cc kv.cc names.cc
-          pending_claim.cc pool.cc queue.cc session.cc session_manager.cc session_stream.cc unary_caller.cc
-          worker.cc working_session.cc
+  SOURCES administration.cc client.cc transport/cluster_choice.cc transport/cluster_survey.cc work/consumer.cc claims/election.cc
+          claims/election_observers.cc group/group.cc group/group_watch.cc claims/held.cc claims/held_claims.cc claims/held_state.cc transport/io.cc kv.cc names.cc
+          claims/pending_claim.cc work/pool.cc work/queue.cc session/session.cc session/session_manager.cc session/session_stream.cc transport/unary_caller.cc
+          work/worker.cc work/working_session.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
-  BATCHED APART kv.cc queue.cc unary_caller.cc)
+  BATCHED APART kv.cc work/queue.cc transport/unary_caller.cc)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.
@@ -52,5 +52,5 @@ configure_file(package/conclave-client.pc.in ${CMAKE_BINARY_DIR}/package/conclav
 install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT client)
 
 conclave_test(client_test
-  SOURCES administration_test.cc client_test.cc cluster_choice_test.cc
+  SOURCES administration_test.cc client_test.cc transport/cluster_choice_test.cc
   DEPENDS conclave_client conclave_proto)

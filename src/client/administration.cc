@@ -1,8 +1,8 @@
 // Implements the Client functions that inspect and administer locks, elections and sessions.
 #include <utility>
 
-#include "client/session_view.h"
-#include "client/unary.h"
+#include "client/session/session_view.h"
+#include "client/transport/unary.h"
 #include "conclave/client.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"

@@ -8,10 +8,10 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
-#include "client/io.h"
-#include "client/refusals.h"
-#include "client/session_handle.h"
-#include "client/unary.h"
+#include "client/core/refusals.h"
+#include "client/session/session_handle.h"
+#include "client/transport/io.h"
+#include "client/transport/unary.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
 #include "env/posix/clock.h"

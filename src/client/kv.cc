@@ -3,8 +3,8 @@
 
 #include <utility>
 
-#include "client/held_state.h"
-#include "client/unary.h"
+#include "client/claims/held_state.h"
+#include "client/transport/unary.h"
 #include "conclave/client/etcd_subset.pb.h"
 #include "conclave/reasons.h"
 

@@ -1,7 +1,7 @@
 // Converts the public enums to text, and the outcomes of SessionCore to public errors.
 #pragma once
 
-#include "client/session_core.h"
+#include "client/core/session_core.h"
 #include "conclave/error.h"
 
 namespace conclave::client {

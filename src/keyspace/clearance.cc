@@ -8,7 +8,7 @@ namespace conclave::keyspace {
 namespace {
 
 constexpr uint8_t kFormatVersion = 1;
-// Records under "later/" are written by layers/queue_records.h.
+// Records under "later/" are written by coordination/queue/queue_records.h.
 constexpr std::string_view kTimerRecordPrefixes[] = {kTokenKeyRecordPrefix, "later/"};
 
 }  // namespace

@@ -3,11 +3,11 @@ find_package(OpenSSL 3.0 REQUIRED)
 find_package(ZLIB REQUIRED)
 
 conclave_library(conclave_net
-  SOURCES address.cc alarm.cc certificates.cc client.cc dialer.cc endpoint.cc frame_allocator.cc grpc_call.cc
-          grpc_framing.cc gzip.cc http1.cc http1_server.cc http2_client.cc http2_request.cc http2_server.cc
-          http2_stream.cc http_exchange.cc loop.cc origin_guard.cc peer_frame.cc peer_links.cc peer_sender.cc
-          request_fields.cc request_head.cc request_queue.cc server.cc tcp.cc tcp_listener.cc timer_heap.cc tls.cc
-          tls_socket.cc unix_socket.cc
+  SOURCES tcp/address.cc loop/alarm.cc tls/certificates.cc client.cc tcp/dialer.cc endpoint.cc http2/frame_allocator.cc grpc/grpc_call.cc
+          grpc/grpc_framing.cc grpc/gzip.cc http/http1.cc http/http1_server.cc http2/http2_client.cc http2/http2_request.cc http2/http2_server.cc
+          http2/http2_stream.cc http/http_exchange.cc loop/loop.cc http/origin_guard.cc peer/peer_frame.cc peer/peer_links.cc peer/peer_sender.cc
+          http/request_fields.cc http/request_head.cc http/request_queue.cc server.cc tcp/tcp.cc tcp/tcp_listener.cc loop/timer_heap.cc tls/tls.cc
+          tls/tls_socket.cc tcp/unix_socket.cc
   DEPENDS conclave_base conclave_env)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
@@ -17,8 +17,8 @@ if(CONCLAVE_SANITIZE)
   set(cpu_bound CPU_BOUND)
 endif()
 conclave_test(net_test ${cpu_bound}
-  SOURCES address_test.cc alarm_test.cc connections_test.cc dialer_test.cc frame_allocator_test.cc grpc_framing_test.cc
-          gzip_test.cc http1_test.cc http2_hostile_test.cc http2_request_test.cc identity_test.cc keep_alive_test.cc
-          loop_test.cc origin_guard_test.cc peer_links_test.cc request_fields_test.cc server_test.cc tls_links_test.cc
-          tls_test.cc
+  SOURCES tcp/address_test.cc loop/alarm_test.cc connections_test.cc tcp/dialer_test.cc http2/frame_allocator_test.cc grpc/grpc_framing_test.cc
+          grpc/gzip_test.cc http/http1_test.cc http2/http2_hostile_test.cc http2/http2_request_test.cc identity_test.cc keep_alive_test.cc
+          loop/loop_test.cc http/origin_guard_test.cc peer/peer_links_test.cc http/request_fields_test.cc server_test.cc peer/tls_links_test.cc
+          tls/tls_test.cc
   DEPENDS conclave_net)

@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "net/http2_client.h"
+#include "net/http2/http2_client.h"
 
 namespace conclave::net {
 namespace {

@@ -11,9 +11,9 @@
 
 #include "base/bytes.h"
 #include "base/time.h"
-#include "net/grpc.h"
-#include "net/loop.h"
-#include "net/tls.h"
+#include "net/grpc/grpc.h"
+#include "net/loop/loop.h"
+#include "net/tls/tls.h"
 
 namespace conclave::net {
 

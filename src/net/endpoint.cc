@@ -5,8 +5,8 @@
 
 #include <fmt/format.h>
 
-#include "net/address.h"
 #include "net/client.h"
+#include "net/tcp/address.h"
 
 namespace conclave::net {
 namespace {

@@ -10,7 +10,7 @@
 
 #include "base/cluster_name.h"
 #include "base/error.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 namespace conclave::net {
 

@@ -11,10 +11,10 @@
 #include "net/client.h"
 #include "net/endpoint.h"
 #include "net/server.h"
+#include "net/tcp/unix_socket.h"
 #include "net/testing/loop_test_base.h"
 #include "net/testing/raw_peer.h"
 #include "net/testing/test_certificates.h"
-#include "net/unix_socket.h"
 
 namespace conclave::net {
 namespace {

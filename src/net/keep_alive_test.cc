@@ -6,8 +6,8 @@
 #include <optional>
 
 #include "base/mark.h"
-#include "net/ping_strikes.h"
-#include "net/tcp.h"
+#include "net/http2/ping_strikes.h"
+#include "net/tcp/tcp.h"
 #include "net/testing/http2_test_base.h"
 
 namespace conclave::net {

@@ -7,8 +7,8 @@
 #include <string>
 
 #include "base/bytes.h"
-#include "net/frame_allocator.h"
-#include "net/origin_guard.h"
+#include "net/http/origin_guard.h"
+#include "net/http2/frame_allocator.h"
 #include "net/server.h"
 
 namespace conclave::net {

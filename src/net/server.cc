@@ -11,10 +11,10 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "net/http1.h"
+#include "net/http/http1.h"
 #include "net/protocol.h"
-#include "net/tcp.h"
-#include "net/tls_socket.h"
+#include "net/tcp/tcp.h"
+#include "net/tls/tls_socket.h"
 
 namespace conclave::net {
 namespace {

@@ -16,10 +16,10 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/time.h"
-#include "net/grpc.h"
-#include "net/loop.h"
+#include "net/grpc/grpc.h"
+#include "net/loop/loop.h"
 #include "net/port_counts.h"
-#include "net/tls.h"
+#include "net/tls/tls.h"
 
 namespace conclave::net {
 

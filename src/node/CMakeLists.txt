@@ -4,7 +4,7 @@ conclave_library(conclave_node
           leadership_policy.cc lease_checkpoints.cc lease_clock.cc lease_manager.cc member_change_queue.cc
           raft_driver.cc read_queue.cc replica.cc replica_context.cc snapshotter.cc state_loader.cc storage.cc
           storage_jobs.cc write_queue.cc
-  DEPENDS conclave_base conclave_env conclave_raft conclave_wal conclave_keyspace conclave_layers
+  DEPENDS conclave_base conclave_env conclave_raft conclave_wal conclave_keyspace conclave_coordination
   BATCHED)
 conclave_test(node_test
   SOURCES backlog_test.cc cluster_settings_test.cc digest_comparison_test.cc follower_lag_test.cc

@@ -4,9 +4,9 @@
 #include <string>
 
 #include "base/mark.h"
+#include "coordination/command_builder.h"
+#include "coordination/lock/session_end.h"
 #include "keyspace/interface.h"
-#include "layers/command_builder.h"
-#include "layers/session_end.h"
 
 namespace conclave::node {
 
@@ -159,13 +159,13 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
   std::vector<LeaseId> later;
   size_t ended = 0;
   std::erase_if(due, [&](LeaseId lease) {
-    if (!layers::has_lock_delay(view, lease)) return false;
+    if (!coordination::has_lock_delay(view, lease)) return false;
     // Keys cannot be inspected while a large command is being applied.
     if (state_.keyspace().is_busy() || ended == kLockDelayExpiriesPerTurn) {
       later.push_back(lease);
       return true;
     }
-    const std::optional<std::string> body = layers::encode_expiry_with_lock_delay(view, lease);
+    const std::optional<std::string> body = coordination::encode_expiry_with_lock_delay(view, lease);
     if (!body) return false;
     const keyspace::CommandHeader header{
         .kind = keyspace::CommandKind::kInternal, .term = raft_.term(), .lease = lease};
@@ -183,7 +183,7 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
 }
 
 bool LeaseManager::propose_checkpoint(Instant now, LeaseId lease, std::optional<int64_t> remaining_ms) {
-  layers::CommandBuilder command;
+  coordination::CommandBuilder command;
   const std::string key = checkpoint_key(lease);
   command.if_lease_exists(lease);
   if (remaining_ms) {

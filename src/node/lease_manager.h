@@ -44,7 +44,7 @@ class LeaseManager {
  private:
   bool propose_expiry(Instant now, const keyspace::CommandHeader& header, ByteView body);
   // Removes from `due` the sessions whose locks have a lock delay, and proposes a separate command to end each
-  // (layers/session_end.h). The command names the lease, so that the expiry is retried if its guards fail.
+  // (coordination/lock/session_end.h). The command names the lease, so that the expiry is retried if its guards fail.
   void expire_sessions_with_lock_delay(Instant now, std::vector<LeaseId>& due);
   // Proposes to write the lease's checkpoint, or to erase it if `remaining_ms` is nullopt.
   bool propose_checkpoint(Instant now, LeaseId lease, std::optional<int64_t> remaining_ms);

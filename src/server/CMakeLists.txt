@@ -2,8 +2,8 @@ find_package(spdlog REQUIRED)
 
 file(GLOB console_files CONFIGURE_DEPENDS ../console/*.html ../console/*.css ../console/*.js ../console/*.svg)
 set(console_source ${CMAKE_CURRENT_BINARY_DIR}/console_files.cc)
-add_custom_command(OUTPUT ${console_source} DEPENDS embed_console.cmake ${console_files} VERBATIM
-  COMMAND ${CMAKE_COMMAND} "-DFILES=${console_files}" -D OUTPUT=${console_source} -P ${CMAKE_CURRENT_SOURCE_DIR}/embed_console.cmake)
+add_custom_command(OUTPUT ${console_source} DEPENDS ports/embed_console.cmake ${console_files} VERBATIM
+  COMMAND ${CMAKE_COMMAND} "-DFILES=${console_files}" -D OUTPUT=${console_source} -P ${CMAKE_CURRENT_SOURCE_DIR}/ports/embed_console.cmake)
 
 # It has no IO, so that the simulator can run it too.
 conclave_library(conclave_formation
@@ -12,15 +12,15 @@ conclave_library(conclave_formation
   DEPENDS conclave_base)
 
 conclave_library(conclave_server
-  SOURCES address_frames.cc admin_socket.cc audit.cc background_thread.cc build.cc certificates.cc
-          client_ports.cc client_urls.cc cluster_formation.cc cluster_guard.cc cluster_view.cc
-          connection_limit_monitor.cc console.cc empty_cluster.cc
-          data_directory.cc descriptors.cc findings.cc formation_files.cc identity.cc local_storage.cc log.cc open_ports.cc
-          peer_directory.cc peer_network.cc plan.cc preflight.cc prepared_state.cc process.cc rebuild_cluster.cc recent_log.cc recover.cc
-          restore.cc round_trips.cc server.cc service_manager.cc slow_write_monitor.cc small_file.cc startup_calls.cc
-          state_change_logger.cc status_exchange.cc storage_threads.cc unreachable_peers.cc ${console_source}
+  SOURCES peers/address_frames.cc ports/admin_socket.cc log/audit.cc background_thread.cc build.cc monitoring/certificates.cc
+          ports/client_ports.cc ports/client_urls.cc cluster_formation.cc ports/cluster_guard.cc monitoring/cluster_view.cc
+          monitoring/connection_limit_monitor.cc ports/console.cc recovery/empty_cluster.cc
+          data/data_directory.cc ports/descriptors.cc monitoring/findings.cc data/formation_files.cc data/identity.cc data/local_storage.cc log/log.cc ports/open_ports.cc
+          peers/peer_directory.cc peers/peer_network.cc plan.cc preflight.cc recovery/prepared_state.cc monitoring/process.cc recovery/rebuild_cluster.cc log/recent_log.cc recovery/recover.cc
+          recovery/restore.cc peers/round_trips.cc server.cc service_manager.cc monitoring/slow_write_monitor.cc data/small_file.cc ports/startup_calls.cc
+          log/state_change_logger.cc monitoring/status_exchange.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
-  BATCHED APART audit.cc build.cc log.cc process.cc recover.cc ${console_source})
+  BATCHED APART log/audit.cc build.cc log/log.cc monitoring/process.cc recovery/recover.cc ${console_source})
 target_link_libraries(conclave_server PRIVATE spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
@@ -34,9 +34,9 @@ conclave_test(formation_test
           formation/restore_agreement_test.cc
   DEPENDS conclave_formation)
 conclave_test(server_test
-  SOURCES address_frames_test.cc audit_test.cc background_thread_test.cc client_urls_test.cc
-          connection_limit_monitor_test.cc data_directory_test.cc descriptors_test.cc findings_test.cc
-          formation_files_test.cc identity_test.cc log_test.cc plan_test.cc process_test.cc recover_test.cc restore_test.cc
-          round_trips_test.cc slow_write_monitor_test.cc status_exchange_test.cc storage_threads_test.cc
-          unreachable_peers_test.cc
+  SOURCES peers/address_frames_test.cc log/audit_test.cc background_thread_test.cc ports/client_urls_test.cc
+          monitoring/connection_limit_monitor_test.cc data/data_directory_test.cc ports/descriptors_test.cc monitoring/findings_test.cc
+          data/formation_files_test.cc data/identity_test.cc log/log_test.cc plan_test.cc monitoring/process_test.cc recovery/recover_test.cc recovery/restore_test.cc
+          peers/round_trips_test.cc monitoring/slow_write_monitor_test.cc monitoring/status_exchange_test.cc data/storage_threads_test.cc
+          peers/unreachable_peers_test.cc
   DEPENDS conclave_server)

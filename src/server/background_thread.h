@@ -9,7 +9,7 @@
 #include <mutex>
 #include <thread>
 
-#include "net/loop.h"
+#include "net/loop/loop.h"
 
 namespace conclave::server {
 

@@ -5,9 +5,9 @@
 #include <utility>
 #include <vector>
 
-#include "api/members.h"
-#include "server/log.h"
-#include "server/recover.h"
+#include "api/cluster/members.h"
+#include "server/log/log.h"
+#include "server/recovery/recover.h"
 
 namespace conclave::server {
 namespace {

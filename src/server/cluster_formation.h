@@ -8,9 +8,9 @@
 #include <string>
 
 #include "env/random.h"
+#include "server/data/local_storage.h"
 #include "server/formation/formation.h"
-#include "server/local_storage.h"
-#include "server/peer_network.h"
+#include "server/peers/peer_network.h"
 
 namespace conclave::server {
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "server/client_urls.h"
+#include "server/ports/client_urls.h"
 
 namespace conclave::server {
 namespace {

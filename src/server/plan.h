@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "server/identity.h"
+#include "server/data/identity.h"
 #include "server/server.h"
 
 namespace conclave::server {

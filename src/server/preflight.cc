@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "net/server.h"
-#include "server/client_urls.h"
-#include "server/log.h"
+#include "server/log/log.h"
+#include "server/ports/client_urls.h"
 
 namespace conclave::server {
 

@@ -4,9 +4,9 @@
 #include <memory>
 #include <vector>
 
-#include "net/loop.h"
-#include "net/tcp.h"
-#include "net/tls.h"
+#include "net/loop/loop.h"
+#include "net/tcp/tcp.h"
+#include "net/tls/tls.h"
 #include "server/plan.h"
 #include "server/server.h"
 

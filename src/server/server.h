@@ -12,11 +12,11 @@
 
 #include "base/error.h"
 #include "base/types.h"
-#include "net/address.h"
 #include "net/server.h"
-#include "net/tls.h"
+#include "net/tcp/address.h"
+#include "net/tls/tls.h"
 #include "node/replica.h"
-#include "server/log.h"
+#include "server/log/log.h"
 
 namespace conclave::server {
 
@@ -48,7 +48,7 @@ struct ServerOptions {
   // (client_urls.h).
   std::string client_advertise;
   // Host names that browsers may use, in addition to those of `client_listen` and `client_advertise`
-  // (net/origin_guard.h).
+  // (net/http/origin_guard.h).
   std::vector<std::string> allowed_hosts;
   ConsoleMode console = ConsoleMode::kAutomatic;
   // If set, the console's files are read from this directory instead of from the binary.

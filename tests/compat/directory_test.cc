@@ -7,8 +7,8 @@
 #include "keyspace/interface.h"
 #include "keyspace/snapshot.h"
 #include "node/storage.h"
-#include "server/identity.h"
-#include "sim/trace_disk.h"
+#include "server/data/identity.h"
+#include "sim/disk/trace_disk.h"
 #include "tests/compat/golden.h"
 #include "tests/compat/values.h"
 

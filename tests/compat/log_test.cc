@@ -6,7 +6,7 @@
 #include <gtest/gtest.h>
 
 #include "base/crc32c.h"
-#include "sim/trace_disk.h"
+#include "sim/disk/trace_disk.h"
 #include "tests/compat/golden.h"
 #include "tests/compat/values.h"
 #include "wal/head.h"

@@ -6,14 +6,14 @@
 
 #include <gtest/gtest.h>
 
-#include "net/peer_frame.h"
+#include "net/peer/peer_frame.h"
 #include "node/frame.h"
 #include "node/replica.h"
 #include "raft/codec.h"
-#include "server/address_frames.h"
 #include "server/formation/bootstrap.h"
 #include "server/formation/presence.h"
-#include "server/round_trips.h"
+#include "server/peers/address_frames.h"
+#include "server/peers/round_trips.h"
 #include "tests/compat/golden.h"
 #include "tests/compat/values.h"
 

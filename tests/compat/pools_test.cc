@@ -1,7 +1,7 @@
 // The keys and records of pools, as frozen with feature level 3.
 #include <gtest/gtest.h>
 
-#include "layers/pool_records.h"
+#include "coordination/pool/pool_records.h"
 #include "tests/compat/golden.h"
 
 namespace conclave::compat {
@@ -18,31 +18,31 @@ v1::PoolSettings settings_of(uint32_t delay_ms, uint32_t rejoin_ms, bool ends) {
 }
 
 TEST(Pools, AreWrittenAsTheyWere) {
-  expect_golden_text(
-      kPools, "Keys, values and records of pools: docs/internals/layers.md",
-      {{"pool-key", layers::pool_key("orders")},
-       {"owner-key", layers::ownership_key("orders", "17")},
-       {"worker-key", layers::worker_record_key("orders", "w1")},
-       {"owner", layers::encode_owner("w1", {})},
-       {"owner-asked", layers::encode_owner("w1", "w2")},
-       {"owner-asked-for-nobody", layers::encode_owner("w1", layers::kNoNextOwner)},
-       {"settings", layers::encode(v1::PoolSettings())},
-       {"settings-all", layers::encode(settings_of(1000, 2000, true))},
-       {"worker", layers::encode(layers::WorkerRecord())},
-       {"worker-drained", layers::encode(layers::WorkerRecord{.capacity = 8, .weight = 3, .is_drained = true})}});
+  expect_golden_text(kPools, "Keys, values and records of pools: docs/internals/coordination.md",
+                     {{"pool-key", coordination::pool_key("orders")},
+                      {"owner-key", coordination::ownership_key("orders", "17")},
+                      {"worker-key", coordination::worker_record_key("orders", "w1")},
+                      {"owner", coordination::encode_owner("w1", {})},
+                      {"owner-asked", coordination::encode_owner("w1", "w2")},
+                      {"owner-asked-for-nobody", coordination::encode_owner("w1", coordination::kNoNextOwner)},
+                      {"settings", coordination::encode(v1::PoolSettings())},
+                      {"settings-all", coordination::encode(settings_of(1000, 2000, true))},
+                      {"worker", coordination::encode(coordination::WorkerRecord())},
+                      {"worker-drained", coordination::encode(coordination::WorkerRecord{
+                                             .capacity = 8, .weight = 3, .is_drained = true})}});
 }
 
 TEST(Pools, WhatWasWrittenIsRead) {
   const auto golden = read_golden_text(kPools);
-  layers::WorkerRecord record;
-  ASSERT_TRUE(layers::decode(golden.at("worker-drained"), record));
-  EXPECT_EQ(record, (layers::WorkerRecord{.capacity = 8, .weight = 3, .is_drained = true}));
-  ASSERT_TRUE(layers::decode(golden.at("worker"), record));
-  EXPECT_EQ(record, layers::WorkerRecord());
+  coordination::WorkerRecord record;
+  ASSERT_TRUE(coordination::decode(golden.at("worker-drained"), record));
+  EXPECT_EQ(record, (coordination::WorkerRecord{.capacity = 8, .weight = 3, .is_drained = true}));
+  ASSERT_TRUE(coordination::decode(golden.at("worker"), record));
+  EXPECT_EQ(record, coordination::WorkerRecord());
   std::string later = golden.at("worker");
   later[0] = 2;
-  EXPECT_FALSE(layers::decode(later, record)) << "of a later version";
-  const layers::OwnerValue owner = layers::owner_value_of(golden.at("owner-asked"));
+  EXPECT_FALSE(coordination::decode(later, record)) << "of a later version";
+  const coordination::OwnerValue owner = coordination::owner_value_of(golden.at("owner-asked"));
   EXPECT_EQ(owner.worker, "w1");
   EXPECT_EQ(owner.next, "w2");
 }

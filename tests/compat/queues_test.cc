@@ -1,44 +1,44 @@
 // The keys and records of queues, as frozen with feature level 4.
 #include <gtest/gtest.h>
 
-#include "layers/queue_records.h"
+#include "coordination/queue/queue_records.h"
 #include "tests/compat/golden.h"
 
 namespace conclave::compat {
 namespace {
 
-using layers::ConsumerRecord;
-using layers::TaskRecord;
+using coordination::ConsumerRecord;
+using coordination::TaskRecord;
 
 const std::string kQueues = "4/queues.txt";
 const ConsumerRecord kConsumer{.capacity = 8, .once = true, .worker = "w1", .queues = {"urgent", "emails"}};
 const TaskRecord kTask{.created = Revision(17), .attempts = 3, .error = "no such address"};
 
 TEST(Queues, AreWrittenAsTheyWere) {
-  expect_golden_text(kQueues, "Keys and records of queues: docs/internals/layers.md",
-                     {{"queue-key", layers::queue_key("emails")},
-                      {"dead-queue", layers::dead_letter_queue_name("emails")},
-                      {"consumer-key", layers::consumer_record_key(LeaseId(0x1f))},
-                      {"task-key", layers::task_record_key("emails", "8f3a")},
-                      {"later-key", layers::delay_record_key("emails", "8f3a")},
-                      {"handed-out-key", std::string(layers::kQueueSequencerRecordKey)},
-                      {"consumer", layers::encode(kConsumer)},
-                      {"task", layers::encode(kTask)},
-                      {"later", layers::encode_delay_record(Revision(17))}});
+  expect_golden_text(kQueues, "Keys and records of queues: docs/internals/coordination.md",
+                     {{"queue-key", coordination::queue_key("emails")},
+                      {"dead-queue", coordination::dead_letter_queue_name("emails")},
+                      {"consumer-key", coordination::consumer_record_key(LeaseId(0x1f))},
+                      {"task-key", coordination::task_record_key("emails", "8f3a")},
+                      {"later-key", coordination::delay_record_key("emails", "8f3a")},
+                      {"handed-out-key", std::string(coordination::kQueueSequencerRecordKey)},
+                      {"consumer", coordination::encode(kConsumer)},
+                      {"task", coordination::encode(kTask)},
+                      {"later", coordination::encode_delay_record(Revision(17))}});
 }
 
 TEST(Queues, WhatWasWrittenIsRead) {
   const auto golden = read_golden_text(kQueues);
   ConsumerRecord consumer;
-  ASSERT_TRUE(layers::decode(golden.at("consumer"), consumer));
+  ASSERT_TRUE(coordination::decode(golden.at("consumer"), consumer));
   EXPECT_EQ(consumer, kConsumer);
   TaskRecord task;
-  ASSERT_TRUE(layers::decode(golden.at("task"), task));
+  ASSERT_TRUE(coordination::decode(golden.at("task"), task));
   EXPECT_EQ(task, kTask);
-  EXPECT_EQ(layers::decode_delay_record(golden.at("later")), Revision(17));
+  EXPECT_EQ(coordination::decode_delay_record(golden.at("later")), Revision(17));
   std::string later = golden.at("task");
   later[0] = 2;
-  EXPECT_FALSE(layers::decode(later, task)) << "of a later version";
+  EXPECT_FALSE(coordination::decode(later, task)) << "of a later version";
 }
 
 }  // namespace

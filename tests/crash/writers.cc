@@ -20,12 +20,12 @@
 
 #include <fmt/format.h>
 
-#include "cli/endpoints.h"
-#include "cli/prefix.h"
+#include "cli/calls/endpoints.h"
+#include "cli/calls/prefix.h"
 #include "env/posix/clock.h"
 #include "etcd/rpc.pb.h"
 #include "net/client.h"
-#include "net/loop.h"
+#include "net/loop/loop.h"
 
 namespace conclave::crash {
 namespace {

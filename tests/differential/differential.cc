@@ -20,7 +20,7 @@
 
 #include "env/posix/clock.h"
 #include "net/client.h"
-#include "net/loop.h"
+#include "net/loop/loop.h"
 #include "tests/differential/differences.h"
 #include "tests/differential/generator.h"
 #include "tests/differential/http.h"

@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "net/loop.h"
-#include "net/tcp.h"
+#include "net/loop/loop.h"
+#include "net/tcp/tcp.h"
 
 namespace conclave::differential {
 

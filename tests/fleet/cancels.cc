@@ -12,7 +12,7 @@
 
 #include "base/assert.h"
 #include "base/random.h"
-#include "client/session_core.h"
+#include "client/core/session_core.h"
 #include "conclave/v1/session.pb.h"
 #include "env/posix/clock.h"
 #include "etcd/rpc.pb.h"

@@ -19,8 +19,8 @@
 #include "env/clock.h"
 #include "node/replica.h"
 #include "node/storage.h"
-#include "sim/node_check.h"
-#include "sim/trace_disk.h"
+#include "sim/disk/trace_disk.h"
+#include "sim/node/node_check.h"
 
 namespace conclave::node {
 

@@ -14,7 +14,7 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
-#include "sim/trace_disk.h"
+#include "sim/disk/trace_disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 #include "wal/manifest.h"

@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "env/testing/forwarding_disk.h"
-#include "sim/trace_disk.h"
+#include "sim/disk/trace_disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 #include "wal/manifest.h"

@@ -6,7 +6,7 @@
 
 #include <fmt/format.h>
 
-#include "sim/disk.h"
+#include "sim/disk/disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 

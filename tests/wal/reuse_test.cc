@@ -9,7 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/random.h"
-#include "sim/trace_disk.h"
+#include "sim/disk/trace_disk.h"
 #include "tests/wal/model.h"
 #include "wal/log.h"
 #include "wal/manifest.h"

@@ -12,7 +12,7 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "cli/event_waiter.h"
+#include "cli/framework/event_waiter.h"
 
 namespace conclave::cli {
 

@@ -21,7 +21,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/descriptor.h"
+#include "cli/framework/descriptor.h"
 #include "cli/process/process_table.h"
 
 namespace conclave::cli {

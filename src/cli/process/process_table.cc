@@ -18,8 +18,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/descriptor.h"
-#include "cli/event_waiter.h"
+#include "cli/framework/descriptor.h"
+#include "cli/framework/event_waiter.h"
 
 namespace conclave::cli {
 namespace {

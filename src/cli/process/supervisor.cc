@@ -15,7 +15,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
-#include "cli/failure.h"
+#include "cli/framework/failure.h"
 #include "cli/process/process_table.h"
 
 namespace conclave::cli {

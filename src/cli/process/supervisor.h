@@ -32,8 +32,8 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "cli/descriptor.h"
-#include "cli/event_waiter.h"
+#include "cli/framework/descriptor.h"
+#include "cli/framework/event_waiter.h"
 #include "cli/process/guardian.h"
 #include "cli/process/invocation.h"
 #include "cli/process/keeper.h"

@@ -10,7 +10,7 @@
 #include <cerrno>
 #include <utility>
 
-#include "cli/descriptor.h"
+#include "cli/framework/descriptor.h"
 
 namespace conclave::cli {
 

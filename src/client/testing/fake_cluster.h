@@ -22,7 +22,7 @@
 #include "conclave/v1/session.pb.h"
 #include "env/posix/clock.h"
 #include "etcd/rpc.pb.h"
-#include "net/loop.h"
+#include "net/loop/loop.h"
 #include "net/server.h"
 
 namespace conclave::client {

@@ -6,7 +6,7 @@
 #include <functional>
 
 #include "env/posix/clock.h"
-#include "net/loop.h"
+#include "net/loop/loop.h"
 
 namespace conclave::net {
 

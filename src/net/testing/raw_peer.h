@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "net/tcp.h"
+#include "net/tcp/tcp.h"
 
 namespace conclave::net {
 

@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "net/certificates.h"
-#include "net/tls.h"
+#include "net/tls/certificates.h"
+#include "net/tls/tls.h"
 
 namespace conclave::net {
 

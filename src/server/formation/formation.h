@@ -34,7 +34,7 @@
 
 namespace conclave::server {
 
-// A cluster dials a missing member at least once a second (net/peer_sender.cc), so it is heard within this time.
+// A cluster dials a missing member at least once a second (net/peer/peer_sender.cc), so it is heard within this time.
 inline constexpr Duration kListenTime = std::chrono::milliseconds(1250);
 
 // What a data directory holds once it is open.

@@ -1,0 +1,163 @@
+#include "sim/access/access_cluster.h"
+
+#include <cstdio>
+#include <utility>
+
+#include "etcd/rpc.pb.h"
+
+namespace conclave::sim {
+namespace {
+
+using keyspace::ErrorId;
+
+constexpr Duration kCallTimeout = std::chrono::milliseconds(1500);
+constexpr Duration kConnectFailureDelay = std::chrono::milliseconds(20);
+
+AccessOutcome outcome_of(const net::GrpcStatus& status) {
+  if (status.ok()) return AccessOutcome::kAllowed;
+  if (status.reason == "UNAUTHENTICATED" || status.reason == "PERMISSION_DENIED") return AccessOutcome::kRefused;
+  for (const ErrorId error : {ErrorId::kUserEmpty, ErrorId::kInvalidAuthToken, ErrorId::kPermissionDenied}) {
+    if (status.message.ends_with(keyspace::error_text(error))) return AccessOutcome::kRefused;
+  }
+  const bool is_unavailable = status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable);
+  return is_unavailable ? AccessOutcome::kUnknown : AccessOutcome::kFailed;
+}
+
+}  // namespace
+
+AccessCluster::AccessCluster(World& world, const NodeKnobs& knobs, RunResult& result)
+    : world_(world),
+      knobs_(knobs),
+      result_(result),
+      check_(NodeCheck::Options{}),
+      access_check_(check_, result),
+      random_(generator("access.cluster")),
+      boots_(world.size()),
+      servers_(world.size()) {
+  world_.set_host(this);
+}
+
+AccessCluster::~AccessCluster() {
+  world_.set_host(nullptr);
+}
+
+void AccessCluster::install() {
+  NodeServer::install_cluster(world_, check_, knobs_);
+}
+
+void AccessCluster::on_start(size_t node) {
+  ++boots_[node];
+  servers_[node] = std::make_unique<NodeServer>(world_, check_, knobs_, node, boots_[node]);
+  servers_[node]->start();
+}
+
+void AccessCluster::on_stop(size_t node) {
+  if (servers_[node] == nullptr) return;
+  if (const node::Replica* replica = servers_[node]->replica()) {
+    result_.counts["snapshots installed"] += replica->counters().snapshots_installed;
+  }
+  servers_[node].reset();
+}
+
+bool AccessCluster::is_up(size_t node) {
+  NodeServer* server = servers_[node].get();
+  return server != nullptr && server->service() != nullptr && !server->is_dead() &&
+         !world_.machine(node).gate.is_frozen();
+}
+
+size_t AccessCluster::pick_server() {
+  size_t node = 0;
+  for (int attempt = 0; attempt < 3; ++attempt) {
+    node = random_.below(size());
+    if (is_up(node) && servers_[node]->replica()->raft().status().leader.is_set()) break;
+  }
+  return node;
+}
+
+void AccessCluster::transfer_leadership() {
+  for (size_t node = 0; node < size(); ++node) {
+    if (is_up(node) && servers_[node]->replica()->raft().status().role == raft::Role::kLeader)
+      servers_[node]->transfer();
+  }
+}
+
+// --- Calls.
+
+std::shared_ptr<AccessCheck::Call> AccessCluster::start_call(size_t node, AccessRequest request) {
+  return is_up(node) ? access_check_.begin(std::move(request), SimNetwork::id_of(node), applied(node)) : nullptr;
+}
+
+void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {
+  const uint64_t id = ++last_call_id_;
+  callbacks.path = request.path;
+  callbacks.credentials = request.caller.credentials;
+  // Calls come from many addresses, so that a wrong password delays few of the logins after it.
+  callbacks.address = fmt::format("client{}:1", id % 16);
+  ServiceHost* service = servers_[node]->service();
+  service->open(id, std::move(callbacks));
+  service->send(id, request.message);
+  service->half_close(id);
+  world_.scheduler().schedule(world_.machine(node).gate, world_.now() + time, [service, id] { service->cancel(id); });
+}
+
+void AccessCluster::call(size_t node, AccessRequest request, Done done) {
+  struct Pending {
+    Answer answer;
+    Done done;
+    bool has_ended = false;
+  };
+  const auto pending = std::make_shared<Pending>(
+      Pending{.answer = {.call = start_call(node, std::move(request))}, .done = std::move(done)});
+  const auto end = [this, pending](AccessOutcome outcome) {
+    if (std::exchange(pending->has_ended, true)) return;
+    pending->answer.outcome = outcome;
+    if (outcome != AccessOutcome::kUnknown) ++result_.operations_acknowledged;
+    access_check_.end(pending->answer.call, outcome);
+    if (pending->done) pending->done(pending->answer);
+  };
+  const std::shared_ptr<AccessCheck::Call> call = pending->answer.call;
+  after(call == nullptr ? kConnectFailureDelay : kCallTimeout, [end] { end(AccessOutcome::kUnknown); });
+  if (call == nullptr) return;
+  ++result_.operations_attempted;
+  ServiceCall callbacks;
+  callbacks.on_message = [pending](const std::string& message, LogIndex) { pending->answer.message = message; };
+  callbacks.on_finish = [call, end](const net::GrpcStatus& status) {
+    if (NodeServer::is_verbose()) {
+      const std::string line =
+          fmt::format("{} on server {} from index {} with {} needs {} -> {}\n", call->request.path, call->server,
+                      call->start_index, describe(call->request.caller), describe(call->request.required_permissions),
+                      status.ok() ? "ok" : status.message);
+      std::fputs(line.c_str(), stderr);
+    }
+    end(outcome_of(status));
+  };
+  send(node, call->request, std::move(callbacks), kCallTimeout);
+}
+
+void AccessCluster::watch(size_t node, AccessRequest request, Duration time) {
+  const std::shared_ptr<AccessCheck::Call> watch = start_call(node, std::move(request));
+  if (watch == nullptr) return;
+  after(time, [this, watch] { access_check_.end(watch, AccessOutcome::kUnknown); });
+  ServiceCall callbacks;
+  callbacks.on_message = [this, watch](const std::string& message, LogIndex applied) {
+    handle_watch_response(watch, message, applied);
+  };
+  callbacks.on_finish = [this, watch](const net::GrpcStatus& status) {
+    if (watch->outcome == AccessOutcome::kAllowed) count("watches ended by their server");
+    access_check_.end(watch, outcome_of(status));
+  };
+  send(node, watch->request, std::move(callbacks), time);
+}
+
+void AccessCluster::handle_watch_response(const std::shared_ptr<AccessCheck::Call>& watch, const std::string& message,
+                                          LogIndex applied) {
+  etcdserverpb::WatchResponse response;
+  if (!response.ParseFromString(message)) check_.report_violation("a watch response cannot be parsed");
+  if (response.created()) {
+    access_check_.end(watch, outcome_of({.code = response.canceled() ? 1U : 0U, .message = response.cancel_reason()}));
+  }
+  for (const mvccpb::Event& event : response.events())
+    access_check_.check_watch_event(*watch, event.kv().mod_revision(), applied);
+}
+
+}  // namespace conclave::sim

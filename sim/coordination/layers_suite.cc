@@ -1,0 +1,93 @@
+#include "sim/coordination/layers_suite.h"
+
+#include <utility>
+
+#include "sim/node/node_suite.h"
+#include "sim/run/runner.h"
+
+namespace conclave::sim {
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+enum class WorkloadFocus : uint8_t { kAll, kLocks, kGroups, kPools, kQueues };
+
+// Runs session clients and a few key-value clients against full servers, with every kind of fault.
+RunResult run(RunContext& context, WorkloadFocus focus) {
+  const bool is_fault_free = context.setting("calm", 0) != 0;
+  const SwarmParameters parameters = is_fault_free ? fault_free_parameters(context.seed, context.setting("nodes", 3))
+                                                   : draw_swarm_parameters(context.seed, SwarmLimits::everything());
+  NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
+  if (is_fault_free) knobs.is_spare.assign(parameters.nodes, false);
+  Random random(parameters.knobs_seed ^ 0x7072696d);
+  knobs.clients = 4;
+  knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 64);
+  // Many sessions expire in this suite, so raise the expiry rates, or dead sessions would block locks for minutes.
+  knobs.replica.leases.expiries_per_second = std::max<uint64_t>(knobs.replica.leases.expiries_per_second, 100);
+  knobs.replica.leases.inherited_expiries_per_second =
+      std::max<uint64_t>(knobs.replica.leases.inherited_expiries_per_second, 50);
+  knobs.mean_think_time = milliseconds(80);
+  knobs.lease_clients = random.below(3);
+  knobs.lock_clients = random.below(5);
+  knobs.watchers = random.below(2);
+  knobs.session_clients = 3 + random.below(6);
+  knobs.sessions_per_client = 1 + random.below(4);
+  knobs.elections = 1 + random.below(2);
+  knobs.session_ttl_max = random.between(seconds(2), Duration(seconds(8)));
+  if (random.chance(1, 4)) knobs.sessions.events_per_entry_max = 1;
+  if (random.coin()) knobs.sessions.rechecks_per_turn = 1;
+  if (random.coin()) knobs.sessions.lease_keys_per_turn = 1;
+  if (random.coin()) knobs.sessions.redirects_per_second = 1;
+  if (is_fault_free || random.chance(1, 8)) knobs.client_fault_interval = Duration();
+  if (focus == WorkloadFocus::kLocks || random.coin()) knobs.shared_percent = random.between(uint64_t{30}, 100);
+  if (focus == WorkloadFocus::kGroups || random.coin()) {
+    knobs.groups = 1 + random.below(2);
+    knobs.group_watchers = 1 + random.below(4);
+  }
+  if (focus == WorkloadFocus::kPools || random.chance(1, 4)) {
+    knobs.pools = 1 + random.below(2);
+    knobs.items = 2 + random.below(40);
+    if (random.coin()) knobs.pool_delay = milliseconds(random.below(3000));
+    if (random.coin()) knobs.pool_rejoin_delay = milliseconds(random.below(5000));
+    if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
+    if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
+  }
+  if (focus == WorkloadFocus::kQueues || (focus == WorkloadFocus::kAll && random.chance(1, 4))) {
+    knobs.queues = 1 + random.below(3);
+    knobs.tasks = 4 + random.below(40);
+    if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
+    if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
+  }
+  // Start with upgraded servers, because shared locks, pools and queues are rejected until all servers support them.
+  if (focus != WorkloadFocus::kAll && focus != WorkloadFocus::kGroups) knobs.upgrade_at_boot = 1;
+  return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
+}
+
+template <WorkloadFocus kFocus>
+Suite make_suite(std::string name, std::string description) {
+  return {.name = std::move(name),
+          .description = std::move(description),
+          .run = [](RunContext& context) { return run(context, kFocus); },
+          .expected = SwarmLimits::everything().allowed,
+          .default_last_seed = 300};
+}
+
+}  // namespace
+
+void add_layers_suite() {
+  Suite suite = make_suite<WorkloadFocus::kAll>("layers", "sessions, locks, elections, groups, pools and queues");
+  suite.coverage_mark_files = {"src/coordination/", "src/client/"};
+  suite.rare_coverage_marks = {"candidate_has_a_key",     "client_claim_lost_while_away",
+                               "client_orphan_released",  "pool_item_not_given_back",
+                               "queue_task_buried",       "session_attached_after_large_entry",
+                               "session_operation_again", "session_refused_before"};
+  suite.default_last_seed = 60;
+  add_suite(std::move(suite));
+  add_suite(make_suite<WorkloadFocus::kLocks>("locks", "like layers, with a focus on shared locks"));
+  add_suite(make_suite<WorkloadFocus::kGroups>("groups", "like layers, with a focus on group members and watchers"));
+  add_suite(make_suite<WorkloadFocus::kPools>("pools", "like layers, with a focus on pools and their workers"));
+  add_suite(make_suite<WorkloadFocus::kQueues>("queues", "like layers, with a focus on queues and their workers"));
+}
+
+}  // namespace conclave::sim

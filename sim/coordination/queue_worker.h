@@ -1,0 +1,55 @@
+// A simulated queue consumer with a varying capacity. It completes each task (through its session or an etcd
+// transaction), fails it, returns it, or hangs. It reports to QueueCheck.
+#pragma once
+
+#include <map>
+#include <string>
+
+#include "base/random.h"
+#include "client/core/owned_items.h"
+#include "client/core/session_core.h"
+#include "sim/coordination/checks/queue_check.h"
+#include "sim/coordination/pool_worker.h"
+#include "sim/world/world.h"
+
+namespace conclave::sim {
+
+class NodeCluster;
+
+class QueueWorker final : public OwnershipBeliefs::ClientView {
+ public:
+  QueueWorker(NodeCluster& cluster, QueueCheck& check, PoolWorker::Owner& owner, Random random)
+      : cluster_(cluster), check_(check), owner_(owner), random_(random) {}
+  QueueWorker(const QueueWorker&) = delete;
+  QueueWorker& operator=(const QueueWorker&) = delete;
+  ~QueueWorker() override;
+
+  // --- OwnershipBeliefs::ClientView
+  [[nodiscard]] bool is_safe() const override;
+
+  void do_random_action(uint64_t queues, uint64_t tasks);
+  void handle_event(const client::SessionEvent& event);
+  // Makes the worker finish all its tasks from now on.
+  void begin_liveness_phase();
+
+ private:
+  struct Task {
+    std::string queue;
+    client::PoolItem item;
+  };
+  void submit_request(v1::SessionRequest request, const std::string& queue);
+  void subscribe_to_queues(uint64_t queues);
+  void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
+  void finish_task(const Task& task);
+  void complete_by_transaction(const Task& task);
+
+  NodeCluster& cluster_;
+  QueueCheck& check_;
+  PoolWorker::Owner& owner_;
+  Random random_;
+  bool is_cooperative_ = false;
+  std::map<std::string, client::OwnedItems> tasks_by_queue_;  // keyed by queue name
+  std::map<uint64_t, Task> pending_reports_;  // tasks whose result is being reported, keyed by operation id
+};
+
+}  // namespace conclave::sim

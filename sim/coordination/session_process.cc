@@ -1,0 +1,430 @@
+#include "sim/coordination/session_process.h"
+
+#include <algorithm>
+
+#include "sim/coordination/session_call.h"
+#include "sim/node/node_cluster.h"
+
+namespace conclave::sim {
+namespace {
+
+using std::chrono::microseconds;
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+
+constexpr Duration kMeanPause = milliseconds(400);
+// Keep-alives that are due within this time are sent in the same batch.
+constexpr Duration kKeepAliveBatchWindow = milliseconds(200);
+// The delay before rechecking a deadline that has passed but is still pending.
+constexpr Duration kRecheckDelay = microseconds(100);
+
+// Returns whether a request is idempotent, so that a duplicate has the same result as the original.
+bool is_idempotent(const v1::SessionRequest& request) {
+  return request.has_release() || request.has_resign() || request.has_cancel();
+}
+
+// Returns a random clock drift within the supported bound.
+int32_t draw_drift(Random& random) {
+  return static_cast<int32_t>(random.below(2 * kDriftBoundPpm + 1)) - kDriftBoundPpm;
+}
+
+NodeClock draw_clock(const Scheduler& scheduler, Random& random) {
+  // Draw in separate statements, because compilers evaluate arguments in different orders.
+  const int32_t drift = draw_drift(random);
+  const Instant zero(random.between(seconds(1), Duration(seconds(1'000'000))));
+  return {scheduler, zero, drift};
+}
+
+}  // namespace
+
+SessionProcess::SessionProcess(SessionContext& context, size_t number, Random random)
+    : context_(context),
+      process_index_(number),
+      random_(random),
+      clock_(draw_clock(context.world.scheduler(), random_)),
+      response_timeout_(random_.between(milliseconds(300), Duration(seconds(3)))) {}
+
+void SessionProcess::start() {
+  while (owners_.size() < context_.knobs.sessions_per_client) add_session();
+  run_after(random_.exponential(kMeanPause), [this] { connect(); });
+  schedule_fault();
+}
+
+void SessionProcess::begin_liveness_phase() {
+  faults_stopped_ = true;
+  unreachable_until_.clear();
+  resume();
+  for (const auto& owner : owners_) owner->begin_liveness_phase();
+  switch_server();
+}
+
+std::string SessionProcess::describe() const {
+  return fmt::format("client {} of server {}{}", process_index_, server_, is_link_up_ ? "" : ", not connected");
+}
+
+void SessionProcess::run_after(Duration pause, std::function<void()> what) {
+  context_.world.scheduler().schedule(context_.world.now() + pause, std::move(what));
+}
+
+void SessionProcess::step(const std::function<void()>& what) {
+  if (is_paused_) {
+    deferred_steps_.push_back(what);
+    return;
+  }
+  what();
+  flush_sessions();
+}
+
+// --- Sessions
+
+SessionOwner* SessionProcess::find(int64_t session) {
+  const auto found = std::ranges::find_if(owners_, [&](const auto& owner) { return owner->id() == session; });
+  return found == owners_.end() ? nullptr : found->get();
+}
+
+void SessionProcess::add_session() {
+  owners_.push_back(std::make_unique<SessionOwner>(context_, *this, random_.fork()));
+  SessionOwner& owner = *owners_.back();
+  context_.layers.note_session(owner.id(), owner);
+  ++context_.result.counts["sessions"];
+  if (is_link_up_) owner.core().on_connected(now());
+}
+
+void SessionProcess::replace_sessions() {
+  const size_t before = owners_.size();
+  std::erase_if(owners_, [&](const auto& owner) {
+    if (!owner->is_done()) return false;
+    context_.layers.note_session_forgotten(owner->id());
+    return true;
+  });
+  for (size_t gone = owners_.size(); gone < before; ++gone) {
+    run_after(random_.exponential(kMeanPause), [this] {
+      if (context_.in_liveness_phase || owners_.size() >= context_.knobs.sessions_per_client) return;
+      step([this] { add_session(); });
+    });
+  }
+}
+
+void SessionProcess::flush_sessions() {
+  if (is_flushing_ || is_paused_) return;
+  is_flushing_ = true;
+  for (bool again = true; again;) {
+    again = false;
+    for (const auto& owner : owners_) {
+      owner->refresh_id();
+      for (const v1::SessionRequest& request : owner->core().take_requests()) send(request);
+      for (const client::SessionEvent& event : owner->core().take_events()) {
+        context_.layers.note_received(owner->id(), event, context_.world.now());
+        owner->handle_event(event);
+        again = true;
+      }
+    }
+  }
+  for (const auto& owner : owners_) context_.layers.check_client_beliefs(owner->id(), context_.world.now());
+  is_flushing_ = false;
+  replace_sessions();
+  arm_timer();
+}
+
+// --- The stream.
+
+void SessionProcess::connect() {
+  if (link_ != nullptr) return;
+  server_ = context_.cluster.pick_server(server_);
+  link_ = std::make_shared<SessionLink>(context_.world, context_.cluster, random_.fork(), server_, *this);
+  connecting_since_ = now();
+  link_->connect();
+  arm_timer();
+}
+
+void SessionProcess::reconnect() {
+  run_after(random_.between(milliseconds(5), Duration(milliseconds(300))), [this] { connect(); });
+}
+
+void SessionProcess::switch_server() {
+  if (link_ != nullptr) link_->disconnect();
+  link_.reset();
+  handle_disconnect();
+  reconnect();
+}
+
+void SessionProcess::handle_disconnect() {
+  pending_keep_alives_.clear();
+  unanswered_requests_.clear();
+  if (!std::exchange(is_link_up_, false)) return;
+  for (const auto& owner : owners_) owner->core().on_disconnected(now());
+  flush_sessions();
+}
+
+void SessionProcess::on_link_up() {
+  is_link_up_ = true;
+  for (const auto& owner : owners_) {
+    context_.layers.note_connected(owner->id());
+    owner->core().on_connected(now());
+  }
+  flush_sessions();
+}
+
+void SessionProcess::on_link_down() {
+  link_.reset();
+  handle_disconnect();
+  reconnect();
+}
+
+Instant SessionProcess::unreachable_until(size_t node) const {
+  const auto found = unreachable_until_.find(node);
+  return found == unreachable_until_.end() ? Instant() : found->second;
+}
+
+void SessionProcess::on_link_response(const v1::SessionResponse& response) {
+  if (response.has_kept()) {
+    handle_keep_alive_response(response);
+  } else if (SessionOwner* owner = find(response.session())) {
+    context_.log_verbose(fmt::format("{:x} < server {}: {}", owner->id(), server_, response.ShortDebugString()));
+    unanswered_requests_.erase({response.session(), response.sequence()});
+    context_.layers.note_response(owner->id(), response);
+    owner->core().on_response(now(), response);
+  }
+  flush_sessions();
+  if (client::is_move_request(response)) {
+    ++context_.result.counts["clients asked to move"];
+    switch_server();
+  }
+}
+
+// Occasionally modifies a request to cover options that other client libraries may use.
+void SessionProcess::randomize_request(v1::SessionRequest& request) {
+  if (faults_stopped_ || context_.knobs.client_fault_interval == Duration()) return;
+  if (request.has_acquire() && !request.acquire().try_() && random_.chance(1, 20)) {
+    request.mutable_acquire()->set_up_to_ms(1 + random_.below(500));
+  }
+  // Claim to have seen a future index, as a client would after the cluster was restored from a backup.
+  if (request.has_attach() && random_.chance(1, 100)) request.mutable_attach()->mutable_place()->set_index(UINT32_MAX);
+}
+
+void SessionProcess::send(v1::SessionRequest request) {
+  if (!is_link_up_) return;
+  randomize_request(request);
+  context_.log_verbose(fmt::format("{:x} > server {}: {}", request.session(), server_, request.ShortDebugString()));
+  ++context_.result.operations_attempted;
+  context_.layers.note_request(request.session(), request);
+  context_.groups.note_request(request.session(), request);
+  context_.pools.note_request(request.session(), request);
+  context_.queues.note_request(request.session(), request);
+  if (request.has_attach()) session_incarnations_[request.session()] = request.attach().incarnation();
+  const bool claims = request.has_acquire() || request.has_campaign();
+  if (claims && !request.again() && !faults_stopped_ && context_.knobs.client_fault_interval != Duration() &&
+      random_.chance(1, 30)) {
+    send_as_unary_call(request);
+    return;
+  }
+  link_->send(request);
+  if (!is_idempotent(request)) return;
+  if (request.sequence() != 0) unanswered_requests_[{request.session(), request.sequence()}] = request;
+  if (random_.chance(1, 20)) link_->send(request);
+}
+
+// Sends the request as a unary call that ends without a response. Its outcome is unknown, so it is retried on the
+// stream.
+void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
+  SessionOwner* owner = find(request.session());
+  const size_t node = random_.coin() ? server_ : context_.cluster.pick_server(server_);
+  if (owner == nullptr || unreachable_until(node) > context_.world.now() || !context_.world.is_running(node)) {
+    link_->send(request);
+    return;
+  }
+  ++context_.result.counts["calls ended without an answer"];
+  const auto known = session_incarnations_.find(request.session());
+  v1::SessionIdentity identity;
+  identity.set_session(request.session());
+  identity.set_secret(owner->core().options().secret);
+  identity.set_incarnation(known == session_incarnations_.end() ? 1 : known->second);
+  auto call = std::make_shared<SessionCall>(context_.world, context_.cluster, random_.fork(), node);
+  call->begin(identity, request);
+  run_after(random_.exponential(milliseconds(100)),
+            [this, call, session = request.session(), sequence = request.sequence()] {
+              call->end();
+              step([this, session, sequence] {
+                SessionOwner* asked = find(session);
+                if (asked == nullptr) return;
+                v1::SessionResponse unknown;
+                unknown.set_session(session);
+                unknown.set_sequence(sequence);
+                unknown.mutable_error()->set_reason("UNKNOWN_OUTCOME");
+                asked->core().on_response(now(), unknown);
+              });
+            });
+}
+
+void SessionProcess::resend_request() {
+  if (!is_link_up_ || unanswered_requests_.empty()) return;
+  auto one = unanswered_requests_.begin();
+  std::advance(one, random_.below(unanswered_requests_.size()));
+  link_->send(one->second);
+  ++context_.result.counts["requests sent again"];
+}
+
+void SessionProcess::send_keep_alives() {
+  const auto is_due = [](Instant by) {
+    return [by](const auto& owner) { return owner->core().keep_alive_at() <= by; };
+  };
+  if (!is_link_up_ || std::ranges::none_of(owners_, is_due(now()))) return;
+  v1::SessionRequest request;
+  v1::KeepSessions& keep = *request.mutable_keep_alive();
+  keep.set_id(++last_keep_alive_id_);
+  SentKeepAlive& sent = pending_keep_alives_[last_keep_alive_id_];
+  sent.sent = now();
+  for (const auto& owner : owners_) {
+    if (!is_due(now() + kKeepAliveBatchWindow)(owner)) continue;
+    keep.add_sessions(owner->id());
+    sent.sessions.push_back(owner->id());
+    owner->core().on_keep_alive_sent(now());
+  }
+  link_->send(request);
+}
+
+void SessionProcess::handle_keep_alive_response(const v1::SessionResponse& response) {
+  const auto found = pending_keep_alives_.find(response.kept().id());
+  if (found == pending_keep_alives_.end()) return;
+  const SentKeepAlive sent = std::move(found->second);
+  pending_keep_alives_.erase(found);
+  using KeepAliveResult = client::SessionCore::KeepAliveResult;
+  const auto names = [](const auto& sessions, int64_t id) { return std::ranges::find(sessions, id) != sessions.end(); };
+  bool failed = false;
+  for (const int64_t id : sent.sessions) {
+    SessionOwner* owner = find(id);
+    if (owner == nullptr) continue;
+    KeepAliveResult kept = KeepAliveResult::kRenewed;
+    if (names(response.kept().failed(), id)) kept = KeepAliveResult::kFailed;
+    if (names(response.kept().gone(), id)) kept = KeepAliveResult::kGone;
+    if (kept == KeepAliveResult::kGone) context_.layers.note_reported_gone(id);
+    failed = failed || kept == KeepAliveResult::kFailed;
+    owner->core().on_keep_alive_result(now(), sent.sent, kept);
+  }
+  // After a failure, sometimes try another server.
+  if (failed && random_.chance(1, 3)) run_after(Duration(), [this] { switch_server(); });
+}
+
+// --- Timers
+
+bool SessionProcess::has_timed_out() {
+  if (link_ != nullptr && !is_link_up_ && now() >= connecting_since_ + response_timeout_) return true;
+  return !pending_keep_alives_.empty() && now() >= pending_keep_alives_.begin()->second.sent + response_timeout_;
+}
+
+void SessionProcess::arm_timer() {
+  context_.world.cancel(timer_);
+  if (is_paused_) return;
+  Instant next = kNever;
+  for (const auto& owner : owners_) {
+    next = std::min(next, owner->core().next_deadline());
+    if (is_link_up_) next = std::min(next, owner->core().keep_alive_at());
+  }
+  if (link_ != nullptr && !is_link_up_) next = std::min(next, connecting_since_ + response_timeout_);
+  if (!pending_keep_alives_.empty())
+    next = std::min(next, pending_keep_alives_.begin()->second.sent + response_timeout_);
+  if (next == kNever) return;
+  const Instant at = std::max(clock_.to_true_time(next), context_.world.now() + kRecheckDelay);
+  timer_ = context_.world.scheduler().schedule(at, [this] { on_timer(); });
+}
+
+void SessionProcess::on_timer() {
+  if (is_paused_) return;
+  for (const auto& owner : owners_) {
+    if (owner->core().next_deadline() <= now()) owner->core().tick(now());
+  }
+  send_keep_alives();
+  if (has_timed_out()) switch_server();
+  flush_sessions();
+}
+
+// --- Fault injection
+
+void SessionProcess::schedule_fault() {
+  if (context_.knobs.client_fault_interval == Duration()) return;
+  run_after(random_.exponential(context_.knobs.client_fault_interval), [this] {
+    if (faults_stopped_) return;
+    inject_fault();
+    schedule_fault();
+  });
+}
+
+void SessionProcess::inject_fault() {
+  switch (random_.below(12)) {
+    case 0:
+    case 1:
+      pause(random_.exponential(milliseconds(300)));
+      break;
+    case 2:
+      pause(random_.exponential(seconds(4)));
+      break;
+    case 3:
+      for (size_t node = 0; node < context_.world.size(); ++node) cut_off_from_server(node);
+      break;
+    case 4:
+      for (size_t node = 0; node < context_.world.size(); ++node) {
+        if (random_.coin()) cut_off_from_server(node);
+      }
+      break;
+    case 5:
+    case 6:
+      ++context_.result.counts["streams broken"];
+      if (link_ != nullptr) link_->break_connection();
+      break;
+    case 7:
+    case 8:
+      ++context_.result.counts["clients moved"];
+      if (!is_paused_) switch_server();
+      break;
+    case 9:
+      restart();
+      break;
+    case 10:
+      clock_.set_drift(draw_drift(random_));
+      arm_timer();
+      break;
+    default:
+      resend_request();
+  }
+}
+
+void SessionProcess::cut_off_from_server(size_t node) {
+  ++context_.result.counts["clients cut off from a server"];
+  unreachable_until_[node] = context_.world.now() + random_.exponential(seconds(2));
+}
+
+void SessionProcess::pause(Duration time) {
+  if (std::exchange(is_paused_, true)) return;
+  ++context_.result.counts["clients paused"];
+  arm_timer();
+  run_after(time, [this, number = ++pause_count_] {
+    if (number == pause_count_) resume();
+  });
+}
+
+// Ends a pause. Expired timers and received messages are handled in either order.
+void SessionProcess::resume() {
+  if (!std::exchange(is_paused_, false)) return;
+  ++pause_count_;
+  if (random_.coin()) on_timer();
+  if (const std::shared_ptr<SessionLink> link = link_) link->deliver_arrived();
+  for (const std::function<void()>& what : std::exchange(deferred_steps_, {})) what();
+  on_timer();
+}
+
+// Restarts the process, which forgets all its sessions.
+void SessionProcess::restart() {
+  ++context_.result.counts["clients begun anew"];
+  is_paused_ = false;
+  ++pause_count_;
+  deferred_steps_.clear();
+  for (const auto& owner : owners_) context_.layers.note_session_forgotten(owner->id());
+  owners_.clear();
+  if (link_ != nullptr) link_->disconnect();
+  link_.reset();
+  handle_disconnect();
+  while (owners_.size() < context_.knobs.sessions_per_client) add_session();
+  reconnect();
+}
+
+}  // namespace conclave::sim

@@ -1,0 +1,138 @@
+// The servers and clients of one run of a node suite. NodeCluster starts and stops servers with their machines, drives
+// key-value clients, lease holders and watchers, and routes the requests of lock and session clients. It also checks
+// that leases expire on time and detects when the cluster has converged.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "sim/coordination/session_clients.h"
+#include "sim/node/lease_lateness.h"
+#include "sim/node/lock_clients.h"
+#include "sim/node/node_check.h"
+#include "sim/node/node_server.h"
+#include "sim/raft/membership_changes.h"
+#include "sim/run/runner.h"
+#include "sim/world/world.h"
+
+namespace conclave::sim {
+
+class NodeCluster final : public Host {
+ public:
+  // `is_fault_free` means that the run has no faults.
+  NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result);
+  ~NodeCluster() override;
+  NodeCluster(const NodeCluster&) = delete;
+  NodeCluster& operator=(const NodeCluster&) = delete;
+
+  // Initializes every disk durably and starts every machine. This advances simulated time.
+  void install();
+  void start_clients();
+
+  // --- Host.
+  void on_start(size_t node) override;
+  void on_stop(size_t node) override;
+
+  [[nodiscard]] NodeCheck& check() { return check_; }
+  // Chooses the machines to heal: a quorum of every configuration that may be in force, plus random others.
+  // Administrative changes stop from here on.
+  [[nodiscard]] std::vector<bool> choose_machines_to_heal();
+  [[nodiscard]] NodeServer* server(size_t node) { return machines_[node].server.get(); }
+  // Starts the liveness phase. Clients send a few more requests to the healed machines in `core` and stop renewing
+  // leases.
+  void begin_liveness_phase(const std::vector<bool>& core);
+  // Estimates the time needed to send a full snapshot and the missing log entries to a lagging server.
+  [[nodiscard]] Duration catch_up_time();
+  [[nodiscard]] std::string why_not_converged();
+  [[nodiscard]] std::string check_history() const { return check_.check_operations(operations_); }
+  // Adds the counters of all running and stopped servers to `result`.
+  void count(RunResult& result);
+
+  // Returns the machine of the leader with the highest term, or SIZE_MAX if there is none.
+  [[nodiscard]] size_t leader();
+  // Returns the number of writes completed by the key-value clients.
+  [[nodiscard]] uint64_t completed_write_count() const { return completed_write_count_; }
+  // Returns the highest latency of the requests made after `since`. An unanswered request counts until now.
+  [[nodiscard]] Duration max_latency(Instant since) const;
+
+  // Picks a running member, from the healed machines once there are any. It avoids `except` if possible.
+  [[nodiscard]] size_t pick_server(size_t except = SIZE_MAX);
+  // Runs `what` on the server after a network delay. Does nothing if the server is not running.
+  void call(size_t node, std::function<void(NodeServer&)> what);
+  // Wraps a client's callback so that it runs after the network delay of the response.
+  NodeServer::Done with_response_delay(std::function<void(const NodeResponse&)> take);
+  // These return values and lease ids that are unique within the run.
+  [[nodiscard]] std::string next_value() { return fmt::format("{}", ++value_counter_); }
+  [[nodiscard]] LeaseId next_lease() { return LeaseId(++last_lease_id_); }
+  // Returns whether the server has caught up with the leader, if there is one.
+  [[nodiscard]] bool is_caught_up(size_t node);
+
+ private:
+  struct MachineState {
+    BootNumber boot;
+    std::unique_ptr<NodeServer> server;
+    Membership last_membership;  // the server's membership when it last stopped
+    // The lease expiry checker while this server is the leader, and the term that it belongs to.
+    std::optional<LeaseLatenessCheck> lateness_check;
+    Term leader_term;
+  };
+  struct Client {
+    size_t server = 0;
+    size_t operation = SIZE_MAX;  // the index of the operation in flight, or SIZE_MAX
+    uint64_t operations_since_heal = 0;
+    int consecutive_rejections = 0;                   // consecutive rejected requests
+    std::map<std::string, int64_t> newest_revisions;  // the newest revision that the client has seen of each key
+  };
+  // A client that repeatedly grants a lease, renews it for a while, and then revokes it or lets it expire.
+  struct LeaseHolder {
+    LeaseId lease;  // zero while the client has no lease
+    Duration ttl{};
+    Instant sent{};               // when the request in flight was sent
+    uint64_t request_number = 0;  // counts requests, so that late responses can be recognized
+    int renewals_left = 0;
+    size_t server = 0;
+  };
+  class Watcher;
+
+  void schedule_operation(size_t client, Duration after);
+  void begin_operation(size_t client);
+  void handle_response(size_t client, size_t operation, const NodeResponse& answer);
+  void end_operation(size_t client, NodeOutcome outcome, Duration pause);
+  void schedule_lease_holder(size_t holder, Duration after);
+  void step_lease_holder(size_t holder);
+  void reconnect_stranded_clients();
+  void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
+  void run_admin_action();
+  void change_membership(size_t leads);
+  void check_membership_change(size_t answered, const node::MemberChange& change);
+  // Returns false if the node is not in the leader's membership.
+  [[nodiscard]] bool is_member(size_t node);
+  void check_lease_expiry();
+  void check_lease_expiry_on(size_t node);
+  void add_server_counters(NodeServer& server);
+
+  World& world_;
+  const NodeKnobs knobs_;
+  RunResult& result_;
+  NodeCheck check_;
+  Random random_;
+  std::vector<MachineState> machines_;
+  std::vector<NodeId> node_ids_;  // the node id of each machine
+  std::vector<Client> clients_;
+  std::vector<LeaseHolder> lease_holders_;
+  std::vector<std::unique_ptr<Watcher>> watchers_;
+  std::vector<NodeOperation> operations_;
+  LockClients lock_clients_;
+  SessionClients session_clients_;
+  std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
+  // No new membership change starts before this time, because an unanswered one may still take effect.
+  Instant next_membership_change_at_{};
+  uint64_t completed_write_count_ = 0;
+  uint64_t value_counter_ = 0;
+  int64_t last_lease_id_ = 0;
+};
+
+}  // namespace conclave::sim

@@ -1,0 +1,91 @@
+// Runs the real api::Service on a simulated server. It replaces net::Server by opening and closing a handler for each
+// call, and reports applied entries to NodeCheck.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <span>
+#include <string>
+
+#include "api/options.h"
+#include "net/server.h"
+#include "node/replica.h"
+#include "sim/node/node_check.h"
+#include "sim/world/world.h"
+
+namespace conclave::api {
+class Service;
+}
+
+namespace conclave::sim {
+
+// The credentials that a client presents with a call.
+struct Credentials {
+  std::string token;
+  bool uses_bearer_header = false;  // the token travels in `authorization` instead of `token`
+  std::string certificate;          // the common name of the client certificate
+  bool is_member = false;           // the certificate is a server's
+  bool is_local = false;            // the call comes through the local socket
+};
+
+// A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server.
+struct ServiceCall {
+  std::string path;
+  Credentials credentials;
+  std::string address;
+  // `applied` is how far the server had applied the log when it sent the message.
+  std::function<void(const std::string& message, LogIndex applied)> on_message;
+  // Not called if the call is cancelled or the server dies.
+  std::function<void(const net::GrpcStatus& status)> on_finish;
+};
+
+class ServiceHost final : private node::ReplicaClients {
+ public:
+  // Registers itself for the replica's callbacks. `wake` schedules an iteration of the server's event loop.
+  ServiceHost(World& world, NodeCheck& check, size_t node, node::Replica& replica, api::ServiceOptions options,
+              std::function<void()> wake);
+  ~ServiceHost() override;
+
+  // The client chooses a call id that is unique in the run. send(), half_close() and cancel() ignore an ended call.
+  void open(uint64_t id, ServiceCall call);
+  void send(uint64_t id, const std::string& message);
+  void half_close(uint64_t id);
+  void cancel(uint64_t id);
+
+  // Finishes an event loop iteration. Returns whether another one is needed immediately.
+  [[nodiscard]] bool turn_end(Instant now);
+  [[nodiscard]] Instant next_deadline() const;
+
+ private:
+  class SimulatedCall;
+
+  void on_write_applied(node::RequestId ticket, const keyspace::Reply& reply) override;
+  void on_write_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_write_unknown(node::RequestId ticket) override;
+  void on_read_ready(node::RequestId ticket) override;
+  void on_read_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_keep_alive_done(node::RequestId ticket, std::span<const int64_t> ttl_ms) override;
+  void on_keep_alive_refused(node::RequestId ticket, node::RequestRefusal refusal) override;
+  void on_change_done(node::RequestId ticket) override;
+  void on_change_refused(node::RequestId ticket, node::ChangeRefusal refusal) override;
+  void on_change_unknown(node::RequestId ticket) override;
+  void on_applied(const keyspace::Effects& effects) override;
+  void before_state_replaced() override;
+  void on_state_loaded() override;
+  void on_role_changed(const raft::Status& status) override;
+
+  [[nodiscard]] api::AccessOptions access_options();
+  [[nodiscard]] SimulatedCall* find_open(uint64_t id);
+
+  World& world_;
+  NodeCheck& check_;
+  const size_t node_;
+  node::Replica& replica_;
+  const std::function<void()> wake_;
+  Random random_;
+  std::unique_ptr<api::Service> service_;
+  std::map<uint64_t, std::unique_ptr<SimulatedCall>> calls_;
+};
+
+}  // namespace conclave::sim

@@ -1,0 +1,33 @@
+// Generates random membership changes, and chooses which machines to heal so that every configuration that may be in
+// force has a quorum.
+#pragma once
+
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "base/membership.h"
+#include "base/random.h"
+#include "sim/run/swarm.h"
+
+namespace conclave::sim {
+
+// The successive node ids of one machine differ by multiples of this.
+inline constexpr uint64_t kIdStride = 100;
+[[nodiscard]] inline size_t machine_of(NodeId id) {
+  return static_cast<size_t>((id.value() - 1) % kIdStride);
+}
+
+// Returns a random change to `current` that adds, removes, promotes, demotes or replaces a member. `ids` holds each
+// machine's current id. In a bounded run, returns nullopt if machines that may lose data would no longer be a minority
+// of the voters, with or without the promotable learners.
+[[nodiscard]] std::optional<Membership> draw_membership_change(const Membership& current, std::span<const NodeId> ids,
+                                                               const SwarmParameters& parameters, Random& random);
+
+// Chooses the machines to heal: a quorum of undamaged machines for each configuration, plus random others. A damaged
+// machine cannot count, because it needs a quorum to readmit it.
+[[nodiscard]] std::vector<bool> choose_quorums_to_heal(std::span<const Membership> configurations,
+                                                       std::span<const NodeId> ids, const SwarmParameters& parameters,
+                                                       Random& random);
+
+}  // namespace conclave::sim

@@ -1,0 +1,187 @@
+#include "api/auth/auth_change.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+
+#include "access/base64.h"
+#include "access/change.h"
+#include "access/passwords.h"
+#include "api/auth/logins.h"
+#include "base/assert.h"
+#include "conclave/v1/auth.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::api {
+namespace {
+
+namespace pb = etcdserverpb;
+using access::Change;
+using keyspace::ErrorId;
+
+// A new cluster needs a moment to reach its feature level, so a change waits this long for it.
+constexpr Duration kFeatureLevelTimeout = std::chrono::seconds(2);
+constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
+
+// Hashes the new password if there is one, waits for a read round, and proposes the change. It retries after a conflict
+// with a concurrent change.
+class AuthChangeCall : public UnaryCall, public TimerTarget {
+ public:
+  using UnaryCall::UnaryCall;
+  void on_timer(Instant) final { on_state_readable(); }
+
+ protected:
+  [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
+
+  // Hashes the password in the background and then continues with the change.
+  void hash_password(const std::string& password) {
+    if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
+    if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
+    hash_wait_id_ = context().logins().hash(password, [this](const std::string& hash) {
+      password_hash_ = hash;
+      read();
+    });
+    if (!hash_wait_id_) fail(ErrorId::kTooManyRequests);
+  }
+  void accept_password_hash(const std::string& base64) {
+    password_hash_ = access::from_base64(base64).value_or("");
+    if (!access::is_password_hash(password_hash_)) return fail(ErrorId::kPasswordHashInvalid);
+    read();
+  }
+
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthEnableRequest&) { return change.enable(); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthDisableRequest&) { return change.disable(); }
+  [[nodiscard]] ErrorId plan(Change& change, const v1::InitAuth&) { return change.initialise(new_user(false)); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserAddRequest& request) {
+    return change.add_user(request.name(), new_user(request.options().no_password()));
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserDeleteRequest& request) {
+    return change.delete_user(request.name());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserChangePasswordRequest& request) {
+    return change.sign_out(request.name(), password_hash_);
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const v1::SignOutUser& request) { return change.sign_out(request.name()); }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserGrantRoleRequest& request) {
+    return change.grant_role(request.user(), request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
+    return change.revoke_role(request.name(), request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleAddRequest& request) {
+    return change.add_role(request.name());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleDeleteRequest& request) {
+    return change.delete_role(request.role());
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleGrantPermissionRequest& request) {
+    if (!request.has_perm()) return ErrorId::kPermissionNotGiven;
+    const authpb::Permission& asked = request.perm();
+    if (!authpb::Permission::Type_IsValid(asked.permtype())) return ErrorId::kUnknownEnum;
+    return change.grant_permission(request.name(), {.type = static_cast<access::Permission::Type>(asked.permtype()),
+                                                    .key = asked.key(),
+                                                    .range_end = asked.range_end()});
+  }
+  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleRevokePermissionRequest& request) {
+    return change.revoke_permission(request.role(), request.key(), request.range_end());
+  }
+
+ private:
+  void on_state_readable() final {
+    Change change(rules());
+    if (const ErrorId error = plan(change); error != ErrorId::kNone) {
+      fail(error);
+    } else if (change.is_no_op()) {
+      succeed();
+    } else if (context().replica().feature_level() >= access::kAccessFeatureLevel) {
+      write_as_root(change.command());
+    } else if (feature_level_polls_++ < kFeatureLevelTimeout / kFeatureLevelPollInterval) {
+      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
+    } else {
+      // An older server would not enforce access control, so no user may be created while one is a member.
+      fail(ErrorId::kNotCapable);
+    }
+  }
+  void applied(const keyspace::Reply& reply) final {
+    if (reply.error == ErrorId::kGuardFailed) return on_state_readable();
+    if (reply.error != ErrorId::kNone) return fail(reply.error);
+    succeed();
+  }
+  void on_closed() final {
+    if (hash_wait_id_) context().logins().cancel(*hash_wait_id_);
+    context().timers().stop(*this);
+    UnaryCall::on_closed();
+  }
+  void succeed() { answer(is_native(method()) ? std::string() : context().response()); }
+
+  [[nodiscard]] access::User new_user(bool no_password) {
+    const auto random = load_le<access::UserId>(context().secure_random_bytes(sizeof(access::UserId)).data());
+    return {.id = std::max(random, access::kAdminSocketUser + 1),
+            .no_password = no_password,
+            .password_hash = no_password ? "" : password_hash_};
+  }
+
+  std::string password_hash_;
+  std::optional<Logins::WaitId> hash_wait_id_;
+  int feature_level_polls_ = 0;
+};
+
+template <class Request>
+class TypedAuthChangeCall final : public AuthChangeCall {
+ public:
+  using AuthChangeCall::AuthChangeCall;
+
+ private:
+  void on_request(ByteView message) override {
+    if (!parse(message, request_)) return;
+    if constexpr (requires { request_.hashedpassword(); }) {
+      if (request_.password().empty() && !request_.hashedpassword().empty())
+        return accept_password_hash(request_.hashedpassword());
+    }
+    if constexpr (requires { request_.password(); }) {
+      hash_password(request_.password());
+    } else {
+      read();
+    }
+  }
+  ErrorId plan(Change& change) override { return AuthChangeCall::plan(change, request_); }
+
+  Request request_;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_auth_change_call(Context& context, net::ServerCall& wire, Method method) {
+  switch (method) {
+    case Method::kAuthEnable:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthEnableRequest>>(context, wire, method);
+    case Method::kAuthDisable:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthDisableRequest>>(context, wire, method);
+    case Method::kAuthInit:
+      return std::make_unique<TypedAuthChangeCall<v1::InitAuth>>(context, wire, method);
+    case Method::kAuthSignOut:
+      return std::make_unique<TypedAuthChangeCall<v1::SignOutUser>>(context, wire, method);
+    case Method::kUserAdd:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserAddRequest>>(context, wire, method);
+    case Method::kUserDelete:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserDeleteRequest>>(context, wire, method);
+    case Method::kUserChangePassword:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserChangePasswordRequest>>(context, wire, method);
+    case Method::kUserGrantRole:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserGrantRoleRequest>>(context, wire, method);
+    case Method::kUserRevokeRole:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthUserRevokeRoleRequest>>(context, wire, method);
+    case Method::kRoleAdd:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleAddRequest>>(context, wire, method);
+    case Method::kRoleDelete:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleDeleteRequest>>(context, wire, method);
+    case Method::kRoleGrantPermission:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleGrantPermissionRequest>>(context, wire, method);
+    case Method::kRoleRevokePermission:
+      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleRevokePermissionRequest>>(context, wire, method);
+    default:
+      UNREACHABLE();
+  }
+}
+
+}  // namespace conclave::api

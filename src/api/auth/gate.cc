@@ -1,0 +1,149 @@
+#include "api/auth/gate.h"
+
+#include <algorithm>
+#include <cctype>
+
+#include "access/base64.h"
+#include "api/auth/reserved.h"
+#include "keyspace/clearance.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::CommandKind;
+using keyspace::ErrorId;
+
+// After this many retries the client gets kAuthOldRevision, which etcd's clients retry themselves.
+constexpr uint32_t kRetriesMax = 3;
+
+// HTTP's schemes are not case-sensitive.
+bool strip_auth_scheme(std::string_view& credentials, std::string_view scheme) {
+  const auto lower = [](unsigned char c) { return std::tolower(c); };
+  if (!std::ranges::equal(credentials.substr(0, scheme.size()), scheme, {}, lower)) return false;
+  credentials.remove_prefix(std::min(credentials.find_first_not_of(' ', scheme.size()), credentials.size()));
+  return true;
+}
+
+Caller caller_by_password(std::string_view encoded) {
+  const std::string pair = access::from_base64(encoded).value_or("");
+  const size_t colon = pair.find(':');
+  if (colon == std::string::npos) return {.kind = Caller::Kind::kInvalid};
+  return {.kind = Caller::Kind::kPassword, .name = pair.substr(0, colon), .secret = pair.substr(colon + 1)};
+}
+
+}  // namespace
+
+// The header stays unchanged until access control is first enabled, so that older builds can still read the command.
+void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
+  header.rules_version = is_access_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
+  header.user = lease_key_ranges_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
+  header.lease_keys = lease_key_ranges_;
+}
+
+// ---- State changes ----
+
+void Gate::load(const keyspace::Keyspace& keyspace) {
+  rules_.load(keyspace.tables());
+  tokens_.clear();
+}
+
+bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects) {
+  bool changed = false;
+  for (const keyspace::RecordChange& record : effects.records) {
+    changed |= rules_.on_record(keyspace.tables(), record.key);
+    if (record.deleted && record.key.starts_with(keyspace::kTokenKeyRecordPrefix)) tokens_.clear();
+  }
+  return changed;
+}
+
+// ---- Callers ----
+
+Caller Gate::identify(const net::ServerCall& wire) const {
+  const net::ClientIdentity identity = wire.identity();
+  if (identity.is_local) return {.kind = Caller::Kind::kVerifiedUser, .user = access::kAdminSocketUser};
+  std::string_view token = wire.header("token");
+  if (token.empty()) {
+    token = wire.header("authorization");
+    if (strip_auth_scheme(token, "basic ")) return caller_by_password(token);
+    strip_auth_scheme(token, "bearer ");
+  }
+  if (!token.empty()) return tokens_.caller_of(token);
+  // A cluster member's certificate never identifies a user. Otherwise a server named "root" would get root's rights.
+  if (identity.certificate_name.empty() || identity.is_member) return {};
+  return {.kind = Caller::Kind::kCertificate, .name = std::string(identity.certificate_name)};
+}
+
+access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
+  if (!rules_.enabled()) return {};
+  if (caller.kind == Caller::Kind::kToken) tokens_.verify(keyspace, caller);
+  const keyspace::Tables& tables = keyspace.tables();
+  const access::Rights* rights = nullptr;
+  switch (caller.kind) {
+    case Caller::Kind::kAnonymous:
+      return {tables, nullptr, ErrorId::kUserEmpty};
+    case Caller::Kind::kCertificate:
+      return {tables, rules_.rights(caller.name), ErrorId::kPermissionDenied};
+    case Caller::Kind::kPassword:
+      // The password is unverified because access control was enabled during the call. The client's retry verifies it.
+      return {tables, nullptr, ErrorId::kAuthOldRevision};
+    case Caller::Kind::kVerifiedLogin:
+      rights = rules_.rights(caller.user);
+      if (rights != nullptr && rights->credentials_revision != caller.credentials_revision) rights = nullptr;
+      break;
+    case Caller::Kind::kVerifiedUser:
+      rights = rules_.rights(caller.user);
+      break;
+    case Caller::Kind::kToken:
+    case Caller::Kind::kInvalid:
+      break;
+  }
+  return {tables, rights, ErrorId::kInvalidAuthToken};
+}
+
+// ---- Writes ----
+
+Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal) {
+  // Check access before the quota, so that a caller without permission cannot raise the NOSPACE alarm.
+  if (check.require_command(proposal.kind, proposal.canonical).allows()) {
+    if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
+  }
+  return permit_for(check, proposal.retries);
+}
+
+Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retries) const {
+  return permit_for(check.require_root(), retries);
+}
+
+Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
+  QuotaClass quota_class = proposal.quota_class;
+  // Internal and session-open commands are built by our own services, so they may write reserved keys.
+  if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
+    quota_class = QuotaClass::kCoordination;
+  } else if (writes_reserved_keys(keyspace, proposal.kind, proposal.canonical)) {
+    return std::unexpected(ErrorId::kReservedKeys);
+  }
+  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, quota_class);
+  if (refusal != ErrorId::kNone) return std::unexpected(refusal);
+  return Permit();
+}
+
+Permit Gate::admit_server_decision() const {
+  Permit permit;
+  permit.is_access_checked_ = true;
+  permit.rules_ = rules_.version();
+  return permit;
+}
+
+Gate::Admission Gate::permit_for(const access::Check& check, uint32_t retries) const {
+  if (!check.allows()) return std::unexpected(check.error());
+  if (retries > kRetriesMax) return std::unexpected(ErrorId::kAuthOldRevision);
+  Permit permit = admit_server_decision();
+  if (check.rights() != nullptr) permit.user_ = check.rights()->user;
+  // The first attempt includes only the ranges that cover the lease's current keys, which keeps the entry small. A
+  // retry includes all of the caller's ranges, so that the caller's concurrent puts cannot make it fail again.
+  if (check.lease_keys())
+    permit.lease_key_ranges_ = (retries == 0 ? *check.lease_keys() : check.rights()->writable).encode();
+  return permit;
+}
+
+}  // namespace conclave::api

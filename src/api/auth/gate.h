@@ -1,0 +1,90 @@
+// The gate identifies callers and admits their commands, for all services. It refuses commands that lack a permission,
+// write reserved keys, exceed the quota or are blocked by an alarm. ReplicaRequests::write() requires a Permit, so no
+// write can bypass it.
+//
+// The cluster's own writes use Permit::of_cluster(). tools/check_dependencies.py lists the files that may do so.
+#pragma once
+
+#include <expected>
+#include <optional>
+#include <string>
+
+#include "access/check.h"
+#include "access/rules.h"
+#include "api/auth/caller.h"
+#include "api/auth/verified_tokens.h"
+#include "api/cluster/alarms.h"
+#include "base/bytes.h"
+#include "keyspace/command.h"
+#include "keyspace/errors.h"
+#include "keyspace/keyspace.h"
+#include "net/server.h"
+
+namespace conclave::api {
+
+class Permit {
+ public:
+  [[nodiscard]] static Permit of_cluster() { return Permit(); }
+
+  // A checked command fails with kAuthOldRevision if a permission is revoked before the command is applied.
+  [[nodiscard]] bool is_access_checked() const { return is_access_checked_; }
+  // Adds the conditions that the state machine must confirm. `rules` is the current version of the access rules. This
+  // permit must outlive the header.
+  void stamp(keyspace::CommandHeader& header, uint64_t rules) const;
+
+ private:
+  friend class Gate;
+  Permit() = default;
+
+  bool is_access_checked_ = false;
+  uint64_t rules_ = 0;
+  access::UserId user_ = 0;
+  std::optional<std::string> lease_key_ranges_;
+};
+
+// A command that is submitted to the gate.
+struct Proposal {
+  keyspace::CommandKind kind = keyspace::CommandKind::kInternal;
+  ByteView canonical;  // the command's body, normalised by keyspace/validate.h
+  // Only etcd's lock and election services need to set this. The gate classifies native commands itself.
+  QuotaClass quota_class = QuotaClass::kData;
+  // Counts how often the command has failed with kAuthOldRevision.
+  uint32_t retries = 0;
+};
+
+class Gate {
+ public:
+  using Admission = std::expected<Permit, keyspace::ErrorId>;
+  explicit Gate(Alarms& alarms) : alarms_(alarms) {}
+
+  // ---- State changes ----
+  void load(const keyspace::Keyspace& keyspace);
+  // Returns true if the entry changed users or roles, or switched access control on or off.
+  bool on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects);
+  [[nodiscard]] const access::Rules& rules() const { return rules_; }
+  [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
+
+  // ---- Callers ----
+  [[nodiscard]] Caller identify(const net::ServerCall& wire) const;
+  // Starts an access check of the caller against the applied state.
+  [[nodiscard]] access::Check check(const keyspace::Keyspace& keyspace, Caller& caller);
+
+  // ---- Writes ----
+  // Adds the permissions that the command needs to `check`, and returns a permit or the reason for refusing it.
+  [[nodiscard]] Admission admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal);
+  // Admits root's changes to users, members, settings and alarms. Neither the quota nor an alarm blocks those.
+  [[nodiscard]] Admission admit_administration(access::Check& check, uint32_t retries) const;
+  // Admits a command that only releases what its caller holds, which needs no permission.
+  [[nodiscard]] Admission admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal);
+  // Admits a command that the server itself derived from the current access rules, such as a task assignment.
+  [[nodiscard]] Permit admit_server_decision() const;
+
+ private:
+  [[nodiscard]] Admission permit_for(const access::Check& check, uint32_t retries) const;
+
+  Alarms& alarms_;
+  access::Rules rules_;
+  VerifiedTokens tokens_;
+};
+
+}  // namespace conclave::api

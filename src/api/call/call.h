@@ -1,0 +1,161 @@
+// The base classes of call handlers. Service::open() creates a handler. It is closed once, when it finishes or the
+// client cancels, and the network layer destroys it later. A closed handler must have no pending request, job, timer or
+// listener registration.
+//
+// Every request passes an access check (needs.h) before its handler sees it, so no handler can forget one.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "api/call/context.h"
+#include "api/call/status.h"
+#include "api/methods.h"
+#include "keyspace/internal_command.h"
+#include "net/server.h"
+
+namespace conclave::api {
+
+class Call : public net::CallHandler, public Waiter {
+ public:
+  Call(Context& context, net::ServerCall& wire, Method method);
+  Call(const Call&) = delete;
+  Call& operator=(const Call&) = delete;
+  ~Call() override;
+  void on_message(ByteView message) final;
+  void on_half_close() final;
+  void on_cancel() final;
+
+  // Returns the client's address as HOST:PORT, or an empty string if the call has ended.
+  [[nodiscard]] std::string client_address() const { return is_open() ? server_call_->client() : ""; }
+
+  // ---- Access control ----
+  // Starts an access check of the caller against the applied state.
+  [[nodiscard]] access::Check check_caller() { return context_.gate().check(context_.keyspace(), caller_); }
+  // Audits the failed check and sends its error to the client.
+  void deny(const access::Check& check);
+  // Counts and audits a failed check without responding.
+  void record_denial(const access::Check& check);
+
+ protected:
+  // Handles a request that passed the access check. `message` is valid only during this call.
+  virtual void on_admitted(ByteView message) = 0;
+  // Called when the client has half-closed the call.
+  virtual void on_client_half_closed() = 0;
+  // Handles a request that failed the access check on an up-to-date state. By default it ends the call.
+  virtual void on_denied(keyspace::ErrorId error);
+  // Must cancel the call's requests, jobs and timers. It is called once, before the destructor.
+  virtual void on_closed() {}
+  // Called before on_closed() if the client ended the call.
+  virtual void on_cancelled() {}
+
+  [[nodiscard]] Context& context() { return context_; }
+  [[nodiscard]] bool is_open() const { return server_call_ != nullptr; }
+  [[nodiscard]] Method method() const { return method_; }
+  // The call must still be open.
+  [[nodiscard]] net::ServerCall& wire() { return *server_call_; }
+  // Returns whether the client prefers an immediate error to waiting for a leader.
+  [[nodiscard]] bool requires_leader() { return server_call_->header("hasleader") == "true"; }
+
+  // Ends the call.
+  void finish(const net::GrpcStatus& status);
+  void answer(std::string message);
+  void answer(std::vector<std::string> pieces);
+  // Ends the call with an error. An overload error includes a suggested retry delay.
+  void fail(keyspace::ErrorId error);
+  void fail(keyspace::GrpcCode code, std::string_view text) { finish(status_of(code, text)); }
+
+  [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
+  [[nodiscard]] Caller& caller() { return caller_; }
+  // Repeats the access check of the saved request against the current state.
+  [[nodiscard]] access::Check recheck_access() {
+    return saved_request_ ? check_access(*saved_request_) : check_caller();
+  }
+  // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
+  // happens automatically except in the KV service, which avoids the copy for writes.
+  ByteView save_request(ByteView message) { return saved_request_.emplace(message); }
+  [[nodiscard]] ByteView saved_request() const { return *saved_request_; }
+  // Counts and audits a login whose password matched `hash`. Returns the user, or null if that is not the user's hash.
+  [[nodiscard]] const access::User* record_login_result(const std::string& name, const std::string& hash);
+
+ private:
+  class HeldRequests;
+  [[nodiscard]] access::Check check_access(ByteView message);
+  [[nodiscard]] bool has_unverified_password() { return caller_.kind == Caller::Kind::kPassword && rules().enabled(); }
+  void admit(ByteView message, const access::Check& check);
+  // Called before each on_admitted().
+  virtual void on_caller_checked() {}
+  // Ends the call with the error in the format of the method's service.
+  void fail_before_handling(keyspace::ErrorId error);
+  [[nodiscard]] AuditEvent audit_event(const access::Rights* rights, std::string range, std::string_view verdict);
+  void close(bool succeeded);
+
+  Context& context_;
+  net::ServerCall* server_call_;
+  Method method_;
+  Instant started_at_;
+  Caller caller_;
+  std::optional<std::string> saved_request_;
+  std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
+  std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends
+};
+
+// A call with one request and one response. It has at most one request to the replica pending at a time.
+class UnaryCall : public Call {
+ public:
+  UnaryCall(Context& context, net::ServerCall& wire, Method method);
+  void on_admitted(ByteView message) final;
+  void on_client_half_closed() final;
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) final;
+  void on_ready(node::RequestId request_id) final;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) final;
+  void on_change_done(node::RequestId request_id) final;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) final;
+
+ protected:
+  virtual void on_request(ByteView message) = 0;
+  virtual void applied(const keyspace::Reply& reply);
+  virtual void on_state_readable();
+  virtual void on_lease_ttl(int64_t left_ms);
+  virtual void on_member_change_done();
+  virtual void refused(keyspace::ErrorId error) { fail(error); }
+  void on_closed() override;
+
+  // Proposes a client's command, or calls refused() if the gate rejects it.
+  void write(const keyspace::CommandHeader& header, ByteView body, QuotaClass quota_class = QuotaClass::kData);
+  // Proposes a change of users, members, settings or alarms, which requires the root role.
+  void write_as_root(const keyspace::InternalCommand& command);
+  // Proposes a command that the handler has already submitted to the gate.
+  void propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body);
+  void read();
+  // Starts a read of the local state without contacting the leader. on_state_readable() may be called immediately.
+  void read_local();
+  void read_at_least(Revision revision);
+  // Works like read_local(), but first waits for the revision in the conclave-min-revision header if there is one.
+  void read_serializable();
+  void request_lease_ttl(LeaseId lease);
+  void change(const node::MemberChange& change);
+  // Ends the call with kMalformed and returns false if the request cannot be parsed.
+  template <class Message>
+  [[nodiscard]] bool parse(ByteView bytes, Message& message) {
+    if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
+    fail(keyspace::ErrorId::kMalformed);
+    return false;
+  }
+
+ private:
+  void check_and_propose(const keyspace::CommandHeader& header, ByteView body);
+
+  bool has_request_ = false;
+  bool is_state_current_ =
+      false;  // a read round or an applied entry has shown that the state is no older than the call
+  bool has_started_read_round_ = false;
+  uint64_t rules_version_at_admission_ = 0;
+  // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.
+  std::optional<QuotaClass> quota_class_;
+  uint32_t retries_ = 0;
+  node::RequestId request_id_ = 0;
+};
+
+}  // namespace conclave::api

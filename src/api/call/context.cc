@@ -1,0 +1,111 @@
+#include "api/call/context.h"
+
+#include <openssl/rand.h>
+
+#include <algorithm>
+
+#include "access/unsigned_bytes.h"
+#include "api/auth/logins.h"
+#include "api/auth/token_keys.h"
+#include "base/assert.h"
+#include "base/mark.h"
+#include "keyspace/wire.h"
+
+namespace conclave::api {
+namespace {
+
+// The size of a ResponseHeader whose four varints all have the maximum length.
+constexpr size_t kHeaderBytesMax = 2 + 4 * 11;
+
+}  // namespace
+
+Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clock)
+    : options_(std::move(options)),
+      replica_(replica),
+      clock_(clock),
+      random_(options_.seed),
+      role_tracker_(clock.now(), options_.self, replica.raft().status(), metrics_),
+      logins_(std::make_unique<Logins>(*this)),
+      token_keys_(std::make_unique<TokenKeys>(*this)) {
+  gate_.load(keyspace());
+  keyspace::append_int64_field(header_prefix_, 1, static_cast<int64_t>(options_.cluster.value()));
+  keyspace::append_int64_field(header_prefix_, 2, static_cast<int64_t>(options_.self.value()));
+}
+
+Context::~Context() = default;
+
+// ---- Access control ----
+
+std::string Context::secure_random_bytes(size_t count) const {
+  if (options_.access.random_bytes) return options_.access.random_bytes(count);
+  std::string bytes(count, '\0');
+  ASSERT(RAND_priv_bytes(access::output_bytes(bytes), static_cast<int>(count)) == 1);
+  return bytes;
+}
+
+bool Context::update_access_rules(const keyspace::Effects& effects) {
+  const uint64_t number = gate_.rules().version();
+  const bool changed = gate_.on_applied(keyspace(), effects);
+  notify_if_rules_changed(number);
+  return changed;
+}
+
+void Context::notify_if_rules_changed(uint64_t version_before) {
+  if (gate_.rules().version() == version_before) return;
+  rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
+}
+
+// ---- Responses ----
+
+std::string Context::response(Revision revision, ByteView body) const {
+  std::string out;
+  out.reserve(kHeaderBytesMax + body.size());
+  const size_t opened = out.size() + 2;
+  out.append("\x0a\0", 2);  // the tag of field 1 and a one-byte placeholder for its length
+  out.append(header_prefix_);
+  keyspace::append_int64_field(out, 3, revision.value());
+  keyspace::append_int64_field(out, 4, static_cast<int64_t>(role_tracker_.status().term.value()));
+  out[opened - 1] = static_cast<char>(out.size() - opened);
+  out.append(body);
+  return out;
+}
+
+// ---- Leases ----
+
+LeaseId Context::choose_lease_id() {
+  while (true) {
+    const LeaseId lease(static_cast<int64_t>(random_.next() >> 1));
+    if (lease.is_set() && !keyspace().lease(lease)) return lease;
+  }
+}
+
+int64_t Context::ttl_seconds_min() const {
+  const Duration longest = 3 * replica_.raft().options().election_timeout / 2;
+  return (to_milliseconds(longest) + 999) / 1000;
+}
+
+// ---- Timers and background work ----
+
+void Context::before_state_replaced() {
+  REACHED(api_state_replaced);
+  keyspace_listeners_.notify([](KeyspaceListener& user) { user.before_state_replaced(); });
+}
+
+void Context::on_state_loaded() {
+  alarms_.refresh(keyspace());
+  const uint64_t number = gate_.rules().version();
+  gate_.load(keyspace());
+  notify_if_rules_changed(number);
+}
+
+void Context::turn_end(Instant now) {
+  turn_requested_ = false;
+  timers_.fire_due(now);
+  token_keys_->turn_end(now);
+  has_background_work_ = keyspace().run_background_slice();
+  stream_pump_.run(keyspace().watch_hub(), kStreamUnitsPerTurn);
+  jobs_.turn_end();
+  has_background_work_ |= keyspace().watch_hub().has_ready_streams();
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,140 @@
+// The state that all calls share: the replica, pending requests, jobs, timers and access control. It owns no call, so
+// each call must unregister itself before it ends.
+//
+// Everything runs on the event loop's thread. In each turn, requests arrive first, then the replica's flush() delivers
+// results, and then turn_end() runs.
+#pragma once
+
+#include <cstdint>
+#include <expected>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <span>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "api/auth/audit.h"
+#include "api/auth/gate.h"
+#include "api/call/jobs.h"
+#include "api/call/listeners.h"
+#include "api/call/replica_requests.h"
+#include "api/call/role_tracker.h"
+#include "api/call/stream_pump.h"
+#include "api/call/timers.h"
+#include "api/cluster/alarms.h"
+#include "api/limits.h"
+#include "api/monitoring/ages.h"
+#include "api/monitoring/metrics.h"
+#include "api/options.h"
+#include "base/random.h"
+#include "env/clock.h"
+#include "keyspace/internal_command.h"
+#include "keyspace/keyspace.h"
+#include "net/grpc/grpc.h"
+#include "node/replica.h"
+
+namespace conclave::api {
+
+class Logins;
+class TokenKeys;
+
+class Context {
+ public:
+  Context(ServiceOptions options, node::Replica& replica, env::Clock& clock);
+  Context(const Context&) = delete;
+  Context& operator=(const Context&) = delete;
+  ~Context();
+
+  [[nodiscard]] const ServiceOptions& options() const { return options_; }
+  [[nodiscard]] Instant now() { return clock_.now(); }
+  [[nodiscard]] const node::Replica& replica() const { return replica_; }
+  [[nodiscard]] node::Replica& mutable_replica() { return replica_; }
+  [[nodiscard]] keyspace::Keyspace& keyspace() { return replica_.keyspace(); }
+  [[nodiscard]] ReplicaRequests& requests() { return requests_; }
+  [[nodiscard]] RoleTracker& role() { return role_tracker_; }
+  [[nodiscard]] const RoleTracker& role() const { return role_tracker_; }
+  // As in etcd, a learner serves only a few kinds of requests.
+  [[nodiscard]] bool is_learner() const {
+    const Member* own = replica_.raft().membership().find(options_.self);
+    return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable);
+  }
+  [[nodiscard]] Metrics& metrics() { return metrics_; }
+  [[nodiscard]] StreamPump& streams() { return stream_pump_; }
+  [[nodiscard]] Ages& ages() { return ages_; }
+  [[nodiscard]] Alarms& alarms() { return alarms_; }
+
+  // ---- Access control ----
+  [[nodiscard]] Gate& gate() { return gate_; }
+  [[nodiscard]] Logins& logins() { return *logins_; }
+  [[nodiscard]] TokenKeys& token_keys() { return *token_keys_; }
+  [[nodiscard]] Audit& audit() { return audit_; }
+  [[nodiscard]] Listeners<RulesListener>& rules_listeners() { return rules_listeners_; }
+  [[nodiscard]] size_t& held_request_bytes() { return held_request_bytes_; }
+  // Unpredictable bytes for keys, salts and ids.
+  [[nodiscard]] std::string secure_random_bytes(size_t count) const;
+  // Call this first after each entry. Returns true if users or roles changed, or access control was switched on or off.
+  bool update_access_rules(const keyspace::Effects& effects);
+
+  // ---- Encoded responses, which consist of etcd's ResponseHeader followed by `body` ----
+  [[nodiscard]] std::string response(Revision revision, ByteView body = {}) const;
+  [[nodiscard]] std::string response() { return response(keyspace().revision()); }
+
+  // ---- Leases ----
+  [[nodiscard]] LeaseId choose_lease_id();
+  // Returns the minimum lease TTL. As in etcd, it is 1.5 election timeouts, rounded up to whole seconds.
+  [[nodiscard]] int64_t ttl_seconds_min() const;
+
+  // ---- Overload ----
+  // Returns the retry delay to suggest to a refused client. Jitter keeps refused clients from all returning at once.
+  [[nodiscard]] Duration retry_after() { return random_.between(net::kRetryAfter / 2, 3 * net::kRetryAfter / 2); }
+
+  // ---- Timers and background work ----
+  // The total size of the range responses that are being assembled.
+  [[nodiscard]] size_t& range_response_bytes() { return range_response_bytes_; }
+  [[nodiscard]] Jobs& jobs() { return jobs_; }
+  [[nodiscard]] Timers& timers() { return timers_; }
+  [[nodiscard]] Listeners<KeyspaceListener>& keyspace_listeners() { return keyspace_listeners_; }
+  // Makes the event loop run again at once, so that requests made during turn_end() are flushed.
+  void request_turn() { turn_requested_ = true; }
+
+  void before_state_replaced();
+  void on_state_loaded();
+  void turn_end(Instant now);
+  [[nodiscard]] Instant next_deadline() const { return timers_.next_deadline(); }
+  [[nodiscard]] bool has_work() const {
+    return turn_requested_ || jobs_.has_work() || has_background_work_ || stream_pump_.has_work();
+  }
+
+ private:
+  void notify_if_rules_changed(uint64_t version_before);
+
+  ServiceOptions options_;
+  node::Replica& replica_;
+  env::Clock& clock_;
+  Random random_;
+  std::string header_prefix_;  // the encoded cluster id and member id
+  Metrics metrics_;
+  RoleTracker role_tracker_;
+  Jobs jobs_;
+  Timers timers_;
+  StreamPump stream_pump_;
+  Ages ages_;
+  Alarms alarms_;
+  Gate gate_{alarms_};
+  ReplicaRequests requests_{replica_, clock_, gate_};
+  Audit audit_{options_.access};
+  std::unique_ptr<Logins> logins_;
+  std::unique_ptr<TokenKeys> token_keys_;
+  Listeners<RulesListener> rules_listeners_;
+  size_t held_request_bytes_ = 0;
+
+  size_t range_response_bytes_ = 0;
+  bool has_background_work_ = false;
+  bool turn_requested_ = false;
+  Listeners<KeyspaceListener> keyspace_listeners_;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,75 @@
+#include "api/call/replica_requests.h"
+
+#include "base/assert.h"
+
+namespace conclave::api {
+
+void Waiter::on_applied(node::RequestId, const keyspace::Reply&) {
+  UNREACHABLE();
+}
+void Waiter::on_ready(node::RequestId) {
+  UNREACHABLE();
+}
+void Waiter::on_keep_alive_done(node::RequestId, std::span<const int64_t>) {
+  UNREACHABLE();
+}
+void Waiter::on_change_done(node::RequestId) {
+  UNREACHABLE();
+}
+
+// An id combines a slot's index with its generation, so a late result never reaches the slot's next waiter.
+node::RequestId ReplicaRequests::register_waiter(Waiter& waiter) {
+  uint32_t at = 0;
+  if (free_slots_.empty()) {
+    at = static_cast<uint32_t>(slots_.size());
+    slots_.emplace_back();
+  } else {
+    at = free_slots_.back();
+    free_slots_.pop_back();
+  }
+  slots_[at].waiter = &waiter;
+  return (uint64_t{slots_[at].generation} << 32) | at;
+}
+
+Waiter* ReplicaRequests::take_waiter(node::RequestId request_id) {
+  const auto at = static_cast<uint32_t>(request_id);
+  ASSERT_CMP(at, <, slots_.size());
+  Slot& slot = slots_[at];
+  if (slot.generation != request_id >> 32) return nullptr;
+  Waiter* waiter = std::exchange(slot.waiter, nullptr);
+  if (++slot.generation == 0) slot.generation = 1;
+  free_slots_.push_back(at);
+  return waiter;
+}
+
+void ReplicaRequests::forget(node::RequestId request_id) {
+  if (request_id != 0) (void)take_waiter(request_id);
+}
+
+void ReplicaRequests::write(node::RequestId request_id, const Permit& permit, keyspace::CommandHeader header,
+                            ByteView body) {
+  slots_[static_cast<uint32_t>(request_id)].is_access_checked = permit.is_access_checked();
+  permit.stamp(header, gate_.rules().version());
+  replica_.write(clock_.now(), request_id, header, body);
+}
+
+void ReplicaRequests::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
+  const Slot& slot = slots_[static_cast<uint32_t>(request_id)];
+  // A command that needs no permission can still fail if access control was first enabled while it was in flight.
+  // Propose it again, now marked as exempt.
+  if (reply.error == keyspace::ErrorId::kAuthOldRevision && slot.generation == request_id >> 32 &&
+      !slot.is_access_checked) {
+    write(request_id, Permit::of_cluster(), reply.header, reply.body);
+  } else if (Waiter* const waiter = take_waiter(request_id)) {
+    waiter->on_applied(request_id, reply);
+  }
+}
+
+void ReplicaRequests::write(node::RequestId request_id, const Permit& permit,
+                            const keyspace::InternalCommand& command) {
+  std::string body;
+  keyspace::encode(command, body);
+  write(request_id, permit, {.kind = keyspace::CommandKind::kInternal}, body);
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,79 @@
+#include "api/call/stream_call.h"
+
+#include "base/mark.h"
+
+namespace conclave::api {
+namespace {
+
+// As in etcd, a stream survives an election but not a lost quorum.
+constexpr int kElectionTimeoutsWithoutLeader = 3;
+
+}  // namespace
+
+StreamCall::StreamCall(Context& context, net::ServerCall& wire, Method method) : Call(context, wire, method) {
+  context.rules_listeners().add(*this);
+  requires_leader_ = requires_leader();
+  if (!requires_leader_) return;
+  context.role().listeners().add(*this);
+  update_no_leader_timer();
+}
+
+void StreamCall::on_rules_changed() {
+  if (is_still_authorized()) return;
+  REACHED(access_stream_ended);
+  fail(keyspace::ErrorId::kLeaderChanged);
+}
+
+void StreamCall::on_caller_checked() {
+  const bool has_token = caller().kind == Caller::Kind::kVerifiedLogin || caller().kind == Caller::Kind::kToken;
+  if (!has_token || std::exchange(has_started_confirmation_, true)) return;
+  token_confirmation_.request_id = context().requests().register_waiter(token_confirmation_);
+  context().requests().read(token_confirmation_.request_id);
+}
+
+void StreamCall::TokenConfirmation::on_ready(node::RequestId) {
+  request_id = 0;
+  if (call_.check_caller().rights() != nullptr) call_.caller().kind = Caller::Kind::kVerifiedUser;
+}
+
+// If the read round fails, the stream's next request starts another.
+void StreamCall::TokenConfirmation::on_refused(node::RequestId, keyspace::ErrorId) {
+  request_id = 0;
+  call_.has_started_confirmation_ = false;
+}
+
+void StreamCall::on_role_changed() {
+  update_no_leader_timer();
+}
+
+// Always ends the call from a timer, because this also runs in the constructor, where a call cannot be finished.
+void StreamCall::update_no_leader_timer() {
+  if (context().role().has_leader()) {
+    context().timers().stop(*this);
+    return;
+  }
+  const Duration leaderless_timeout =
+      kElectionTimeoutsWithoutLeader * context().replica().raft().options().election_timeout;
+  context().timers().set(*this, context().role().leaderless_since() + leaderless_timeout);
+}
+
+void StreamCall::on_timer(Instant) {
+  REACHED(stream_ended_without_leader);
+  fail(keyspace::ErrorId::kNoLeader);
+}
+
+void SlowReaderTimeout::on_timer(Instant) {
+  REACHED(history_reader_too_slow);
+  is_running_ = false;
+  on_timeout_();
+}
+
+void StreamCall::on_closed() {
+  context().rules_listeners().remove(*this);
+  context().requests().forget(std::exchange(token_confirmation_.request_id, 0));
+  if (!requires_leader_) return;
+  context().role().listeners().remove(*this);
+  context().timers().stop(*this);
+}
+
+}  // namespace conclave::api

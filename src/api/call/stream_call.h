@@ -1,0 +1,75 @@
+// The base of streaming calls.
+//
+// A stream with the `hasleader` header ends after three election timeouts without a leader. Unlike etcd, we do not
+// refuse new streams during a short election, because clients reopen their watches right after a server dies and would
+// give up on that error.
+//
+// A stream stays open when its token becomes invalid, but not when it loses a permission that it needs. It then ends
+// with "leader changed", so that the client reconnects and only its forbidden requests are refused.
+#pragma once
+
+#include <functional>
+#include <utility>
+
+#include "api/call/call.h"
+#include "api/limits.h"
+
+namespace conclave::api {
+
+class StreamCall : public Call, public RoleListener, public RulesListener, public TimerTarget {
+ public:
+  StreamCall(Context& context, net::ServerCall& wire, Method method);
+  void on_role_changed() final;
+  void on_rules_changed() final;
+  void on_timer(Instant now) final;
+
+ protected:
+  // Called after the access rules changed. The stream is closed if this returns false.
+  [[nodiscard]] virtual bool is_still_authorized() { return recheck_access().allows(); }
+  void on_closed() override;
+
+ private:
+  // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
+  // revoked token could open a lasting stream on a lagging server.
+  class TokenConfirmation final : public Waiter {
+   public:
+    explicit TokenConfirmation(StreamCall& call) : call_(call) {}
+    void on_ready(node::RequestId) override;
+    void on_refused(node::RequestId, keyspace::ErrorId) override;
+    node::RequestId request_id = 0;
+
+   private:
+    StreamCall& call_;
+  };
+  void on_caller_checked() final;
+  void update_no_leader_timer();
+
+  TokenConfirmation token_confirmation_{*this};
+  bool has_started_confirmation_ = false;
+  bool requires_leader_ = false;
+};
+
+// Ends a call that pins old revisions in memory if its client reads nothing for kSlowReaderTimeout.
+class SlowReaderTimeout final : public TimerTarget {
+ public:
+  // `end` is called on timeout and must end the call.
+  SlowReaderTimeout(Context& context, std::function<void()> end) : context_(context), on_timeout_(std::move(end)) {}
+  // Starts or restarts the timeout.
+  void begin() {
+    is_running_ = true;
+    context_.timers().set(*this, context_.now() + kSlowReaderTimeout);
+  }
+  void stop() {
+    is_running_ = false;
+    context_.timers().stop(*this);
+  }
+  [[nodiscard]] bool is_running() const { return is_running_; }
+  void on_timer(Instant now) override;
+
+ private:
+  Context& context_;
+  std::function<void()> on_timeout_;
+  bool is_running_ = false;
+};
+
+}  // namespace conclave::api

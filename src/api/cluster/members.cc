@@ -1,0 +1,137 @@
+#include "api/cluster/members.h"
+
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "keyspace/internal_command.h"
+#include "net/tcp/address.h"
+
+namespace conclave::api {
+namespace {
+
+// The check for a leader is local and cheap, so it runs often: a new cluster's clients are waiting for its addresses.
+constexpr Duration kLeaderRetryDelay = std::chrono::milliseconds(20);
+constexpr std::string_view kUrlOverrideRecordPrefix = "member-moved/";
+
+etcdserverpb::Member to_member(const MemberAttributes& attributes) {
+  etcdserverpb::Member member;
+  member.set_id(attributes.id.value());
+  member.set_name(attributes.name);
+  for (const std::string& url : attributes.peer_urls) member.add_peerurls(url);
+  for (const std::string& url : attributes.client_urls) member.add_clienturls(url);
+  return member;
+}
+
+MemberAttributes own_attributes(const ServiceOptions& options) {
+  return {.id = options.self, .name = options.name, .peer_urls = options.peer_urls, .client_urls = options.client_urls};
+}
+
+}  // namespace
+
+std::string member_record_key(NodeId id) {
+  return fmt::format("{}{:016x}", kMemberRecordPrefix, id.value());
+}
+
+std::string url_override_record_key(NodeId id) {
+  return fmt::format("{}{:016x}", kUrlOverrideRecordPrefix, id.value());
+}
+
+std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id) {
+  const keyspace::Record* record = keyspace.system_record(member_record_key(id));
+  etcdserverpb::Member member;
+  if (record == nullptr || !member.ParseFromString(record->value)) return std::nullopt;
+  return member;
+}
+
+std::optional<std::string> address_of_url(std::string_view url) {
+  for (const std::string_view scheme : {"http://", "https://"}) {
+    if (!url.starts_with(scheme)) continue;
+    const std::string_view text = url.substr(scheme.size());
+    const auto address = net::parse_address(text);
+    if (!address || net::trimmed(text) != text) return std::nullopt;
+    // Normalise the address, because a member's id is derived from its exact text.
+    return address->text();
+  }
+  return std::nullopt;
+}
+
+std::vector<etcdserverpb::Member> list_members(Context& context) {
+  std::vector<etcdserverpb::Member> members;
+  for (const Member& entry : context.replica().raft().membership().members()) {
+    if (entry.role == MemberRole::kNone) continue;
+    etcdserverpb::Member member;
+    if (auto record = member_record(context.keyspace(), entry.id)) {
+      member = std::move(*record);
+    } else {
+      if (entry.id == context.options().self) member = to_member(own_attributes(context.options()));
+      for (const MemberAttributes& peer : context.options().peers) {
+        if (peer.id == entry.id) member = to_member(peer);
+      }
+    }
+    member.set_id(entry.id.value());
+    member.set_islearner(entry.role != MemberRole::kVoter);
+    members.push_back(std::move(member));
+  }
+  return members;
+}
+
+MemberPublisher::MemberPublisher(Context& context) : context_(context) {
+  context_.timers().set(*this, context_.now());
+}
+
+MemberPublisher::~MemberPublisher() {
+  context_.requests().forget(request_id_);
+  context_.timers().stop(*this);
+}
+
+void MemberPublisher::schedule_retry() {
+  request_id_ = 0;
+  context_.timers().set(*this, context_.now() + kInternalRetryDelay);
+}
+
+void MemberPublisher::on_timer(Instant) {
+  if (!context_.role().has_leader() || !context_.replica().raft().membership().contains(context_.options().self)) {
+    context_.timers().set(*this, context_.now() + kLeaderRetryDelay);
+    return;
+  }
+  // Use a linearizable read, because the state at start-up may have an outdated record.
+  request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().read(request_id_);
+}
+
+void MemberPublisher::on_ready(node::RequestId) {
+  request_id_ = 0;
+  const NodeId self = context_.options().self;
+  const std::string key = member_record_key(self);
+  const std::string moved_key = url_override_record_key(self);
+  const keyspace::Record* const record = context_.keyspace().system_record(key);
+  const keyspace::Record* const moved = context_.keyspace().system_record(moved_key);
+  etcdserverpb::Member member = to_member(own_attributes(context_.options()));
+  const bool says_the_same = moved != nullptr && !member.peerurls().empty() && moved->value == member.peerurls(0);
+  if (const auto standing = member_record(context_.keyspace(), self); says_the_same && standing) {
+    *member.mutable_peerurls() = standing->peerurls();
+  }
+  keyspace::InternalCommand command;
+  const std::string value = member.SerializeAsString();
+  if (record == nullptr || record->value != value) {
+    command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = value});
+  }
+  if (moved != nullptr && !says_the_same) {
+    command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved_key});
+  }
+  if (command.operations.empty()) return;
+  request_id_ = context_.requests().register_waiter(*this);
+  context_.requests().write(request_id_, Permit::of_cluster(), command);
+}
+
+void MemberPublisher::on_applied(node::RequestId, const keyspace::Reply& reply) {
+  request_id_ = 0;
+  if (reply.error != keyspace::ErrorId::kNone) schedule_retry();
+}
+
+void MemberPublisher::on_refused(node::RequestId, keyspace::ErrorId) {
+  schedule_retry();
+}
+
+}  // namespace conclave::api

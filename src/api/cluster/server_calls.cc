@@ -1,0 +1,58 @@
+#include "api/cluster/server_calls.h"
+
+namespace conclave::api {
+namespace {
+
+class ClusterStatusCall final : public UnaryCall {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void on_request(ByteView) override {
+    context().options().status([call = std::weak_ptr(open_call_)](const v1::StatusResponse& status) {
+      if (const auto open = call.lock()) (*open)->answer_with_usage(status);
+    });
+  }
+  void answer_with_usage(v1::StatusResponse status) {
+    const keyspace::Keyspace& keyspace = context().keyspace();
+    v1::Usage& usage = *status.mutable_usage();
+    usage.set_memory_bytes(live_bytes(keyspace));
+    usage.set_quota_bytes(context().alarms().quota_bytes());
+    usage.set_sessions(keyspace.tables().sessions().size());
+    usage.set_revision(keyspace.revision().value());
+    const RoleTracker& role = context().role();
+    if (role.has_leader()) status.set_leader_for_ms(to_milliseconds(context().now() - role.leader_since()));
+    answer(status.SerializeAsString());
+  }
+  void on_closed() override {
+    open_call_.reset();
+    UnaryCall::on_closed();
+  }
+
+  std::shared_ptr<ClusterStatusCall*> open_call_ = std::make_shared<ClusterStatusCall*>(this);
+};
+
+class LogCall final : public UnaryCall {
+ public:
+  using UnaryCall::UnaryCall;
+
+ private:
+  void on_request(ByteView message) override {
+    v1::LogRequest request;
+    if (!parse(message, request)) return;
+    v1::LogResponse response = context().options().recent_log(request.after());
+    response.set_server(context().options().name);
+    answer(response.SerializeAsString());
+  }
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_server_call(Context& context, net::ServerCall& wire, Method method) {
+  if (method == Method::kClusterLog) {
+    return context.options().recent_log ? std::make_unique<LogCall>(context, wire, method) : nullptr;
+  }
+  return context.options().status ? std::make_unique<ClusterStatusCall>(context, wire, method) : nullptr;
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,14 @@
+// Serves v3lockpb.Lock, using the same keys as the lock recipe of etcd's clients (coordination/recipe.h).
+#pragma once
+
+#include <memory>
+
+#include "api/call/call.h"
+#include "api/etcd/claims.h"
+
+namespace conclave::api {
+
+[[nodiscard]] std::unique_ptr<net::CallHandler> make_lock_call(Context& context, Claims& claims, net::ServerCall& wire,
+                                                               Method method);
+
+}  // namespace conclave::api

@@ -1,0 +1,132 @@
+#include "api/etcd/snapshot.h"
+
+#include <optional>
+#include <utility>
+
+#include "api/call/stream_call.h"
+#include "api/etcd/snapshot_frame.h"
+#include "base/assert.h"
+#include "base/mark.h"
+#include "etcd/rpc.pb.h"
+#include "keyspace/snapshot.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::ErrorId;
+using keyspace::GrpcCode;
+
+constexpr size_t kChunkBytes = size_t{32} << 10;
+
+// Reads the state twice at the same log index: first to compute its size, then to send it. That pins old revisions in
+// memory, so downloads are limited and a stalled client is disconnected.
+class SnapshotCall final : public StreamCall, public Job, public KeyspaceListener {
+ public:
+  SnapshotCall(Context& context, net::ServerCall& wire)
+      : StreamCall(context, wire, Method::kSnapshot),
+        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
+
+  void on_admitted(ByteView) override {
+    if (!is_open() || std::exchange(has_request_, true)) return;
+    if (context().metrics().snapshots_open >= kSnapshotDownloadsMax) {
+      REACHED(snapshot_streams_refused);
+      fail(ErrorId::kTooManyRequests);
+      return;
+    }
+    ++context().metrics().snapshots_open;
+    counted_as_open_ = true;
+    context().keyspace_listeners().add(*this);
+    context().jobs().start(*this);
+    slow_reader_timeout_.begin();
+  }
+  void on_client_half_closed() override {
+    if (is_open() && !has_request_) fail(GrpcCode::kUnimplemented, "the call ended without a request");
+  }
+  void on_refused(node::RequestId, ErrorId) override {}
+  void on_drained() override {
+    if (is_open()) context().jobs().start(*this);
+  }
+  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
+
+  bool run(uint32_t& units) override {
+    if (!content_reader_ && !has_read_all_content_) {
+      keyspace::Keyspace& keyspace = context().keyspace();
+      if (keyspace.is_busy()) return false;
+      size_reader_.emplace(keyspace);
+      content_reader_.emplace(keyspace);
+    }
+    const uint32_t share = std::exchange(units, 0);
+    if (size_reader_) {
+      std::string content;
+      const bool all = size_reader_->read(content, share);
+      remaining_bytes_ += content.size();
+      if (!all) return false;
+      size_reader_.reset();
+      remaining_bytes_ += padding_bytes(remaining_bytes_);
+      return false;
+    }
+    if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
+    if (content_reader_->read(buffer_, share)) {
+      has_read_all_content_ = true;
+      content_reader_.reset();
+      buffer_.append(padding_bytes(sent_bytes_ + buffer_.size()), '\0');
+      ASSERT_CMP(buffer_.size(), ==, remaining_bytes_);
+    }
+    while (buffer_.size() >= kChunkBytes || (has_read_all_content_ && !buffer_.empty())) {
+      const std::string chunk = buffer_.substr(0, kChunkBytes);
+      buffer_.erase(0, chunk.size());
+      sent_bytes_ += chunk.size();
+      remaining_bytes_ -= chunk.size();
+      hash_.add(chunk);
+      send_blob(chunk);
+    }
+    if (!has_read_all_content_) return false;
+    send_blob(hash_.finish());
+    finish({});
+    return true;
+  }
+
+ protected:
+  void on_closed() override {
+    context().jobs().stop(*this);
+    slow_reader_timeout_.stop();
+    context().keyspace_listeners().remove(*this);
+    size_reader_.reset();
+    content_reader_.reset();
+    if (std::exchange(counted_as_open_, false)) --context().metrics().snapshots_open;
+    StreamCall::on_closed();
+  }
+
+ private:
+  static size_t padding_bytes(uint64_t bytes) {
+    return (kSnapshotBlockBytes - bytes % kSnapshotBlockBytes) % kSnapshotBlockBytes;
+  }
+
+  void send_blob(const std::string& blob) {
+    slow_reader_timeout_.begin();
+    etcdserverpb::SnapshotResponse response;
+    response.set_remaining_bytes(remaining_bytes_);
+    response.set_blob(blob);
+    response.set_version(context().options().version);
+    wire().send(context().response() + response.SerializeAsString());
+  }
+
+  std::optional<keyspace::SnapshotReader> size_reader_;
+  std::optional<keyspace::SnapshotReader> content_reader_;
+  SlowReaderTimeout slow_reader_timeout_;
+  Sha256 hash_;
+  std::string buffer_;
+  uint64_t sent_bytes_ = 0;
+  uint64_t remaining_bytes_ = 0;  // the bytes of content and padding still to send
+  bool has_request_ = false;
+  bool counted_as_open_ = false;  // this call is included in Metrics::snapshots_open
+  bool has_read_all_content_ = false;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_snapshot_call(Context& context, net::ServerCall& wire) {
+  return std::make_unique<SnapshotCall>(context, wire);
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,113 @@
+#include "api/monitoring/claim_history.h"
+
+#include <map>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "coordination/lock/claim_record.h"
+#include "coordination/recipe.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::CommandKind;
+
+// A larger entry is not examined, because that would delay all other requests.
+constexpr uint64_t kEventsPerEntryMax = 1024;
+// When a whole fleet loses its sessions, the first few lines tell the story.
+constexpr uint32_t kExpiryLinesPerSecondMax = 10;
+
+// Finding a lock's holder among older keys of nested names takes up to a millisecond.
+constexpr uint32_t kSearchesPerEntryMax = 2;
+// In a cluster, heartbeats cause turns much more often than this.
+constexpr Duration kPauseMin = std::chrono::seconds(1);
+// Within this time after an interruption, the missed entries have arrived or the server knows that it lags.
+constexpr Duration kCatchUpTime = std::chrono::seconds(1);
+
+// A claim's key names its lease. A lock delay moves the claim to another lease, so the version before that counts too.
+bool was_claim(const keyspace::Version& event) {
+  if (!event.is_tombstone() || event.previous == nullptr || event.previous->lease() == 0) return false;
+  const ByteView key = event.key->bytes();
+  const auto is_on_named_lease = [key](const keyspace::Version* version) {
+    return version != nullptr && key == coordination::claim_key(coordination::name_of(key), LeaseId(version->lease()));
+  };
+  return is_on_named_lease(event.previous) || is_on_named_lease(event.previous->previous);
+}
+
+}  // namespace
+
+void ClaimHistory::on_applied() {
+  const CommandKind kind = context_.keyspace().reply().header.kind;
+  if (kind == CommandKind::kPut) return;
+  const keyspace::Applied applied = keyspace::last_applied_changes(context_.keyspace());
+  if (applied.event_count > kEventsPerEntryMax) {
+    has_missed_events_ = true;
+    return;
+  }
+  // Waiters may end in the same entry as their holder, which is the oldest of them.
+  std::map<ByteView, const keyspace::Version*> oldest_deletions;
+  applied.events([&oldest_deletions](const keyspace::Version& event) {
+    if (!was_claim(event)) return;
+    const keyspace::Version*& oldest = oldest_deletions[coordination::name_of(event.key->bytes())];
+    if (oldest == nullptr || event.previous->create < oldest->previous->create) oldest = &event;
+  });
+  const keyspace::KeyspaceView view(context_.keyspace());
+  uint32_t searches = 0;
+  for (const auto& [name, deletion] : oldest_deletions) {
+    const std::string prefix = coordination::claim_prefix(name);
+    const std::string prefix_end = coordination::claim_prefix_end(prefix);
+    std::optional<keyspace::KeyValue> owner = view.oldest(keyspace::KeyRange::of(prefix, prefix_end));
+    if (owner && !coordination::is_claim(prefix, *owner)) {
+      if (++searches > kSearchesPerEntryMax) {
+        has_missed_events_ = true;
+        continue;
+      }
+      owner = coordination::oldest_direct_claim(view, prefix, prefix_end);
+    }
+    if (owner && owner->create < Revision(deletion->previous->create)) continue;  // only a waiter has left
+    context_.ages().on_holder_left(view, name, owner, Revision(deletion->mod));
+    if (kind == CommandKind::kLeaseExpire) log_expired_owner(name, *deletion->previous);
+  }
+}
+
+void ClaimHistory::before_state_replaced() {
+  has_missed_events_ = true;
+  context_.ages().begin_catching_up();
+}
+
+void ClaimHistory::turn_end(Instant now) {
+  Ages& ages = context_.ages();
+  const node::Replica& replica = context_.replica();
+  const bool was_paused =
+      last_turn_at_ != kNever && now - last_turn_at_ > kPauseMin && replica.raft().membership().members().size() > 1;
+  last_turn_at_ = now;
+  // A server that has just started has not had a leader yet, and is catching up anyway.
+  const bool has_lost_leader = !context_.role().has_leader() && context_.metrics().leader_changes > 0;
+  if (was_paused || has_lost_leader) uncertain_until_ = now + kCatchUpTime;
+  const bool may_be_behind = now < uncertain_until_ || replica.is_lagging(now);
+  if (may_be_behind) ages.begin_catching_up();
+  if (context_.keyspace().is_busy()) return;
+  const bool is_current = ages.is_catching_up() && !may_be_behind && context_.role().has_leader() &&
+                          replica.applied_term() == context_.role().status().term &&
+                          replica.applied() >= replica.raft().status().commit;
+  ages.turn_end(now, context_.keyspace().revision(), is_current);
+  if (std::exchange(has_missed_events_, false)) ages.forget_ended_grants(keyspace::KeyspaceView(context_.keyspace()));
+}
+
+void ClaimHistory::log_expired_owner(ByteView name, const keyspace::Version& claim) {
+  // A server that replays its log would report old events as new ones.
+  if (!context_.options().on_forced_action || context_.ages().is_catching_up() || coordination::validate_name(name))
+    return;
+  if (const Instant now = context_.now(); now >= log_window_ends_at_) {
+    log_window_ends_at_ = now + std::chrono::seconds(1);
+    lines_in_log_window_ = 0;
+  }
+  if (++lines_in_log_window_ > kExpiryLinesPerSecondMax) return;
+  context_.options().on_forced_action({.event = kOwnerExpiredEvent,
+                                       .name = std::string(name),
+                                       .token = claim.create,
+                                       .description = fmt::format("lease {:x}", claim.lease())});
+}
+
+}  // namespace conclave::api

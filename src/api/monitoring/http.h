@@ -1,0 +1,37 @@
+// Serves /health, /livez, /readyz, /version and /metrics. The JSON API is in json.h.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+
+#include "api/call/context.h"
+#include "api/monitoring/longest_wait.h"
+#include "api/native/sessions_host.h"
+#include "net/server.h"
+
+namespace conclave::api {
+
+class Http {
+ public:
+  Http(Context& context, const SessionsHost& sessions);
+  Http(const Http&) = delete;
+  Http& operator=(const Http&) = delete;
+  ~Http();
+
+  void serve(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer);
+
+ private:
+  class Probe;
+  void probe_health(std::function<void(bool healthy, std::string_view reason)> done);
+
+  Context& context_;
+  const SessionsHost& sessions_;
+  LongestWait longest_wait_{context_};
+  std::map<uint64_t, std::unique_ptr<Probe>> probes_;
+  uint64_t last_id_ = 0;
+};
+
+}  // namespace conclave::api

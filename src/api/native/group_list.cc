@@ -1,0 +1,65 @@
+#include "api/native/group_list.h"
+
+#include <map>
+#include <string>
+
+#include "api/monitoring/leased_key_scan.h"
+#include "api/native/inspection_call.h"
+#include "coordination/lock/listing.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_records.h"
+#include "coordination/recipe.h"
+
+namespace conclave::api {
+namespace {
+
+class ListGroupsCall final : public InspectionCall {
+ public:
+  using InspectionCall::InspectionCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    if (parse_request(message, request_) && check_page(request_)) read();
+  }
+  bool run_step(uint32_t& units) override {
+    if (!scan_.step(context().keyspace(), units, [this](const keyspace::KeyValue& key) { count(key); })) return false;
+    v1::GroupList list;
+    list.set_more(member_counts_.size() > page_size_of(request_));
+    if (list.more()) member_counts_.erase(std::prev(member_counts_.end()));
+    for (const auto& [name, members] : member_counts_) {
+      v1::GroupSummary& group = *list.add_groups();
+      group.set_name(name);
+      group.set_members(members);
+    }
+    answer(list.SerializeAsString());
+    return true;
+  }
+
+ private:
+  void count(const keyspace::KeyValue& key) {
+    const ByteView name = coordination::name_of(key.key);
+    if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_member(name, key)) return;
+    ++member_counts_[std::string(name)];
+    // One name beyond the page shows that another page follows.
+    if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));
+  }
+  [[nodiscard]] bool is_member(ByteView name, const keyspace::KeyValue& key) {
+    if (coordination::validate_name(name) || name.ends_with('/') || name.ends_with(coordination::kWorkerGroupSuffix))
+      return false;
+    return !coordination::is_on_original_lease(key) &&
+           view().system_record(coordination::claim_record_key(key.key)) == nullptr &&
+           !view().get(coordination::queue_key(name));
+  }
+
+  v1::ListGroups request_;
+  LeasedKeyScan scan_;
+  std::map<std::string, int64_t> member_counts_;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_group_list_call(Context& context, net::ServerCall& wire) {
+  return std::make_unique<ListGroupsCall>(context, wire, Method::kGroupsList);
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,384 @@
+#include "api/native/pools.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include <fmt/format.h>
+#include <google/protobuf/util/message_differencer.h>
+
+#include "api/native/inspection_call.h"
+#include "base/assert.h"
+#include "coordination/pool/pool_commands.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_records.h"
+#include "coordination/recipe.h"
+
+namespace conclave::api {
+namespace {
+
+using coordination::Planner;
+using keyspace::GrpcCode;
+
+constexpr uint32_t kPageEntriesMax = 1000;
+// CreatePool polls this often for the feature level that pools need.
+constexpr int kFeatureLevelPollsMax = 40;
+constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
+constexpr uint32_t kKeysPerStep = 128;
+constexpr uint32_t kWorkUnitsPerItem = 4;
+
+v1::Error pool_not_found_error(const std::string& name) {
+  return native_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", name));
+}
+
+void add_counts(const Planner& planner, v1::PoolDescription& out) {
+  out.set_items(static_cast<int64_t>(planner.items()));
+  out.set_asked_back(static_cast<int64_t>(planner.recalled_count()));
+  const Planner::UnservedCounts counts = planner.unserved();
+  for (size_t why = 0; why < counts.size(); ++why) {
+    size_t items = counts[why];
+    if (why == v1::NOT_SERVABLE) items += planner.ignored_items();
+    if (items == 0) continue;
+    v1::UnservedCount& count = *out.add_unserved();
+    count.set_why(static_cast<v1::Unserved>(why));
+    count.set_items(static_cast<int64_t>(items));
+  }
+}
+
+// The base of calls whose request names one pool.
+template <class Request>
+class PoolCall : public ReadModifyWriteCall {
+ public:
+  PoolCall(Context& context, const coordination::Pools& pools, net::ServerCall& wire, Method method)
+      : ReadModifyWriteCall(context, wire, method), pools_(pools) {}
+
+ protected:
+  void on_request(ByteView message) final {
+    if (!parse_request(message, request_)) return;
+    const std::optional<std::string_view> why = coordination::validate_pool_name(pool());
+    if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if (validate_request()) read();
+  }
+  // Validates the rest of the request. If it returns false, it must have ended the call.
+  [[nodiscard]] virtual bool validate_request() { return true; }
+  bool run_step(uint32_t& units) final {
+    const std::optional<v1::PoolSettings> settings = coordination::pool_settings(view(), pool());
+    if (!settings && needs_pool()) {
+      fail(pool_not_found_error(pool()));
+      return true;
+    }
+    return run_pool_step(units, settings.value_or(v1::PoolSettings()));
+  }
+  [[nodiscard]] virtual bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) = 0;
+  [[nodiscard]] virtual bool needs_pool() const { return true; }
+
+  [[nodiscard]] const Request& request() const { return request_; }
+  [[nodiscard]] const std::string& pool() const {
+    if constexpr (requires { request_.pool(); }) {
+      return request_.pool();
+    } else {
+      return request_.name();
+    }
+  }
+  // Returns null while this server is still loading the pool.
+  [[nodiscard]] const Planner* planner() const { return pools_.find(pool()); }
+  [[nodiscard]] const coordination::Pools& pools() const { return pools_; }
+
+ private:
+  const coordination::Pools& pools_;
+  Request request_;
+};
+
+class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget {
+ public:
+  using PoolCall::PoolCall;
+  void on_timer(Instant) override { begin(); }
+
+ protected:
+  void on_closed() override {
+    context().timers().stop(*this);
+    PoolCall::on_closed();
+  }
+  bool validate_request() override {
+    return check(request().settings().delay_ms() <= coordination::kPoolDelayMsMax, "a delay is at most a minute") &&
+           check(request().settings().rejoin_ms() <= coordination::kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
+           check(!request().settings().ends(), "use Delete instead of setting `ends`");
+  }
+  bool needs_pool() const override { return false; }
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
+    if (context().replica().feature_level() < coordination::kPoolsFeatureLevel &&
+        ++feature_level_polls_ <= kFeatureLevelPollsMax) {
+      // A new cluster reaches the feature level within moments, so wait for it.
+      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
+    } else if (context().replica().feature_level() < coordination::kPoolsFeatureLevel) {
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
+    } else if (coordination::is_queue(view(), pool())) {
+      fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
+    } else if (!view().get(coordination::pool_key(pool()))) {
+      size_t count = 0;
+      pools().for_each([&](const std::string&, const Planner&) { ++count; });
+      if (count >= coordination::kPoolsMax) {
+        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
+      } else {
+        write_command(coordination::encode_create_pool(pool(), request().settings()));
+      }
+    } else if (google::protobuf::util::MessageDifferencer::Equals(settings, request().settings())) {
+      v1::PoolCreated created;
+      created.set_existed(true);
+      answer(created.SerializeAsString());
+    } else {
+      fail(native_error(GrpcCode::kFailedPrecondition, "POOL_DIFFERS",
+                        settings.ends() ? fmt::format("the pool {} is being deleted", pool())
+                                        : fmt::format("there is a pool {} with other settings: {}", pool(),
+                                                      coordination::encode(settings))));
+    }
+    return true;
+  }
+  void done() override { answer(v1::PoolCreated().SerializeAsString()); }
+
+ private:
+  int feature_level_polls_ = 0;
+};
+
+class DeletePoolCall final : public PoolCall<v1::DeletePool> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
+    if (settings.ends()) {
+      done();
+    } else {
+      write_command(coordination::encode_delete_pool(view(), pool()));
+    }
+    return true;
+  }
+  void done() override { answer(v1::PoolDeleted().SerializeAsString()); }
+};
+
+class DescribePoolCall final : public PoolCall<v1::DescribePool> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) override {
+    const Planner* const known = planner();
+    if (known == nullptr) {
+      spend_budget(units, units);
+      return false;  // the pool is still loading, so try again in the next turn
+    }
+    v1::PoolDescription out;
+    out.set_name(pool());
+    *out.mutable_settings() = settings;
+    add_counts(*known, out);
+    std::vector<v1::WorkerDescription> workers;
+    known->for_each_worker([&](const Planner::Worker& worker) { workers.push_back(describe(worker)); });
+    std::ranges::sort(workers, {}, &v1::WorkerDescription::name);
+    for (v1::WorkerDescription& worker : workers) *out.add_workers() = std::move(worker);
+    answer(out.SerializeAsString());
+    return true;
+  }
+
+ private:
+  [[nodiscard]] v1::WorkerDescription describe(const Planner::Worker& worker) {
+    v1::WorkerDescription out;
+    out.set_name(worker.name);
+    out.set_session(worker.lease.value());
+    out.set_items(worker.owned_items);
+    out.set_asked_back(worker.outgoing_items);
+    out.set_weight(worker.weight);
+    out.set_has_left(!worker.is_registered);
+    if (!worker.is_registered) return out;
+    coordination::WorkerRecord record;
+    const keyspace::KeyspaceView state = view();
+    const keyspace::Record* const found = state.system_record(coordination::worker_record_key(pool(), worker.name));
+    if (found == nullptr || !coordination::decode(found->value, record)) return out;
+    out.set_capacity(record.capacity);
+    out.set_is_drained(record.is_drained);
+    return out;
+  }
+};
+
+class ListItemsCall final : public PoolCall<v1::ListItems> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool validate_request() override {
+    return check(request().count() <= kPageEntriesMax, "at most 1,000 items fit into one page");
+  }
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings&) override {
+    const std::string prefix = coordination::item_key(pool(), {});
+    if (scan_from_.empty())
+      scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
+    const keyspace::KeyspaceView state = view();
+    while (units > 0) {
+      spend_budget(units, kKeysPerStep * kWorkUnitsPerItem);
+      const std::optional<std::string> next = coordination::scan_direct_children(
+          state, prefix, scan_from_, kKeysPerStep,
+          [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add_to_page(state, item); });
+      if (!next) {
+        answer(list_.SerializeAsString());
+        return true;
+      }
+      scan_from_ = *next;
+    }
+    return false;
+  }
+
+ private:
+  // Adds an item to the page. Returns false if the page is already full.
+  [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView item) {
+    v1::PoolItem out;
+    out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
+    const std::optional<coordination::OwnedItem> owner = coordination::owner_of_item(state, pool(), item);
+    const Planner* const known = planner();
+    const std::optional<Planner::Summary> summary = known == nullptr ? std::nullopt : known->summary(item);
+    if (owner) {
+      if (request().unsettled() && owner->next.empty()) return true;
+      out.set_worker(owner->worker);
+      out.set_token(owner->token.value());
+      context().ages().of_revision(context().now(), owner->token).write_to(out);
+      out.set_next(owner->next);
+      out.set_late(summary && summary->is_recall_overdue);
+    } else if (known == nullptr) {
+      out.set_why(v1::BEING_LOOKED_AT);
+    } else if (!summary) {
+      out.set_why(v1::NOT_SERVABLE);
+    } else {
+      // If the planner gives no current reason, the item has only just become free.
+      const Instant now = context().now();
+      const bool is_over = summary->why == v1::SERVED || summary->until <= now;
+      out.set_why(is_over ? v1::BEING_PLACED : summary->why);
+      if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
+    }
+    const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
+    if (list_.items_size() == most) {
+      list_.set_more(true);
+      return false;
+    }
+    *list_.add_items() = std::move(out);
+    return true;
+  }
+
+  std::string scan_from_;
+  v1::ItemList list_;
+};
+
+class MoveItemCall final : public PoolCall<v1::MoveItem> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
+    const std::string& item = request().item();
+    const std::optional<coordination::OwnedItem> owner = coordination::owner_of_item(view(), pool(), item);
+    if (!coordination::is_worker(view(), pool(), request().to())) {
+      fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
+                        fmt::format("nobody serves {} as {}", pool(), request().to())));
+    } else if (!owner) {
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
+                        fmt::format("{} of {} has no owner to recall it from", item, pool())));
+    } else if (move_response_.set_from(owner->worker);
+               owner->worker == request().to() || owner->next == request().to()) {
+      done();
+    } else {
+      write_command(coordination::encode_move(*owner, request().to()));
+    }
+    return true;
+  }
+  void done() override { answer(move_response_.SerializeAsString()); }
+
+ private:
+  v1::ItemMoved move_response_;
+};
+
+class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
+    const std::string& worker = request().worker();
+    if (const auto command = coordination::encode_drain(view(), pool(), worker, request().undo())) {
+      write_command(*command);
+    } else {
+      fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
+    }
+    return true;
+  }
+  void done() override {
+    v1::WorkerDrained drained;
+    if (const Planner* const known = planner()) {
+      known->for_each_worker([&](const Planner::Worker& worker) {
+        if (worker.is_registered && worker.name == request().worker()) drained.set_items(worker.owned_items);
+      });
+    }
+    answer(drained.SerializeAsString());
+  }
+};
+
+class ListPoolsCall final : public InspectionCall {
+ public:
+  ListPoolsCall(Context& context, const coordination::Pools& pools, net::ServerCall& wire, Method method)
+      : InspectionCall(context, wire, method), pools_(pools) {}
+
+ protected:
+  void on_request(ByteView message) override {
+    if (!parse_request(message, request_)) return;
+    if (check(request_.count() <= kPageEntriesMax, "at most 1,000 pools fit into one page")) read();
+  }
+  bool run_step(uint32_t&) override {
+    const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
+    const std::string from =
+        coordination::pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
+    v1::PoolList list;
+    (void)view().scan(keyspace::KeyRange::of(from, coordination::claim_prefix_end(coordination::kPoolKeyPrefix)),
+                      2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
+                        const std::string name(key.key.substr(coordination::kPoolKeyPrefix.size()));
+                        if (!check_caller().require_read_below(name).allows()) return true;
+                        if (list.pools_size() == most) {
+                          list.set_more(true);
+                          return false;
+                        }
+                        v1::PoolDescription& pool = *list.add_pools();
+                        pool.set_name(name);
+                        *pool.mutable_settings() =
+                            coordination::pool_settings(view(), name).value_or(v1::PoolSettings());
+                        if (const Planner* const planner = pools_.find(name)) add_counts(*planner, pool);
+                        return true;
+                      });
+    answer(list.SerializeAsString());
+    return true;
+  }
+
+ private:
+  const coordination::Pools& pools_;
+  v1::ListPools request_;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_pools_call(Context& context, const coordination::Pools& pools,
+                                                  net::ServerCall& wire, Method method) {
+  switch (method) {
+    case Method::kPoolsCreate:
+      return std::make_unique<CreatePoolCall>(context, pools, wire, method);
+    case Method::kPoolsDelete:
+      return std::make_unique<DeletePoolCall>(context, pools, wire, method);
+    case Method::kPoolsDescribe:
+      return std::make_unique<DescribePoolCall>(context, pools, wire, method);
+    case Method::kPoolsList:
+      return std::make_unique<ListPoolsCall>(context, pools, wire, method);
+    case Method::kPoolsItems:
+      return std::make_unique<ListItemsCall>(context, pools, wire, method);
+    case Method::kPoolsMove:
+      return std::make_unique<MoveItemCall>(context, pools, wire, method);
+    case Method::kPoolsDrain:
+      return std::make_unique<DrainWorkerCall>(context, pools, wire, method);
+    default:
+      UNREACHABLE();
+  }
+}
+
+}  // namespace conclave::api

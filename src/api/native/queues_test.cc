@@ -1,0 +1,222 @@
+// Tests of queues through the API, for workers and for operators.
+#include "api/testing/sessions.h"
+#include "conclave/v1/cluster.pb.h"
+#include "conclave/v1/queue.pb.h"
+#include "coordination/queue/queue_records.h"
+
+namespace conclave::api {
+namespace {
+
+using namespace std::chrono_literals;
+using testing::Cluster;
+using testing::FakeCall;
+using testing::UnaryClient;
+
+class QueuesTest : public ::testing::Test {
+ protected:
+  QueuesTest() {
+    cluster_.elect();
+    cluster_.advance(1s);  // lets the cluster reach its feature level
+    EXPECT_EQ(calls_.open(), "OK");
+  }
+  std::unique_ptr<FakeCall> take(UnaryClient& calls, uint32_t count = 1, uint64_t up_to_ms = 0) {
+    v1::TakeRequest request;
+    request.mutable_take()->add_queues("emails");
+    request.mutable_take()->set_count(count);
+    request.mutable_take()->set_up_to_ms(up_to_ms);
+    request.mutable_take()->set_worker("w");
+    return calls.send_operation("Queues/Take", request);
+  }
+  std::unique_ptr<FakeCall> failed(const v1::TakenTask& taken, uint64_t retry_after_ms = 60'000) {
+    v1::FailedRequest request;
+    request.mutable_failed()->set_queue(taken.queue());
+    request.mutable_failed()->set_task(taken.task().item());
+    request.mutable_failed()->set_token(taken.task().token());
+    request.mutable_failed()->set_error("no such address");
+    request.mutable_failed()->set_retry_after_ms(retry_after_ms);
+    return calls_.send_operation("Queues/Failed", request);
+  }
+  std::string done(const v1::TakenTask& taken) {
+    v1::DoneRequest request;
+    request.mutable_done()->set_queue(taken.queue());
+    request.mutable_done()->set_task(taken.task().item());
+    request.mutable_done()->set_token(taken.task().token());
+    return calls_.send_operation("Queues/Done", request)->outcome();
+  }
+  template <class Answer, class Request>
+  Answer call_method(const std::string& method, Request request) {
+    if constexpr (requires { request.set_queue(""); }) {
+      request.set_queue("emails");
+    } else {
+      request.set_name("emails");
+    }
+    return cluster_.call("/conclave.v1.Queues/" + method, request)->template answer<Answer>();
+  }
+
+  Cluster cluster_;
+  UnaryClient calls_{cluster_, 7};
+  UnaryClient other_client_{cluster_, 8};
+};
+
+TEST_F(QueuesTest, TasksAreTakenAndDone) {
+  const auto waits = take(calls_, 2);
+  cluster_.settle();
+  EXPECT_EQ(waits->outcome(), "open");
+  cluster_.put("emails/a", "hello");
+  cluster_.settle();
+  ASSERT_EQ(waits->outcome(), "OK");
+  const auto taken = waits->answer<v1::TasksTaken>();
+  ASSERT_EQ(taken.tasks_size(), 1);
+  EXPECT_EQ(taken.tasks(0).task().value(), "hello");
+  cluster_.put("emails/b", "");
+  cluster_.settle();
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1) << "it takes no more";
+  // A second Take returns the task that the session already has.
+  const auto again = take(calls_)->answer<v1::TasksTaken>();
+  ASSERT_EQ(again.tasks_size(), 1);
+  EXPECT_EQ(again.tasks(0).task().token(), taken.tasks(0).task().token());
+  EXPECT_EQ(done(again.tasks(0)), "OK");
+  EXPECT_NE(done(again.tasks(0)).find("NOT_OWNER"), std::string::npos);
+}
+
+TEST_F(QueuesTest, WhoWaitsInVainIsGivenNothingAfterwards) {
+  const auto waits = take(calls_, 1, 500);
+  cluster_.advance(1s);
+  ASSERT_EQ(waits->outcome(), "OK");
+  EXPECT_EQ(waits->answer<v1::TasksTaken>().tasks_size(), 0);
+  const auto leaves = take(calls_);
+  leaves->cancel();
+  cluster_.settle();
+  cluster_.put("emails/a", "");
+  cluster_.settle();
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1);
+}
+
+TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
+  cluster_.put("emails/a", "");
+  cluster_.put("emails/b", "");
+  const auto first = take(calls_)->answer<v1::TasksTaken>();
+  EXPECT_EQ(failed(first.tasks(0))->answer<v1::TaskEnded>().again(), true);
+  const auto tasks = call_method<v1::TaskList>("Tasks", v1::ListTasks());
+  ASSERT_EQ(tasks.tasks_size(), 2);
+  EXPECT_EQ(tasks.tasks(0).state(), v1::LATER);
+  EXPECT_EQ(tasks.tasks(0).attempts(), 1U);
+  EXPECT_EQ(tasks.tasks(0).error(), "no such address");
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
+  EXPECT_EQ(call_method<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
+  cluster_.settle();
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 2);
+  v1::RetryTasks one;
+  one.set_queue("emails");
+  one.set_task("b");
+  EXPECT_NE(cluster_.call("/conclave.v1.Queues/Retry", one)->outcome().find("NO_TASK"), std::string::npos);
+  // Fail the task until it moves to the dead-letter queue.
+  for (int attempt = 0; attempt < 10; ++attempt) {
+    const auto taken = take(calls_)->answer<v1::TasksTaken>();
+    ASSERT_EQ(taken.tasks_size(), 1);
+    EXPECT_EQ(taken.tasks(0).task().item(), "a");
+    (void)failed(taken.tasks(0), 0);
+    cluster_.settle();
+  }
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).dead(), 1);
+  EXPECT_EQ(call_method<v1::TasksRetried>("Retry", v1::RetryTasks()).tasks(), 1);
+  EXPECT_EQ(call_method<v1::TaskList>("Tasks", v1::ListTasks()).tasks_size(), 2);
+}
+
+TEST_F(QueuesTest, AQueueIsForgottenOnceNobodyUsesIt) {
+  v1::DeleteQueue request;
+  request.set_name("emails");
+  const auto outcome = [&] { return cluster_.call("/conclave.v1.Queues/Delete", request)->outcome(); };
+  EXPECT_NE(outcome().find("NO_QUEUE"), std::string::npos);
+  cluster_.put("emails/a", "");
+  const auto taken = take(calls_)->answer<v1::TasksTaken>();
+  EXPECT_NE(outcome().find("IN_USE"), std::string::npos);
+  EXPECT_EQ(done(taken.tasks(0)), "OK");
+  cluster_.settle();
+  EXPECT_EQ(outcome(), "OK");
+}
+
+// The job runs for four hours of simulated time.
+TEST_F(QueuesTest, AJobStaysWithItsWorkerForAsLongAsThatLives) {
+  EXPECT_EQ(other_client_.open(), "OK");
+  cluster_.put("emails/a", "");
+  const auto taken = take(calls_)->answer<v1::TasksTaken>();
+  const auto rival = take(other_client_);
+  const auto keep_alive = [&](UnaryClient& calls) {
+    v1::KeepSession request;
+    *request.mutable_identity() = calls.identity();
+    return cluster_.call("/conclave.v1.Sessions/KeepAlive", request)->outcome();
+  };
+  for (Duration passed{}; passed < 4h; passed += 5s) {
+    cluster_.advance(5s);
+    ASSERT_EQ(keep_alive(calls_), "OK");
+    ASSERT_EQ(keep_alive(other_client_), "OK");
+    ASSERT_EQ(rival->outcome(), "open");
+  }
+  for (int i = 0; i < 3 && rival->outcome() == "open"; ++i) {
+    cluster_.advance(4s);
+    EXPECT_EQ(keep_alive(other_client_), "OK");
+  }
+  ASSERT_EQ(rival->outcome(), "OK") << "the worker is gone";
+  EXPECT_GT(rival->answer<v1::TasksTaken>().tasks(0).task().token(), taken.tasks(0).task().token());
+  EXPECT_NE(done(taken.tasks(0)).find("SESSION_EXPIRED"), std::string::npos);
+}
+
+TEST_F(QueuesTest, WhereTasksHaveFilledTheQuotaLocksAndTasksGoOn) {
+  v1::ChangeSettingsRequest quota;
+  quota.mutable_settings()->set_quota_bytes(1 << 20);
+  ASSERT_EQ(cluster_.call("/conclave.v1.Cluster/ChangeSettings", quota)->outcome(), "OK");
+  const auto enqueue = [&](int task) {
+    v1::EnqueueRequest request;
+    request.mutable_enqueue()->set_queue("emails");
+    request.mutable_enqueue()->set_task(std::to_string(task));
+    request.mutable_enqueue()->set_payload(std::string(60'000, 'v'));
+    return calls_.send_operation("Queues/Enqueue", request)->outcome();
+  };
+  int tasks = 0;
+  while (enqueue(tasks) == "OK") ASSERT_LT(++tasks, 100);
+  EXPECT_GT(tasks, 10);
+  EXPECT_NE(enqueue(tasks).find("NO_SPACE"), std::string::npos);
+  EXPECT_GT(calls_.hold("a lock"), 0);
+  EXPECT_EQ(calls_.campaign("an election", "here")->outcome(), "OK");
+  for (int i = 0; i < tasks; ++i) {
+    const auto taken = take(calls_)->answer<v1::TasksTaken>();
+    ASSERT_EQ(taken.tasks_size(), 1);
+    ASSERT_EQ(done(taken.tasks(0)), "OK");
+  }
+  cluster_.advance(5s);
+  EXPECT_EQ(enqueue(tasks), "OK") << "there is room again";
+}
+
+TEST_F(QueuesTest, HowQueuesStandIsMeasured) {
+  cluster_.put("emails/a", "");
+  cluster_.put("emails/b", "");
+  (void)take(calls_);
+  cluster_.advance(10s);
+  std::string metrics;
+  cluster_.service().on_http({.method = "GET", .target = "/metrics"},
+                             [&](net::HttpResponse response) { metrics = std::move(response.body); });
+  for (const std::string_view line :
+       {"conclave_queue_tasks{queue=\"emails\",state=\"waiting\"} 1\n",
+        "conclave_queue_tasks{queue=\"emails\",state=\"running\"} 1\n", "conclave_queue_workers{queue=\"emails\"} 0\n",
+        "conclave_queue_oldest_seconds{queue=\"emails\"} 10.",
+        "conclave_queue_longest_run_seconds{queue=\"emails\"} 10."}) {
+    EXPECT_NE(metrics.find(line), std::string::npos) << line;
+  }
+}
+
+TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
+  cluster_.put("emails/a", "");
+  ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
+  // All three requests have the lease's id in field 1.
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(cluster_.keyspace().system_record(coordination::delay_record_key("emails", "a"))->lease.value());
+  const auto call = [&](const std::string& method) { return cluster_.call("/etcdserverpb.Lease/" + method, request); };
+  EXPECT_EQ(call("LeaseKeepAlive")->answer<etcdserverpb::LeaseKeepAliveResponse>().ttl(), 0);
+  EXPECT_EQ(call("LeaseTimeToLive")->answer<etcdserverpb::LeaseTimeToLiveResponse>().ttl(), -1);
+  EXPECT_EQ(call("LeaseRevoke")->outcome(), "5 etcdserver: requested lease not found");
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
+}
+
+}  // namespace
+}  // namespace conclave::api

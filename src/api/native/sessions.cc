@@ -1,0 +1,469 @@
+#include "api/native/sessions.h"
+
+#include <algorithm>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+
+#include <google/protobuf/descriptor.h>
+#include <google/protobuf/message.h>
+
+#include "api/native/session_stream_calls.h"
+#include "base/mark.h"
+#include "conclave/v1/election.pb.h"
+#include "conclave/v1/lock.pb.h"
+#include "conclave/v1/session.pb.h"
+#include "coordination/command_builder.h"
+#include "coordination/queue/queue_records.h"
+
+namespace conclave::api {
+namespace {
+
+namespace protobuf = google::protobuf;
+
+using keyspace::ErrorId;
+using keyspace::GrpcCode;
+
+constexpr std::string_view kClaimLostReason = "CLAIM_LOST";
+constexpr std::string_view kNotAttachedReason = "NOT_ATTACHED";
+
+// Returns the error for a call whose session ended or moved while the call was waiting.
+v1::Error error_of(const v1::SessionEnded& ended) {
+  switch (ended.reason()) {
+    case v1::SessionEnded::TAKEN_OVER:
+      return native_error(GrpcCode::kFailedPrecondition, kTakenOverReason,
+                          "a later incarnation has taken over the session");
+    case v1::SessionEnded::MOVED:
+      return native_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
+                          "retry on another server with the same sequence number");
+    default:
+      return native_error(GrpcCode::kNotFound, kSessionExpiredReason,
+                          "the session has ended, and with it all it owned");
+  }
+}
+
+// Runs one request on a short-lived internal stream. Except for Open, the session is attached to it first.
+class SessionCall : public UnaryCall, public SessionsHost::Listener {
+ public:
+  SessionCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
+      : UnaryCall(context, wire, method), host_(host) {}
+
+  void on_response(v1::SessionResponse&& response) final {
+    // Ignore responses that are triggered by withdrawing the operation.
+    if (!is_open() || is_withdrawn_) return;
+    if (response.has_error()) {
+      fail(response.error());
+    } else if (response.has_ended()) {
+      ended(response);
+    } else if (!is_attached_ && response.has_attached()) {
+      // Check access again, because the session and its user may have been unknown here when the call was admitted.
+      if (const access::Check check = recheck_access(); !check.allows()) return deny(check);
+      if (required_event_stream_ && !host_.streams().has_event_stream(*required_event_stream_)) {
+        return fail(native_error(GrpcCode::kFailedPrecondition, kNotAttachedReason,
+                                 "the session's event stream is not on this server"));
+      }
+      is_attached_ = true;
+      host_.request(*stream_, request_);
+    } else {
+      handle_response(response);
+    }
+  }
+
+ protected:
+  virtual void handle_response(const v1::SessionResponse& response) = 0;
+  virtual void ended(const v1::SessionResponse& response) { fail(error_of(response.ended())); }
+  // Returns whether the response belongs to this call's operation rather than to another one of the session.
+  [[nodiscard]] bool is_own_response(const v1::SessionResponse& response) const {
+    return response.sequence() != 0 && response.sequence() == request_.sequence();
+  }
+
+  using UnaryCall::fail;
+  void fail(const v1::Error& error) { finish(status_with_retry_delay(context(), error)); }
+  // Ends the call with an error and returns false if the request cannot be parsed.
+  template <class Message>
+  [[nodiscard]] bool parse_request(ByteView bytes, Message& message) {
+    if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return true;
+    fail(native_error(ErrorId::kMalformed));
+    return false;
+  }
+  [[nodiscard]] v1::SessionRequest& request() { return request_; }
+  // Returns whether the session's secret has been verified.
+  [[nodiscard]] bool is_attached() const { return is_attached_; }
+  void attach_and_submit(const v1::SessionIdentity& identity) {
+    request_.set_session(identity.session());
+    request_.set_sequence(identity.sequence());
+    // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
+    request_.set_again(true);
+    if (identity.requires_event_stream()) required_event_stream_.emplace(identity.session(), identity.incarnation());
+    if (open_stream()) host_.attach_for_call(*stream_, identity);
+  }
+  void submit() {
+    is_attached_ = true;
+    if (open_stream()) host_.request(*stream_, request_);
+  }
+  // Removes the operation's waiting claims, even if its command is still in flight.
+  void withdraw() {
+    is_withdrawn_ = true;
+    if (!stream_ || !is_attached_) return;
+    host_.withdraw(*stream_, SessionId(static_cast<uint64_t>(request_.session())), request_.sequence());
+  }
+  void on_closed() override {
+    if (stream_) host_.close(*std::exchange(stream_, std::nullopt));
+    UnaryCall::on_closed();
+  }
+
+ private:
+  [[nodiscard]] bool open_stream() {
+    stream_ = host_.open(*this, this);
+    if (!stream_) fail(overloaded_error("this server has too many session streams"));
+    return stream_.has_value();
+  }
+
+  SessionsHost& host_;
+  std::optional<SessionsHost::StreamId> stream_;
+  std::optional<SessionStreams::Attachment> required_event_stream_;
+  v1::SessionRequest request_;
+  bool is_attached_ = false;
+  bool is_withdrawn_ = false;
+};
+
+class OpenSessionCall final : public SessionCall {
+ public:
+  using SessionCall::SessionCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    if (!parse_request(message, *request().mutable_open())) return;
+    request().set_session(request().open().session());
+    submit();
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    if (response.has_opened()) answer(response.SerializeAsString());
+  }
+};
+
+class SessionKeepAliveCall final : public SessionCall {
+ public:
+  using SessionCall::SessionCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    v1::KeepSession keep;
+    if (!parse_request(message, keep)) return;
+    request().mutable_keep_alive()->add_sessions(keep.identity().session());
+    attach_and_submit(keep.identity());
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    if (!response.has_kept()) return;
+    if (response.kept().gone_size() > 0) {
+      fail(error_of(v1::SessionEnded()));
+    } else if (response.kept().failed_size() > 0) {
+      fail(native_error(ErrorId::kNoLeader));
+    } else {
+      v1::SessionResponse out = response;
+      out.set_session(request().session());
+      answer(out.SerializeAsString());
+    }
+  }
+};
+
+class CloseSessionCall final : public SessionCall {
+ public:
+  using SessionCall::SessionCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    v1::SessionIdentity identity;
+    if (!parse_request(message, identity)) return;
+    request().mutable_close();
+    attach_and_submit(identity);
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    if (response.has_closed()) answer(response.SerializeAsString());
+  }
+  // The notification that the session has ended can arrive before the response to Close.
+  void ended(const v1::SessionResponse& response) override {
+    const v1::SessionEnded::Reason reason = response.ended().reason();
+    if (reason != v1::SessionEnded::CLOSED && reason != v1::SessionEnded::EXPIRED) {
+      SessionCall::ended(response);
+      return;
+    }
+    v1::SessionResponse out;
+    out.set_session(response.session());
+    *out.mutable_place() = response.place();
+    out.mutable_closed();
+    answer(out.SerializeAsString());
+  }
+};
+
+// Serves any unary operation that has a single response. It uses reflection to convert the request into a
+// SessionRequest and to extract the result from the SessionResponse.
+class OperationCall final : public SessionCall {
+ public:
+  using SessionCall::SessionCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    const protobuf::Descriptor& form = *descriptor_of(method())->input_type();
+    const std::unique_ptr<protobuf::Message> from(
+        protobuf::MessageFactory::generated_factory()->GetPrototype(&form)->New());
+    if (!parse_request(message, *from)) return;
+    const auto part = [&](std::string_view name) -> const protobuf::Message& {
+      return from->GetReflection()->GetMessage(*from, form.FindFieldByName(std::string(name)));
+    };
+    const protobuf::FieldDescriptor& operation = *form.FindFieldByNumber(kOperationField);
+    const protobuf::FieldDescriptor* const to = request().GetDescriptor()->FindFieldByName(operation.name());
+    request().GetReflection()->MutableMessage(&request(), to)->CopyFrom(part(operation.name()));
+    v1::SessionIdentity identity;
+    identity.CopyFrom(part("identity"));
+    attach_and_submit(identity);
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    // Skip the interim response of a Join that is waiting.
+    if (!is_own_response(response) || response.joined().waits()) return;
+    const protobuf::Reflection& reflection = *response.GetReflection();
+    const protobuf::FieldDescriptor* const what =
+        reflection.GetOneofFieldDescriptor(response, response.GetDescriptor()->FindOneofByName("what"));
+    answer(reflection.GetMessage(response, what).SerializeAsString());
+  }
+  void on_cancelled() override {
+    if (request().has_join() || request().has_serve()) withdraw();
+  }
+
+ private:
+  static constexpr int kOperationField = 2;
+};
+
+// The base of Acquire and Campaign. It responds when all claims are granted, and withdraws them if the client leaves.
+// With answer_when_claimed it responds once the claims are queued, and they no longer depend on the call.
+class AwaitGrantCall : public SessionCall {
+ public:
+  using SessionCall::SessionCall;
+
+ protected:
+  void handle_response(const v1::SessionResponse& response) final {
+    if (is_own_response(response) && response.has_claimed()) {
+      for (const v1::ClaimState& claim : response.claimed().claims()) {
+        v1::ClaimState& known = claims_.emplace_back(claim);
+        const auto granted = early_grants_.find(claim.name());
+        if (granted == early_grants_.end()) continue;
+        known.set_token(granted->second);
+        known.set_granted(true);
+      }
+      early_grants_.clear();
+      are_claims_queued_ = true;
+    } else if (response.has_granted()) {
+      on_grant(response.granted());
+    } else if (response.has_lost()) {
+      on_loss(response.lost());
+    }
+    const auto is_granted = [](const v1::ClaimState& claim) { return claim.granted(); };
+    if (!is_open() || !are_claims_queued_) return;
+    if (answers_when_claimed_ || std::ranges::all_of(claims_, is_granted)) respond(claims_, response.place());
+  }
+  void on_cancelled() override {
+    if (!answers_when_claimed_) withdraw();
+  }
+  virtual void respond(const std::vector<v1::ClaimState>& claims, const v1::Place& place) = 0;
+
+  bool answers_when_claimed_ = false;
+
+ private:
+  [[nodiscard]] bool requests_name(const std::string& name) {
+    const auto& names = request().acquire().names();
+    return request().has_campaign() ? request().campaign().name() == name : std::ranges::count(names, name) > 0;
+  }
+  // A candidate's token can change while it waits, so a Campaign matches any token.
+  [[nodiscard]] bool matches_token(const v1::ClaimState& claim, int64_t token) {
+    return request().has_campaign() || claim.token() == token;
+  }
+  void on_grant(const v1::Granted& granted) {
+    if (!are_claims_queued_) {
+      if (requests_name(granted.name())) early_grants_[granted.name()] = granted.token();
+      return;
+    }
+    for (v1::ClaimState& claim : claims_) {
+      if (claim.name() != granted.name() || !matches_token(claim, granted.token())) continue;
+      claim.set_token(granted.token());
+      claim.set_granted(true);
+    }
+  }
+  void on_loss(const v1::Lost& lost) {
+    for (const v1::ClaimState& claim : claims_) {
+      if (claim.name() != lost.name() || !matches_token(claim, lost.token())) continue;
+      REACHED(claim_lost_while_waiting);
+      withdraw();
+      fail(native_error(GrpcCode::kNotFound, kClaimLostReason,
+                        "the claim on " + lost.name() + " was deleted while it waited; nothing is left of the others"));
+      return;
+    }
+  }
+
+  std::vector<v1::ClaimState> claims_;
+  std::map<std::string, int64_t> early_grants_;  // the tokens of grants that arrived before the list of claims
+  bool are_claims_queued_ = false;
+};
+
+class AcquireCall final : public AwaitGrantCall {
+ public:
+  using AwaitGrantCall::AwaitGrantCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    v1::AcquireRequest from;
+    if (!parse_request(message, from)) return;
+    *request().mutable_acquire() = std::move(*from.mutable_acquire());
+    answers_when_claimed_ = from.answer_when_claimed();
+    // With answer_when_claimed the call ends before the wait does, so it could not report a timeout.
+    if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
+      return fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+                               "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
+    }
+    attach_and_submit(from.identity());
+  }
+  void respond(const std::vector<v1::ClaimState>& claims, const v1::Place&) override {
+    v1::LocksHeld held;
+    for (const v1::ClaimState& claim : claims) *held.add_claims() = claim;
+    answer(held.SerializeAsString());
+  }
+};
+
+class CampaignSessionCall final : public AwaitGrantCall {
+ public:
+  using AwaitGrantCall::AwaitGrantCall;
+
+ protected:
+  void on_request(ByteView message) override {
+    v1::CampaignRequest from;
+    if (!parse_request(message, from)) return;
+    *request().mutable_campaign() = std::move(*from.mutable_campaign());
+    answers_when_claimed_ = from.answer_when_claimed();
+    attach_and_submit(from.identity());
+  }
+  void respond(const std::vector<v1::ClaimState>& claims, const v1::Place& place) override {
+    v1::Elected elected;
+    if (!claims.empty() && claims.front().granted()) {
+      elected.set_token(claims.front().token());
+    } else {
+      elected.set_waits(true);
+    }
+    if (answers_when_claimed_) elected.set_revision(place.revision());
+    answer(elected.SerializeAsString());
+  }
+};
+
+// Serves Queues.Take. It registers a consumer until the session receives a task, and then unregisters it.
+class TakeTaskCall final : public SessionCall, public TimerTarget {
+ public:
+  using SessionCall::SessionCall;
+
+  void on_timer(Instant) override {
+    has_timed_out_ = true;
+    stop_if_done();
+  }
+
+ protected:
+  void on_request(ByteView message) override {
+    v1::TakeRequest from;
+    if (!parse_request(message, from)) return;
+    v1::Consume& consume = *request().mutable_consume();
+    *consume.mutable_queues() = from.take().queues();
+    consume.set_capacity(std::max<uint32_t>(from.take().count(), 1));
+    consume.set_worker(from.take().worker());
+    consume.set_once(true);
+    if (from.take().up_to_ms() > 0) {
+      const auto up_to =
+          std::chrono::milliseconds(std::min<uint64_t>(from.take().up_to_ms(), coordination::kTaskDelayMsMax));
+      context().timers().set(*this, context().now() + up_to);
+    }
+    attach_and_submit(from.identity());
+  }
+  void handle_response(const v1::SessionResponse& response) override {
+    const v1::Items& items = response.items();
+    if (std::ranges::count(request().consume().queues(), items.pool()) == 0) return;
+    for (const v1::OwnedItem& task : items.yours()) {
+      v1::TakenTask& taken = *taken_tasks_.add_tasks();
+      taken.set_queue(items.pool());
+      *taken.mutable_task() = task;
+    }
+    if (items.whole() && !items.more()) listed_queues_.insert(items.pool());
+    stop_if_done();
+  }
+  void applied(const keyspace::Reply&) override { answer(taken_tasks_.SerializeAsString()); }
+  void refused(ErrorId error) override {
+    if (is_cancelled_by_client_) return;
+    // The session already owns these tasks, so return them despite the error.
+    if (taken_tasks_.tasks_size() > 0) {
+      answer(taken_tasks_.SerializeAsString());
+    } else {
+      fail(native_error(error));
+    }
+  }
+  void on_cancelled() override {
+    is_cancelled_by_client_ = true;
+    if (is_attached()) stop_consuming();
+  }
+  void on_closed() override {
+    context().timers().stop(*this);
+    SessionCall::on_closed();
+  }
+
+ private:
+  // Stops consuming after a task or a timeout, but only once every queue's task list has arrived. Until then, the
+  // Consume could still be refused, or take effect after our response.
+  void stop_if_done() {
+    const bool is_known =
+        !listed_queues_.empty() && listed_queues_.size() == static_cast<size_t>(request().consume().queues_size());
+    if (is_known && (has_timed_out_ || taken_tasks_.tasks_size() > 0)) stop_consuming();
+  }
+  // If a task was assigned, the same command has already deleted the consumer's record.
+  void stop_consuming() {
+    if (std::exchange(is_stopping_, true)) return;
+    const std::string record = coordination::consumer_record_key(LeaseId(request().session()));
+    if (context().keyspace().system_record(record) == nullptr && !is_cancelled_by_client_) {
+      answer(taken_tasks_.SerializeAsString());
+      return;
+    }
+    const std::string command = coordination::CommandBuilder().erase_record(record).build();
+    propose(context().gate().admit_unchecked(context().keyspace(), {.canonical = command}),
+            {.kind = keyspace::CommandKind::kInternal}, command);
+  }
+
+  v1::TasksTaken taken_tasks_;
+  std::set<std::string> listed_queues_;  // the queues whose task lists have arrived
+  bool has_timed_out_ = false;
+  bool is_stopping_ = false;
+  bool is_cancelled_by_client_ = false;
+};
+
+}  // namespace
+
+std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsHost& host, net::ServerCall& wire,
+                                                     Method method) {
+  switch (method) {
+    case Method::kSessionsSession:
+    case Method::kSessionsEvents:
+    case Method::kSessionsAttach:
+    case Method::kElectionsObserve:
+      return make_session_stream_call(context, host, wire, method);
+    case Method::kSessionsOpen:
+      return std::make_unique<OpenSessionCall>(context, host, wire, method);
+    case Method::kSessionsKeepAlive:
+      return std::make_unique<SessionKeepAliveCall>(context, host, wire, method);
+    case Method::kSessionsClose:
+      return std::make_unique<CloseSessionCall>(context, host, wire, method);
+    case Method::kLocksAcquire:
+      return std::make_unique<AcquireCall>(context, host, wire, method);
+    case Method::kElectionsCampaign:
+      return std::make_unique<CampaignSessionCall>(context, host, wire, method);
+    case Method::kQueuesTake:
+      return std::make_unique<TakeTaskCall>(context, host, wire, method);
+    default:
+      return std::make_unique<OperationCall>(context, host, wire, method);
+  }
+}
+
+}  // namespace conclave::api

@@ -1,0 +1,264 @@
+#include "api/native/sessions_host.h"
+
+#include <openssl/evp.h>
+
+#include "api/auth/needs.h"
+#include "api/call/status.h"
+#include "api/limits.h"
+#include "base/assert.h"
+#include "base/mark.h"
+#include "keyspace/clearance.h"
+#include "keyspace/limits.h"
+
+namespace conclave::api {
+
+using keyspace::ErrorId;
+
+SessionsHost::SessionsHost(Context& context, const coordination::SessionsOptions& options)
+    : context_(context), sessions_(options, *this) {
+  context_.role().listeners().add(*this);
+}
+
+SessionsHost::~SessionsHost() {
+  for (const auto& [request_id, asked] : pending_) context_.requests().forget(request_id);
+  context_.role().listeners().remove(*this);
+}
+
+// ---- Streams ----
+
+template <class Step>
+void SessionsHost::call_into_sessions(Step step) {
+  ++call_depth_;
+  if (std::exchange(was_state_replaced_, false)) {
+    REACHED(sessions_state_replaced);
+    sessions_.before_state_replaced(context_.now());
+  }
+  step(context_.now());
+  --call_depth_;
+  if (call_depth_ == 0) streams_.deliver();
+}
+
+std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Call* call) {
+  if (streams_.size() >= kSessionStreamsMax) {
+    REACHED(session_streams_refused);
+    return std::nullopt;
+  }
+  const StreamId stream = sessions_.open_stream();
+  streams_.add(stream, listener, call);
+  return stream;
+}
+
+void SessionsHost::close(StreamId stream) {
+  streams_.remove(stream);
+  call_into_sessions([this, stream](Instant) { sessions_.close_stream(stream); });
+}
+
+void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
+  const bool noted = streams_.track_request(stream, request);
+  call_into_sessions([this, stream, &request, noted](Instant now) {
+    if (noted) {
+      sessions_.request(now, stream, request);
+      return;
+    }
+    v1::SessionResponse response;
+    response.set_session(request.session());
+    response.set_sequence(request.sequence());
+    response.mutable_place()->set_index(view().index().value());
+    response.mutable_place()->set_revision(view().revision().value());
+    *response.mutable_error() = native_error(ErrorId::kTooManyRequests);
+    send(stream, std::move(response));
+  });
+}
+
+void SessionsHost::attach_for_call(StreamId stream, const v1::SessionIdentity& identity) {
+  call_into_sessions([this, stream, &identity](Instant now) { sessions_.attach_for_call(now, stream, identity); });
+}
+
+void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequence) {
+  call_into_sessions(
+      [this, stream, session, sequence](Instant now) { sessions_.withdraw(now, stream, session, sequence); });
+}
+
+// ---- State changes and timers ----
+
+void SessionsHost::on_entry_applied() {
+  update_leader_term();
+  call_into_sessions(
+      [this](Instant now) { sessions_.on_applied(now, keyspace::last_applied_changes(context_.keyspace())); });
+}
+
+// The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
+void SessionsHost::update_leader_term() {
+  const Term term = context_.role().status().term;
+  const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
+  const Term leading = leads ? term : Term();
+  if (leading == leader_term_) return;
+  leader_term_ = leading;
+  call_into_sessions([this](Instant) { sessions_.set_leading(leader_term_); });
+}
+
+void SessionsHost::turn_end(Instant now) {
+  update_leader_term();
+  if (was_state_replaced_) call_into_sessions([](Instant) {});
+  const node::Replica& replica = context_.replica();
+  sessions_.set_lagging(now, replica.is_lagging(now) || replica.is_removed());
+  if (sessions_.next_deadline() <= now) {
+    call_into_sessions([this](Instant at) { sessions_.tick(at); });
+  }
+  if (sessions_.has_work()) {
+    call_into_sessions([this](Instant at) { sessions_.work(at); });
+  }
+}
+
+// ---- Requests to the replica and their results ----
+
+node::RequestId SessionsHost::track_request(coordination::BackendRequestId request_id, PendingRequest::Kind kind) {
+  const node::RequestId issued = context_.requests().register_waiter(*this);
+  pending_.emplace(issued, PendingRequest{.request_id = request_id, .kind = kind});
+  return issued;
+}
+
+coordination::BackendRequestId SessionsHost::complete_request(node::RequestId request_id) {
+  const auto found = pending_.find(request_id);
+  ASSERT(found != pending_.end());
+  const coordination::BackendRequestId asked = found->second.request_id;
+  pending_.erase(found);
+  return asked;
+}
+
+void SessionsHost::write(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
+                         ByteView body) {
+  // Only commands that the leader issues itself carry a term. They act on requests that passed access control earlier.
+  const bool is_decision = header.term.value() != 0;
+  // All other commands here close a session or withdraw a claim, which needs no permission.
+  Gate& gate = context_.gate();
+  propose(request_id,
+          is_decision ? gate.admit_server_decision()
+                      : gate.admit_unchecked(context_.keyspace(), {.kind = header.kind, .canonical = body}),
+          header, body);
+}
+
+void SessionsHost::write_checked(StreamId stream, coordination::BackendRequestId request_id,
+                                 const keyspace::CommandHeader& header, ByteView body) {
+  access::Check check = check_caller(stream);
+  propose(request_id, context_.gate().admit(context_.keyspace(), check, {.kind = header.kind, .canonical = body}),
+          header, body);
+}
+
+void SessionsHost::propose(coordination::BackendRequestId request_id, const Gate::Admission& admission,
+                           const keyspace::CommandHeader& header, ByteView body) {
+  if (!admission) {
+    const keyspace::ErrorId why = admission.error();
+    call_into_sessions([this, request_id, why](Instant now) { sessions_.on_write_refused(now, request_id, why); });
+    return;
+  }
+  context_.requests().write(track_request(request_id, PendingRequest::Kind::kWrite), *admission, header, body);
+}
+
+void SessionsHost::read(coordination::BackendRequestId request_id) {
+  context_.requests().read(track_request(request_id, PendingRequest::Kind::kRead));
+}
+
+void SessionsHost::keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) {
+  context_.requests().keep_alive(track_request(request_id, PendingRequest::Kind::kKeepAlive), std::move(leases));
+}
+
+void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply& reply) {
+  const coordination::BackendRequestId asked = complete_request(request_id);
+  call_into_sessions([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
+}
+
+void SessionsHost::on_ready(node::RequestId request_id) {
+  const coordination::BackendRequestId asked = complete_request(request_id);
+  call_into_sessions([this, asked](Instant now) { sessions_.on_read(now, asked); });
+}
+
+void SessionsHost::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  const coordination::BackendRequestId asked = complete_request(request_id);
+  call_into_sessions([this, asked, ttl_ms](Instant) { sessions_.on_keep_alive_done(asked, ttl_ms); });
+}
+
+void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
+  const PendingRequest::Kind kind = pending_.at(request_id).kind;
+  const coordination::BackendRequestId asked = complete_request(request_id);
+  call_into_sessions([this, kind, asked, error](Instant now) {
+    if (kind == PendingRequest::Kind::kRead) {
+      sessions_.on_read_refused(now, asked, error);
+    } else if (kind == PendingRequest::Kind::kKeepAlive) {
+      sessions_.on_keep_alive_refused(asked);
+    } else if (error == ErrorId::kTimeout) {
+      sessions_.on_write_unknown(now, asked);
+    } else {
+      sessions_.on_write_refused(now, asked, error);
+    }
+  });
+}
+
+// ---- Access control ----
+
+access::Check SessionsHost::check_caller(StreamId stream) {
+  if (!context_.gate().rules().enabled()) return {};
+  if (Call* const call = streams_.call_of(stream)) return call->check_caller();
+  Caller nobody;
+  return context_.gate().check(context_.keyspace(), nobody);
+}
+
+std::optional<coordination::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
+                                                                bool is_state_current) {
+  access::Check check = check_caller(stream);
+  add_access_requirements(check, request);
+  if (!check.allows()) {
+    if (Call* const call = streams_.call_of(stream); call != nullptr && is_state_current) call->record_denial(check);
+    return coordination::refusal_of(check.error());
+  }
+  // The caller may become the session's user, because a request gets here only after the session's secret was verified.
+  if (check.rights() != nullptr && request.session() != 0) {
+    adoptions_.adopt_if_unowned(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
+  }
+  return std::nullopt;
+}
+
+bool SessionsHost::may_renew(StreamId stream, SessionId session) {
+  const access::Rules& rules = context_.gate().rules();
+  if (!rules.enabled()) return true;
+  const access::UserId owner = keyspace::user_of_session(context_.keyspace().tables(), session);
+  if (owner != 0) return rules.rights(owner) != nullptr;
+  if (const access::Rights* const rights = check_caller(stream).rights())
+    adoptions_.adopt_if_unowned(session, rights->user);
+  return true;
+}
+
+bool SessionsHost::may_work(SessionId session, ByteView name) {
+  const access::Rules& rules = context_.gate().rules();
+  if (!rules.enabled()) return true;
+  const keyspace::Tables& tables = context_.keyspace().tables();
+  access::Check check(tables, rules.rights(keyspace::user_of_session(tables, session)));
+  return check.require_read_below(name).require_write_below(name).allows();
+}
+
+// ---- The remaining functions of SessionsBackend ----
+
+const keyspace::View& SessionsHost::view() const {
+  return view_.emplace(context_.keyspace());
+}
+
+std::string SessionsHost::hash_of(ByteView secret) const {
+  std::array<unsigned char, keyspace::kSecretHashBytes> hash{};
+  unsigned size = 0;
+  ASSERT(EVP_Digest(secret.data(), secret.size(), hash.data(), &size, EVP_sha256(), nullptr) == 1);
+  ASSERT_CMP(size, ==, hash.size());
+  return {reinterpret_cast<const char*>(hash.data()), hash.size()};
+}
+
+void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
+  // A worker that lost its read permission still learns which items it must give back, but not their values.
+  if (response.has_items() && !check_caller(stream).require_read_below(response.items().pool()).allows()) {
+    for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
+      item.clear_value();
+      item.set_large(true);
+    }
+  }
+  streams_.queue_response(stream, std::move(response));
+}
+
+}  // namespace conclave::api

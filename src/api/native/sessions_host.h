@@ -1,0 +1,104 @@
+// Owns coordination::Sessions and connects it to the replica and to calls. Responses are queued and delivered only
+// after Sessions has returned, because a call may close its stream or send another request when it receives one.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "api/call/call.h"
+#include "api/call/context.h"
+#include "api/native/session_adoptions.h"
+#include "api/native/session_streams.h"
+#include "conclave/v1/session.pb.h"
+#include "coordination/sessions.h"
+#include "keyspace/interface.h"
+
+namespace conclave::api {
+
+class SessionsHost final : public coordination::SessionsBackend, public Waiter, public RoleListener {
+ public:
+  using StreamId = coordination::StreamId;
+  using Listener = SessionStreams::Listener;
+
+  explicit SessionsHost(Context& context, const coordination::SessionsOptions& options = {});
+  SessionsHost(const SessionsHost&) = delete;
+  SessionsHost& operator=(const SessionsHost&) = delete;
+  ~SessionsHost() override;
+
+  // ---- Streams (see coordination/sessions.h). Responses may be delivered before these functions return. ----
+  // Returns nullopt if there are too many streams. Access checks use the caller of `call`, or no user if it is null.
+  [[nodiscard]] std::optional<StreamId> open(Listener& listener, Call* call = nullptr);
+  void close(StreamId stream);
+  void request(StreamId stream, const v1::SessionRequest& request);
+  void attach_for_call(StreamId stream, const v1::SessionIdentity& identity);
+  void withdraw(StreamId stream, SessionId session, uint64_t sequence);
+  [[nodiscard]] SessionStreams& streams() { return streams_; }
+  [[nodiscard]] const SessionStreams& streams() const { return streams_; }
+
+  // ---- Called by Service ----
+  void on_entry_applied();  // called for each applied entry, after the proposer has received its result
+  void on_access_changed() { sessions_.on_access_changed(); }
+  void before_state_replaced() { was_state_replaced_ = true; }
+  void on_role_changed() override { update_leader_term(); }
+  void turn_end(Instant now);
+  [[nodiscard]] Instant next_deadline() const { return sessions_.next_deadline(); }
+  [[nodiscard]] bool has_work() const { return was_state_replaced_ || sessions_.has_work(); }
+
+  // ---- Results from the replica ----
+  void on_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
+  void on_ready(node::RequestId request_id) override;
+  void on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) override;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
+
+  // ---- coordination::SessionsBackend ----
+  [[nodiscard]] const keyspace::View& view() const override;
+  [[nodiscard]] bool is_readable() const override { return !context_.keyspace().is_busy(); }
+  [[nodiscard]] uint64_t feature_level() const override { return context_.replica().feature_level(); }
+  void write(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override;
+  void read(coordination::BackendRequestId request_id) override;
+  void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
+  [[nodiscard]] std::string hash_of(ByteView secret) const override;
+  void send(StreamId stream, v1::SessionResponse&& response) override;
+  [[nodiscard]] std::optional<coordination::Refusal> check_access(StreamId stream, const v1::SessionRequest& request,
+                                                                  bool is_state_current) override;
+  void write_checked(StreamId stream, coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
+                     ByteView body) override;
+  [[nodiscard]] bool may_renew(StreamId stream, SessionId session) override;
+  [[nodiscard]] bool may_work(SessionId session, ByteView name) override;
+
+  // ---- For metrics ----
+  [[nodiscard]] const coordination::Sessions& sessions() const { return sessions_; }
+
+ private:
+  struct PendingRequest {
+    coordination::BackendRequestId request_id = 0;
+    enum class Kind : uint8_t { kWrite, kRead, kKeepAlive } kind = Kind::kWrite;
+  };
+
+  template <class Step>
+  void call_into_sessions(Step step);
+  void update_leader_term();
+  [[nodiscard]] access::Check check_caller(StreamId stream);
+  void propose(coordination::BackendRequestId request_id, const Gate::Admission& admission,
+               const keyspace::CommandHeader& header, ByteView body);
+  node::RequestId track_request(coordination::BackendRequestId request_id, PendingRequest::Kind kind);
+  [[nodiscard]] coordination::BackendRequestId complete_request(node::RequestId request_id);
+
+  Context& context_;
+  SessionAdoptions adoptions_{context_};
+  coordination::Sessions sessions_;
+  // recreated on each use, because a snapshot can replace the keyspace
+  mutable std::optional<keyspace::KeyspaceView> view_;
+  std::unordered_map<node::RequestId, PendingRequest> pending_;
+  SessionStreams streams_;
+  uint32_t call_depth_ = 0;          // the nesting depth of calls into sessions_
+  bool was_state_replaced_ = false;  // a snapshot replaced the keyspace, and sessions_ has not been notified yet
+  Term leader_term_;
+};
+
+}  // namespace conclave::api

@@ -1,0 +1,221 @@
+// Implements `conclave bench`: its flags, the run of a load, and the report.
+#include "cli/bench/bench.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/output/json.h"
+#include "cli/verbs.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+
+// This pause keeps clients from flooding a server that is down.
+constexpr Duration kPauseAfterFailure = 10ms;
+constexpr Duration kCallTimeout = 30s;
+constexpr size_t kPrepareConcurrency = 256;
+// The run is aborted if setting up the load takes longer than this.
+constexpr Duration kPrepareTimeout = 60s;
+
+double milliseconds(Duration duration) {
+  return std::chrono::duration<double, std::milli>(duration).count();
+}
+
+// The warm-up is not measured. It lets connections open and caches fill.
+Duration warm_up_duration(const BenchOptions& options) {
+  return std::clamp<Duration>(options.run_duration / 10, 200ms, 2s);
+}
+
+void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
+  const double seconds = std::chrono::duration<double>(options.run_duration).count();
+  const double rate = static_cast<double>(meter.operations) / seconds;
+  const auto at = [&](double share) { return milliseconds(meter.latency.quantile(share)); };
+  fmt::print("{}: {:.0f}/s in {:.1f} s; p50 {:.3f} ms, p90 {:.3f}, p99 {:.3f}, p99.9 {:.3f}, max {:.3f}; {} errors\n",
+             options.workload, rate, seconds, at(0.5), at(0.9), at(0.99), at(0.999), milliseconds(meter.latency.max()),
+             meter.errors);
+  if (meter.errors > 0) fmt::print("first error: {}\n", meter.first_error);
+  if (!json) return;
+  fmt::print(
+      "{{\"workload\":{},\"ops_per_s\":{:.1f},\"operations\":{},\"p50_ms\":{:.4f},\"p90_ms\":{:.4f},\"p99_ms\":{:.4f},"
+      "\"p999_ms\":{:.4f},\"max_ms\":{:.4f},\"errors\":{}}}\n",
+      json_string(options.workload), rate, meter.operations, at(0.5), at(0.9), at(0.99), at(0.999),
+      milliseconds(meter.latency.max()), meter.errors);
+}
+
+int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
+  BenchContext context(options);
+  const std::unique_ptr<BenchLoad> load = make(context);
+  net::Loop& loop = context.loop();
+  bool prepared = false;
+  const net::TimerId too_long = loop.call_at(loop.now() + kPrepareTimeout, [&] { loop.stop(); });
+  loop.post([&] {
+    load->prepare([&] {
+      prepared = true;
+      loop.cancel(too_long);
+      load->begin();
+      const Instant from = loop.now() + warm_up_duration(options);
+      loop.call_at(from, [&] { context.meter().is_measuring = true; });
+      loop.call_at(from + options.run_duration, [&] {
+        context.meter().is_measuring = false;
+        loop.stop();
+      });
+    });
+  });
+  loop.add_turn_end_callback([&](Instant) {
+    if (context.meter().refusal) loop.stop();
+  });
+  loop.run();
+  if (const auto& refusal = context.meter().refusal) return report(*refusal);
+  if (!prepared) {
+    return report({kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error), ""});
+  }
+  print(options, context.meter(), json);
+  return context.meter().operations == 0 ? kUnavailable : kOk;
+}
+
+// Logs in once, so that the load sends a token as client libraries do. If no user is given, it fails if the cluster
+// requires a login, and otherwise returns an empty token.
+std::expected<std::string, Failure> token_for(std::vector<Endpoint> servers, Duration timeout) {
+  const auto credentials = servers.front().credentials;
+  for (Endpoint& server : servers) server.credentials = nullptr;
+  Endpoints endpoints(std::move(servers));
+  RETURN_IF_ERROR(endpoints.choose_cluster(timeout));
+  if (!credentials) {
+    const Answer answer = endpoints.call("/etcdserverpb.Maintenance/Status", {}, RetryPolicy::kIdempotent, timeout);
+    if (client::is_unauthenticated(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
+    return "";
+  }
+  etcdserverpb::AuthenticateRequest request;
+  request.set_name(credentials->user);
+  request.set_password(credentials->password);
+  const auto answer = endpoints.ask<etcdserverpb::AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", request,
+                                                                        RetryPolicy::kIdempotent, timeout);
+  if (answer) return answer->token();
+  if (answer.error().message.ends_with("authentication is not enabled")) return "";
+  return std::unexpected(answer.error());
+}
+
+struct Arguments {
+  ConnectionFlags common;
+  BenchOptions options;
+  bool json = false;
+};
+
+}  // namespace
+
+void BenchMeter::record_failure(const net::GrpcStatus& status) {
+  if (first_error.empty()) first_error = fmt::format("{} (gRPC code {})", status.message, status.code);
+  if (is_measuring) ++errors;
+  // The session loads rewrite the error message, so check the status code too.
+  if (!refusal && (client::is_access_refusal(status) || status.code == net::grpc_code::kPermissionDenied))
+    refusal = access_failure(client::reason_of(status), status.message);
+}
+
+BenchContext::BenchContext(const BenchOptions& options) : options_(options) {
+  for (size_t i = 0; i < options_.connections; ++i) {
+    const Endpoint& endpoint = options_.endpoints[i % options_.endpoints.size()];
+    channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+    channels_.back()->set_metadata("token", options_.token);
+    if (endpoint.cluster) channels_.back()->set_cluster(endpoint.cluster->text());
+  }
+}
+
+void BenchContext::call(size_t client, std::string_view path, std::string_view request,
+                        std::move_only_function<void(bool ok, ByteView response)> next) {
+  channel(client).call(path, request, kCallTimeout,
+                       [this, next = std::move(next)](const net::GrpcStatus& status, ByteView response) mutable {
+                         if (status.ok()) return next(true, response);
+                         meter_.record_failure(status);
+                         loop_.call_at(loop_.now() + kPauseAfterFailure,
+                                       [next = std::move(next)]() mutable { next(false, {}); });
+                       });
+}
+
+void BenchContext::for_each(size_t count, std::function<void(size_t index, std::function<void()> done)> make,
+                            std::function<void()> ready) {
+  struct State {
+    size_t started = 0;
+    size_t finished = 0;
+    std::function<void(size_t, std::function<void()>)> make;
+    std::function<void()> ready;
+  };
+  const auto state = std::make_shared<State>(State{.make = std::move(make), .ready = std::move(ready)});
+  const auto start_one = std::make_shared<std::function<void()>>();
+  *start_one = [this, state, count, weak = std::weak_ptr(start_one)] {
+    const auto self = weak.lock();
+    state->make(state->started++, [this, state, count, self] {
+      if (++state->finished == count) return loop_.post(state->ready);
+      if (state->started < count) (*self)();
+    });
+  };
+  const size_t first = std::min(count, kPrepareConcurrency);
+  for (size_t i = 0; i < first; ++i) (*start_one)();
+}
+
+void add_bench(const Command& top) {
+  const Command bench = top.add_subcommand("bench", "benchmark a cluster; writes keys under bench/");
+  bench.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  BenchOptions& options = arguments->options;
+  const auto verb = [&](const char* name, const char* text, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
+    const Command added = bench.add_subcommand(name, text);
+    add_connection_flags(added, arguments->common);
+    add_duration_flag(added, "--for", options.run_duration, "how long to measure, after a short warm-up (default 10s)");
+    added.add_bounded("--connections", options.connections, {1, 10'000},
+                      "connections, spread over the endpoints (default 16)");
+    added.add_switch("--json", arguments->json, "print the results as one line of JSON");
+    added.on_run([arguments, make, name] {
+      auto parsed = load_endpoints(arguments->common);
+      if (!parsed) {
+        return report(usage_failure(parsed.error()));
+      }
+      BenchOptions& given = arguments->options;
+      given.endpoints = std::move(*parsed);
+      if (given.workload.empty()) given.workload = name;
+      if (given.run_duration <= Duration::zero()) {
+        return report({kUsage, "--for must be positive", ""});
+      }
+      const auto token = token_for(given.endpoints, arguments->common.timeout);
+      if (!token) {
+        return report(token.error());
+      }
+      given.token = *token;
+      return run(given, arguments->json, make);
+    });
+    return added;
+  };
+  const auto clients = [&](const Command& added) {
+    added.add_bounded("--clients", options.clients, {1, 100'000}, "the number of closed-loop clients (default 16)");
+  };
+  const Command kv = verb("kv", "puts, linearizable gets, or leases with a key each", make_kv_load);
+  clients(kv);
+  kv.add_choice("--workload", options.workload, {"put", "get", "lease"}, "put, get or lease");
+  kv.add_bounded("--keys", options.keys, {1, 100'000'000}, "how many keys are used (default 100000)");
+  kv.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 20}, "the value size in bytes (default 64)");
+  const Command lock =
+      verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
+  clients(lock);
+  lock.add_choice("--workload", options.workload, {"own", "contended"}, "own or contended");
+  const Command locks =
+      verb("locks", "locks through native sessions: one per session, or one contended lock", make_session_lock_load);
+  locks.add_bounded("--clients", options.clients, {1, 100'000}, "the number of closed-loop sessions (default 16)");
+  locks.add_choice("--workload", options.workload, {"own", "contended"}, "own or contended");
+  const Command queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
+  queue.add_bounded("--clients", options.clients, {1, 10'000}, "workers (default 16)");
+  queue.add_bounded("--waiting", options.backlog_tasks, {0, 10'000'000},
+                    "the number of tasks kept waiting (default 1000)");
+  queue.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 16}, "the task size in bytes (default 64)");
+  const Command watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
+  watch.add_bounded("--watchers", options.watchers, {1, 100'000},
+                    "the number of watchers, each with its own stream (default 1000)");
+  verb("failover", "write continuously through all endpoints; `max` is the longest outage", make_failover_load);
+}
+
+}  // namespace conclave::cli

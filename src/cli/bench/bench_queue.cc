@@ -1,0 +1,165 @@
+// The load of `conclave bench queue`, which puts and completes tasks while keeping the queue's length constant.
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/random.h"
+#include "cli/bench/bench.h"
+#include "conclave/v1/session.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
+constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
+constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
+constexpr size_t kPutBatchSize = 100;
+// A worker takes as many tasks as a session may have operations in flight.
+constexpr uint32_t kWorkerCapacity = 64;
+
+// An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
+// sessions outlast the run without renewal, and then expire.
+class QueueLoad final : public BenchLoad {
+ public:
+  explicit QueueLoad(BenchContext& context) : context_(context) {
+    Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
+    queue_ = fmt::format("bench/queue{:x}", random.next());
+    streams_.resize(std::min(context.options().connections, context.options().clients));
+    for (size_t i = 0; i < context.options().clients; ++i) {
+      const auto session = static_cast<int64_t>(random.next() >> 1 | 1);
+      workers_.push_back({.session = session, .on_opened = {}, .start_times = {}});
+      worker_index_by_session_.emplace(session, i);
+    }
+  }
+
+  void prepare(std::function<void()> ready) override {
+    for (size_t i = 0; i < streams_.size(); ++i) {
+      streams_[i] = context_.channel(i).open(
+          kSessionPath,
+          {.on_message = [this](ByteView message) { on_message(message); },
+           .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
+    }
+    const size_t backlog_tasks = context_.options().backlog_tasks + kWorkerCapacity * workers_.size();
+    context_.for_each((backlog_tasks + kPutBatchSize - 1) / kPutBatchSize,
+                      [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
+                      [this, ready = std::move(ready)]() mutable {
+                        on_ready_ = std::move(ready);
+                        open_sessions([this] { consume(); });
+                      });
+  }
+  void begin() override {}
+
+ private:
+  struct Worker {
+    int64_t session = 0;
+    uint64_t sequence = 0;
+    std::function<void()> on_opened;
+    std::unordered_map<uint64_t, Instant> start_times;  // keyed by the sequence number of the task's done request
+  };
+
+  [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++task_count_); }
+  void put_task_batch(size_t client, std::function<void()> done) {
+    etcdserverpb::TxnRequest request;
+    for (size_t i = 0; i < kPutBatchSize; ++i) {
+      etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
+      put.set_key(next_task());
+      put.set_value(std::string(context_.options().value_bytes, 'v'));
+    }
+    context_.call(client, kTxnPath, request.SerializeAsString(), [done = std::move(done)](bool, ByteView) { done(); });
+  }
+  void open_sessions(std::function<void()> ready) {
+    context_.for_each(
+        workers_.size(),
+        [this](size_t index, std::function<void()> done) {
+          workers_[index].on_opened = std::move(done);
+          v1::SessionRequest request;
+          request.set_session(workers_[index].session);
+          request.mutable_open()->set_secret(std::string(16, 's'));
+          request.mutable_open()->set_ttl_ms(to_milliseconds(2min + context_.options().run_duration));
+          request.mutable_open()->set_description("conclave bench queue");
+          send(index, request);
+        },
+        std::move(ready));
+  }
+
+  // Starts consuming on every worker. The first task arrives once the servers have loaded the queue.
+  void consume() {
+    for (size_t i = 0; i < workers_.size(); ++i) {
+      v1::SessionRequest request = operation_of(workers_[i]);
+      request.mutable_consume()->add_queues(queue_);
+      request.mutable_consume()->set_capacity(kWorkerCapacity);
+      send(i, request);
+    }
+  }
+
+  static v1::SessionRequest operation_of(Worker& worker) {
+    v1::SessionRequest request;
+    request.set_session(worker.session);
+    request.set_sequence(++worker.sequence);
+    return request;
+  }
+  void send(size_t worker, const v1::SessionRequest& request) {
+    streams_[worker % streams_.size()]->send(request.SerializeAsString());
+  }
+
+  void on_message(ByteView message) {
+    v1::SessionResponse response;
+    if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) return;
+    const auto found = worker_index_by_session_.find(response.session());
+    if (found == worker_index_by_session_.end()) return;
+    Worker& worker = workers_[found->second];
+    if (response.has_error() || response.has_ended()) {
+      context_.meter().record_failure(
+          {.code = response.error().code(), .message = "a session: " + response.error().message()});
+    } else if (response.has_opened() && worker.on_opened) {
+      std::exchange(worker.on_opened, nullptr)();
+    } else if (response.has_items()) {
+      for (const v1::OwnedItem& task : response.items().yours()) complete_task(found->second, task);
+      if (response.items().yours_size() > 0 && on_ready_) std::exchange(on_ready_, nullptr)();
+    } else if (response.has_task_ended()) {
+      const auto start_times = worker.start_times.extract(response.sequence());
+      if (!start_times.empty()) context_.meter().done(context_.now() - start_times.mapped());
+      put(found->second);
+    }
+  }
+  void complete_task(size_t index, const v1::OwnedItem& task) {
+    v1::SessionRequest request = operation_of(workers_[index]);
+    request.mutable_done()->set_queue(queue_);
+    request.mutable_done()->set_task(task.item());
+    request.mutable_done()->set_token(task.token());
+    workers_[index].start_times[request.sequence()] = context_.now();
+    send(index, request);
+  }
+  void put(size_t client) {
+    etcdserverpb::PutRequest request;
+    request.set_key(next_task());
+    request.set_value(std::string(context_.options().value_bytes, 'v'));
+    context_.call(client, kPutPath, request.SerializeAsString(), [this, client](bool ok, ByteView) {
+      if (!ok) put(client);
+    });
+  }
+
+  BenchContext& context_;
+  std::string queue_;
+  uint64_t task_count_ = 0;
+  std::function<void()> on_ready_;
+  std::vector<std::unique_ptr<net::ClientCall>> streams_;
+  std::vector<Worker> workers_;
+  std::unordered_map<int64_t, size_t> worker_index_by_session_;
+};
+
+}  // namespace
+
+std::unique_ptr<BenchLoad> make_queue_load(BenchContext& context) {
+  return std::make_unique<QueueLoad>(context);
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,548 @@
+#include "cli/calls/cluster_queries.h"
+
+#include <algorithm>
+#include <charconv>
+#include <map>
+#include <utility>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "cli/calls/with_client.h"
+#include "cli/output/json.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+constexpr uint32_t kPageSize = 1000;
+
+// Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
+// `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
+// include that entry in the result.
+template <class Entry, class Page, class Request, class EntriesOf, class ContinueAfter>
+Outcome<ListResult<Entry>> read_pages(ClusterCalls& cluster, std::string_view path, Request request, const Query& query,
+                                      EntriesOf entries_of, ContinueAfter continue_after) {
+  ListResult<Entry> found;
+  while (true) {
+    ASSIGN_OR_RETURN(const Page page, cluster.read<Page>(path, request));
+    for (const Entry& entry : entries_of(page)) {
+      if (!continue_after(request, page, entry)) continue;
+      found.has_more = query.limit > 0 && std::ssize(found.entries) == query.limit;
+      if (found.has_more) return found;
+      found.entries.push_back(entry);
+    }
+    if (!page.more() || entries_of(page).empty()) return found;
+  }
+}
+
+// Returns the `continue_after` callback of read_pages() for lists that are sorted by name. It also filters by prefix,
+// because the server cannot do that for every list.
+auto continue_after_name(const Query& query) {
+  return [&query](auto& request, const auto&, const auto& entry) {
+    request.set_after(entry.name());
+    return entry.name().starts_with(query.prefix);
+  };
+}
+
+template <class Entry, class ToRow>
+Section section_of(const char* name, const ListResult<Entry>& found, ToRow to_row) {
+  Section section{.name = name, .has_more = found.has_more};
+  for (const Entry& entry : found.entries) section.rows.push_back(to_row(entry));
+  return section;
+}
+
+Listing listing_of(Section section, const Query& query) {
+  Listing listing;
+  if (section.rows.empty()) {
+    listing.notice = fmt::format("there are no {}{}{}", section.name, query.only_contended ? " with waiters" : "",
+                                 query.prefix.empty() ? "" : fmt::format(" that begin with '{}'", query.prefix));
+  }
+  listing.sections.push_back(std::move(section));
+  return listing;
+}
+
+// Fetches the remaining TTLs of several leases. A lease that has ended, or that the user may not see, gets an empty
+// field.
+class RemainingTtls {
+ public:
+  RemainingTtls(ClusterCalls& cluster, std::vector<int64_t> leases) {
+    std::ranges::sort(leases);
+    leases.erase(std::unique(leases.begin(), leases.end()), leases.end());
+    std::vector<std::string> requests;
+    for (const int64_t lease : leases) {
+      etcdserverpb::LeaseTimeToLiveRequest request;
+      request.set_id(lease);
+      requests.push_back(request.SerializeAsString());
+    }
+    for (const Answer& answer :
+         call_many(cluster.endpoints(), "/etcdserverpb.Lease/LeaseTimeToLive", requests, cluster.timeout())) {
+      etcdserverpb::LeaseTimeToLiveResponse response;
+      if (answer.status.ok() && response.ParseFromString(answer.message) && response.ttl() >= 0) {
+        milliseconds_[response.id()] = response.ttl() * 1000;
+      }
+    }
+  }
+  [[nodiscard]] Field field(int64_t lease) const {
+    const auto found = milliseconds_.find(lease);
+    return duration_field("ttl_left_ms", found == milliseconds_.end() ? std::nullopt : std::optional(found->second));
+  }
+
+ private:
+  std::map<int64_t, int64_t> milliseconds_;
+};
+
+Field token_field(int64_t token) {
+  return token == 0 ? Field{.name = "token", .json = "null"} : number_field("token", token);
+}
+
+template <class Strings>
+Field list_field(const char* name, const Strings& strings) {
+  JsonBuilder list;
+  for (const std::string& each : strings) list.add(json_string(each));
+  return {.name = name, .text = fmt::format("{}", fmt::join(strings, ",")), .json = list.array()};
+}
+
+// ---- Locks and elections ----
+
+Row claim_row(const v1::LockClaim& claim, bool holds, const RemainingTtls& times) {
+  const std::string limit = claim.at_once() <= 1                 ? "exclusive"
+                            : claim.at_once() == client::kShared ? "shared"
+                                                                 : fmt::format("{} at once", claim.at_once());
+  return {text_field("state", !holds               ? "waits"
+                              : claim.is_delayed() ? "delayed"
+                                                   : "holds"),
+          token_field(claim.token()),
+          age_field(claim.age_ms(), claim.age_at_least()),
+          times.field(claim.lease()),
+          id_field("session", claim.lease()),
+          text_field("mode", limit),
+          text_field("client", describe_claim_client(claim)),
+          text_field("note", claim.note()),
+          only_in_json(text_field("key", claim.key()))};
+}
+
+Outcome<Listing> query_lock(ClusterCalls& cluster, const std::string& name) {
+  ASSIGN_OR_RETURN(v1::LockDescription lock, describe_lock(cluster, name));
+  std::vector<int64_t> leases;
+  for (const v1::LockClaim& claim : lock.holders()) leases.push_back(claim.lease());
+  for (const v1::LockClaim& claim : lock.waiters()) leases.push_back(claim.lease());
+  const RemainingTtls times(cluster, std::move(leases));
+  Listing listing{
+      .summary = {only_in_json(text_field("name", name)), only_in_json(number_field("holders", lock.holding())),
+                  only_in_json(number_field("waiters", lock.waiting()))},
+      .values = std::vector<std::string>(),
+      .is_missing_or_free = !lock.has_owner()};
+  Section claims{.name = "claims"};
+  for (const v1::LockClaim& claim : lock.holders()) {
+    claims.rows.push_back(claim_row(claim, true, times));
+    listing.values->push_back(std::to_string(claim.token()));
+  }
+  for (const v1::LockClaim& claim : lock.waiters()) claims.rows.push_back(claim_row(claim, false, times));
+  claims.has_more = lock.holding() + lock.waiting() > std::ssize(claims.rows);
+  if (claims.has_more) {
+    listing.notice =
+        fmt::format("of {} holders and {} waiters, only the first are shown", lock.holding(), lock.waiting());
+  }
+  if (listing.is_missing_or_free) listing.notice = fmt::format("nobody holds '{}'", name);
+  listing.sections.push_back(std::move(claims));
+  return listing;
+}
+
+Row election_row(const v1::ElectionDescription& election, const RemainingTtls& times) {
+  const v1::Leadership& leader = election.leader();
+  return {text_field("name", election.name()),
+          token_field(leader.token()),
+          age_field(election.age_ms(), election.age_at_least()),
+          times.field(leader.lease()),
+          number_field("waiters", election.waiting() + election.claims_waiting()),
+          id_field("session", leader.lease()),
+          text_field("value", leader.value()),
+          text_field("leader", election.leader_description())};
+}
+
+Outcome<Listing> query_election(ClusterCalls& cluster, const std::string& name) {
+  ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
+  Section candidates{.name = "candidates", .has_more = election.waiting() > election.candidates_size()};
+  for (const v1::Candidate& each : election.candidates()) {
+    candidates.rows.push_back({id_field("session", each.session()), number_field("priority", each.priority()),
+                               text_field("value", each.value()), text_field("candidate", each.description())});
+  }
+  Listing listing{.summary = election_row(election, RemainingTtls(cluster, {election.leader().lease()})),
+                  .values = std::vector<std::string>(),
+                  .is_missing_or_free = election.leader().token() == 0};
+  if (candidates.has_more)
+    listing.notice = fmt::format("of {} candidates, only the first are shown", election.waiting());
+  if (listing.is_missing_or_free) {
+    listing.notice = fmt::format("nobody leads '{}'", name);
+  } else {
+    listing.values->push_back(election.leader().value());
+  }
+  listing.sections.push_back(std::move(candidates));
+  return listing;
+}
+
+// ---- Groups, pools and queues ----
+
+Outcome<Listing> query_group(ClusterCalls& cluster, const std::string& name, const Query& query) {
+  v1::ViewGroup request;
+  request.set_group(name);
+  request.set_ages(true);
+  ASSIGN_OR_RETURN(
+      const auto members,
+      (read_pages<v1::GroupMember, v1::GroupView>(
+          cluster, "/conclave.v1.Groups/View", request, query, [](const auto& page) -> auto& { return page.members(); },
+          [](v1::ViewGroup& next, const v1::GroupView& page, const v1::GroupMember& member) {
+            next.set_after(member.name());
+            next.set_number(page.number());
+            return true;
+          })));
+  std::vector<int64_t> leases;
+  leases.reserve(members.entries.size());
+  for (const v1::GroupMember& member : members.entries) leases.push_back(member.session());
+  const RemainingTtls times(cluster, std::move(leases));
+  Listing listing{.summary = {only_in_json(text_field("name", name))}, .is_missing_or_free = members.entries.empty()};
+  listing.sections.push_back(section_of("members", members, [&](const v1::GroupMember& member) {
+    return Row{text_field("member", member.name()), age_field(member.age_ms(), member.age_at_least()),
+               times.field(member.session()), id_field("session", member.session()),
+               text_field("value", member.value())};
+  }));
+  if (listing.is_missing_or_free) listing.notice = fmt::format("the group '{}' has no members", name);
+  return listing;
+}
+
+Row pool_row(const v1::PoolDescription& pool) {
+  int64_t unowned = 0;
+  std::vector<std::string> reasons;
+  for (const v1::UnservedCount& count : pool.unserved()) {
+    unowned += count.items();
+    reasons.push_back(describe_unserved(count.why()));
+  }
+  if (pool.settings().ends()) reasons.emplace_back("the pool is being deleted");
+  return {text_field("name", pool.name()), number_field("size", pool.items()),
+          number_field("moving", pool.asked_back()), number_field("unowned", unowned),
+          text_field("why", fmt::format("{}", fmt::join(reasons, "; ")))};
+}
+
+Row item_row(const v1::PoolItem& item) {
+  std::string state = item.worker().empty() ? describe_unserved(item.why()) : "owned";
+  if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
+  if (item.late()) state += ", for more than a minute";
+  return {text_field("item", item.item()), text_field("worker", item.worker()), token_field(item.token()),
+          age_field(item.age_ms(), item.age_at_least()), text_field("state", state)};
+}
+
+Outcome<Listing> query_pool(ClusterCalls& cluster, const std::string& name, const Query& query) {
+  v1::DescribePool describe;
+  describe.set_name(name);
+  ASSIGN_OR_RETURN(const auto pool, cluster.read<v1::PoolDescription>("/conclave.v1.Pools/Describe", describe));
+  v1::ListItems request;
+  request.set_pool(name);
+  ASSIGN_OR_RETURN(const auto items, (read_pages<v1::PoolItem, v1::ItemList>(
+                                         cluster, "/conclave.v1.Pools/Items", request, query,
+                                         [](const auto& page) -> auto& { return page.items(); },
+                                         [](v1::ListItems& next, const auto&, const v1::PoolItem& item) {
+                                           next.set_after(item.item());
+                                           return true;
+                                         })));
+  std::vector<int64_t> leases;
+  for (const v1::WorkerDescription& worker : pool.workers()) leases.push_back(worker.session());
+  const RemainingTtls times(cluster, std::move(leases));
+  Section workers{.name = "workers"};
+  for (const v1::WorkerDescription& worker : pool.workers()) {
+    const char* const state = worker.is_drained() ? "drained" : "serving";
+    workers.rows.push_back({text_field("worker", worker.name()), number_field("items", worker.items()),
+                            number_field("capacity", worker.capacity()), number_field("weight", worker.weight()),
+                            times.field(worker.session()), id_field("session", worker.session()),
+                            text_field("state", worker.has_left() ? "left" : state)});
+  }
+  return Listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, item_row)}};
+}
+
+Row queue_row(const v1::QueueDescription& queue) {
+  return {text_field("name", queue.name()),
+          number_field("waiting", queue.waiting()),
+          number_field("running", queue.running()),
+          number_field("later", queue.later()),
+          number_field("dead", queue.dead()),
+          number_field("workers", queue.workers()),
+          duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt)};
+}
+
+Row task_row(const v1::TaskDescription& task) {
+  const bool is_running = task.state() == v1::RUNNING;
+  return {text_field("task", task.task()),
+          text_field("state", is_running                  ? "running"
+                              : task.state() == v1::LATER ? "later"
+                                                          : "waiting"),
+          text_field("worker", task.worker()),
+          token_field(task.token()),
+          duration_field("running_for_ms", is_running ? std::optional(task.for_ms()) : std::nullopt),
+          number_field("failures", task.attempts()),
+          text_field("error", task.error()),
+          only_in_json(id_field("session", task.session()))};
+}
+
+Outcome<Listing> query_queue(ClusterCalls& cluster, const std::string& name, const Query& query) {
+  v1::DescribeQueue describe;
+  describe.set_name(name);
+  ASSIGN_OR_RETURN(const auto queue, cluster.read<v1::QueueDescription>("/conclave.v1.Queues/Describe", describe));
+  v1::ListTasks request;
+  request.set_queue(name);
+  ASSIGN_OR_RETURN(const auto tasks, (read_pages<v1::TaskDescription, v1::TaskList>(
+                                         cluster, "/conclave.v1.Queues/Tasks", request, query,
+                                         [](const auto& page) -> auto& { return page.tasks(); },
+                                         [](v1::ListTasks& next, const auto&, const v1::TaskDescription& task) {
+                                           next.set_after(task.task());
+                                           return true;
+                                         })));
+  return Listing{.summary = queue_row(queue), .sections = {section_of("tasks", tasks, task_row)}};
+}
+
+// ---- Sessions ----
+
+// Older servers report neither the remaining TTL nor the claims of a listed session.
+Row session_row(const v1::SessionDescription& session) {
+  const bool has_details = session.remaining_ms() > 0 || !session.claims().empty();
+  const auto count = [&](std::string name, int64_t number) {
+    return has_details ? number_field(std::move(name), number) : Field{.name = std::move(name), .json = "null"};
+  };
+  const int64_t held = std::ranges::count_if(session.claims(), [](const v1::Claim& claim) { return claim.granted(); });
+  return {id_field("session", session.session()),
+          duration_field("ttl_ms", session.ttl_ms()),
+          duration_field("ttl_left_ms", has_details ? std::optional(session.remaining_ms()) : std::nullopt),
+          count("holds", held),
+          count("waits", session.claims_size() - held),
+          text_field("address", session.address()),
+          text_field("client", session.description())};
+}
+
+Outcome<Listing> query_session(ClusterCalls& cluster, const std::string& id) {
+  ASSIGN_OR_RETURN(const int64_t number, parse_session_id(id));
+  ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, number));
+  Section claims{.name = "claims"};
+  for (const v1::Claim& claim : session.claims()) {
+    claims.rows.push_back({text_field("name", claim.name()),
+                           text_field("kind", claim.kind() == v1::ELECTION ? "election" : "lock"),
+                           text_field("state", claim.granted() ? "holds" : "waits"), token_field(claim.token())});
+  }
+  return Listing{.summary = session_row(session), .sections = {std::move(claims)}};
+}
+
+}  // namespace
+
+Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query) {
+  v1::ListLocks request;
+  request.set_prefix(query.prefix);
+  request.set_count(kPageSize);
+  request.set_only_waited_for(query.only_contended);
+  return read_pages<v1::LockDescription, v1::LockList>(
+      cluster, "/conclave.v1.Locks/List", request, query, [](const auto& page) -> auto& { return page.locks(); },
+      [&](v1::ListLocks& next, const auto&, const v1::LockDescription& lock) {
+        next.set_after(lock.name());
+        return !query.only_contended || lock.waiting() > 0;  // An older server ignores the filter.
+      });
+}
+
+Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query) {
+  return read_pages<v1::PoolDescription, v1::PoolList>(
+      cluster, "/conclave.v1.Pools/List", v1::ListPools(), query,
+      [](const auto& page) -> auto& { return page.pools(); }, continue_after_name(query));
+}
+
+Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query) {
+  return read_pages<v1::QueueDescription, v1::QueueList>(
+      cluster, "/conclave.v1.Queues/List", v1::ListQueues(), query,
+      [](const auto& page) -> auto& { return page.queues(); }, continue_after_name(query));
+}
+
+Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name) {
+  v1::DescribeLock request;
+  request.set_name(name);
+  ASSIGN_OR_RETURN(auto lock, cluster.read<v1::LockDescription>("/conclave.v1.Locks/Describe", request));
+  if (lock.has_owner() && lock.holders().empty()) *lock.add_holders() = lock.owner();
+  lock.set_holding(std::max<int64_t>(lock.holding(), lock.holders_size()));
+  return lock;
+}
+
+Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name) {
+  v1::DescribeElection request;
+  request.set_name(name);
+  return cluster.read<v1::ElectionDescription>("/conclave.v1.Elections/Describe", request);
+}
+
+Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t session) {
+  v1::DescribeSession request;
+  request.set_session(session);
+  auto found = cluster.read<v1::SessionDescription>("/conclave.v1.Sessions/Describe", request);
+  if (found || !found.error().message.contains(client::reason::kSessionExpired)) return found;
+  return failed(kNegativeResult, fmt::format("there is no session {:x}", session),
+                "It may have ended. If it is the lease of an etcd client, `etcdctl lease` manages it.");
+}
+
+Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster) {
+  if (auto view = cluster.endpoints().view(cluster.timeout())) return std::move(*view);
+  // No server returned a view. Make an ordinary call, whose error explains why.
+  return cluster.read<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest());
+}
+
+Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_lock(cluster, *query.name);
+  ASSIGN_OR_RETURN(const auto locks, list_locks(cluster, query));
+  std::vector<int64_t> leases;
+  leases.reserve(locks.entries.size());
+  for (const v1::LockDescription& lock : locks.entries) leases.push_back(lock.owner().lease());
+  const RemainingTtls times(cluster, std::move(leases));
+  const auto to_row = [&](const v1::LockDescription& lock) {
+    const v1::LockClaim& owner = lock.owner();
+    Field holder = text_field("holder", describe_claim_client(owner));
+    // The server stops counting a lock's holders at this number when it lists locks.
+    constexpr int64_t kCountedHoldersMax = 100;
+    if (lock.holding() > 1) {
+      holder.text = fmt::format("{}{} holders, the oldest is {}", lock.holding(),
+                                lock.holding() == kCountedHoldersMax ? " or more" : "", holder.text);
+    }
+    if (!owner.note().empty()) holder.text += fmt::format(" ({})", owner.note());
+    return Row{text_field("name", lock.name()),
+               token_field(owner.token()),
+               age_field(owner.age_ms(), owner.age_at_least()),
+               times.field(owner.lease()),
+               number_field("waiters", lock.waiting()),
+               std::move(holder),
+               only_in_json(number_field("holders", std::max<int64_t>(lock.holding(), 1))),
+               only_in_json(id_field("session", owner.lease())),
+               only_in_json(text_field("note", owner.note()))};
+  };
+  return listing_of(section_of("locks", locks, to_row), query);
+}
+
+Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_election(cluster, *query.name);
+  v1::ListElections request;
+  request.set_prefix(query.prefix);
+  request.set_count(kPageSize);
+  ASSIGN_OR_RETURN(auto elections,
+                   (read_pages<v1::ElectionDescription, v1::ElectionList>(
+                       cluster, "/conclave.v1.Elections/List", request, query,
+                       [](const auto& page) -> auto& { return page.elections(); }, continue_after_name(query))));
+  // The List call does not report the number of candidates, so describe each election too.
+  std::vector<std::string> requests;
+  for (const v1::ElectionDescription& election : elections.entries) {
+    v1::DescribeElection describe;
+    describe.set_name(election.name());
+    requests.push_back(describe.SerializeAsString());
+  }
+  const auto answers = call_many(cluster.endpoints(), "/conclave.v1.Elections/Describe", requests, cluster.timeout());
+  std::vector<int64_t> leases;
+  for (size_t i = 0; i < answers.size(); ++i) {
+    v1::ElectionDescription described;
+    if (answers[i].status.ok() && described.ParseFromString(answers[i].message)) elections.entries[i] = described;
+    leases.push_back(elections.entries[i].leader().lease());
+  }
+  const RemainingTtls times(cluster, std::move(leases));
+  return listing_of(section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }),
+                    query);
+}
+
+Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_group(cluster, strip_trailing_slashes(*query.name), query);
+  v1::ListGroups request;
+  request.set_prefix(query.prefix);
+  request.set_count(kPageSize);
+  ASSIGN_OR_RETURN(const auto groups,
+                   (read_pages<v1::GroupSummary, v1::GroupList>(
+                       cluster, "/conclave.v1.Groups/List", request, query,
+                       [](const auto& page) -> auto& { return page.groups(); }, continue_after_name(query))));
+  const auto to_row = [](const v1::GroupSummary& group) {
+    return Row{text_field("name", group.name()), number_field("members", group.members())};
+  };
+  return listing_of(section_of("groups", groups, to_row), query);
+}
+
+Outcome<Listing> query_pools(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_pool(cluster, strip_trailing_slashes(*query.name), query);
+  ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
+  return listing_of(section_of("pools", pools, pool_row), query);
+}
+
+Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
+  ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
+  Listing listing = listing_of(section_of("queues", queues, queue_row), query);
+  if (queues.entries.empty()) listing.notice += "; a queue is listed once it has had a worker";
+  return listing;
+}
+
+Outcome<Listing> query_sessions(ClusterCalls& cluster, const Query& query) {
+  if (query.name) return query_session(cluster, *query.name);
+  v1::ListSessions request;
+  request.set_details(true);
+  ASSIGN_OR_RETURN(const auto sessions, (read_pages<v1::SessionDescription, v1::SessionList>(
+                                            cluster, "/conclave.v1.Sessions/List", request, query,
+                                            [](const auto& page) -> auto& { return page.sessions(); },
+                                            [&](v1::ListSessions& next, const auto&, const auto& session) {
+                                              next.set_after(session.session());
+                                              return session.description().starts_with(query.prefix);
+                                            })));
+  return listing_of(section_of("sessions", sessions, session_row), query);
+}
+
+Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query) {
+  ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster));
+  Section members{.name = "members"};
+  for (const v1::ServerStatus& server : view.servers()) {
+    if (query.name ? server.name() != query.name && server.id() != query.name
+                   : !server.name().starts_with(query.prefix)) {
+      continue;
+    }
+    members.rows.push_back(
+        {text_field("name", server.name()), text_field("id", server.id()), text_field("role", server.role()),
+         text_field("state", server.is_down() ? "down" : "up"), list_field("peer_urls", server.peer_urls()),
+         list_field("client_urls", server.client_urls()), text_field("build", server.condition().build())});
+  }
+  Listing listing = listing_of(std::move(members), query);
+  listing.is_missing_or_free = query.name && listing.sections.front().rows.empty();
+  if (listing.is_missing_or_free) {
+    listing.notice = fmt::format("no member has the name or the id '{}'", *query.name);
+  } else if (!view.is_leaders_view()) {
+    listing.notice = fmt::format("this is how {} sees it, because no leader answered", view.seen_by());
+  }
+  return listing;
+}
+
+Outcome<int64_t> parse_session_id(const std::string& text) {
+  int64_t id = 0;
+  const char* const end = text.data() + text.size();
+  const auto parsed = std::from_chars(text.data(), end, id, 16);
+  if (parsed.ec == std::errc() && parsed.ptr == end && id > 0) return id;
+  return failed(kUsage, fmt::format("'{}' is not the id of a session", text),
+                "Ids are hexadecimal, as `conclave sessions` shows them.");
+}
+
+std::string describe_claim_client(const v1::LockClaim& claim) {
+  if (claim.is_delayed()) return "an expired session, until its lock delay has passed";
+  if (!claim.description().empty()) return claim.description();
+  return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",
+                     static_cast<uint64_t>(claim.lease()));
+}
+
+std::string describe_unserved(v1::Unserved why) {
+  switch (why) {
+    case v1::NO_WORKERS:
+      return "no worker serves the pool";
+    case v1::NO_ROOM:
+      return "all workers are full";
+    case v1::DELAYED:
+      return "waiting for the pool's delay";
+    case v1::KEPT:
+      return "reserved for a worker that may return";
+    case v1::HELD_BACK:
+      return "held back after three workers were lost";
+    case v1::NOT_SERVABLE:
+      return "invalid name, or too many items";
+    default:
+      return "being assigned";
+  }
+}
+
+}  // namespace conclave::cli

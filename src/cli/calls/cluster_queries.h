@@ -1,0 +1,53 @@
+// Reads locks, elections, groups, pools, queues, sessions and members from a cluster, following pagination. Fields that
+// an older server does not report stay empty.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "cli/calls/cluster_calls.h"
+#include "cli/output/listing_format.h"
+#include "conclave/v1/session.pb.h"
+
+namespace conclave::cli {
+
+struct Query {
+  std::optional<std::string> name{};  // if set, describe only the object with this name
+  std::string prefix{};
+  int64_t limit = 10'000;       // the maximum number of rows; zero means no limit
+  bool only_contended = false;  // list only locks that have waiters
+};
+
+[[nodiscard]] Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_pools(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_sessions(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query);
+
+template <class Entry>
+struct ListResult {
+  std::vector<Entry> entries;
+  bool has_more = false;  // Query::limit truncated the list
+};
+[[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query);
+
+[[nodiscard]] Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name);
+[[nodiscard]] Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name);
+[[nodiscard]] Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t session);
+// Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
+[[nodiscard]] Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster);
+
+// Parses a session's id, which is hexadecimal.
+[[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
+// Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.
+[[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
+// Explains in a few words why a pool item has no owner.
+[[nodiscard]] std::string describe_unserved(v1::Unserved why);
+
+}  // namespace conclave::cli

@@ -1,0 +1,205 @@
+#include "cli/calls/endpoints.h"
+
+#include <algorithm>
+#include <thread>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "cli/output/json.h"
+#include "conclave/reasons.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kClusterStatusPath = "/conclave.v1.Cluster/Status";
+// The timeout for each server when view() has several to try. It exceeds the time that a server waits for its leader's
+// view.
+constexpr Duration kClusterViewTimeout = 1500ms;
+// The timeout for fetching the cluster's status to explain an error.
+constexpr Duration kDiagnosisTimeout = 1s;
+constexpr Duration kElectionPause = 200ms;
+
+Failure unknown_outcome_failure(const std::string& why) {
+  return {kOutcomeUnknown, fmt::format("the outcome is unknown: {}", why),
+          "The request may have been applied, or may still be. Check before you retry it."};
+}
+
+}  // namespace
+
+std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view) {
+  if (!view || view->has_quorum()) return "";
+  for (const v1::Finding& finding : view->findings()) {
+    if (finding.severity() != "critical") continue;
+    // Name the reporting server, because a partitioned server may have a different view than the others.
+    return fmt::format("{}{}. {}", view->seen_by().empty() ? "" : "as " + view->seen_by() + " sees it, ",
+                       finding.text(), finding.what_to_do());
+  }
+  return "";
+}
+
+Failure access_failure(std::string_view reason, std::string message) {
+  return {
+      kPermission, std::move(message),
+      reason == client::reason::kUnauthenticated
+          ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password."
+          : "`conclave user get USER` shows a user's roles, and `conclave auth why USER ACTION KEY` what they allow."};
+}
+
+Endpoints::Endpoints(std::vector<Endpoint> endpoints)
+    : endpoints_(std::move(endpoints)), io_(client::Io::start(endpoints_, Duration::zero())) {
+  if (endpoints_.empty() || !endpoints_.front().credentials) return;
+  // Send the password with each call. A login needs a quorum, and operators need these commands most when there is
+  // none.
+  const net::Credentials& credentials = *endpoints_.front().credentials;
+  run_on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
+}
+
+Endpoints::~Endpoints() {
+  io_->close();
+}
+
+void Endpoints::run_on_loop(std::move_only_function<void()> work) {
+  (void)io_->post_and_wait<bool>([&work](client::Io&, client::Promise<bool> done) {
+    work();
+    done.set_value(true);
+  });
+}
+
+Outcome<> Endpoints::choose_cluster(Duration timeout) {
+  const auto status =
+      io_->post_and_wait<net::GrpcStatus>([=](client::Io& io, client::Promise<net::GrpcStatus> promise) {
+        client::ClusterChoice& choice = io.calls().cluster_choice();
+        if (choice.is_made()) return promise.set_value(net::GrpcStatus());
+        choice.make(io.loop().now() + timeout,
+                    [promise = std::move(promise)](const net::GrpcStatus& made) mutable { promise.set_value(made); });
+      });
+  if (!client::do_clusters_differ(*status)) return {};
+  return std::unexpected(failure_from_status({.status = *status}));
+}
+
+Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout) {
+  auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
+    io.calls().channel(endpoint).call(
+        path, request, timeout,
+        [&io, endpoint, promise = std::move(promise)](const net::GrpcStatus& status, ByteView response) mutable {
+          io.calls().cluster_choice().on_call_failed(status);
+          promise.set_value(Answer{.status = status, .message = std::string(response), .endpoint = endpoint});
+        });
+  });
+  return std::move(*answer);  // This always has a value, because the client outlives its calls.
+}
+
+Answer Endpoints::call(std::string_view path, std::string_view request, RetryPolicy retry_policy, Duration timeout) {
+  auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
+    io.calls().call_fail_fast(
+        path, std::string(request), retry_policy, timeout,
+        [promise = std::move(promise)](Answer got) mutable { promise.set_value(std::move(got)); });
+  });
+  return std::move(*answer);
+}
+
+std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
+  const Instant end = clock_.now() + timeout;
+  view_access_failure_.reset();
+  if (const Outcome<> chosen = choose_cluster(timeout / 2); !chosen) {
+    view_access_failure_ = chosen.error();
+    return std::nullopt;
+  }
+  size_t first = 0;
+  run_on_loop([&] { first = calls().preferred_endpoint(); });
+  std::optional<v1::StatusResponse> best;
+  std::optional<v1::StatusResponse> before;  // the result of the previous round
+  // Retry while an election may be in progress, but not if a majority is down.
+  while (true) {
+    for (size_t i = 0; i < size(); ++i) {
+      const Duration left = std::min<Duration>(end - clock_.now(), size() == 1 ? timeout : kClusterViewTimeout);
+      if (left <= Duration::zero()) return best ? best : before;
+      const Answer answer = call_at((first + i) % size(), kClusterStatusPath, {}, left);
+      if (client::is_access_refusal(answer.status)) {
+        view_access_failure_ = failure_from_status(answer);
+        return best;
+      }
+      v1::StatusResponse view;
+      if (!answer.status.ok() || !view.ParseFromString(answer.message)) continue;
+      if (view.is_leaders_view()) return view;
+      // A server with data knows more than one that waits for it.
+      if (!best || best->findings().empty() || view.voters() > best->voters()) best = std::move(view);
+    }
+    const bool is_electing = best && std::ranges::any_of(best->findings(), [](const v1::Finding& finding) {
+                               return finding.name() == "no_leader";
+                             });
+    if (!is_electing) return best;
+    before = std::exchange(best, std::nullopt);
+    std::this_thread::sleep_for(kElectionPause);
+  }
+}
+
+Failure Endpoints::failure_of(const Answer& answer) {
+  const bool is_silence =
+      answer.status.code == net::grpc_code::kUnavailable || answer.status.code == net::grpc_code::kDeadlineExceeded;
+  const std::string cause = is_silence ? describe_critical_finding(view(kDiagnosisTimeout)) : "";
+  if (cause.empty()) return failure_from_status(answer);
+  if (answer.may_have_applied) return unknown_outcome_failure(cause);
+  return {kUnavailable, cause, ""};
+}
+
+Failure Endpoints::failure_from_status(const Answer& answer) const {
+  const std::string text = fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
+  if (answer.may_have_applied) return unknown_outcome_failure(text);
+  if (client::do_clusters_differ(answer.status)) {
+    return {kUnavailable, client::clusters_differ_error(answer.status).message, ""};
+  }
+  if (answer.status.message.starts_with(client::reason::kWrongCluster)) {
+    return {kUnavailable, text, "Check CONCLAVE_CLUSTER_ID and the endpoints. A restored cluster has a new id."};
+  }
+  if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
+  if (answer.status.message.find("does not speak TLS") != std::string::npos) {
+    return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
+  }
+  if (answer.status.message.find("speaks TLS only") != std::string::npos) {
+    return {kUnavailable, text, "Write https:// before it; --cacert names the CA to trust."};
+  }
+  if (answer.status.message.starts_with("TLS:")) {
+    return {kUnavailable, text,
+            "The server is reachable. --cacert names the CA to trust, and --cert and --key identify the client."};
+  }
+  if (answer.status.message.ends_with("unhealthy cluster")) {
+    return {kNegativeResult, text,
+            "Too few running members would remain. `conclave status` shows which to start first."};
+  }
+  switch (answer.status.code) {
+    case net::grpc_code::kInvalidArgument:
+      return {kUsage, text, ""};
+    case net::grpc_code::kNotFound:
+    case net::grpc_code::kAlreadyExists:
+    case net::grpc_code::kFailedPrecondition:
+    case net::grpc_code::kAborted:
+    case net::grpc_code::kOutOfRange:
+      return {kNegativeResult, text, ""};
+    case net::grpc_code::kPermissionDenied:
+    case net::grpc_code::kUnauthenticated:
+      return {kPermission, text, ""};
+    case net::grpc_code::kResourceExhausted:
+      return {kUnavailable, text, "The server is at one of its limits; nothing was done."};
+    case net::grpc_code::kUnimplemented:
+      return {kUnavailable, text, "This server does not support the call."};
+    case net::grpc_code::kCancelled:
+    case net::grpc_code::kDeadlineExceeded:
+    case net::grpc_code::kUnavailable:
+      if (answer.status.message.starts_with(client::kPeersMissingPrefix)) return {kUnavailable, text, ""};
+      return {kUnavailable, text,
+              size() == 1 ? "Is a server running there? --endpoints or CONCLAVE_ENDPOINTS name the servers to ask."
+                          : "No server could handle the request; nothing was changed."};
+    default:
+      return {kInternal, fmt::format("{} (gRPC code {})", text, answer.status.code), ""};
+  }
+}
+
+Failure Endpoints::unparsable_response_failure(size_t endpoint) const {
+  return {kInternal, fmt::format("{}: the answer could not be read", endpoints_[endpoint].text()), ""};
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,98 @@
+#include "cli/calls/watch_feed.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+namespace conclave::cli {
+namespace {
+
+// The delay before reopening a broken watch. It limits load during an election, and is too short for users to notice.
+constexpr Duration kReopenPause = std::chrono::milliseconds(50);
+
+}  // namespace
+
+WatchFeed::WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest request, WatchFeedCallbacks events)
+    : endpoints_(endpoints),
+      request_(std::move(request)),
+      callbacks_(std::move(events)),
+      endpoint_index_(endpoints.calls().preferred_endpoint()) {
+  open();
+}
+
+WatchFeed::~WatchFeed() {
+  endpoints_.loop().cancel(reopen_timer_);
+}
+
+void WatchFeed::open() {
+  client::ClusterChoice& choice = endpoints_.calls().cluster_choice();
+  if (choice.is_made()) return open_stream();
+  call_.reset();
+  choice.make(kNever, [this, &choice, alive = std::weak_ptr(alive_)](const net::GrpcStatus& status) {
+    if (alive.expired()) return;
+    endpoint_index_ = choice.with_quorum(endpoint_index_);
+    if (status.ok()) return open_stream();
+    if (!std::exchange(has_ended_, true)) callbacks_.on_failed(endpoints_.failure_from_status({.status = status}));
+  });
+}
+
+void WatchFeed::open_stream() {
+  call_ = endpoints_.calls()
+              .channel(endpoint_index_)
+              .open("/etcdserverpb.Watch/Watch",
+                    {.on_message = [this](ByteView message) { on_message(message); },
+                     .on_finished =
+                         [this](const net::GrpcStatus& status) {
+                           endpoints_.calls().cluster_choice().on_call_failed(status);
+                           if (!client::is_access_refusal(status)) return reopen_later();
+                           if (!std::exchange(has_ended_, true))
+                             callbacks_.on_failed(access_failure(client::reason_of(status), status.message));
+                         }});
+  etcdserverpb::WatchRequest request;
+  *request.mutable_create_request() = request_;
+  call_->send(request.SerializeAsString());
+}
+
+void WatchFeed::reopen_later() {
+  if (has_ended_ || reopen_timer_ != 0) return;
+  reopen_timer_ = endpoints_.loop().call_at(endpoints_.loop().now() + kReopenPause, [this] {
+    reopen_timer_ = 0;
+    endpoint_index_ = (endpoint_index_ + 1) % endpoints_.size();
+    open();
+  });
+}
+
+void WatchFeed::on_message(ByteView message) {
+  if (has_ended_) return;
+  etcdserverpb::WatchResponse response;
+  const auto failed = [&](ExitCode code, const std::string& text) {
+    has_ended_ = true;
+    callbacks_.on_failed({code, fmt::format("{}: {}", endpoints_.at(endpoint_index_).text(), text), ""});
+  };
+  if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
+    return failed(kInternal, "an event could not be read");
+  }
+  if (response.created() && request_.start_revision() == 0) {
+    request_.set_start_revision(response.header().revision() + 1);
+  }
+  if (response.compact_revision() > 0) {
+    return failed(kNegativeResult,
+                  fmt::format("the revisions before {} are no longer kept", response.compact_revision()));
+  }
+  // The server may also cancel the watch for a temporary reason, such as a lost leader. It then resumes on another
+  // server.
+  if (response.canceled()) {
+    if (client::is_access_refusal(net::GrpcStatus{.code = net::grpc_code::kOk, .message = response.cancel_reason()})) {
+      return failed(kPermission, response.cancel_reason());
+    }
+    if (response.watch_id() == -1) return failed(kUsage, response.cancel_reason());
+    return reopen_later();
+  }
+  for (const mvccpb::Event& event : response.events()) {
+    request_.set_start_revision(std::max(request_.start_revision(), event.kv().mod_revision() + 1));
+  }
+  if (response.events_size() > 0) callbacks_.on_events(response);
+}
+
+}  // namespace conclave::cli

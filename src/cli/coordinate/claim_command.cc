@@ -1,0 +1,415 @@
+#include "cli/coordinate/claim_command.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cstdlib>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <stop_token>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/calls/with_client.h"
+#include "cli/framework/durations.h"
+#include "cli/framework/event_waiter.h"
+#include "cli/process/guardian.h"
+#include "cli/process/supervisor.h"
+#include "cli/verbs.h"
+#include "conclave/client.h"
+#include "env/posix/clock.h"
+#include "server/ports/client_urls.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+using client::ErrorKind;
+
+// A message is printed if acquiring the lock takes longer than this.
+constexpr Duration kWaitMessageDelay = 200ms;
+// The delay before retrying when the cluster is unavailable.
+constexpr Duration kRetryDelay = 200ms;
+// Each attempt to open a session is this short, so that signals are handled promptly.
+constexpr Duration kOpenAttemptTimeout = 1s;
+constexpr Duration kTtlMin = 2s;
+constexpr Duration kTtlMax = 24h;
+constexpr Duration kLockDelayMax = 60s;
+constexpr size_t kNoteBytesMax = 256;
+constexpr size_t kValueBytesMax = size_t{64} << 10;
+
+// A lock that is held, or a term as leader.
+class Claim {
+ public:
+  explicit Claim(client::Hold hold) : held_(std::move(hold)) {}
+  explicit Claim(client::Term term) : held_(std::move(term)) {}
+  [[nodiscard]] const client::Held& held() const {
+    if (const auto* const hold = std::get_if<client::Hold>(&held_)) return *hold;
+    return std::get<client::Term>(held_);
+  }
+  [[nodiscard]] client::HeldEnd release() {
+    auto* const hold = std::get_if<client::Hold>(&held_);
+    return hold != nullptr ? hold->release() : std::get<client::Term>(held_).resign();
+  }
+
+ private:
+  std::variant<client::Hold, client::Term> held_;
+};
+
+template <class Held>
+std::expected<Claim, client::Error> as_claim(std::expected<Held, client::Error> answer) {
+  if (!answer) return std::unexpected(std::move(answer).error());
+  return Claim(std::move(*answer));
+}
+
+// Returns the session description "HOST pid PID: COMMAND", truncated to valid text that fits.
+std::string describe_holder(const std::vector<std::string>& command, pid_t pid) {
+  std::string text = fmt::format("{} pid {}", server::machine_name(), pid);
+  if (!command.empty()) text += ":";
+  for (const std::string& word : command) {
+    if (text.size() + 1 + word.size() > kNoteBytesMax) break;
+    text += " " + word;
+  }
+  std::ranges::replace_if(text, [](char letter) { return static_cast<unsigned char>(letter) < 0x20; }, ' ');
+  return is_utf8(text) ? text : fmt::format("pid {}", pid);
+}
+
+class ClaimCommand {
+ public:
+  ClaimCommand(const ClaimArguments& arguments, const StopTimes& times, std::vector<Endpoint> endpoints,
+               client::Client client, const EventWaiter& waiter, const Guardian* guardian)
+      : arguments_(arguments),
+        endpoints_(std::move(endpoints)),
+        stop_times_(times),
+        waiter_(waiter),
+        guardian_(guardian),
+        connect_deadline_(now() + (arguments.wait < Duration::zero() ? arguments.common.timeout
+                                                                     : std::max(arguments.wait, kOpenAttemptTimeout))),
+        client_(std::move(client)) {}
+  ClaimCommand(const ClaimCommand&) = delete;
+  ClaimCommand& operator=(const ClaimCommand&) = delete;
+
+  int run() {
+    while (true) {
+      const int code = run_once();
+      const bool restarts = arguments_.candidacy && arguments_.candidacy->restarts;
+      if (!restarts || !was_lost_ || got_termination_signal_ || has_guardian_died()) return code;
+      print_progress(fmt::format("campaigning for '{}' again", arguments_.name));
+      session_.reset();
+    }
+  }
+
+ private:
+  int run_once() {
+    was_lost_ = has_reported_waiting_ = false;
+    is_release_forced_ = false;
+    acquire_deadline_ = arguments_.try_once                  ? now()
+                        : arguments_.wait < Duration::zero() ? kNever
+                                                             : now() + arguments_.wait;
+    auto acquired = acquire();
+    if (!acquired) {
+      if (!acquired.error().message.empty()) report(acquired.error());
+      return acquired.error().code;
+    }
+    const client::Held& hold = acquired->held();
+    // Wake the main thread when the lock is lost.
+    const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
+    const int code = arguments_.command.empty() ? hold_until_stopped(hold) : run_command(hold);
+    // If the command was killed along with its guardian process, its last requests may still reach other systems. The
+    // lock delay protects the next holder from those, but a release would skip it. So let the session expire instead.
+    if (has_guardian_died() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
+    release(*acquired);
+    return code;
+  }
+
+  // Passes the result of the acquire from the client's thread to the main thread.
+  struct PendingResult {
+    std::mutex mutex;
+    std::optional<std::expected<Claim, client::Error>> answer;  // guarded by the mutex
+    [[nodiscard]] bool is_answered() {
+      const std::lock_guard lock(mutex);
+      return answer.has_value();
+    }
+  };
+
+  [[nodiscard]] static Instant now() {
+    static env::PosixClock clock;
+    return clock.now();
+  }
+  [[nodiscard]] static Instant deadline_of(const client::Held& hold) {
+    return Instant(hold.deadline().time_since_epoch());
+  }
+  // Returns a silent failure with the signal's exit code if the wait should be aborted.
+  [[nodiscard]] std::optional<Failure> failure_if_interrupted(const Wakeup& wakeup) {
+    if (has_guardian_died()) return Failure{static_cast<ExitCode>(128 + SIGKILL), "", ""};
+    if (!is_termination_signal(wakeup.signal)) return {};
+    return Failure{static_cast<ExitCode>(128 + wakeup.signal), "", ""};
+  }
+
+  // Returns whether the guardian was killed, which to the user means that this command was killed.
+  [[nodiscard]] bool has_guardian_died() const { return guardian_ != nullptr && !guardian_->is_alive(); }
+
+  // Describes the current holder as ": HOST pid PID: COMMAND (NOTE)", omitting unknown parts.
+  [[nodiscard]] std::string describe_current_holder();
+  std::expected<void, Failure> open_session();
+  std::expected<Claim, client::Error> request_claim(std::optional<Failure>& ended);
+  std::expected<Claim, Failure> acquire();
+  std::expected<void, Failure> wait_for_renewal(const client::Held& hold);
+  int hold_until_stopped(const client::Held& hold);
+  int run_command(const client::Held& hold);
+  void release(Claim& claim);
+
+  const ClaimArguments& arguments_;
+  const std::vector<Endpoint> endpoints_;
+  const StopTimes stop_times_;
+  const EventWaiter& waiter_;
+  const Guardian* guardian_;
+  Instant acquire_deadline_ = kNever;  // the deadline for acquiring the lock
+  const Instant connect_deadline_;     // the deadline for the first response from a server
+  bool has_reported_waiting_ = false;
+  bool was_lost_ = false;
+  bool got_termination_signal_ = false;          // a termination signal was passed on to the command
+  bool has_reached_cluster_ = false;             // a server of the cluster has answered
+  std::atomic<bool> is_release_forced_ = false;  // set on the client's thread
+  client::Client client_;
+  std::optional<client::Session> session_;
+};
+
+std::string ClaimCommand::describe_current_holder() {
+  if (arguments_.candidacy) {
+    const auto election = client_.describe_election(arguments_.name);
+    return election && election->leader.token != 0 ? ": " + election->leader.value : "";
+  }
+  const auto lock = client_.describe_lock(arguments_.name);
+  if (!lock || !lock->owner) return "";
+  const client::LockClaim& owner = *lock->owner;
+  if (owner.description.empty()) return fmt::format(": the key {}", owner.key);
+  return fmt::format(": {}{}", owner.description, owner.note.empty() ? "" : fmt::format(" ({})", owner.note));
+}
+
+// Retries until the deadline, because servers may be restarting or lack a quorum. It gives up sooner if no server has
+// ever responded, since the endpoints may be wrong.
+std::expected<void, Failure> ClaimCommand::open_session() {
+  while (true) {
+    auto opened = client_.open_session(
+        {.ttl = milliseconds_of(arguments_.ttl),
+         .description = describe_holder(arguments_.command, guardian_ == nullptr ? ::getpid() : guardian_->pid()),
+         .on_release_wanted = [this](const std::string& name, int64_t, const std::string& note) {
+           print_progress(
+               fmt::format("another client requests the release of '{}'{}{}", name, note.empty() ? "" : ": ", note));
+           if (!note.starts_with(kForcedReleaseNotice)) return;
+           is_release_forced_ = true;
+           waiter_.notify();
+         }});
+    if (opened) {
+      session_.emplace(std::move(*opened));
+      has_reached_cluster_ = true;
+      return {};
+    }
+    if (client::is_access_refusal(opened.error().reason)) {
+      return std::unexpected(access_failure(opened.error().reason, opened.error().message));
+    }
+    if (opened.error().reason == client::reason::kClustersDiffer)
+      return std::unexpected(Failure{kUnavailable, opened.error().message, ""});
+    if (opened.error().kind == ErrorKind::kRejected)
+      return std::unexpected(Failure{kNegativeResult, opened.error().message, ""});
+    if (now() >= (has_reached_cluster_ ? acquire_deadline_ : connect_deadline_)) {
+      const auto view = Endpoints(endpoints_).view(kOpenAttemptTimeout);
+      const std::string cause = describe_critical_finding(view);
+      Failure failure{kUnavailable, cause.empty() ? opened.error().message : cause, ""};
+      if (has_reached_cluster_ || !view || now() >= acquire_deadline_) return std::unexpected(std::move(failure));
+      has_reached_cluster_ = true;
+      print_progress(fmt::format("waiting for the cluster: {}", failure.message));
+    }
+    if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*ended));
+  }
+}
+
+std::expected<Claim, client::Error> ClaimCommand::request_claim(std::optional<Failure>& ended) {
+  client::LockOptions options{.lock_delay = milliseconds_of(arguments_.lock_delay),
+                              .note = arguments_.note,
+                              .at_once = arguments_.is_shared ? client::kShared : arguments_.at_once};
+  const client::LockOptions try_options = options;
+  if (arguments_.try_once) return as_claim(session_->try_lock(arguments_.name, try_options));
+  std::stop_source cancel;
+  options.cancel = cancel.get_token();
+  if (acquire_deadline_ != kNever) options.timeout = std::max(milliseconds_of(acquire_deadline_ - now()), 1ms);
+  const auto pending = std::make_shared<PendingResult>();
+  const auto done = [this, pending](auto answer) {
+    {
+      const std::lock_guard lock(pending->mutex);
+      pending->answer.emplace(as_claim(std::move(answer)));
+    }
+    waiter_.notify();
+  };
+  if (const auto& candidacy = arguments_.candidacy) {
+    session_->campaign(arguments_.name, candidacy->value,
+                       {.priority = candidacy->priority, .timeout = options.timeout, .cancel = options.cancel}, done);
+  } else {
+    session_->lock(arguments_.name, std::move(options), done);
+  }
+  const Instant tell_at = now() + kWaitMessageDelay;
+  while (!pending->is_answered()) {
+    if (!ended) ended = failure_if_interrupted(waiter_.wait(has_reported_waiting_ ? kNever : tell_at));
+    if (ended) {
+      cancel.request_stop();
+      (void)waiter_.wait(now() + kRetryDelay);
+    } else if (!has_reported_waiting_ && now() >= tell_at && !pending->is_answered()) {
+      has_reported_waiting_ = true;
+      print_progress(fmt::format("waiting {} '{}'", arguments_.candidacy ? "to lead" : "for", arguments_.name));
+    }
+  }
+  std::expected<Claim, client::Error> answer = std::move(*pending->answer);
+  // A short wait can expire before a server has seen the request. Try once more, to learn whether the lock is really
+  // held.
+  const bool is_over =
+      !ended && !answer && answer.error().reason == client::reason::kTimedOut && now() >= acquire_deadline_;
+  if (is_over && !arguments_.candidacy) return as_claim(session_->try_lock(arguments_.name, try_options));
+  return answer;
+}
+
+std::expected<Claim, Failure> ClaimCommand::acquire() {
+  while (true) {
+    if (!session_) {
+      if (auto opened = open_session(); !opened) return std::unexpected(std::move(opened).error());
+    }
+    std::optional<Failure> ended;
+    auto answer = request_claim(ended);
+    if (ended) return std::unexpected(std::move(*ended));
+    if (answer) {
+      if (auto fresh = wait_for_renewal(answer->held()); !fresh) return std::unexpected(std::move(fresh).error());
+      return std::move(*answer);
+    }
+    const client::Error& error = answer.error();
+    if (error.reason == client::reason::kWouldBlock ||
+        (error.reason == client::reason::kTimedOut && now() >= acquire_deadline_)) {
+      return std::unexpected(Failure{static_cast<ExitCode>(arguments_.not_acquired_code),
+                                     fmt::format("'{}' is {} by somebody else{}", arguments_.name,
+                                                 arguments_.candidacy ? "led" : "held", describe_current_holder()),
+                                     ""});
+    }
+    if (client::is_access_refusal(error.reason)) return std::unexpected(access_failure(error.reason, error.message));
+    if (error.kind == ErrorKind::kRejected) {
+      return std::unexpected(
+          Failure{error.reason == client::reason::kInvalidName ? kUsage : kNegativeResult, error.message, ""});
+    }
+    if (now() >= acquire_deadline_) return std::unexpected(Failure{kUnavailable, error.message, ""});
+    // The session expired during an outage. Open a new one and queue again.
+    if (error.kind == ErrorKind::kLost) session_.reset();
+    if (auto signalled = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*signalled));
+  }
+}
+
+// Waits until at least half of the TTL remains, so that the command does not start just before the deadline.
+std::expected<void, Failure> ClaimCommand::wait_for_renewal(const client::Held& hold) {
+  while (deadline_of(hold) - now() < arguments_.ttl / 2) {
+    if (hold.stop_token().stop_requested()) {
+      return std::unexpected(Failure{kUnavailable, "the session ended before the lock could be used", ""});
+    }
+    if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay)))
+      return std::unexpected(std::move(*ended));
+  }
+  return {};
+}
+
+int ClaimCommand::hold_until_stopped(const client::Held& hold) {
+  fmt::print("{}\n", hold.token());
+  std::fflush(stdout);
+  while (!hold.stop_token().stop_requested() && now() < deadline_of(hold) - stop_times_.margin) {
+    const Wakeup wakeup = waiter_.wait(deadline_of(hold) - stop_times_.margin, true);
+    if (is_termination_signal(wakeup.signal) || wakeup.stdin_ended) return kOk;
+  }
+  was_lost_ = true;
+  return report({kLost, fmt::format("'{}' is lost", arguments_.name), ""});
+}
+
+int ClaimCommand::run_command(const client::Held& hold) {
+  const std::string& name = arguments_.name;
+  Supervisor supervisor(
+      waiter_,
+      {.guardian = guardian_, .session_deadline = [&hold] { return deadline_of(hold); }, .times = stop_times_});
+  supervisor.start(
+      name, {.arguments = arguments_.command,
+             .environment = {fmt::format("CONCLAVE_TOKEN={}", hold.token()), fmt::format("CONCLAVE_RESOURCE={}", name),
+                             fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
+                             fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
+             .is_foreground = true});
+  SupervisorEvents events;
+  while (events.ended.empty()) {
+    if (hold.stop_token().stop_requested()) supervisor.evict(name, "is lost");
+    if (is_release_forced_) supervisor.evict(name, "is being taken away");
+    events = supervisor.wait(kNever);
+    if (is_termination_signal(events.signal)) got_termination_signal_ = true;
+    if (events.signal != 0) supervisor.signal(name, events.signal);
+  }
+  const CommandEnd& end = events.ended.front();
+  if (!end.start_error.empty()) return report({static_cast<ExitCode>(end.code), end.start_error, ""});
+  was_lost_ = end.was_evicted;
+  return was_lost_ ? report({kLost, fmt::format("'{}' was lost", name), ""}) : end.code;
+}
+
+void ClaimCommand::release(Claim& claim) {
+  const Instant end = deadline_of(claim.held());
+  if (claim.release() == client::HeldEnd::kUnknown) {
+    if (const Duration left = end - now(); left > Duration::zero()) {
+      print_progress(fmt::format("'{}' could not be released; it expires in {}", arguments_.name, describe(left)));
+    }
+    return;
+  }
+  std::ignore = session_->close();
+}
+
+}  // namespace
+
+int run_claim_command(const ClaimArguments& arguments) {
+  StopTimes times = StopTimes::for_ttl(arguments.ttl);
+  if (arguments.grace >= Duration::zero()) times.grace = arguments.grace;
+  if (arguments.name.empty()) {
+    return report({kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"), ""});
+  }
+  if (arguments.candidacy && arguments.candidacy->value.size() > kValueBytesMax) {
+    return report({kUsage, "--value must have at most 64 KiB", ""});
+  }
+  if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) {
+    return report({kUsage, fmt::format("--ttl must lie between {} and {}", describe(kTtlMin), describe(kTtlMax)), ""});
+  }
+  if (arguments.ttl <= 2 * times.grace) return report({kUsage, "--ttl must be more than twice --grace", ""});
+  if (times.grace < 2 * times.margin) {
+    return report({kUsage, fmt::format("--grace must be at least {}", describe(2 * times.margin)), ""});
+  }
+  if (arguments.lock_delay > kLockDelayMax) {
+    return report({kUsage, fmt::format("--lock-delay must be at most {}", describe(kLockDelayMax)), ""});
+  }
+  if (arguments.note.size() > kNoteBytesMax || !is_utf8(arguments.note)) {
+    return report({kUsage, "--note must be text of at most 256 bytes", ""});
+  }
+  auto endpoints = load_endpoints(arguments.common);
+  if (!endpoints) return report(usage_failure(endpoints.error()));
+  std::optional<Guardian> guardian;
+  if (!arguments.command.empty()) {
+    auto started = Guardian::start();
+    if (!started) return report({kLocalIo, started.error().message, ""});
+    guardian.emplace(std::move(*started));
+  }
+  const EventWaiter waiter;
+  // The client starts a thread, so it must be opened after the guardian's fork.
+  auto client =
+      client::Client::open(client_options(arguments.common, std::min(arguments.common.timeout, kOpenAttemptTimeout)));
+  if (!client) return report({kUsage, client.error().message, ""});
+  return ClaimCommand(arguments, times, std::move(*endpoints), std::move(*client), waiter,
+                      guardian ? &*guardian : nullptr)
+      .run();
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,220 @@
+// Implements `conclave group`, apart from the member in group_join.cc.
+#include <algorithm>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/calls/with_client.h"
+#include "cli/commands.h"
+#include "cli/coordinate/group_join.h"
+#include "cli/framework/common.h"
+#include "cli/framework/event_waiter.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "conclave/client.h"
+
+namespace conclave::cli {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr char kGroupHelp[] = "the group; its members are the leased keys directly under this name";
+
+struct Arguments {
+  ConnectionFlags common;
+  std::string group;
+  std::string member;
+  size_t members = 0;
+  Duration wait{-1};  // negative means no limit
+  bool json = false;
+};
+
+template <class Use>
+int with_group(const Arguments& arguments, Duration request_timeout, Use use) {
+  if (!is_utf8(arguments.group) || !is_utf8(arguments.member)) return report({kUsage, "names must be valid UTF-8", ""});
+  return with_client(arguments.common, request_timeout, use);
+}
+
+// ---- leave, view, watch, wait ----
+
+// Removes a member by deleting its key, whichever session owns it.
+int run_leave(const Arguments& arguments) {
+  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
+    const auto view = client.view_group(arguments.group);
+    if (!view) return report_error(view.error());
+    const auto member = std::ranges::find(view->members, arguments.member, &client::Member::name);
+    if (member == view->members.end()) {
+      return report(
+          {kNegativeResult, fmt::format("'{}' is not a member of '{}'", arguments.member, arguments.group), ""});
+    }
+    const std::string key = arguments.group + "/" + arguments.member;
+    const auto left = client.kv().commit({.when = {{.key = key, .create_revision = member->since}}, .erasures = {key}});
+    return left ? static_cast<int>(kOk) : report_error(left.error());
+  });
+}
+
+std::string json_of(const client::Member& member) {
+  JsonBuilder fields;
+  fields.bytes_field("name", member.name);
+  fields.bytes_field("value", member.value);
+  fields.field("session", json_number(member.session));
+  fields.field("since", json_number(member.since));
+  fields.field("changed", json_number(member.changed));
+  return fields.object();
+}
+
+std::string json_of(const std::vector<client::Member>& members) {
+  JsonBuilder list;
+  for (const client::Member& member : members) list.add(json_of(member));
+  return list.array();
+}
+
+void print_view(const client::GroupView& view, bool json) {
+  if (json) {
+    JsonBuilder fields;
+    fields.field("number", json_number(view.number));
+    fields.field("members", json_of(view.members));
+    fmt::print("{}\n", fields.object());
+    return;
+  }
+  Table table({"MEMBER", "VALUE", "SESSION"});
+  for (const client::Member& member : view.members) {
+    table.add({member.name, member.value, fmt::format("{:x}", static_cast<uint64_t>(member.session))});
+  }
+  fmt::print("{}", table.text());
+}
+
+int run_view(const Arguments& arguments) {
+  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
+    const auto view = client.view_group(arguments.group);
+    if (!view) return report_error(view.error());
+    print_view(*view, arguments.json);
+    return static_cast<int>(kOk);
+  });
+}
+
+void print_change(const client::GroupChange& change, bool json) {
+  if (json) {
+    JsonBuilder fields;
+    fields.field("number", json_number(change.number));
+    fields.field("whole", change.whole ? "true" : "false");
+    fields.field("joined", json_of(change.joined));
+    fields.field("changed", json_of(change.changed));
+    fields.field("left", json_of(change.left));
+    fmt::print("{}\n", fields.object());
+  } else {
+    const auto line = [](char what, const client::Member& member) {
+      fmt::print("{} {}{}{}\n", what, escape_controls(member.name), member.value.empty() ? "" : " ",
+                 escape_controls(member.value));
+    };
+    for (const client::Member& member : change.left) line('-', member);
+    for (const client::Member& member : change.joined) line('+', member);
+    for (const client::Member& member : change.changed) line('=', member);
+  }
+  std::fflush(stdout);
+}
+
+int run_watch(const Arguments& arguments) {
+  const EventWaiter waiter;
+  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
+    std::mutex mutex;
+    std::optional<client::Error> error;
+    // Fail immediately if the cluster is unreachable. The watch alone would retry forever.
+    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
+    const client::GroupWatch watch = client.watch_group(arguments.group,
+                                                        [&](const client::GroupChange& change) {
+                                                          print_change(change, arguments.json);
+                                                          // The reader of the output is gone.
+                                                          if (std::ferror(stdout) != 0) waiter.notify();
+                                                        },
+                                                        {.on_error = [&](const client::Error& why) {
+                                                          const std::lock_guard lock(mutex);
+                                                          error = why;
+                                                          waiter.notify();
+                                                        }});
+    while (true) {
+      const Wakeup wakeup = waiter.wait(kNever);
+      if (is_termination_signal(wakeup.signal) || std::ferror(stdout) != 0) return static_cast<int>(kOk);
+      const std::lock_guard lock(mutex);
+      if (error) return report_error(*error);
+    }
+  });
+}
+
+int run_wait(const Arguments& arguments) {
+  return with_group(arguments, arguments.common.timeout, [&](client::Client& client) {
+    if (const auto first = client.view_group(arguments.group); !first) return report_error(first.error());
+    client::WaitOptions options;
+    if (arguments.wait >= Duration::zero()) options.timeout = std::max(milliseconds_of(arguments.wait), 1ms);
+    const auto view = client.wait_members(arguments.group, arguments.members, options);
+    if (view) {
+      print_view(*view, arguments.json);
+      return static_cast<int>(kOk);
+    }
+    if (view.error().reason != client::reason::kTimedOut) return report_error(view.error());
+    const auto there = client.view_group(arguments.group);
+    return report({kNotAcquired,
+                   fmt::format("'{}' has {} members, not {}", arguments.group,
+                               there ? fmt::format("{}", there->members.size()) : "other", arguments.members),
+                   ""});
+  });
+}
+
+void add_join(const Command& group, std::vector<std::string> after_dashes) {
+  const Command join = group.add_subcommand("join", "stay a member of a group while this command runs");
+  const auto arguments = std::make_shared<JoinArguments>();
+  add_connection_flags(join, arguments->common);
+  join.add_required("GROUP", arguments->group, kGroupHelp);
+  join.add_required("MEMBER", arguments->member, "the member's name; an existing member of that name is replaced");
+  join.add_string("--value", "TEXT", arguments->value, "the value to publish, such as an address");
+  add_duration_flag(join, "--ttl", arguments->ttl, "how long the membership outlives a crash (default 15s)");
+  join.add_string("--check", "TEXT", arguments->check,
+                  "a health check for the shell; the member leaves while it fails");
+  add_duration_flag(join, "--check-every", arguments->check_interval,
+                    "the interval and the timeout of the check (default 2s)");
+  join.add_string_list("CMD", arguments->command,
+                       "after --: the command; without one, until a signal or the end of standard input");
+  join.on_run([arguments, command = std::move(after_dashes)] {
+    arguments->group = strip_trailing_slashes(arguments->group);
+    arguments->command.insert(arguments->command.end(), command.begin(), command.end());
+    return run_group_join(*arguments);
+  });
+}
+
+}  // namespace
+
+void add_group(const Command& top, std::vector<std::string> after_dashes) {
+  const Command group = top.add_subcommand("group", "join groups and discover their members");
+  group.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&)) {
+    const Command verb = group.add_subcommand(name, text);
+    add_connection_flags(verb, arguments->common);
+    verb.add_required("GROUP", arguments->group, kGroupHelp);
+    verb.on_run([arguments, run] {
+      arguments->group = strip_trailing_slashes(arguments->group);
+      return run(*arguments);
+    });
+    return verb;
+  };
+  add_join(group, std::move(after_dashes));
+  const Command leave = add("leave", "remove a member; its command keeps running", &run_leave);
+  leave.add_required("MEMBER", arguments->member, "its name");
+  add_output_flag(add("view", "list the current members", &run_view), arguments->json);
+  add_output_flag(add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
+                  arguments->json);
+  const Command wait = add("wait", "wait until the group has enough members", &run_wait);
+  add_output_flag(wait, arguments->json);
+  wait.add_integer("--members", arguments->members, "the minimum number of members; 0 waits until the group is empty");
+  wait.require("--members");
+  add_duration_flag(wait, "--wait", arguments->wait, "give up after this time, with exit code 75 (default: never)");
+}
+
+}  // namespace conclave::cli

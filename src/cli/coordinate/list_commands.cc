@@ -1,0 +1,117 @@
+// Implements the read-only list commands: `conclave locks`, `elections`, `groups`, `pools`, `queues`, `sessions` and
+// `members`.
+#include <algorithm>
+#include <cstdio>
+#include <limits>
+#include <memory>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/commands.h"
+#include "cli/coordinate/list_commands.h"
+#include "cli/output/screen.h"
+
+namespace conclave::cli {
+namespace {
+
+struct ListCommand {
+  const char* name;
+  Outcome<Listing> (*query)(ClusterCalls& cluster, const Query& query);
+  const char* text;
+  const char* argument;
+  const char* argument_help;
+};
+
+constexpr ListCommand kListCommands[] = {
+    {"locks", query_locks, "list the locks that are held, or one lock's holders and waiters", "NAME",
+     "one lock; exit code 1 if it is free; write -- before the names break and ask; -o value prints its token"},
+    {"elections", query_elections, "list the elections, or one election's leader and candidates", "NAME",
+     "one election; exit code 1 without a leader; write -- before the name transfer; -o value prints the leader's "
+     "value"},
+    {"groups", query_groups, "list the groups, or one group's members", "NAME",
+     "one group; exit code 1 if it has no members"},
+    {"pools", query_pools, "list the pools, or one pool's workers and items", "NAME", "one pool"},
+    {"queues", query_queues, "list the queues, or one queue's tasks", "NAME", "one queue"},
+    {"sessions", query_sessions, "list the sessions, or the locks and elections of one session", "ID",
+     "one session, in hexadecimal"},
+    {"members", query_members, "list the servers of the cluster", "NAME", "one server's name or id"},
+};
+
+std::string format_listing(const Listing& listing, const std::string& output) {
+  return output == "json" ? as_json(listing) : output == "value" ? as_values(listing) : as_tables(listing);
+}
+
+std::string notice_for(const Listing& listing, const Query& query) {
+  if (!listing.notice.empty() || std::ranges::none_of(listing.sections, &Section::has_more)) return listing.notice;
+  return fmt::format("only the first {} are shown; --limit 0 shows all", query.limit);
+}
+
+int watch(const ListCommand& list_command, ClusterCalls& cluster, const ListCommandArguments& arguments) {
+  const bool is_machine_readable = arguments.output != "table";
+  return watch_frames(
+      [&]() -> Outcome<Frame> {
+        Outcome<Listing> listing = list_command.query(cluster, arguments.query);
+        // If the named object does not exist, say so and keep watching, because it may be created later.
+        if (!listing && listing.error().code == kNegativeResult) listing = Listing{.notice = listing.error().message};
+        if (!listing) return std::unexpected(listing.error());
+        std::string text = format_listing(*listing, arguments.output);
+        const std::string notice = notice_for(*listing, arguments.query);
+        if (!is_machine_readable && !notice.empty()) text += escape_controls(notice) + '\n';
+        return Frame{.text = text, .fingerprint = arguments.output == "value" ? "" : fingerprint(*listing)};
+      },
+      is_machine_readable);
+}
+
+int run(const ListCommand& list_command, const ListCommandArguments& arguments) {
+  const Query& query = arguments.query;
+  if (!is_utf8(query.name.value_or(query.prefix))) return report({kUsage, "a name must be text in UTF-8", ""});
+  Outcome<ClusterCalls> cluster = ClusterCalls::open(arguments.common);
+  if (!cluster) return report(cluster.error());
+  if (arguments.watches) return watch(list_command, *cluster, arguments);
+  const Outcome<Listing> listing = list_command.query(*cluster, query);
+  if (!listing) return report(listing.error());
+  const std::string text = format_listing(*listing, arguments.output);
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  std::fflush(stdout);
+  const std::string notice = notice_for(*listing, query);
+  if (!notice.empty() && arguments.output != "json") print_progress(notice);
+  // Users of other tools may type `locks ls` to list all locks, but here that describes the lock named "ls". Print a
+  // hint.
+  if (listing->is_missing_or_free && arguments.output == "table" && (query.name == "ls" || query.name == "list")) {
+    print_progress(fmt::format("to list all {0}, type `conclave {0}`", list_command.name));
+  }
+  return listing->is_missing_or_free ? kNegativeResult : kOk;
+}
+
+}  // namespace
+
+void add_list_commands(const Command& top) {
+  const auto arguments = std::make_shared<ListCommandArguments>();
+  for (const ListCommand& list_command : kListCommands) {
+    const Command command = top.add_subcommand(list_command.name, list_command.text);
+    add_connection_flags(command, arguments->common);
+    command.add_optional(list_command.argument, arguments->query.name, list_command.argument_help);
+    command.add_string("--prefix", "TEXT", arguments->query.prefix,
+                       list_command.query == query_sessions ? "list only sessions whose description begins with this"
+                                                            : "list only names that begin with this");
+    command.forbid_together("--prefix", list_command.argument);
+    if (list_command.query != query_members) {
+      command.add_number("--limit", arguments->query.limit, {0, std::numeric_limits<int32_t>::max()},
+                         "the most rows to list; 0 lists all (default 10000)");
+    }
+    if (list_command.query == query_locks) {
+      command.add_switch("--contended", arguments->query.only_contended, "list only locks that have waiters");
+      command.forbid_together("--contended", list_command.argument);
+    }
+    command.add_switch("-w,--watch", arguments->watches,
+                       "look every second; a terminal is redrawn, and a pipe gets each change");
+    command.add_choice("-o,--output", arguments->output, {"table", "json", "value"},
+                       "the output format; value prints the first column");
+    command.on_run([&list_command, arguments] { return run(list_command, *arguments); });
+  }
+  add_operator_commands(top, arguments);
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,107 @@
+// Declares the flags of `conclave lock` and `conclave elect`. Both commands are implemented in claim_command.cc.
+#include <algorithm>
+#include <limits>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "cli/commands.h"
+#include "cli/coordinate/claim_command.h"
+#include "cli/verbs.h"
+#include "server/ports/client_urls.h"
+
+namespace conclave::cli {
+namespace {
+
+constexpr int64_t kHolderLimitMax = 1000;
+
+struct Arguments {
+  ClaimArguments claim;
+  int64_t at_once = 1;
+  int64_t not_acquired_code = kNotAcquired;
+  Candidacy candidacy;
+  int64_t priority = 0;
+};
+
+void add_grace_flag(const Command& verb, Duration& grace) {
+  add_duration_flag(
+      verb, "--grace", grace,
+      "how long before the lease expires the command gets SIGTERM (default 5s, scaled for a very short or long --ttl)");
+}
+
+}  // namespace
+
+void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes) {
+  const Command verb = top.add_subcommand("lock", "run a command, or wait, while holding a lock");
+  const auto arguments = std::make_shared<Arguments>();
+  ClaimArguments& claim = arguments->claim;
+  add_connection_flags(verb, claim.common);
+  verb.add_required("NAME", claim.name, "the lock's name; it also excludes etcd clients that lock the same name");
+  add_duration_flag(verb, "--ttl", claim.ttl, "how long the lock outlives a holder that is gone (default 15s)");
+  add_duration_flag(verb, "--wait", claim.wait, "give up after this time (default: never)");
+  verb.add_switch("--try", claim.try_once, "give up at once if somebody holds it");
+  verb.forbid_together("--try", "--wait");
+  verb.add_number("--at-once", arguments->at_once, {1, kHolderLimitMax},
+                  "the maximum number of simultaneous holders, up to 1000 (default 1)");
+  verb.add_switch("--shared", claim.is_shared, "share the lock with any number of other --shared holders");
+  verb.forbid_together("--shared", "--at-once");
+  add_grace_flag(verb, claim.grace);
+  add_duration_flag(verb, "--lock-delay", claim.lock_delay,
+                    "keep the lock unavailable for this long if the holder's session expires (default 0s)");
+  verb.add_string("--note", "TEXT", claim.note, "tells operators why the lock is held");
+  verb.add_number("-E", arguments->not_acquired_code, {0, 255}, "the exit code for 'not acquired' instead of 75");
+  verb.add_string_list(
+      "CMD", claim.command,
+      "after --: the command, with CONCLAVE_TOKEN, CONCLAVE_RESOURCE, CONCLAVE_SESSION and "
+      "CONCLAVE_DEADLINE_MS (CLOCK_BOOTTIME) in its environment; without one, the token is printed and "
+      "the lock held until a signal or the end of standard input, where that is a pipe or terminal");
+  verb.on_run([arguments, command = std::move(after_dashes), words = std::move(before_dashes)] {
+    ClaimArguments lock = arguments->claim;
+    // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. Only warn about
+    // that, because existing scripts may rely on it.
+    if (!lock.command.empty() && std::ranges::search(words, lock.command).empty()) {
+      print_progress("a flag within the command was taken for one of `conclave lock`: write -- before the command");
+    }
+    lock.command.insert(lock.command.end(), command.begin(), command.end());
+    lock.at_once = static_cast<uint32_t>(arguments->at_once);
+    lock.not_acquired_code = static_cast<int>(arguments->not_acquired_code);
+    return run_claim_command(lock);
+  });
+}
+
+void add_elect(const Command& top, std::vector<std::string> after_dashes) {
+  const Command verb = top.add_subcommand("elect", "run a command, or wait, while being the leader of an election");
+  const auto arguments = std::make_shared<Arguments>();
+  ClaimArguments& claim = arguments->claim;
+  arguments->candidacy.value = server::machine_name();
+  add_connection_flags(verb, claim.common);
+  verb.add_required("NAME", claim.name, "the election's name; etcd clients may campaign in it too");
+  verb.add_string("--value", "TEXT", arguments->candidacy.value,
+                  "what the leader publishes, such as its address (default: the host's name)");
+  verb.add_number("--priority", arguments->priority,
+                  {std::numeric_limits<int32_t>::min(), std::numeric_limits<int32_t>::max()},
+                  "the highest candidate is elected next, but never deposes a leader (default 0)");
+  verb.add_switch("--restart", arguments->candidacy.restarts,
+                  "after losing the leadership, campaign again and run the command anew, instead of exiting with 76");
+  add_duration_flag(verb, "--ttl", claim.ttl, "how long the term outlives a leader that is gone (default 15s)");
+  add_duration_flag(verb, "--wait", claim.wait, "give up after this time, with exit code 75 (default: never)");
+  add_grace_flag(verb, claim.grace);
+  verb.add_string_list(
+      "CMD", claim.command,
+      "after --: the command, with the same environment as under `conclave lock`; without one, the token "
+      "is printed and the term lasts until a signal or the end of standard input, where that is a pipe or "
+      "terminal");
+  verb.on_run([arguments, command = std::move(after_dashes)] {
+    ClaimArguments election = arguments->claim;
+    if (!election.command.empty()) {
+      return report({kUsage, "the command goes after two dashes: conclave elect NAME -- COMMAND ...", ""});
+    }
+    election.command = command;
+    election.candidacy = arguments->candidacy;
+    election.candidacy->priority = static_cast<int32_t>(arguments->priority);
+    return run_claim_command(election);
+  });
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,221 @@
+// Implements the operator commands `conclave locks break|ask`, `conclave sessions kill` and `conclave elections
+// transfer`. Each names the affected client and asks for confirmation first.
+#include <unistd.h>
+
+#include <algorithm>
+#include <iostream>
+#include <limits>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/coordinate/claim_command.h"
+#include "cli/coordinate/list_commands.h"
+#include "cli/output/quoting.h"
+
+namespace conclave::cli {
+namespace {
+
+constexpr size_t kReasonBytesMax = 256;
+
+struct Arguments {
+  std::optional<std::string> name;
+  std::string reason;
+  std::string successor;
+  int64_t token = 0;
+  bool skips_grace_period = false;
+  bool skips_confirmation = false;
+};
+
+Outcome<> confirm(const Arguments& arguments, const std::string& question) {
+  if (arguments.skips_confirmation) return {};
+  if (::isatty(STDIN_FILENO) != 1) {
+    return failed(kUsage, question, "Nothing was changed. Outside a terminal, answer with --yes.");
+  }
+  fmt::print(stderr, "{} [y/N] ", escape_controls(question));
+  std::string answer;
+  std::getline(std::cin, answer);
+  if (answer == "y" || answer == "Y" || answer == "yes") return {};
+  return failed(kNegativeResult, "nothing was changed");
+}
+
+void print_result(const std::string& text) {
+  fmt::print("{}\n", escape_controls(text));
+}
+
+// Finds the lock holder to act on. Later requests identify it by its fencing token, so that they cannot affect a new
+// holder that acquires the lock during the confirmation prompt.
+Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& arguments) {
+  const std::string& name = *arguments.name;
+  ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
+  if (!lock.has_owner()) return failed(kNegativeResult, fmt::format("nobody holds '{}'", name));
+  const std::string hint =
+      fmt::format("`conclave locks {}` shows the holders and their tokens.", quote_final_argument(name));
+  if (arguments.token == 0 && lock.holding() > 1) {
+    return failed(kUsage, fmt::format("'{}' has {} holders: choose one with --token", name, lock.holding()), hint);
+  }
+  for (const v1::LockClaim& holder : lock.holders()) {
+    if (arguments.token == 0 || holder.token() == arguments.token) return holder;
+  }
+  return failed(kNegativeResult, fmt::format("no holder of '{}' has the token {}", name, arguments.token), hint);
+}
+
+// Tells a holder that it is about to lose the lock, so that `conclave lock` can end its command first. Returns whether
+// the cluster accepted the notice.
+bool give_notice(ClusterCalls& cluster, const Arguments& arguments, int64_t token) {
+  v1::RequestReleaseOfLock notice;
+  notice.set_name(*arguments.name);
+  notice.set_token(token);
+  notice.set_note(fmt::format("{}: {}", kForcedReleaseNotice, arguments.reason));
+  if (arguments.reason.empty() || notice.note().size() > kReasonBytesMax)
+    notice.set_note(std::string(kForcedReleaseNotice));
+  return cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", notice).has_value();
+}
+
+Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
+  const std::string& name = *arguments.name;
+  ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
+                                                 describe_claim_client(holder), holder.token())));
+  Duration grace{};
+  bool has_notice = false;
+  if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
+    // The server waits up to one TTL for the holder, so extend the timeout. If the session has ended meanwhile, there
+    // is no wait.
+    if (const auto session = describe_session(cluster, holder.lease())) {
+      grace = std::chrono::milliseconds(session->ttl_ms());
+      print_progress(fmt::format("the holder is asked to release '{}', and has {} to do so; --now does not wait", name,
+                                 format_short_duration(session->ttl_ms())));
+      has_notice = give_notice(cluster, arguments, holder.token());
+    }
+  }
+  v1::ForceReleaseLock request;
+  request.set_name(name);
+  request.set_token(holder.token());
+  request.set_reason(arguments.reason);
+  request.set_now(arguments.skips_grace_period);
+  ASSIGN_OR_RETURN(const auto released, cluster.write<v1::Released>("/conclave.v1.Locks/ForceRelease", request, grace));
+  if (!released.held() && !has_notice) {
+    return failed(kNegativeResult, fmt::format("token {} had given up '{}' already", holder.token(), name));
+  }
+  print_result(fmt::format("token {} no longer holds '{}'", holder.token(), name));
+  return {};
+}
+
+Outcome<> request_release(ClusterCalls& cluster, const Arguments& arguments) {
+  const std::string& name = *arguments.name;
+  ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("Ask {} to release '{}'?", describe_claim_client(holder), name)));
+  v1::RequestReleaseOfLock request;
+  request.set_name(name);
+  request.set_token(holder.token());
+  request.set_note(arguments.reason);
+  RETURN_IF_ERROR(cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", request));
+  print_result(fmt::format("asked token {} to release '{}'; the holder decides", holder.token(), name));
+  return {};
+}
+
+Outcome<> kill_session(ClusterCalls& cluster, const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const int64_t id, parse_session_id(*arguments.name));
+  ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, id));
+  const std::string client = session.description().empty() ? "" : " of " + session.description();
+  RETURN_IF_ERROR(
+      confirm(arguments, fmt::format("End session {:x}{}? It loses everything that it holds.", id, client)));
+  v1::KillSession request;
+  request.set_session(id);
+  request.set_reason(arguments.reason);
+  RETURN_IF_ERROR(cluster.write<v1::SessionKilled>("/conclave.v1.Sessions/Kill", request));
+  print_result(fmt::format("ended session {:x}", id));
+  return {};
+}
+
+Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments) {
+  const std::string& name = *arguments.name;
+  ASSIGN_OR_RETURN(const int64_t successor, parse_session_id(arguments.successor));
+  ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
+  if (election.leader().token() == 0) return failed(kNegativeResult, fmt::format("nobody leads '{}'", name));
+  if (election.leader().lease() == successor) {
+    print_result(fmt::format("session {:x} leads '{}' already", successor, name));
+    return {};
+  }
+  const bool is_listed = std::ranges::any_of(election.candidates(),
+                                             [&](const v1::Candidate& each) { return each.session() == successor; });
+  if (!is_listed && election.waiting() == election.candidates_size() && election.claims_waiting() == 0) {
+    return failed(kNegativeResult, fmt::format("session {:x} is no candidate in '{}'", successor, name),
+                  fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(name)));
+  }
+  const std::string& leader = election.leader_description();
+  RETURN_IF_ERROR(confirm(arguments, fmt::format("Make session {:x} the leader of '{}'? {} may still be working.",
+                                                 successor, name, leader.empty() ? "The present leader" : leader)));
+  v1::HandOverElection request;
+  request.set_name(name);
+  request.set_token(election.leader().token());
+  request.set_to(successor);
+  request.set_reason(arguments.reason);
+  ASSIGN_OR_RETURN(const auto ended, cluster.write<v1::TermEnded>("/conclave.v1.Elections/HandOver", request));
+  if (!ended.held()) return failed(kNegativeResult, fmt::format("the leader of '{}' has changed meanwhile", name));
+  print_result(fmt::format("session {:x} leads '{}'", successor, name));
+  return {};
+}
+
+struct OperatorCommand {
+  const char* noun;
+  const char* verb;
+  Outcome<> (*execute)(ClusterCalls& cluster, const Arguments& arguments);
+};
+
+Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun, const Arguments& arguments) {
+  if (noun.query.name) {
+    return failed(kUsage,
+                  fmt::format("the name goes after the verb: conclave {} {} NAME", operation.noun, operation.verb));
+  }
+  if (!arguments.name && operation.execute == kill_session) return failed(kUsage, "ID is required");
+  if (!arguments.name) {
+    return failed(
+        kUsage, "NAME is required",
+        fmt::format("To look at the one that is named {1}: conclave {0} -- {1}", operation.noun, operation.verb));
+  }
+  if (operation.execute == transfer_leadership && arguments.successor.empty()) {
+    return failed(kUsage, "--to is required",
+                  fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(*arguments.name)));
+  }
+  if (!is_utf8(*arguments.name)) return failed(kUsage, "a name must be text in UTF-8");
+  if (arguments.reason.size() > kReasonBytesMax || !is_utf8(arguments.reason)) {
+    return failed(kUsage, "--reason must be text of at most 256 bytes");
+  }
+  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(noun.common));
+  return operation.execute(cluster, arguments);
+}
+
+}  // namespace
+
+void add_operator_commands(const Command& top, const std::shared_ptr<ListCommandArguments>& noun) {
+  const auto arguments = std::make_shared<Arguments>();
+  const auto add = [&](const OperatorCommand& operation, const std::string& text, const std::string& argument,
+                       const std::string& argument_text) {
+    const Command command = top.subcommand(operation.noun).add_subcommand(operation.verb, text);
+    add_connection_flags(command, noun->common);
+    // The name is declared optional and checked in run(), which gives a better hint than CLI11 would.
+    command.add_optional(argument, arguments->name, argument_text + " (required)");
+    command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
+    command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");
+    command.on_run([operation, noun, arguments] { return exit_code_of(run(operation, *noun, *arguments)); });
+    return command;
+  };
+  const Command break_command =
+      add({"locks", "break", break_lock}, "take a lock from its holder, after giving it one TTL to release it", "NAME",
+          "the lock");
+  break_command.add_switch("--now", arguments->skips_grace_period, "do not give the holder any time");
+  const Command ask_command = add({"locks", "ask", request_release},
+                                  "ask a lock's holder to release it, which it may ignore", "NAME", "the lock");
+  for (const Command& command : {break_command, ask_command}) {
+    command.add_number("--token", arguments->token, {1, std::numeric_limits<int64_t>::max()},
+                       "only the holder with this token; needed if there are several");
+  }
+  (void)add({"sessions", "kill", kill_session}, "end a session as if it had expired", "ID", "the session");
+  add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate", "NAME",
+      "the election")
+      .add_string("--to", "SESSION", arguments->successor, "the candidate's session, in hexadecimal (required)");
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,291 @@
+// Implements `conclave pool`, apart from the worker in pool_serve.cc.
+#include <algorithm>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/calls/with_client.h"
+#include "cli/commands.h"
+#include "cli/coordinate/pool_serve.h"
+#include "cli/framework/common.h"
+#include "cli/framework/durations.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+
+namespace conclave::cli {
+namespace {
+
+constexpr char kPoolHelp[] = "the pool; its items are the keys without a lease directly under this name";
+
+struct Arguments {
+  ConnectionFlags common;
+  std::string pool;
+  std::string item;
+  std::string worker;
+  client::PoolOptions options;
+  Duration delay{};
+  Duration rejoin{};
+  bool undo = false;
+  bool json = false;
+};
+
+template <class Use>
+int with_pool(const Arguments& arguments, Use use) {
+  if (!is_utf8(arguments.pool) || !is_utf8(arguments.item) || !is_utf8(arguments.worker)) {
+    return report({kUsage, "names must be valid UTF-8", ""});
+  }
+  return with_client(arguments.common, arguments.common.timeout, use);
+}
+
+// ---- create, delete, move, drain ----
+
+int run_create(const Arguments& arguments) {
+  client::PoolOptions options = arguments.options;
+  options.delay = milliseconds_of(arguments.delay);
+  options.rejoin = milliseconds_of(arguments.rejoin);
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto created = client.create_pool(arguments.pool, options);
+    if (!created) return report_pool_error(created.error());
+    fmt::print("pool '{}' {}\n", escape_controls(arguments.pool), *created ? "is made" : "was there");
+    return static_cast<int>(kOk);
+  });
+}
+
+int run_delete(const Arguments& arguments) {
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto before = client.describe_pool(arguments.pool);
+    if (!before) return report_pool_error(before.error());
+    if (const auto done = client.delete_pool(arguments.pool); !done) return report_pool_error(done.error());
+    int64_t owned = 0;
+    for (const client::PoolWorker& worker : before->workers) owned += worker.items;
+    fmt::print("pool '{}' is deleted{}; its items stay, as keys\n", escape_controls(arguments.pool),
+               owned == 0 ? "" : fmt::format(" once its workers have given back {} items", owned));
+    return static_cast<int>(kOk);
+  });
+}
+
+int run_move(const Arguments& arguments) {
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto from = client.move_item(arguments.pool, arguments.item, arguments.worker);
+    if (!from) return report_pool_error(from.error());
+    if (*from == arguments.worker) {
+      fmt::print("{} has '{}'\n", escape_controls(*from), escape_controls(arguments.item));
+    } else {
+      fmt::print("{} is asked for '{}', for {}\n", escape_controls(*from), escape_controls(arguments.item),
+                 escape_controls(arguments.worker));
+    }
+    return static_cast<int>(kOk);
+  });
+}
+
+int run_drain(const Arguments& arguments) {
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto items = client.drain_worker(arguments.pool, arguments.worker, arguments.undo);
+    if (!items) return report_pool_error(items.error());
+    if (arguments.undo) {
+      fmt::print("{} takes items again\n", escape_controls(arguments.worker));
+    } else {
+      fmt::print("{} is given nothing more, and asked for the {} items it has\n", escape_controls(arguments.worker),
+                 *items);
+    }
+    return static_cast<int>(kOk);
+  });
+}
+
+// ---- status ----
+
+// Explains a reason from pool.proto in words.
+std::string reason_text(const std::string& reason) {
+  static const std::map<std::string, std::string> texts{
+      {"NO_WORKERS", "nobody serves the pool"},
+      {"NO_ROOM", "all workers have as many as they take"},
+      {"BEING_PLACED", "it is being given to a worker"},
+      {"DELAYED", "its worker was lost, and the pool's delay is not over"},
+      {"KEPT", "kept for the worker that had it (--rejoin)"},
+      {"HELD_BACK", "held back: three workers in a row were lost, or gave it back, soon after they got it"},
+      {"NOT_SERVABLE", "its name is no text or too long, or the pool has more than 100,000 items"},
+      {"BEING_LOOKED_AT", "the server has just begun, and reads the pool"}};
+  const auto found = texts.find(reason);
+  return found == texts.end() ? reason : found->second;
+}
+
+std::string json_of(const client::PoolDescription& pool) {
+  JsonBuilder fields;
+  fields.bytes_field("name", pool.name);
+  fields.field("ends", pool.ends ? "true" : "false");
+  fields.field("delay_ms", json_number(pool.delay.count()));
+  fields.field("rejoin_ms", json_number(pool.rejoin.count()));
+  fields.field("items", json_number(pool.items));
+  fields.field("asked_back", json_number(pool.asked_back));
+  JsonBuilder unserved;
+  for (const auto& [reason, items] : pool.unserved) unserved.field(reason, json_number(items));
+  fields.field("unserved", unserved.object());
+  JsonBuilder workers;
+  for (const client::PoolWorker& worker : pool.workers) {
+    JsonBuilder each;
+    each.bytes_field("name", worker.name);
+    each.field("session", json_number(worker.session));
+    each.field("items", json_number(worker.items));
+    each.field("asked_back", json_number(worker.asked_back));
+    each.field("capacity", json_number(worker.capacity));
+    each.field("weight", json_number(worker.weight));
+    each.field("is_drained", worker.is_drained ? "true" : "false");
+    each.field("has_left", worker.has_left ? "true" : "false");
+    workers.add(each.object());
+  }
+  fields.field("workers", workers.array());
+  return fields.object();
+}
+
+std::string json_of(const client::PoolItemStanding& item) {
+  JsonBuilder fields;
+  fields.bytes_field("item", item.name);
+  fields.bytes_field("worker", item.worker);
+  fields.bytes_field("next", item.next);
+  fields.field("token", json_number(item.token));
+  fields.bytes_field("reason", item.reason);
+  fields.field("left_ms", json_number(item.left.count()));
+  fields.field("is_late", item.is_late ? "true" : "false");
+  return fields.object();
+}
+
+int64_t count_unserved(const client::PoolDescription& pool) {
+  int64_t items = 0;
+  for (const auto& [reason, count] : pool.unserved) items += count;
+  return items;
+}
+
+int list(const Arguments& arguments, client::Client& client) {
+  const auto pools = client.list_pools();
+  if (!pools) return report_pool_error(pools.error());
+  if (arguments.json) {
+    JsonBuilder out;
+    for (const client::PoolDescription& pool : *pools) out.add(json_of(pool));
+    fmt::print("{}\n", out.array());
+    return kOk;
+  }
+  Table table({"POOL", ">ITEMS", ">WITHOUT A WORKER", ">ASKED BACK", ""});
+  for (const client::PoolDescription& pool : *pools) {
+    table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
+               fmt::format("{}", pool.asked_back), pool.ends ? "is being deleted" : ""});
+  }
+  fmt::print("{}", table.text());
+  return kOk;
+}
+
+void print_workers(const client::PoolDescription& pool) {
+  if (pool.workers.empty()) return;
+  Table table({"WORKER", ">ITEMS", ">ASKED BACK", ">TAKES", ">WEIGHT", ""});
+  for (const client::PoolWorker& worker : pool.workers) {
+    std::string note = worker.is_drained ? "drained" : "";
+    if (worker.has_left) note = "has left, and has items still";
+    table.add({worker.name, fmt::format("{}", worker.items), fmt::format("{}", worker.asked_back),
+               worker.has_left ? "-" : fmt::format("{}", worker.capacity), fmt::format("{}", worker.weight), note});
+  }
+  fmt::print("\n{}", table.text());
+}
+
+// Exits with 1 if some items have no worker.
+int run_status(const Arguments& arguments) {
+  return with_pool(arguments, [&](client::Client& client) {
+    if (arguments.pool.empty()) return list(arguments, client);
+    const auto pool = client.describe_pool(arguments.pool);
+    if (!pool) return report_pool_error(pool.error());
+    const auto items = client.pool_items(arguments.pool, true);
+    if (!items) return report_pool_error(items.error());
+    const bool is_served =
+        std::ranges::none_of(*items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
+    if (arguments.json) {
+      JsonBuilder unsettled;
+      for (const client::PoolItemStanding& item : *items) unsettled.add(json_of(item));
+      JsonBuilder fields;
+      fields.field("pool", json_of(*pool));
+      fields.field("unsettled", unsettled.array());
+      fmt::print("{}\n", fields.object());
+      return static_cast<int>(is_served ? kOk : kNegativeResult);
+    }
+    fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,
+               pool->ends ? "; the pool is being deleted" : "");
+    print_workers(*pool);
+    if (items->empty()) return static_cast<int>(kOk);
+    Table table({"ITEM", "WORKER", "WHY"});
+    for (const client::PoolItemStanding& item : *items) {
+      std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("asked back for {}", item.next);
+      if (item.next == "-") why = "asked back";
+      if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
+      if (item.is_late) why += ", more than a minute ago: the worker does not give it back";
+      table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
+    }
+    fmt::print("\n{}", table.text());
+    return static_cast<int>(is_served ? kOk : kNegativeResult);
+  });
+}
+
+void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
+  const Command serve = pool.add_subcommand("serve", "run a command for each item that this worker is given");
+  const auto arguments = std::make_shared<ServeArguments>();
+  WorkerFlags& worker = arguments->worker;
+  add_connection_flags(serve, worker.common);
+  serve.add_required("POOL", arguments->pool, kPoolHelp);
+  serve.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and four letters)");
+  serve.add_string("--address", "TEXT", arguments->address, "the address to publish to routers");
+  serve.add_bounded("--capacity", worker.capacity, {0, 4000}, "the maximum number of items (default 100)");
+  serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
+  add_duration_flag(serve, "--ttl", worker.ttl, "how long items stay with a worker that is gone (default 10s)");
+  add_value_flag(serve, worker.value);
+  serve.add_string_list(
+      "CMD", worker.command,
+      "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
+      "SIGTERM asks it to end when another worker is to have the item");
+  serve.on_run([arguments, command = std::move(after_dashes)] {
+    arguments->pool = strip_trailing_slashes(arguments->pool);
+    arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
+    return run_pool_serve(*arguments);
+  });
+}
+
+}  // namespace
+
+void add_pool(const Command& top, std::vector<std::string> after_dashes) {
+  const Command pool = top.add_subcommand("pool", "distribute items over workers, with one owner per item");
+  pool.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  const auto add = [&](const char* name, const char* text, int (*run)(const Arguments&), bool needs_pool = true) {
+    const Command verb = pool.add_subcommand(name, text);
+    add_connection_flags(verb, arguments->common);
+    verb.add_string("POOL", "TEXT", arguments->pool, kPoolHelp);
+    if (needs_pool) verb.require("POOL");
+    verb.on_run([arguments, run] {
+      arguments->pool = strip_trailing_slashes(arguments->pool);
+      return run(*arguments);
+    });
+    return verb;
+  };
+  const Command create = add("create", "declare a pool", &run_create);
+  create.add_bounded("--shards", arguments->options.shards, {0, 100'000},
+                     "create this many items, named POOL/0 and so on");
+  add_duration_flag(
+      create, "--delay", arguments->delay,
+      "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
+  add_duration_flag(create, "--rejoin", arguments->rejoin,
+                    "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
+  add_serve(pool, std::move(after_dashes));
+  add_output_flag(
+      add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
+      arguments->json);
+  const Command move = add("move", "move an item to a specific worker", &run_move);
+  move.add_required("ITEM", arguments->item, "the item's name, without the pool prefix");
+  move.add_required("WORKER", arguments->worker, "the worker that gets the item");
+  const Command drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
+  drain.add_required("WORKER", arguments->worker, "its name");
+  drain.add_switch("--undo", arguments->undo, "assign items to the worker again");
+  add("delete", "recall all items and delete the pool; the items' keys are kept", &run_delete);
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,24 @@
+// Implements `conclave pool serve`, a worker that runs one command for each of its items.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "cli/coordinate/worker.h"
+
+namespace conclave::cli {
+
+struct ServeArguments {
+  WorkerFlags worker{.capacity = 100};
+  std::string pool{};
+  std::string address{};
+  uint32_t weight = 1;
+};
+
+// Returns the exit code. Call it before starting any thread.
+[[nodiscard]] int run_pool_serve(const ServeArguments& arguments);
+
+// Prints an error of a call about a pool, and returns the exit code.
+int report_pool_error(const client::Error& error);
+
+}  // namespace conclave::cli

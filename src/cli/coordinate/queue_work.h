@@ -1,0 +1,23 @@
+// Implements `conclave queue work`, a consumer that runs one command for each task.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "cli/coordinate/worker.h"
+
+namespace conclave::cli {
+
+struct WorkArguments {
+  WorkerFlags worker{.capacity = 1};
+  std::vector<std::string> queues{};
+  Duration run_max{};  // zero means no limit
+};
+
+// Returns the exit code. Call it before starting any thread.
+[[nodiscard]] int run_queue_work(const WorkArguments& arguments);
+
+// Prints an error of a call about a queue, and returns the exit code.
+int report_queue_error(const client::Error& error);
+
+}  // namespace conclave::cli

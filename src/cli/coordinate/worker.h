@@ -1,0 +1,43 @@
+// What `conclave pool serve` and `conclave queue work` share: their flags and their start.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "cli/coordinate/value_passing.h"
+#include "cli/framework/common.h"
+#include "cli/framework/event_waiter.h"
+#include "cli/framework/mailbox.h"
+#include "cli/process/guardian.h"
+#include "cli/process/supervisor.h"
+#include "conclave/client.h"
+
+namespace conclave::cli {
+
+// No event announces that the session was renewed, or that the cluster has confirmed a return. A worker that waits for
+// one of those looks again after this time.
+inline constexpr Duration kWorkerPollInterval = std::chrono::milliseconds(50);
+
+struct WorkerFlags {
+  ConnectionFlags common{};
+  std::string name{};
+  uint32_t capacity = 0;
+  Duration ttl = std::chrono::seconds(10);
+  ValueChannel value = ValueChannel::kEnvironment;
+  std::vector<std::string> command{};
+};
+
+struct WorkerContext {
+  client::Client& client;
+  const Guardian& guardian;
+  const EventWaiter& waiter;
+  Mailbox& mailbox;  // It outlives the client, so the client's callbacks may always post to it.
+};
+
+// Starts the guardian and the client, and returns the exit code of `work`. Call it before starting any thread.
+[[nodiscard]] int run_worker(const WorkerFlags& flags, const std::function<int(const WorkerContext&)>& work);
+
+}  // namespace conclave::cli

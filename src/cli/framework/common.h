@@ -1,0 +1,36 @@
+// The flags that commands share: the connection flags (--endpoints, --timeout, TLS and login), the output format, and
+// durations.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "cli/calls/endpoints.h"
+#include "cli/framework/command_line.h"
+#include "cli/framework/failure.h"
+
+namespace conclave::cli {
+
+// The connection flags as typed. A flag that was not given is empty.
+struct ConnectionFlags {
+  std::string endpoints{};
+  Duration timeout = std::chrono::seconds(5);
+  net::TlsFiles tls{};
+  std::string user{};
+  std::string password_file{};
+  // Set by load_endpoints(), so that the password is asked for only once.
+  mutable std::shared_ptr<const net::Credentials> credentials{};
+};
+
+void add_connection_flags(const Command& verb, ConnectionFlags& common);
+// Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
+[[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
+[[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
+[[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
+// Adds -o and --output, which choose between a table and JSON.
+void add_output_flag(const Command& verb, bool& json);
+// Adds a flag that takes a duration. The current value of `target` is its default.
+void add_duration_flag(const Command& verb, const std::string& name, Duration& target, const std::string& text);
+
+}  // namespace conclave::cli

@@ -1,0 +1,87 @@
+// Implements `conclave help`, `conclave completion` and `conclave version`.
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/framework/closest_match.h"
+#include "cli/framework/failure.h"
+#include "cli/help/completion.h"
+#include "cli/help/manual.h"
+#include "server/build.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  std::vector<std::string> words;
+  bool man = false;
+  bool markdown = false;
+  std::string shell;
+  std::string output;
+};
+
+int print(const std::string& text) {
+  std::fwrite(text.data(), 1, text.size(), stdout);
+  return kOk;
+}
+
+int print_help(const CommandHelp& top, const Arguments& arguments) {
+  if ((arguments.man || arguments.markdown) && !arguments.words.empty()) {
+    return report({kUsage, "--man and --markdown describe all commands, and take no COMMAND", ""});
+  }
+  if (arguments.man) return print(man_page(top, server::build_version()));
+  if (arguments.markdown) return print(reference_page(top));
+  const CommandHelp* command = &top;
+  for (const std::string& word : arguments.words) {
+    const auto found = std::ranges::find(command->subcommands, word, &CommandHelp::name);
+    if (found == command->subcommands.end()) {
+      std::vector<std::string> names;
+      names.reserve(command->subcommands.size());
+      for (const CommandHelp& subcommand : command->subcommands) names.push_back(subcommand.name);
+      const std::string meant = closest_match(word, names);
+      return report({kUsage, fmt::format("there is no command '{} {}'", command->path, word),
+                     meant.empty() ? fmt::format("`{} --help` shows what there is.", command->path)
+                                   : fmt::format("Did you mean `{} {}`?", command->path, meant)});
+    }
+    command = &*found;
+  }
+  return print(command->terminal_help);
+}
+
+int print_version(const std::string& output) {
+  if (output == "value") return print(fmt::format("{}\n", server::build_version()));
+  if (output != "json") return print(fmt::format("conclave {}\n", server::build_description()));
+  return print(
+      fmt::format("{{\"version\":\"{}\",\"commit\":\"{}\"}}\n", server::build_version(), server::build_commit()));
+}
+
+}  // namespace
+
+void add_help(const Command& top) {
+  const auto arguments = std::make_shared<Arguments>();
+  const Command help = top.add_subcommand("help", "explain a command, with examples");
+  help.add_string_list("COMMAND", arguments->words,
+                       "the command, such as kv put; without one, all commands are listed");
+  help.add_switch("--man", arguments->man, "print the man page");
+  help.add_switch("--markdown", arguments->markdown, "print the reference of all commands as Markdown");
+  help.forbid_together("--man", "--markdown");
+  help.on_run([top, arguments] { return print_help(top.describe(), *arguments); });
+
+  const Command completion = top.add_subcommand("completion", "print the script with which a shell completes commands");
+  completion.add_choice("SHELL", arguments->shell, {"bash", "zsh", "fish"}, "bash, zsh or fish");
+  completion.require("SHELL");
+  completion.on_run([top, arguments] {
+    if (arguments->shell == "bash") return print(bash_completion(top.describe()));
+    return print(arguments->shell == "zsh" ? zsh_completion(top.describe()) : fish_completion(top.describe()));
+  });
+
+  const Command version = top.add_subcommand("version", "print the version of this program");
+  version.add_choice("-o,--output", arguments->output, {"table", "json", "value"}, "the output format");
+  version.on_run([arguments] { return print_version(arguments->output); });
+}
+
+}  // namespace conclave::cli

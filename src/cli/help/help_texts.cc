@@ -1,0 +1,234 @@
+#include "cli/help/help_texts.h"
+
+#include <algorithm>
+
+#include <fmt/format.h>
+
+namespace conclave::cli {
+namespace {
+
+// tests/commands/help_test.py checks that every command has an example, and that the examples use real flags.
+constexpr Example kExamples[] = {
+    {"", "Start a throw-away cluster of three servers", "conclave dev"},
+    {"", "Run a job on one machine at a time", "conclave lock backup -- ./backup.sh"},
+    {"", "See who holds which lock", "conclave locks"},
+    {"", "Read about a command", "conclave help queue work"},
+
+    {"dev", "Run three servers until Ctrl-C", "conclave dev"},
+    {"dev", "Run tests against a cluster of their own", "conclave dev --free-ports -- make test"},
+    {"dev", "Keep the data for the next run", "conclave dev --dir ./cluster"},
+    {"dev kill", "Crash the leader, and see another server take over", "conclave dev kill leader && conclave status"},
+    {"dev pause", "Freeze a server, as a stalled machine would", "conclave dev pause n2"},
+    {"dev resume", "Bring one server back", "conclave dev resume n2"},
+    {"dev resume", "Bring all servers back", "conclave dev resume"},
+    {"start", "Run a cluster of one server", "conclave start"},
+    {"start", "Run the first of three servers on this machine",
+     "conclave start --name n1 --data n1 --join n1=127.0.0.1:2380,n2=127.0.0.1:2480,n3=127.0.0.1:2580"},
+    {"config show", "See each setting and where it comes from", "conclave config show --config conclave.toml"},
+    {"init", "Create the cluster once all its servers run", "conclave init --endpoints 127.0.0.1:2379"},
+    {"cert init", "Create a CA", "conclave cert init --dir tls"},
+    {"cert issue", "Issue the certificate that a server shows to clients",
+     "conclave cert issue n1 --host n1.example.org --dir tls"},
+    {"cert issue", "Issue the certificate that it shows to other servers", "conclave cert issue n1 --peer --dir tls"},
+    {"import", "Copy an etcd that no client writes to", "conclave import --from etcd1:2379"},
+    {"import", "Copy an etcd that is in use, and follow it until the switch",
+     "conclave import --from https://etcd1:2379 --from-cacert ca.pem --from-user root --follow"},
+    {"import prepare", "Create a server's data directory before its first start",
+     "conclave import prepare --name n1 --data n1 --join n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380"},
+
+    {"lock", "Wait for the lock, run a command, and release the lock", "conclave lock backup -- ./backup.sh"},
+    {"lock", "Run a cron job on one machine only", "conclave lock nightly --try -E 0 -- ./report.sh"},
+    {"lock", "Let three machines upgrade at a time", "conclave lock upgrade --at-once 3 -- ./upgrade.sh"},
+    {"elect", "Run a service on one machine, while the others stand by",
+     "conclave elect scheduler --restart -- ./scheduler"},
+    {"elect", "Publish the leader's address, and prefer this machine",
+     "conclave elect api --value 10.0.0.1:8080 --priority 10 -- ./serve"},
+    {"group join", "Be a member while a server runs", "conclave group join web w1 --value 10.0.0.1:80 -- ./serve"},
+    {"group leave", "Remove a member", "conclave group leave web w1"},
+    {"group view", "List the members", "conclave group view web"},
+    {"group watch", "Print each change as a line of JSON", "conclave group watch web -o json"},
+    {"group wait", "Wait for three members", "conclave group wait web --members 3 --wait 1m"},
+    {"pool create", "Create a pool of 16 shards", "conclave pool create shards --shards 16"},
+    {"pool serve", "Run a process for each shard of this worker",
+     "conclave pool serve shards -- sh -c 'exec ./index \"$CONCLAVE_ITEM\"'"},
+    {"pool status", "See the workers, and why items have no owner", "conclave pool status shards"},
+    {"pool move", "Give item 7 to the worker w2", "conclave pool move shards 7 w2"},
+    {"pool drain", "Take all items from a worker before maintenance", "conclave pool drain shards w1"},
+    {"pool delete", "Delete a pool", "conclave pool delete shards"},
+    {"queue put", "Add a task", "conclave queue put emails ada@example.org"},
+    {"queue work", "Process four tasks at a time",
+     "conclave queue work emails --capacity 4 -- sh -c './send \"$CONCLAVE_VALUE\"'"},
+    {"queue take", "Take one task for five minutes", "conclave queue take emails --for 5m"},
+    {"queue done", "Finish a task that was taken", "conclave queue done \"$ticket\""},
+    {"queue failed", "Have a task tried again later", "conclave queue failed \"$ticket\" --error 'mailbox full'"},
+    {"queue status", "Count the tasks", "conclave queue status emails"},
+    {"queue retry", "Retry all failed and dead tasks now", "conclave queue retry emails --all"},
+    {"queue delete", "Delete a queue", "conclave queue delete emails"},
+    {"kv put", "Write a value", "conclave kv put greeting hello"},
+    {"kv put", "Write the content of a file", "conclave kv put config/app - < app.json"},
+    {"kv get", "Print a value", "conclave kv get greeting"},
+    {"kv get", "Show all keys below config/ with their values", "conclave kv get config/ --prefix -o table"},
+    {"kv ls", "List the keys below config/", "conclave kv ls config/"},
+    {"kv del", "Delete a key", "conclave kv del greeting"},
+    {"kv watch", "Print each change below config/", "conclave kv watch config/ --prefix"},
+    {"kv txn", "Change a value only if nobody else has", "conclave kv txn --if-value color=red --put color=green"},
+    {"kv txn", "Create two keys together, unless the first exists",
+     "conclave kv txn --if-missing users/ada --put users/ada=1 --put ids/1=ada"},
+
+    {"locks", "List the locks that are held", "conclave locks"},
+    {"locks", "Watch the holder and the waiters of one lock", "conclave locks backup --watch"},
+    {"locks", "Look at a lock that is named like a subcommand", "conclave locks -- break"},
+    {"locks break", "Take a lock from a holder that hangs", "conclave locks break backup --reason 'stuck since noon'"},
+    {"locks ask", "Ask the holder to finish", "conclave locks ask backup --reason 'the deployment is waiting'"},
+    {"elections", "List the elections and their leaders", "conclave elections"},
+    {"elections", "Print the value that a leader has published", "conclave elections api -o value"},
+    {"elections transfer", "Make a candidate the leader", "conclave elections transfer api --to 5f3a9c0e12b4d678"},
+    {"groups", "List the groups", "conclave groups"},
+    {"groups", "List the members of one group", "conclave groups web"},
+    {"pools", "List the pools", "conclave pools"},
+    {"pools", "Watch the workers and items of one pool", "conclave pools shards --watch"},
+    {"queues", "List the queues", "conclave queues"},
+    {"queues", "List 20 tasks of one queue", "conclave queues emails --limit 20"},
+    {"sessions", "List the sessions", "conclave sessions"},
+    {"sessions", "See what one session holds and waits for", "conclave sessions 5f3a9c0e12b4d678"},
+    {"sessions kill", "End a session and all that it holds", "conclave sessions kill 5f3a9c0e12b4d678"},
+    {"members", "List the cluster's servers", "conclave members"},
+
+    {"status", "See whether the cluster is healthy", "conclave status"},
+    {"status", "Keep looking during maintenance", "conclave status --watch"},
+    {"doctor", "Find problems, and the commands that fix them", "conclave doctor"},
+    {"top", "Watch servers, contended locks, pools and queues", "conclave top"},
+    {"debug bundle", "Collect what a bug report needs", "conclave debug bundle report.tar.gz"},
+    {"member ls", "List the members", "conclave member ls"},
+    {"member add", "Add a fourth server", "conclave member add n4=10.0.0.4:2380"},
+    {"member update", "Record a server's new address", "conclave member update n2=10.0.1.2:2380"},
+    {"member rm", "Remove a server", "conclave member rm n3"},
+    {"member promote", "Let a learner vote", "conclave member promote n4"},
+    {"member replace", "Replace a server that is lost", "conclave member replace n3 n4=10.0.0.4:2380"},
+    {"leader transfer", "Make n2 the cluster's leader", "conclave leader transfer n2"},
+    {"settings", "Show the settings", "conclave settings"},
+    {"setting clock-lease-reads", "Serve reads from the leader's lease", "conclave setting clock-lease-reads on"},
+    {"setting quota", "Allow 4 GiB of keys and values", "conclave setting quota 4GiB"},
+    {"setting feature-level", "Keep a rollback possible during an upgrade", "conclave setting feature-level hold"},
+    {"snapshot save", "Make a backup", "conclave snapshot save backup.snap"},
+    {"snapshot verify", "Check a backup", "conclave snapshot verify backup.snap"},
+    {"snapshot restore", "Restore a cluster of one server", "conclave snapshot restore backup.snap --data restored"},
+    {"recover plan", "Find the best of the directories that survived", "conclave recover plan n1 n2"},
+    {"recover apply", "Make a new cluster of one server from it",
+     "conclave recover apply --from n1 --data new --name n1 --join n1=10.0.0.1:2380"},
+    {"inspect wal", "Check the log of a stopped server", "conclave inspect wal conclave-data"},
+    {"inspect snapshot", "Check its snapshots", "conclave inspect snapshot conclave-data"},
+    {"bench kv", "Measure writes from 256 clients", "conclave bench kv --workload put --clients 256"},
+    {"bench lock", "Measure one contended lock of etcd's kind", "conclave bench lock --workload contended"},
+    {"bench locks", "Measure native locks", "conclave bench locks --clients 64"},
+    {"bench queue", "Measure a queue for 30 seconds", "conclave bench queue --for 30s"},
+    {"bench watch", "Measure the delivery to 1,000 watchers", "conclave bench watch --watchers 1000"},
+    {"bench failover", "Measure the outage while you stop the leader", "conclave bench failover --for 1m"},
+
+    {"auth init", "Create the user root and enable access control", "conclave auth init"},
+    {"auth enable", "Enable access control", "conclave auth enable"},
+    {"auth disable", "Disable access control", "conclave auth disable --user root"},
+    {"auth status", "See whether access control is enabled", "conclave auth status"},
+    {"auth why", "See whether ada may take a lock", "conclave auth why ada lock jobs/backup --user root"},
+    {"user add", "Create a user", "conclave user add ada"},
+    {"user delete", "Delete a user", "conclave user delete ada"},
+    {"user get", "List a user's roles", "conclave user get ada"},
+    {"user list", "List the users", "conclave user list"},
+    {"user passwd", "Set a password from a file", "conclave user passwd ada --new-password-file password.txt"},
+    {"user grant", "Give ada the role jobs", "conclave user grant ada jobs"},
+    {"user revoke", "Take the role jobs from ada", "conclave user revoke ada jobs"},
+    {"user sign-out", "Make ada's clients log in again", "conclave user sign-out ada"},
+    {"role add", "Create a role", "conclave role add jobs"},
+    {"role delete", "Delete a role", "conclave role delete jobs"},
+    {"role get", "List a role's permissions", "conclave role get jobs"},
+    {"role list", "List the roles", "conclave role list"},
+    {"role grant", "Allow everything below jobs/", "conclave role grant jobs readwrite jobs/"},
+    {"role revoke", "Take that permission back", "conclave role revoke jobs jobs/"},
+
+    {"help", "Read about a command", "conclave help kv put"},
+    {"help", "Read the man page without installing it", "conclave help --man | man -l -"},
+    {"completion", "Complete commands in this bash", "source <(conclave completion bash)"},
+    {"completion", "Complete them in this zsh, after compinit", "source <(conclave completion zsh)"},
+    {"completion", "Complete them in every fish",
+     "conclave completion fish > ~/.config/fish/completions/conclave.fish"},
+    {"version", "Print only the version number", "conclave version -o value"},
+};
+
+constexpr Definition kExitCodes[] = {
+    {"0", "success"},
+    {"1", "the answer is no: not found, not allowed, not equal, or damaged"},
+    {"64", "the command line or the configuration is wrong"},
+    {"69", "no server could serve the request, and nothing was changed"},
+    {"70", "an internal error"},
+    {"74", "a local file could not be read or written"},
+    {"75", "the lock or leadership was not acquired in time, or a wait ran out"},
+    {"76", "the lock or leadership was lost while the command ran"},
+    {"77", "access control refused the request"},
+    {"79", "the outcome is unknown: the request may have been applied"},
+    {"126, 127", "the command after -- could not be run, or was not found"},
+    {"128+N", "signal N ended the command"},
+    {"other", "the command after -- exited with that code; it may also use the codes above"},
+};
+
+constexpr Definition kVariables[] = {
+    {"CONCLAVE_ENDPOINTS", "the servers to ask, like --endpoints"},
+    {"CONCLAVE_CLUSTER_ID", "use only servers of this cluster, whose id conclave status shows"},
+    {"CONCLAVE_CACERT", "the CA of the servers, like --cacert"},
+    {"CONCLAVE_CERT", "the client certificate, like --cert"},
+    {"CONCLAVE_KEY", "the client key, like --key"},
+    {"CONCLAVE_USER", "the user to log in as, like --user"},
+    {"CONCLAVE_PASSWORD", "that user's password"},
+    {"CONCLAVE_*", "any flag of conclave start, such as CONCLAVE_CLIENT_LISTEN for --client-listen"},
+};
+
+// Maps each heading of `conclave --help` to its subcommands. Every name needs a space before and after it.
+constexpr Definition kHeadings[] = {
+    {"Run servers", " dev start config init cert import "},
+    {"Coordinate", " lock elect group pool queue kv "},
+    {"See who has what", " locks elections groups pools queues sessions members "},
+    {"Control access", " auth user role "},
+    {"Learn more", " help completion version "},
+};
+
+}  // namespace
+
+std::vector<Example> examples_of(std::string_view path) {
+  const size_t space = path.find(' ');
+  const std::string command(space == std::string_view::npos ? "" : path.substr(space + 1));
+  std::vector<Example> own;
+  std::vector<Example> below;
+  for (const Example& example : kExamples) {
+    if (example.command == command) own.push_back(example);
+    const bool is_first = below.empty() || below.back().command != example.command;
+    if (is_first && example.command.starts_with(command + " ")) below.push_back(example);
+  }
+  return own.empty() ? below : own;
+}
+
+std::span<const Definition> exit_codes() {
+  return kExitCodes;
+}
+
+std::span<const Definition> environment_variables() {
+  return kVariables;
+}
+
+std::string help_footer(std::string_view path) {
+  std::string text;
+  for (const Example& example : examples_of(path)) {
+    text += fmt::format("{}\n  # {}.\n  {}", text.empty() ? "Examples:" : "", example.purpose, example.line);
+  }
+  if (path.contains(' ')) return text;
+  text += "\n\nExit codes:";
+  for (const Definition& code : kExitCodes) text += fmt::format("\n  {:<10}{}", code.term, code.meaning);
+  return text;
+}
+
+std::string_view help_heading(std::string_view name) {
+  const std::string word = fmt::format(" {} ", name);
+  const auto* const found =
+      std::ranges::find_if(kHeadings, [&](const Definition& heading) { return heading.meaning.contains(word); });
+  return found == std::end(kHeadings) ? "Operate a cluster" : found->term;
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,442 @@
+// `conclave auth`, `conclave user` and `conclave role`: manage access control.
+#include <memory>
+#include <optional>
+#include <string>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "cli/calls/prefix.h"
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/framework/password.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "conclave/v1/auth.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+namespace pb = etcdserverpb;
+using google::protobuf::MessageLite;
+
+// As a range's start this means the first key, and as its end it means no upper bound.
+constexpr std::string_view kZeroKey("\0", 1);
+
+struct Arguments {
+  ConnectionFlags common;
+  std::string user;
+  std::string role;
+  std::string action;
+  std::string key;
+  std::string range_end;
+  std::string new_password_file;
+  bool prefix = false;
+  bool exact = false;
+  bool from_key = false;
+  bool no_password = false;
+  bool json = false;
+};
+
+struct KeyRangeArgument {
+  std::string key;
+  std::string end;
+};
+
+KeyRangeArgument key_range_of(const Arguments& arguments) {
+  const std::string key = arguments.key.empty() ? std::string(kZeroKey) : arguments.key;
+  if (arguments.from_key) return {key, std::string(kZeroKey)};
+  if (!arguments.range_end.empty()) return {key, arguments.range_end};
+  if (arguments.prefix || (key.ends_with('/') && !arguments.exact)) return {key, end_of_prefix(arguments.key)};
+  return {key, ""};
+}
+
+// Formats a key range as command-line arguments, so that the output can be passed to `role revoke`.
+std::string key_range_text(const KeyRangeArgument& keys) {
+  const std::string key = keys.key.empty() || keys.key == kZeroKey ? "''" : keys.key;
+  if (keys.end.empty()) return key.ends_with('/') ? key + " --exact" : key;
+  if (keys.end == kZeroKey) return key + (key == "''" ? " --prefix" : " --from-key");
+  if (keys.end == end_of_prefix(keys.key)) return key.ends_with('/') ? key : key + " --prefix";
+  return fmt::format("{} --range-end {}", key, keys.end);
+}
+
+const char* access_text(bool read, bool write) {
+  if (read && write) return "readwrite";
+  return read ? "read" : "write";
+}
+
+std::string etcd_path(std::string_view method) {
+  return fmt::format("/etcdserverpb.Auth/{}", method);
+}
+
+// Each public method implements a subcommand and returns its exit code.
+class AccessCommands {
+ public:
+  AccessCommands(const Arguments& arguments, std::vector<Endpoint> endpoints)
+      : arguments_(arguments), endpoints_(std::move(endpoints)) {}
+
+  int init() {
+    const auto password = new_password("root");
+    if (!password) return report(usage_failure(password.error()));
+    v1::InitAuth request;
+    request.set_password(*password);
+    return change("/conclave.v1.Auth/Init", request,
+                  "created user root and enabled access control; commands now need --user");
+  }
+
+  int enable() { return change(etcd_path("AuthEnable"), pb::AuthEnableRequest(), "access control is enabled"); }
+
+  int disable() {
+    return change(etcd_path("AuthDisable"), pb::AuthDisableRequest(),
+                  "access control is disabled; users and roles are kept");
+  }
+
+  int status() {
+    const auto answer = read<pb::AuthStatusResponse>(etcd_path("AuthStatus"), pb::AuthStatusRequest());
+    if (!answer) return report(answer.error());
+    if (arguments_.json) {
+      fmt::print("{{\"enabled\":{},\"revision\":{}}}\n", answer->enabled(), json_number(answer->authrevision()));
+    } else {
+      fmt::print("access control is {}\n", answer->enabled() ? "enabled" : "disabled");
+    }
+    return kOk;
+  }
+
+  int explain_access() {
+    const std::string& action = arguments_.action;
+    KeyRangeArgument keys = key_range_of(arguments_);
+    if (action == "lock" || action == "elect") {
+      if (!keys.key.ends_with('/')) keys.key += '/';
+      keys.end = end_of_prefix(keys.key);
+    }
+    v1::ExplainAccess request;
+    request.set_user(arguments_.user);
+    request.set_key(keys.key);
+    request.set_range_end(keys.end);
+    request.set_read(action != "put" && action != "del" && action != "write");
+    request.set_write(action != "get" && action != "watch" && action != "read");
+    const auto answer = read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
+    if (!answer) return report(answer.error());
+    std::vector<std::string> grants;
+    JsonBuilder permissions;
+    if (answer->root()) grants.emplace_back("role root, which allows everything");
+    for (const v1::RolePermission& each : answer->permissions()) {
+      const char* const access = access_text(each.read(), each.write());
+      const KeyRangeArgument granted{each.key(), each.range_end()};
+      grants.push_back(fmt::format("role {}, {} {}", each.role(), access, key_range_text(granted)));
+      permissions.add(permission_json(each.role(), access, granted));
+    }
+    const std::string listed = escape_controls(fmt::format("{}", fmt::join(grants, "; ")));
+    if (arguments_.json) {
+      fmt::print("{{\"allowed\":{},\"enabled\":{},\"root\":{},\"permissions\":{}}}\n", answer->allowed(),
+                 answer->enabled(), answer->root(), permissions.array());
+    } else if (answer->allowed()) {
+      fmt::print("yes: {}\n", listed);
+    } else {
+      fmt::print("no: {} needs {} {}{}\n", escape_controls(arguments_.user),
+                 access_text(request.read(), request.write()), escape_controls(key_range_text(keys)),
+                 listed.empty() ? "" : " and has only " + listed);
+    }
+    if (!answer->enabled()) print_progress("access control is disabled, so everything is allowed for now");
+    return answer->allowed() ? kOk : kNegativeResult;
+  }
+
+  int add_user() {
+    pb::AuthUserAddRequest request;
+    request.set_name(arguments_.user);
+    request.mutable_options()->set_no_password(arguments_.no_password);
+    if (!arguments_.no_password) {
+      // etcdctl accepts NAME:PASSWORD for this argument. If that were taken as a name, the password would end up in
+      // user lists and logs.
+      if (arguments_.user.contains(':')) {
+        return report({kUsage, "give only the user's name, without ':'",
+                       "The password is read from the terminal or from --new-password-file."});
+      }
+      const auto password = new_password(arguments_.user);
+      if (!password) return report(usage_failure(password.error()));
+      request.set_password(*password);
+    }
+    return change(etcd_path("UserAdd"), request, "added user " + arguments_.user);
+  }
+
+  int delete_user() {
+    pb::AuthUserDeleteRequest request;
+    request.set_name(arguments_.user);
+    return change(etcd_path("UserDelete"), request, "deleted user " + arguments_.user);
+  }
+
+  int get_user() {
+    pb::AuthUserGetRequest request;
+    request.set_name(arguments_.user);
+    const auto answer = read<pb::AuthUserGetResponse>(etcd_path("UserGet"), request);
+    return answer ? print_names("roles", answer->roles()) : report(answer.error());
+  }
+
+  int list_users() {
+    const auto answer = read<pb::AuthUserListResponse>(etcd_path("UserList"), pb::AuthUserListRequest());
+    return answer ? print_names("users", answer->users()) : report(answer.error());
+  }
+
+  int change_password() {
+    const auto password = new_password(arguments_.user);
+    if (!password) return report(usage_failure(password.error()));
+    pb::AuthUserChangePasswordRequest request;
+    request.set_name(arguments_.user);
+    request.set_password(*password);
+    return change(etcd_path("UserChangePassword"), request, "changed the password of " + arguments_.user);
+  }
+
+  int grant_role() {
+    pb::AuthUserGrantRoleRequest request;
+    request.set_user(arguments_.user);
+    request.set_role(arguments_.role);
+    return change(etcd_path("UserGrantRole"), request,
+                  fmt::format("granted role {} to user {}", arguments_.role, arguments_.user));
+  }
+
+  int revoke_role() {
+    pb::AuthUserRevokeRoleRequest request;
+    request.set_name(arguments_.user);
+    request.set_role(arguments_.role);
+    return change(etcd_path("UserRevokeRole"), request,
+                  fmt::format("revoked role {} from user {}", arguments_.role, arguments_.user));
+  }
+
+  int sign_out() {
+    v1::SignOutUser request;
+    request.set_name(arguments_.user);
+    return change("/conclave.v1.Auth/SignOut", request,
+                  fmt::format("revoked all tokens of {}; the password stays valid", arguments_.user));
+  }
+
+  int add_role() {
+    pb::AuthRoleAddRequest request;
+    request.set_name(arguments_.role);
+    return change(etcd_path("RoleAdd"), request, "added role " + arguments_.role);
+  }
+
+  int delete_role() {
+    pb::AuthRoleDeleteRequest request;
+    request.set_role(arguments_.role);
+    return change(etcd_path("RoleDelete"), request, "deleted role " + arguments_.role);
+  }
+
+  int get_role() {
+    pb::AuthRoleGetRequest request;
+    request.set_role(arguments_.role);
+    const auto answer = read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
+    if (!answer) return report(answer.error());
+    Table table({"ACCESS", "KEYS"});
+    JsonBuilder permissions;
+    for (const authpb::Permission& each : answer->perm()) {
+      const char* const access =
+          access_text(each.permtype() != authpb::Permission::WRITE, each.permtype() != authpb::Permission::READ);
+      const KeyRangeArgument keys{each.key(), each.range_end()};
+      table.add({access, key_range_text(keys)});
+      permissions.add(permission_json(arguments_.role, access, keys));
+    }
+    fmt::print("{}", arguments_.json ? fmt::format("{{\"permissions\":{}}}\n", permissions.array()) : table.text());
+    return kOk;
+  }
+
+  int list_roles() {
+    const auto answer = read<pb::AuthRoleListResponse>(etcd_path("RoleList"), pb::AuthRoleListRequest());
+    return answer ? print_names("roles", answer->roles()) : report(answer.error());
+  }
+
+  int grant_permission() {
+    const KeyRangeArgument keys = key_range_of(arguments_);
+    pb::AuthRoleGrantPermissionRequest request;
+    request.set_name(arguments_.role);
+    authpb::Permission& permission = *request.mutable_perm();
+    permission.set_permtype(authpb::Permission::READ);
+    if (arguments_.action == "write") permission.set_permtype(authpb::Permission::WRITE);
+    if (arguments_.action == "readwrite") permission.set_permtype(authpb::Permission::READWRITE);
+    permission.set_key(keys.key);
+    permission.set_range_end(keys.end);
+    return change(etcd_path("RoleGrantPermission"), request,
+                  fmt::format("granted {} {}{} to role {}", arguments_.action, key_range_text(keys),
+                              keys.end.empty() ? " (this key only)" : "", arguments_.role));
+  }
+
+  int revoke_permission() {
+    const KeyRangeArgument keys = key_range_of(arguments_);
+    pb::AuthRoleRevokePermissionRequest request;
+    request.set_role(arguments_.role);
+    request.set_key(keys.key);
+    request.set_range_end(keys.end);
+    return change(etcd_path("RoleRevokePermission"), request,
+                  fmt::format("revoked {} from role {}", key_range_text(keys), arguments_.role));
+  }
+
+ private:
+  template <class Response>
+  std::expected<Response, Failure> read(std::string_view path, const MessageLite& request) {
+    return endpoints_.ask<Response>(path, request, RetryPolicy::kIdempotent, arguments_.common.timeout);
+  }
+
+  int change(std::string_view path, const MessageLite& request, const std::string& done) {
+    const Answer answer =
+        endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
+    if (answer.status.ok()) {
+      fmt::print("{}\n", escape_controls(done));
+      return kOk;
+    }
+    Failure failure = endpoints_.failure_of(answer);
+    if (client::is_permission_denied(answer.status)) {
+      failure.hint = "Only a user with the role root may change access control.";
+    } else if (failure.message.ends_with("root user does not exist")) {
+      failure.hint = "`conclave auth init` creates root and enables access control.";
+    } else if (path.ends_with("/Init") && failure.message.ends_with("already exists")) {
+      failure.hint = "There is a user root already. `conclave auth enable` enables access control.";
+    } else if (failure.message.ends_with("invalid auth management") && path.contains("/User")) {
+      failure.hint = "The user root and its role root must stay while access control is enabled.";
+    }
+    return report(failure);
+  }
+
+  [[nodiscard]] Result<std::string> new_password(const std::string& user) const {
+    if (!arguments_.new_password_file.empty()) return read_password_file(arguments_.new_password_file);
+    if (!has_terminal()) {
+      return fail(ErrorCode::kIo,
+                  "there is no terminal to ask for the new password: give --new-password-file FILE, or - for the "
+                  "standard input");
+    }
+    ASSIGN_OR_RETURN(std::string password,
+                     prompt_for_password(fmt::format("New password of {}: ", escape_controls(user))));
+    ASSIGN_OR_RETURN(const std::string repeated, prompt_for_password("Repeat it: "));
+    if (password != repeated) return fail(ErrorCode::kIo, "the passwords differ; nothing was changed");
+    return password;
+  }
+
+  [[nodiscard]] int print_names(std::string_view what,
+                                const google::protobuf::RepeatedPtrField<std::string>& names) const {
+    if (arguments_.json) {
+      JsonBuilder list;
+      for (const std::string& name : names) list.add(json_string(name));
+      fmt::print("{{\"{}\":{}}}\n", what, list.array());
+      return kOk;
+    }
+    for (const std::string& name : names) fmt::print("{}\n", escape_controls(name));
+    if (names.empty()) print_progress(fmt::format("no {}", what));
+    return kOk;
+  }
+
+  static std::string permission_json(std::string_view role, std::string_view access, const KeyRangeArgument& keys) {
+    JsonBuilder fields;
+    fields.field("role", json_string(role));
+    fields.field("access", json_string(access));
+    fields.bytes_field("key", keys.key);
+    fields.bytes_field("range_end", keys.end);
+    return fields.object();
+  }
+
+  const Arguments& arguments_;
+  Endpoints endpoints_;
+};
+
+// Declares a subcommand and then its arguments, in the order in which they are typed.
+class SubcommandBuilder {
+ public:
+  SubcommandBuilder(const Command& parent, const char* name, const char* text, int (AccessCommands::*run)())
+      : verb_(parent.add_subcommand(name, text)) {
+    add_connection_flags(verb_, arguments_->common);
+    verb_.on_run([arguments = arguments_, run] {
+      auto endpoints = load_endpoints(arguments->common);
+      return endpoints ? (AccessCommands(*arguments, std::move(*endpoints)).*run)()
+                       : report(usage_failure(endpoints.error()));
+    });
+  }
+
+  SubcommandBuilder& user() {
+    verb_.add_required("USER", arguments_->user, "the user's name");
+    return *this;
+  }
+  SubcommandBuilder& role() {
+    verb_.add_required("ROLE", arguments_->role, "the role's name");
+    return *this;
+  }
+  SubcommandBuilder& action(const char* name, const std::vector<std::string>& choices) {
+    verb_.add_choice(name, arguments_->action, choices, "");
+    verb_.require(name);
+    return *this;
+  }
+  SubcommandBuilder& keys() {
+    verb_.add_switch("--prefix", arguments_->prefix, "all keys that begin with KEY");
+    verb_.add_switch("--from-key", arguments_->from_key, "all keys from KEY on");
+    verb_.add_string("--range-end", "TEXT", arguments_->range_end,
+                     "the keys from KEY up to, but not including, this one");
+    verb_.add_switch("--exact", arguments_->exact, "only KEY, even if it ends with a slash");
+    verb_.forbid_together("--from-key", "--prefix");
+    for (const char* other : {"--prefix", "--from-key"}) verb_.forbid_together("--range-end", other);
+    for (const char* other : {"--prefix", "--from-key", "--range-end"}) verb_.forbid_together("--exact", other);
+    verb_.add_required("KEY", arguments_->key, "one key; with a slash at the end, everything below it");
+    verb_.add_check("KEY", [verb = verb_](const std::string& key) {
+      const bool is_range = verb.is_given("--prefix") || verb.is_given("--from-key") || verb.is_given("--range-end");
+      return std::string(key.empty() && !is_range ? "it is empty; '' --prefix means all keys" : "");
+    });
+    return *this;
+  }
+  SubcommandBuilder& new_password() {
+    verb_.add_string("--new-password-file", "FILE", arguments_->new_password_file,
+                     "the password to set; - is the standard input (default: ask on the terminal)");
+    return *this;
+  }
+  void allow_no_password() {
+    verb_.add_switch("--no-password", arguments_->no_password, "the user is known by a client certificate only");
+    verb_.forbid_together("--no-password", "--new-password-file");
+  }
+  void output() { add_output_flag(verb_, arguments_->json); }
+
+ private:
+  const Command verb_;
+  const std::shared_ptr<Arguments> arguments_ = std::make_shared<Arguments>();
+};
+
+}  // namespace
+
+void add_access(const Command& top) {
+  Command parent = top.add_subcommand("auth", "enable, disable and explain access control");
+  parent.require_subcommand();
+  const auto verb = [&](const char* name, const char* text, int (AccessCommands::*run)()) {
+    return SubcommandBuilder(parent, name, text, run);
+  };
+  verb("init", "create the user root and enable access control", &AccessCommands::init).new_password();
+  verb("enable", "enable access control; the user root must exist", &AccessCommands::enable);
+  verb("disable", "allow everything to everybody; users and roles are kept", &AccessCommands::disable);
+  verb("status", "show whether access control is enabled", &AccessCommands::status).output();
+  verb("why", "explain whether a user may do something; exit code 1 if not", &AccessCommands::explain_access)
+      .user()
+      .action("ACTION", {"get", "put", "del", "watch", "lock", "elect", "read", "write", "readwrite"})
+      .keys()
+      .output();
+
+  parent = top.add_subcommand("user", "manage users, their passwords and their roles");
+  parent.require_subcommand();
+  verb("add", "create a user without roles", &AccessCommands::add_user).user().new_password().allow_no_password();
+  verb("delete", "delete a user", &AccessCommands::delete_user).user();
+  verb("get", "list a user's roles", &AccessCommands::get_user).user().output();
+  verb("list", "list all users", &AccessCommands::list_users).output();
+  verb("passwd", "change a user's password and revoke its tokens", &AccessCommands::change_password)
+      .user()
+      .new_password();
+  verb("grant", "give a role to a user", &AccessCommands::grant_role).user().role();
+  verb("revoke", "take a role from a user", &AccessCommands::revoke_role).user().role();
+  verb("sign-out", "revoke a user's tokens; the password stays valid", &AccessCommands::sign_out).user();
+
+  parent = top.add_subcommand("role", "manage roles and their permissions");
+  parent.require_subcommand();
+  verb("add", "create a role without permissions", &AccessCommands::add_role).role();
+  verb("delete", "delete a role and take it from all users", &AccessCommands::delete_role).role();
+  verb("get", "list a role's permissions", &AccessCommands::get_role).role().output();
+  verb("list", "list all roles", &AccessCommands::list_roles).output();
+  verb("grant", "give a permission to a role", &AccessCommands::grant_permission)
+      .role()
+      .action("ACCESS", {"read", "write", "readwrite"})
+      .keys();
+  verb("revoke", "take a permission from a role", &AccessCommands::revoke_permission).role().keys();
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,25 @@
+// Diagnoses a cluster. It combines the problems that the servers report with those that only a client can detect.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "cli/calls/cluster_calls.h"
+
+namespace conclave::cli {
+
+struct Diagnosis {
+  std::vector<v1::Finding> findings;  // the worst first
+  std::vector<std::string> checked;   // what could be examined, such as "servers: 3"
+  bool has_quorum = false;
+};
+
+inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);
+
+// Runs all checks. A lock waiter or a queued task that has waited `long_wait` or longer is reported as a finding. Fails
+// if access control refuses the user.
+[[nodiscard]] Outcome<Diagnosis> diagnose(ClusterCalls& cluster, Duration long_wait);
+[[nodiscard]] std::string as_text(const Diagnosis& diagnosis);
+[[nodiscard]] std::string as_json(const Diagnosis& diagnosis);
+
+}  // namespace conclave::cli

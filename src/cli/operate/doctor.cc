@@ -1,0 +1,43 @@
+// Implements `conclave doctor`.
+#include <algorithm>
+#include <memory>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/operate/diagnosis.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  ConnectionFlags common;
+  Duration long_wait = kDefaultLongWait;
+  bool json = false;
+};
+
+Outcome<> run(const Arguments& arguments) {
+  if (arguments.long_wait <= Duration::zero()) return failed(kUsage, "--long-wait must be more than zero");
+  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(arguments.common));
+  ASSIGN_OR_RETURN(const Diagnosis diagnosis, diagnose(cluster, arguments.long_wait));
+  fmt::print("{}", arguments.json ? as_json(diagnosis) : as_text(diagnosis));
+  if (!diagnosis.has_quorum) return failed(kUnavailable, "");
+  if (std::ranges::all_of(diagnosis.findings, [](const v1::Finding& each) { return each.severity() == "note"; }))
+    return {};
+  return failed(kNegativeResult, "");
+}
+
+}  // namespace
+
+void add_doctor(const Command& top) {
+  const auto arguments = std::make_shared<Arguments>();
+  const Command doctor = top.add_subcommand(
+      "doctor", "find problems of servers, locks, pools and queues; exit code 1 with a warning, 69 without a quorum");
+  add_connection_flags(doctor, arguments->common);
+  add_duration_flag(doctor, "--long-wait", arguments->long_wait,
+                    "warn when a client has waited this long for a lock, or a task for a worker (default 5m)");
+  add_output_flag(doctor, arguments->json);
+  doctor.on_run([arguments] { return exit_code_of(run(*arguments)); });
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,71 @@
+// Implements `conclave init`, which creates a cluster from the servers that were started with --join.
+#include <memory>
+#include <string>
+#include <thread>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/output/json.h"
+#include "cli/verbs.h"
+#include "conclave/v1/cluster.pb.h"
+#include "net/tcp/tcp.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  ConnectionFlags common{.timeout = std::chrono::seconds(30)};
+  bool json = false;
+};
+
+// Init waits this long for the servers, because scripts often run it right after starting them.
+constexpr Duration kServerStartTimeout = std::chrono::seconds(10);
+
+void wait_for_servers(Endpoints& endpoints) {
+  const Instant until = endpoints.clock().now() + kServerStartTimeout;
+  bool is_told = false;
+  while (endpoints.clock().now() < until) {
+    const Answer answer =
+        endpoints.call("/conclave.v1.Cluster/Status", {}, RetryPolicy::kIdempotent, kServerStartTimeout);
+    if (answer.status.message != to_string(net::CloseReason::kRefused)) return;
+    if (!std::exchange(is_told, true)) {
+      print_progress(fmt::format("waiting for a server at {}", endpoints.at(answer.endpoint).text()));
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  }
+}
+
+int run(const Arguments& arguments) {
+  auto parsed = load_endpoints(arguments.common);
+  if (!parsed) return report(usage_failure(parsed.error()));
+  Endpoints endpoints(std::move(*parsed));
+  wait_for_servers(endpoints);
+  // Init is idempotent, so it can be retried.
+  const Answer answer =
+      endpoints.call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotent, arguments.common.timeout);
+  // Report the server's error as it is, without fetching the cluster's status to explain it.
+  if (!answer.status.ok()) return report(endpoints.failure_from_status(answer));
+  v1::InitResponse begun;
+  if (!begun.ParseFromString(answer.message)) return report(endpoints.unparsable_response_failure(answer.endpoint));
+  if (arguments.json) {
+    fmt::print("{{\"cluster\":\"{:x}\",\"already\":{}}}\n", begun.cluster_id(), begun.already());
+  } else {
+    fmt::print("cluster {:x} {}\n", begun.cluster_id(), begun.already() ? "had begun already" : "has begun");
+  }
+  return kOk;
+}
+
+}  // namespace
+
+void add_init(const Command& top) {
+  const Command verb = top.add_subcommand("init", "create a cluster from running, empty servers");
+  const auto arguments = std::make_shared<Arguments>();
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+  verb.on_run([arguments] { return run(*arguments); });
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,374 @@
+// Implements `conclave member` and `conclave leader transfer`.
+#include <algorithm>
+#include <charconv>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "conclave/v1/cluster.pb.h"
+#include "etcd/rpc.pb.h"
+#include "server/data/identity.h"
+
+namespace conclave::cli {
+namespace {
+
+using etcdserverpb::Member;
+using etcdserverpb::MemberListResponse;
+
+struct Arguments {
+  // A membership change may wait for a previous change and for a leader, so this exceeds the server's own timeout.
+  ConnectionFlags common{.timeout = std::chrono::seconds(15)};
+  std::string member;        // a name or an id
+  std::string server_entry;  // NAME=HOST:PORT of the new or moved member
+  bool learner = false;
+  bool json = false;
+};
+
+// The timeout for a linearizable member list, before falling back to one that may be stale.
+constexpr Duration kLinearizableListTimeout = std::chrono::seconds(3);
+
+std::string json_of(const Member& member) {
+  JsonBuilder fields;
+  fields.field("id", json_string(fmt::format("{:x}", member.id())));
+  fields.field("name", json_string(member.name()));
+  fields.field("role", json_string(member.islearner() ? "learner" : "voter"));
+  JsonBuilder peers;
+  for (const std::string& url : member.peerurls()) peers.add(json_string(url));
+  fields.field("peer_urls", peers.array());
+  JsonBuilder clients;
+  for (const std::string& url : member.clienturls()) clients.add(json_string(url));
+  fields.field("client_urls", clients.array());
+  return fields.object();
+}
+
+template <class Members>
+std::string json_members(const Members& members) {
+  JsonBuilder list;
+  for (const Member& member : members) list.add(json_of(member));
+  return list.array();
+}
+
+std::expected<MemberListResponse, Failure> list(Endpoints& endpoints, Duration timeout) {
+  etcdserverpb::MemberListRequest request;
+  request.set_linearizable(true);
+  return endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", request, RetryPolicy::kIdempotent,
+                                           timeout);
+}
+
+// Finds a member by its name or its hexadecimal id.
+std::expected<Member, Failure> find(const MemberListResponse& members, const std::string& text) {
+  uint64_t id = 0;
+  const char* const end = text.data() + text.size();
+  const auto parsed = std::from_chars(text.data(), end, id, 16);
+  const bool is_id = parsed.ec == std::errc() && parsed.ptr == end;
+  for (const Member& member : members.members()) {
+    if (member.name() == text) return member;
+  }
+  for (const Member& member : members.members()) {
+    if (is_id && member.id() == id) return member;
+  }
+  return std::unexpected(Failure{kNegativeResult, fmt::format("no member has the name or the id '{}'", text),
+                                 "conclave member ls shows them."});
+}
+
+std::string name_of(const Member& member) {
+  return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name();
+}
+
+int list_members(Endpoints& endpoints, const Arguments& arguments) {
+  auto members = list(endpoints, kLinearizableListTimeout);
+  if (!members) {
+    // Without a quorum, fall back to a server's local list, which may be stale.
+    const auto known =
+        endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest(),
+                                          RetryPolicy::kIdempotent, arguments.common.timeout);
+    if (!known) return report(members.error());
+    print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
+    members = *known;
+  }
+  if (arguments.json) {
+    fmt::print("{{\"cluster\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", members->header().cluster_id())),
+               json_members(members->members()));
+    return kOk;
+  }
+  Table table({"ID", "NAME", "ROLE", "PEERS", "CLIENTS"});
+  for (const Member& member : members->members()) {
+    table.add({fmt::format("{:x}", member.id()), member.name().empty() ? "-" : member.name(),
+               member.islearner() ? "learner" : "voter", fmt::format("{}", fmt::join(member.peerurls(), ",")),
+               member.clienturls().empty() ? "-" : fmt::format("{}", fmt::join(member.clienturls(), ","))});
+  }
+  fmt::print("{}", table.text());
+  return kOk;
+}
+
+// Returns the command line that starts the new server.
+std::string start_command_line(const MemberListResponse& members, const server::JoinEntry& server_entry,
+                               uint64_t cluster) {
+  std::string join;
+  bool secure = false;
+  for (const Member& member : members.members()) {
+    if (member.name().empty() || member.peerurls().empty() || member.name() == server_entry.name) continue;
+    const std::string& url = member.peerurls(0);
+    secure |= url.starts_with("https://");
+    join += fmt::format("{}={},", member.name(), url.substr(url.find("//") + 2));
+  }
+  std::string line =
+      fmt::format("conclave start --name {} --join {}{}={} --cluster {:016x} --data {}", server_entry.name, join,
+                  server_entry.name, server_entry.address().text(), cluster, server_entry.name);
+  if (secure)
+    line += fmt::format(" --peer-cert peer-{0}.pem --peer-key peer-{0}.key --peer-ca ca.pem", server_entry.name);
+  return line;
+}
+
+// A server without --join founds a cluster if its directory is empty and none of the others calls in time.
+void advise_founder(const etcdserverpb::MemberListResponse& members, uint64_t added_id) {
+  const auto& founder = members.members(members.members(0).id() == added_id ? 1 : 0);
+  print_progress(fmt::format(
+      "from its next start on, {} needs a --join that names the members, unless it has one: without it, it may found a "
+      "second cluster if it loses its disk",
+      name_of(founder)));
+}
+
+// Adds a member, optionally in place of `arguments.member`.
+int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
+  const auto parsed = server::parse_join(arguments.server_entry);
+  if (!parsed) return report(usage_failure(parsed.error()));
+  if (parsed->size() != 1) return report({kUsage, "one server at a time: NAME=HOST:PORT", ""});
+  const server::JoinEntry& server_entry = parsed->front();
+  const std::string address = server_entry.address().text();
+  const Duration timeout = arguments.common.timeout;
+  std::expected<v1::AddMemberResponse, Failure> answer;
+  std::string gone;
+  if (replaces) {
+    const auto before = list(endpoints, timeout);
+    if (!before) return report(before.error());
+    const auto old = find(*before, arguments.member);
+    if (!old) return report(old.error());
+    gone = name_of(*old);
+    v1::ReplaceMemberRequest request;
+    request.set_old_id(old->id());
+    request.set_name(server_entry.name);
+    request.set_address(address);
+    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request,
+                                                  RetryPolicy::kNonIdempotent, timeout);
+  } else {
+    v1::AddMemberRequest request;
+    request.set_name(server_entry.name);
+    request.set_address(address);
+    request.set_learner(arguments.learner);
+    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request,
+                                                  RetryPolicy::kNonIdempotent, timeout);
+  }
+  if (!answer) return report(answer.error());
+  const auto members = list(endpoints, timeout);
+  if (!members) return report(members.error());
+  const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
+  if (!replaces && members->members_size() == 2) advise_founder(*members, answer->id());
+  if (arguments.json) {
+    JsonBuilder fields;
+    fields.field("cluster", json_string(fmt::format("{:x}", answer->cluster_id())));
+    fields.field("id", json_string(fmt::format("{:x}", answer->id())));
+    fields.field("start", json_string(line));
+    fields.field("members", json_members(members->members()));
+    fmt::print("{}\n", fields.object());
+    return kOk;
+  }
+  print_progress(replaces
+                     ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
+                                   server_entry.name, answer->id())
+                     : fmt::format("{} is a member ({:x}){}; start it:", server_entry.name, answer->id(),
+                                   arguments.learner ? " that does not vote" : " and votes once it has caught up"));
+  fmt::print("{}\n", line);
+  return kOk;
+}
+
+template <class Request, class Response>
+int change_member(Endpoints& endpoints, const Arguments& arguments, const char* path, const char* what) {
+  const auto members = list(endpoints, arguments.common.timeout);
+  if (!members) return report(members.error());
+  const auto member = find(*members, arguments.member);
+  if (!member) return report(member.error());
+  Request request;
+  request.set_id(member->id());
+  const auto answer = endpoints.ask<Response>(path, request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  if (!answer) return report(answer.error());
+  if (arguments.json) {
+    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
+               json_members(answer->members()));
+  } else {
+    fmt::print("{} ({:x}) {}\n", name_of(*member), member->id(), what);
+  }
+  return kOk;
+}
+
+// Updates the peer address of a member that has moved. The member's own --join may still have the old address.
+int update(Endpoints& endpoints, const Arguments& arguments) {
+  const auto parsed = server::parse_join(arguments.server_entry);
+  if (!parsed) return report(usage_failure(parsed.error()));
+  if (parsed->size() != 1) return report({kUsage, "one member at a time: NAME=HOST:PORT", ""});
+  const server::JoinEntry& wanted = parsed->front();
+  const auto members = list(endpoints, arguments.common.timeout);
+  if (!members) return report(members.error());
+  const auto member = find(*members, wanted.name);
+  if (!member) return report(member.error());
+  const bool secure = !member->peerurls().empty() && member->peerurls(0).starts_with("https://");
+  etcdserverpb::MemberUpdateRequest request;
+  request.set_id(member->id());
+  request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
+  const auto answer = endpoints.ask<etcdserverpb::MemberUpdateResponse>(
+      "/etcdserverpb.Cluster/MemberUpdate", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  if (!answer) return report(answer.error());
+  if (arguments.json) {
+    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
+               json_members(answer->members()));
+  } else {
+    fmt::print("{} ({:x}) is looked for at {}\n", name_of(*member), member->id(), wanted.address().text());
+  }
+  return kOk;
+}
+
+// ---- The leader ----
+
+// The leader's id, and its index among the endpoints if it is one of them.
+struct Leader {
+  uint64_t id = 0;
+  std::optional<size_t> endpoint;
+};
+
+Leader find_leader(Endpoints& endpoints, Duration timeout) {
+  Leader leader;
+  uint64_t term = 0;
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    const Answer answer = endpoints.call_at(i, "/etcdserverpb.Maintenance/Status", {}, timeout);
+    etcdserverpb::StatusResponse status;
+    if (!answer.status.ok() || !status.ParseFromString(answer.message) || status.leader() == 0) continue;
+    if (status.raftterm() < term) continue;
+    if (status.raftterm() > term || status.leader() != leader.id) leader = {.id = status.leader()};
+    term = status.raftterm();
+    if (status.header().member_id() == leader.id) leader.endpoint = i;
+  }
+  return leader;
+}
+
+// Tries to transfer the leadership to each target in turn, until one succeeds.
+int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Member>& targets,
+                    const Arguments& arguments) {
+  Answer answer;
+  for (const Member& target : targets) {
+    etcdserverpb::MoveLeaderRequest request;
+    request.set_targetid(target.id());
+    answer = endpoints.call_at(endpoint, "/etcdserverpb.Maintenance/MoveLeader", request.SerializeAsString(),
+                               arguments.common.timeout);
+    if (!answer.status.ok()) continue;
+    if (arguments.json) {
+      fmt::print("{{\"leader\":{},\"name\":{}}}\n", json_string(fmt::format("{:x}", target.id())),
+                 json_string(target.name()));
+    } else {
+      fmt::print("{} ({:x}) leads\n", name_of(target), target.id());
+    }
+    return kOk;
+  }
+  return report(endpoints.failure_of(answer));
+}
+
+int transfer(Endpoints& endpoints, const Arguments& arguments) {
+  const Duration timeout = arguments.common.timeout;
+  const auto members = list(endpoints, timeout);
+  if (!members) return report(members.error());
+  const Leader leader = find_leader(endpoints, timeout);
+  if (leader.id == 0) return report({kUnavailable, "none of the endpoints knows a leader", ""});
+  std::vector<Member> targets;
+  if (!arguments.member.empty()) {
+    const auto target = find(*members, arguments.member);
+    if (!target) return report(target.error());
+    targets.push_back(*target);
+  } else {
+    for (const Member& member : members->members()) {
+      if (member.id() != leader.id && !member.islearner()) targets.push_back(member);
+    }
+  }
+  if (targets.empty()) return report({kNegativeResult, "there is no other voter", ""});
+  if (leader.endpoint) return transfer_to_any(endpoints, *leader.endpoint, targets, arguments);
+  // The leader is not among the endpoints, so use its advertised client URL.
+  for (const Member& member : members->members()) {
+    if (member.id() != leader.id || member.clienturls().empty()) continue;
+    auto found = load_endpoints(member.clienturls(0), tls_files(arguments.common));
+    if (!found) return report(usage_failure(found.error()));
+    found->front().credentials = arguments.common.credentials;
+    Endpoints at_leader(std::move(*found));
+    return transfer_to_any(at_leader, 0, targets, arguments);
+  }
+  return report({kUnavailable, "the leader is not among the endpoints, and its address is unknown", ""});
+}
+
+using SubcommandHandler = int (*)(Endpoints&, const Arguments&);
+
+Command add_member_subcommand(const Command& parent, const char* name, const char* text,
+                              const std::shared_ptr<Arguments>& arguments, SubcommandHandler run) {
+  const Command verb = parent.add_subcommand(name, text);
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+  verb.on_run([arguments, run] {
+    auto parsed = load_endpoints(arguments->common);
+    if (!parsed) {
+      return report(usage_failure(parsed.error()));
+    }
+    Endpoints endpoints(std::move(*parsed));
+    return run(endpoints, *arguments);
+  });
+  return verb;
+}
+
+}  // namespace
+
+void add_member(const Command& top) {
+  const Command member = top.add_subcommand("member", "list and change the cluster's members");
+  member.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  add_member_subcommand(member, "ls", "list the members", arguments, list_members);
+  Command verb =
+      add_member_subcommand(member, "add", "add a server, and print the command that starts it", arguments,
+                            [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT, where the other servers reach it");
+  verb.add_switch("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
+  verb =
+      add_member_subcommand(member, "update", "change the peer address of a server that has moved", arguments, update);
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id");
+  verb = add_member_subcommand(
+      member, "rm", "remove a server, which then shuts down", arguments,
+      [](Endpoints& endpoints, const Arguments& given) {
+        return change_member<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
+            endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
+      });
+  verb.add_required("MEMBER", arguments->member, "the member's name or id");
+  verb = add_member_subcommand(
+      member, "promote", "promote a learner to a voter", arguments, [](Endpoints& endpoints, const Arguments& given) {
+        return change_member<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
+            endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
+      });
+  verb.add_required("MEMBER", arguments->member, "the member's name or id");
+  verb =
+      add_member_subcommand(member, "replace", "remove one server and add another in a single change", arguments,
+                            [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
+  verb.add_required("OLD", arguments->member, "the name or id of the server to remove");
+  verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT of the server to add");
+}
+
+void add_leader(const Command& top) {
+  const Command leader = top.add_subcommand("leader", "manage the cluster's leader");
+  leader.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  const Command verb = add_member_subcommand(
+      leader, "transfer", "transfer leadership to the named voter, or to any other", arguments, transfer);
+  verb.add_string("MEMBER", "TEXT", arguments->member, "the member's name or id");
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,160 @@
+// Implements `conclave recover plan|apply`, for a cluster that has permanently lost its quorum. It works offline and
+// only reads the old directories.
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/framework/failure.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "server/recovery/recover.h"
+
+namespace conclave::cli {
+namespace {
+
+struct PlanArguments {
+  std::vector<std::string> directories;
+  bool json = false;
+};
+
+int fail_with(const Error& error) {
+  ExitCode code = kLocalIo;
+  if (error.code == ErrorCode::kInvalidArgument) code = kUsage;
+  if (error.code == ErrorCode::kNotFound || error.code == ErrorCode::kMalformed ||
+      error.code == ErrorCode::kUnreadable) {
+    code = kNegativeResult;
+  }
+  return report(Failure{.code = code, .message = error.message});
+}
+
+// Describes how trustworthy the directory's data is.
+std::string certainty_text(const server::Survivor& survivor) {
+  return survivor.has_diverged() ? "diverged" : std::string(to_string(survivor.certainty));
+}
+
+std::string verdict(const server::RecoveryPlan& plan) {
+  const server::Survivor& best = plan.survivors.front();
+  if (plan.complete) {
+    return fmt::format(
+        "{} of {} voters are here, a quorum: nothing that was acknowledged is missing in {}. If these servers can run, "
+        "start them instead: they need no recovery",
+        plan.surviving_voters, plan.members, best.directory);
+  }
+  return fmt::format(
+      "{} of {} voters are here, no quorum: what the others acknowledged without these, after entry {}, is lost. The "
+      "most advanced is {}",
+      plan.surviving_voters, plan.members, best.last_readable, best.directory);
+}
+
+void print_table(const server::RecoveryPlan& plan) {
+  Table table({"DIRECTORY", "NAME", "CLUSTER", "CERTAINTY", ">TERM", ">LAST", ">OF TERM", ">READABLE", ">COMMITTED"});
+  for (const server::Survivor& each : plan.survivors) {
+    table.add({each.directory, each.identity.name, fmt::format("{:x}", each.identity.cluster.value()),
+               certainty_text(each), fmt::format("{}", each.term), fmt::format("{}", each.last.index),
+               fmt::format("{}", each.last.term), fmt::format("{}", each.last_readable),
+               fmt::format("{}", each.commit)});
+  }
+  fmt::print("{}\n{}\n", table.text(), verdict(plan));
+  fmt::print(
+      "\nto go on, on each server of the new cluster, with a copy of that directory:\n"
+      "  conclave recover apply --from {} --data NEW-DIRECTORY --name NAME --join NAME=HOST:PORT,...\n",
+      plan.survivors.front().directory);
+}
+
+void print_json(const server::RecoveryPlan& plan) {
+  JsonBuilder survivors;
+  for (const server::Survivor& each : plan.survivors) {
+    JsonBuilder fields;
+    fields.field("directory", json_string(each.directory));
+    fields.field("name", json_string(each.identity.name));
+    fields.field("cluster", json_string(fmt::format("{:x}", each.identity.cluster.value())));
+    fields.field("certainty", json_string(certainty_text(each)));
+    fields.field("term", json_number(each.term));
+    fields.field("last", json_number(each.last.index));
+    fields.field("last_term", json_number(each.last.term));
+    fields.field("readable", json_number(each.last_readable));
+    fields.field("committed", json_number(each.commit));
+    survivors.add(fields.object());
+  }
+  JsonBuilder fields;
+  fields.field("survivors", survivors.array());
+  fields.field("voters", fmt::format("{}", plan.members));
+  fields.field("here", fmt::format("{}", plan.surviving_voters));
+  fields.field("complete", plan.complete ? "true" : "false");
+  fmt::print("{}\n", fields.object());
+}
+
+int run_plan(const PlanArguments& arguments) {
+  std::vector<server::Survivor> survivors;
+  for (const std::string& directory : arguments.directories) {
+    auto survivor = server::inspect_survivor(directory);
+    // The servers that lost their disks are likely to be listed too.
+    if (!survivor && survivor.error().code == ErrorCode::kNotFound && arguments.directories.size() > 1 &&
+        survivor.error().message.ends_with("holds nothing")) {
+      print_progress(survivor.error().message);
+      continue;
+    }
+    if (!survivor) return fail_with(survivor.error());
+    survivors.push_back(std::move(*survivor));
+  }
+  if (survivors.empty())
+    return report({kNegativeResult, "no directory holds any data", "Use `conclave snapshot restore`."});
+  const auto plan = server::plan_recovery(std::move(survivors));
+  if (!plan) return fail_with(plan.error());
+  if (arguments.json) {
+    print_json(*plan);
+  } else {
+    print_table(*plan);
+  }
+  return kOk;
+}
+
+int run_apply(const server::RecoverOptions& options) {
+  const auto outcome = server::recover(options);
+  if (!outcome) return fail_with(outcome.error());
+  fmt::print(
+      "{}: server '{}' of the new cluster {:x}, with the state after entry {}; revisions went up to {} and will go on "
+      "above "
+      "{}, what was before is compacted\n",
+      options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
+      outcome->revision);
+  std::fflush(stdout);
+  print_progress(
+      server::parse_join(options.join)->size() == 1
+          ? "start it with the same --join"
+          : "make the other servers' directories from the same one, then start them all with the same --join");
+  return kOk;
+}
+
+}  // namespace
+
+void add_recover(const Command& top) {
+  const Command recover = top.add_subcommand("recover", "rebuild a cluster that has permanently lost its quorum");
+  recover.require_subcommand();
+
+  const Command plan =
+      recover.add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
+  const auto plan_arguments = std::make_shared<PlanArguments>();
+  plan.add_string_list("directories", plan_arguments->directories, "data directories that survived");
+  plan.require("directories");
+  add_output_flag(plan, plan_arguments->json);
+  plan.on_run([plan_arguments] { return run_plan(*plan_arguments); });
+
+  const Command apply = recover.add_subcommand("apply", "make the data directory of one server of a new cluster");
+  const auto options = std::make_shared<server::RecoverOptions>();
+  apply.add_required("--from", options->from, "the directory that `recover plan` named; it is not modified");
+  apply.add_required("--data", options->data, "the new directory; must not exist, or be empty");
+  apply.add_required("--name", options->name, "the name of the server that will use the directory");
+  apply.add_required("--join", options->join,
+                     "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them");
+  apply.add_number("--above", options->above, {0, server::kBaseRevisionMax},
+                   "the highest revision or token that was ever given; needed only if the clock is not above it");
+  apply.on_run([options] { return run_apply(*options); });
+}
+
+}  // namespace conclave::cli

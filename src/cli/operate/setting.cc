@@ -1,0 +1,123 @@
+// Implements `conclave settings` and `conclave setting NAME VALUE`, which show and change the replicated cluster
+// settings.
+#include <memory>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "conclave/v1/cluster.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  ConnectionFlags common;
+  std::string value;  // the new value
+  uint64_t bytes = 0;
+  bool json = false;
+};
+
+// Formats a size in the largest unit that divides it evenly.
+std::string size_text(uint64_t bytes) {
+  constexpr std::string_view kUnits[] = {"B", "KiB", "MiB", "GiB", "TiB"};
+  size_t unit = 0;
+  while (unit + 1 < std::size(kUnits) && bytes % 1024 == 0 && bytes > 0) {
+    bytes /= 1024;
+    ++unit;
+  }
+  return fmt::format("{}{}", bytes, kUnits[unit]);
+}
+
+void print(const v1::SettingsResponse& answer, bool json) {
+  const v1::Settings& settings = answer.settings();
+  const bool on = settings.clock_lease_reads();
+  if (json) {
+    JsonBuilder fields;
+    fields.field("clock_lease_reads", on ? "true" : "false");
+    fields.field("quota_bytes", json_number(settings.quota_bytes()));
+    fields.field("feature_level", json_number(answer.feature_level()));
+    fields.field("hold_feature_level", settings.hold_feature_level() ? "true" : "false");
+    fmt::print("{}\n", fields.object());
+    return;
+  }
+  Table table({"SETTING", "VALUE", "MEANING"});
+  table.add({"clock-lease-reads", on ? "on" : "off",
+             on ? "reads rest on the leader's clock lease" : "each read is proven by a round of heartbeats"});
+  table.add({"quota", settings.quota_bytes() == 0 ? "off" : size_text(settings.quota_bytes()),
+             "of what lives; a put beyond it is refused"});
+  // Older servers do not report a feature level.
+  if (answer.feature_level() != 0) {
+    table.add({"feature-level",
+               fmt::format("{}{}", answer.feature_level(), settings.hold_feature_level() ? ", held" : ""),
+               settings.hold_feature_level() ? "the build before can be started again"
+                                             : "rises once every server's build knows the next"});
+  }
+  fmt::print("{}", table.text());
+}
+
+template <class Request>
+int call_and_print(const Arguments& arguments, const char* path, const Request& request) {
+  auto parsed = load_endpoints(arguments.common);
+  if (!parsed) return report(usage_failure(parsed.error()));
+  Endpoints endpoints(std::move(*parsed));
+  // Changing a setting is idempotent, so it can be retried.
+  const auto answer =
+      endpoints.ask<v1::SettingsResponse>(path, request, RetryPolicy::kIdempotent, arguments.common.timeout);
+  if (!answer) return report(answer.error());
+  print(*answer, arguments.json);
+  return kOk;
+}
+
+void add_common_flags(const Command& verb, const std::shared_ptr<Arguments>& arguments) {
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+}
+
+}  // namespace
+
+void add_setting(const Command& top) {
+  const auto arguments = std::make_shared<Arguments>();
+  const Command scan_descendants = top.add_subcommand("settings", "show the cluster-wide settings");
+  add_common_flags(scan_descendants, arguments);
+  scan_descendants.on_run(
+      [arguments] { return call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest()); });
+  const Command setting = top.add_subcommand("setting", "change a cluster-wide setting");
+  setting.require_subcommand();
+  const Command verb = setting.add_subcommand(
+      "clock-lease-reads",
+      "serve reads without contacting the other servers; requires clock rates that are accurate to 1%");
+  add_common_flags(verb, arguments);
+  verb.add_choice("VALUE", arguments->value, {"on", "off"}, "on or off");
+  verb.require("VALUE");
+  verb.on_run([arguments] {
+    v1::ChangeSettingsRequest request;
+    request.mutable_settings()->set_clock_lease_reads(arguments->value == "on");
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+  });
+  const Command quota = setting.add_subcommand("quota", "the memory limit for live keys and values on each server");
+  add_common_flags(quota, arguments);
+  quota.add_size("SIZE", arguments->bytes, "such as 4GiB; 0 for none");
+  quota.require("SIZE");
+  quota.on_run([arguments] {
+    v1::ChangeSettingsRequest request;
+    request.mutable_settings()->set_quota_bytes(arguments->bytes);
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+  });
+  const Command level = setting.add_subcommand(
+      "feature-level", "hold the level before an upgrade to allow a rollback; raise lets it rise again");
+  add_common_flags(level, arguments);
+  level.add_choice("VALUE", arguments->value, {"hold", "raise"}, "hold or raise");
+  level.require("VALUE");
+  level.on_run([arguments] {
+    v1::ChangeSettingsRequest request;
+    request.mutable_settings()->set_hold_feature_level(arguments->value == "hold");
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+  });
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,329 @@
+// Implements `conclave start`, which runs a server, and `conclave config show`.
+#include <pthread.h>
+#include <csignal>
+#include <cstdio>
+#include <ctime>
+#include <filesystem>
+#include <memory>
+#include <thread>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/framework/config.h"
+#include "cli/framework/durations.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "net/http/origin_guard.h"
+#include "server/data/identity.h"
+#include "server/log/log.h"
+#include "server/ports/client_urls.h"
+#include "server/server.h"
+
+namespace conclave::cli {
+namespace {
+
+struct StartOptions {
+  server::ServerOptions server;
+  std::string client_listen = "127.0.0.1:2379";
+  std::string allowed_hosts;
+  std::string peer_listen;  // if empty, taken from --join or else loopback
+  std::string ops_listen;   // empty disables the port
+  std::string console = "auto";
+  std::string log_format = "text";
+  std::string log_level = "info";
+  uint64_t snapshot_log_mib = 64;
+  uint64_t history_mib = server.history.bytes_max >> 20;
+};
+
+int exit_code_of(const Error& error) {
+  return error.code == ErrorCode::kInvalidArgument || error.code == ErrorCode::kNotFound ? kUsage : kLocalIo;
+}
+
+// The host name of a new machine or container may take this long to appear in DNS.
+constexpr int kResolveTimeoutSeconds = 30;
+
+Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::ServerOptions& options,
+                                                                 const sigset_t& signals) {
+  for (int second = 0;; ++second) {
+    auto server = server::Server::start(options);
+    if (server || server.error().code != ErrorCode::kNotFound || second == kResolveTimeoutSeconds) return server;
+    if (second == 0) {
+      server::log_warning("own_name_unknown", "a listen address does not resolve yet; retrying",
+                          {{"error", server.error().message}});
+    }
+    constexpr timespec kPause{.tv_sec = 1};
+    const int signal = sigtimedwait(&signals, nullptr, &kPause);
+    if (signal == SIGTERM || signal == SIGINT) return server;
+  }
+}
+
+int report(const Error& error) {
+  std::fputs(fmt::format("conclave: cannot start: {}\n", error.message).c_str(), stderr);
+  return exit_code_of(error);
+}
+
+server::LogLevel log_level_of(const StartOptions& options) {
+  return options.log_level == "info"      ? server::LogLevel::kInfo
+         : options.log_level == "warning" ? server::LogLevel::kWarning
+                                          : server::LogLevel::kError;
+}
+
+server::ConsoleMode console_mode_of(const StartOptions& options) {
+  if (options.console == "full") return server::ConsoleMode::kFull;
+  if (options.console == "read-only") return server::ConsoleMode::kReadOnly;
+  return options.console == "off" ? server::ConsoleMode::kOff : server::ConsoleMode::kAutomatic;
+}
+
+// Converts the flags to server options. Fails with kInvalidArgument for errors that the flags' own validators miss.
+Result<server::ServerOptions> server_options(const StartOptions& options) {
+  server::ServerOptions server = options.server;
+  ASSIGN_OR_RETURN(server.client_listen, server::parse_address(options.client_listen));
+  if (!options.peer_listen.empty()) {
+    ASSIGN_OR_RETURN(server.peer_listen, server::parse_address(options.peer_listen));
+  }
+  if (!options.ops_listen.empty()) {
+    ASSIGN_OR_RETURN(server.ops_listen, server::parse_address(options.ops_listen));
+  }
+  RETURN_IF_ERROR(server::parse_client_urls(server.client_advertise));
+  ASSIGN_OR_RETURN(server.allowed_hosts, net::parse_hosts(options.allowed_hosts));
+  RETURN_IF_ERROR(server::parse_join(server.join));
+  server.console = console_mode_of(options);
+  if (std::error_code error;
+      !server.console_directory.empty() && !std::filesystem::exists(server.console_directory + "/index.html", error)) {
+    return fail(ErrorCode::kInvalidArgument, "--console-dir: there is no index.html in {}", server.console_directory);
+  }
+  server.snapshot_threshold_bytes = options.snapshot_log_mib << 20;
+  server.history.bytes_max = options.history_mib == 0 ? UINT64_MAX : options.history_mib << 20;
+  if (server.history.age_max == Duration::zero()) server.history.age_max = Duration::max();
+  return server;
+}
+
+void add_options(const Command& verb, StartOptions& options);
+
+// Reloads the configuration from the original command line and the current environment and file.
+class ConfigReloader {
+ public:
+  ConfigReloader(std::vector<GivenFlag> given_flags, std::vector<Setting> settings)
+      : given_flags_(std::move(given_flags)), settings_(std::move(settings)) {}
+
+  // If any part of the file is invalid, nothing changes.
+  void reload(server::Server& server) const {
+    StartOptions options;
+    CommandLine command_line("conclave", "");
+    const Command again = command_line.top();
+    add_options(again, options);
+    std::vector<Setting> settings;
+    try {
+      replay_flags(again, given_flags_);
+      settings = resolve_settings(again, get_environment_variable);
+    } catch (const UsageError& error) {
+      return reject_reload(error.what());
+    }
+    if (const auto checked = server_options(options); !checked) return reject_reload(checked.error().message);
+    server::ReloadableSettings reload{.log_level = log_level_of(options)};
+    // Compare with the settings at startup, not at the last reload, because a setting that needs a restart still has
+    // its startup value.
+    for (size_t i = 0; i < settings.size(); ++i) {
+      const bool is_taken = settings[i].name == "log_level";
+      if (!is_taken && settings[i].value != settings_[i].value) reload.needs_restart.push_back(settings[i].name);
+    }
+    server.reload(reload);
+  }
+
+ private:
+  static void reject_reload(const std::string& why) {
+    server::log_error("reload_refused", "reload refused; keeping the current configuration", {{"error", why}});
+  }
+
+  std::vector<GivenFlag> given_flags_;
+  std::vector<Setting> settings_;  // the settings at startup
+};
+
+// Handles SIGTERM, SIGINT and SIGHUP on a detached thread, which can do more than a signal handler may.
+void start_signal_thread(server::Server& server, const ConfigReloader& configuration, const sigset_t& signals) {
+  std::thread([&server, configuration, signals]() noexcept {
+    while (true) {
+      int signal = 0;
+      if (sigwait(&signals, &signal) != 0) continue;
+      if (signal == SIGHUP) {
+        configuration.reload(server);
+      } else {
+        server.stop();
+      }
+    }
+  }).detach();
+}
+
+int run(const StartOptions& options, const ConfigReloader& configuration) {
+  const auto wanted = server_options(options);
+  if (!wanted) return report(wanted.error());
+
+  // Block the signals before starting any thread, so that all threads inherit the mask.
+  sigset_t signals;
+  sigemptyset(&signals);
+  sigaddset(&signals, SIGTERM);
+  sigaddset(&signals, SIGINT);
+  sigaddset(&signals, SIGHUP);
+  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
+  std::signal(SIGPIPE, SIG_IGN);
+
+  server::configure_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
+                        log_level_of(options));
+
+  auto server = start_when_host_resolves(*wanted, signals);
+  if (!server) return report(server.error());
+  const server::ReadyInfo info = (*server)->info();
+  if (info.is_single_node) {
+    std::fputs("conclave: a single-node cluster: it tolerates no failure. For several servers see --join.\n", stderr);
+  }
+  fmt::print("ready client={} peer={} name={} cluster={:016x}\n", info.client.text(), info.peer.text(), info.name,
+             info.cluster.value());
+  std::fflush(stdout);
+  std::clearerr(stdout);  // The server keeps running even if stdout is broken.
+  start_signal_thread(**server, configuration, signals);
+  (*server)->run();
+  // Leak the server, because the signal thread still refers to it.
+  [[maybe_unused]] const server::Server* kept = server->release();
+  return kOk;
+}
+
+// Each option can also be set in the environment or the configuration file (cli/framework/config.h).
+void add_options(const Command& verb, StartOptions& options) {
+  server::ServerOptions& server = options.server;
+  const auto text = [&verb](const std::string& flag, std::string& value, const char* meaning,
+                            const char* type = "TEXT") {
+    verb.add_string(flag, type, value, meaning);
+    verb.show_default(flag, value);
+  };
+  const auto choice = [&verb](const std::string& flag, std::string& value, const char* meaning,
+                              const std::vector<std::string>& choices) {
+    verb.add_choice(flag, value, choices, meaning);
+    verb.show_default(flag, value);
+  };
+  const auto duration = [&verb](const std::string& flag, Duration& value, const char* meaning) {
+    add_duration_flag(verb, flag, value, meaning);
+    verb.show_default(flag, format_duration_flag(value));
+  };
+  text("--name", server.name, "this server's name in --join");
+  text("--join", server.join,
+       "every server of the cluster and where the others reach it: NAME=HOST:PORT,...; the same line on each", "LIST");
+  text("--cluster", server.cluster, "the id of the running cluster to join, after `conclave member add`");
+  text("--data", server.data, "the directory for the log and the snapshots", "DIR");
+  text("--client-listen", options.client_listen, "the address of the client port; port 0 picks a free one",
+       "HOST:PORT");
+  text("--client-advertise", server.client_advertise,
+       "where clients are told to reach this server, if not at --client-listen: http://HOST:PORT,...", "URL,...");
+  text("--allowed-hosts", options.allowed_hosts,
+       "host names that browsers may use for this server, such as a proxy's; other clients may use any", "HOST,...");
+  choice("--console", options.console,
+         "what the web console at /console/ may do; auto means full on loopback or with access control, and read-only "
+         "otherwise",
+         {"auto", "full", "read-only", "off"});
+  text("--console-dir", server.console_directory, "serve the console's files from this directory, to work on them",
+       "DIR");
+  text("--peer-listen", options.peer_listen,
+       "the address of the peer port (default: this server's entry in --join, or 127.0.0.1:2380)", "HOST:PORT");
+  text("--ops-listen", options.ops_listen,
+       "an extra plain HTTP port for health checks and metrics, for probes without a certificate", "HOST:PORT");
+  verb.add_bounded("--snapshot-log-mib", options.snapshot_log_mib, {1, 1 << 20},
+                   "take a snapshot after this many MiB of log");
+  verb.show_default("--snapshot-log-mib", std::to_string(options.snapshot_log_mib));
+  duration("--history-age", server.history.age_max,
+           "how long replaced and deleted values are kept; 0s keeps them forever");
+  verb.add_bounded("--history-mib", options.history_mib, {0, 1 << 20},
+                   "the limit on replaced and deleted values, in MiB; 0 means no limit");
+  verb.show_default("--history-mib", std::to_string(options.history_mib));
+  text("--client-cert", server.client_tls.certificate,
+       "the certificate chain for TLS with clients, as PEM; SIGHUP reloads all TLS files", "FILE");
+  text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
+  text("--client-ca", server.client_tls.ca, "require client certificates from this CA", "FILE");
+  text("--peer-cert", server.peer_tls.certificate,
+       "the certificate for mutual TLS between servers; it must name this member (conclave cert issue --peer)", "FILE");
+  text("--peer-key", server.peer_tls.key, "the private key for --peer-cert", "FILE");
+  text("--peer-ca", server.peer_tls.ca, "the CA of all servers", "FILE");
+  text("--etcd-version", server.etcd_version, "the etcd version to report to etcd clients");
+  choice("--log-format", options.log_format, "the format of the log on stderr: text or json", {"text", "json"});
+  choice("--log-level", options.log_level, "the lowest level to log: info, warning or error; reloaded on SIGHUP",
+         {"info", "warning", "error"});
+  // These flags have etcd's names and defaults.
+  duration("--grpc-keepalive-min-time", server.keep_alive.min_client_ping_interval,
+           "disconnect clients that ping more often than this");
+  duration("--grpc-keepalive-interval", server.keep_alive.interval,
+           "ping a client with open calls after this much silence; 0s disables pings");
+  duration("--grpc-keepalive-timeout", server.keep_alive.timeout,
+           "close the connection if a ping is not answered within this time");
+  duration("--watch-progress-notify-interval", server.watch_progress_interval,
+           "the interval of watch progress notifications; Kubernetes needs 5s; 0s disables them");
+  verb.add_switch(
+      "--insecure-plaintext", server.insecure_plaintext,
+      "listen beyond loopback without TLS: anybody who reaches the port may read and write everything unless "
+      "access control is enabled, and passwords are not encrypted");
+  add_config_flag(verb);
+}
+
+struct ShowOptions {
+  StartOptions start;
+  bool effective = false;
+  bool json = false;
+};
+
+std::string_view to_string(Source source) {
+  switch (source) {
+    case Source::kDefault:
+      return "default";
+    case Source::kFile:
+      return "file";
+    case Source::kEnvironment:
+      return "environment";
+    case Source::kFlag:
+      return "flag";
+  }
+  return "unknown";
+}
+
+void print(const std::vector<Setting>& settings, const ShowOptions& options) {
+  Table table({"NAME", "VALUE", "FROM"});
+  JsonBuilder list;
+  for (const Setting& setting : settings) {
+    if (setting.source == Source::kDefault && !options.effective) continue;
+    table.add({setting.name, setting.value, setting.where});
+    JsonBuilder fields;
+    fields.field("name", json_string(setting.name));
+    fields.field("value", json_string(setting.value));
+    fields.field("from", json_string(to_string(setting.source)));
+    fields.field("where", json_string(setting.where));
+    list.add(fields.object());
+  }
+  fmt::print("{}", options.json ? list.array() + "\n" : table.text());
+}
+
+}  // namespace
+
+void add_start(const Command& top) {
+  const auto options = std::make_shared<StartOptions>();
+  const Command start = top.add_subcommand("start", "run a server; without --join it forms a single-server cluster");
+  add_options(start, *options);
+  start.on_run([start, options] {
+    std::vector<GivenFlag> command_line_flags = given_flags(start);
+    const ConfigReloader configuration(std::move(command_line_flags),
+                                       resolve_settings(start, get_environment_variable));
+    for (const std::string& line : misspelt_variables(start)) print_progress(line);
+    return run(*options, configuration);
+  });
+
+  const Command config = top.add_subcommand("config", "inspect a server's configuration");
+  config.require_subcommand();
+  const auto display_value = std::make_shared<ShowOptions>();
+  const Command show =
+      config.add_subcommand("show", "show the configuration that `conclave start` would use with the same flags");
+  add_options(show, display_value->start);
+  show.add_switch("--effective", display_value->effective, "also show default values");
+  add_output_flag(show, display_value->json);
+  show.on_run([show, display_value] {
+    print(resolve_settings(show, get_environment_variable), *display_value);
+    return kOk;
+  });
+}
+
+}  // namespace conclave::cli

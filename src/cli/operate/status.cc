@@ -1,0 +1,272 @@
+// Implements `conclave status`, which queries the servers and reports whether the cluster is healthy.
+#include <algorithm>
+#include <future>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "cli/commands.h"
+#include "cli/framework/common.h"
+#include "cli/output/json.h"
+#include "cli/output/screen.h"
+#include "cli/output/table.h"
+#include "cli/verbs.h"
+#include "conclave/v1/cluster.pb.h"
+#include "etcd/rpc.pb.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  ConnectionFlags common{.timeout = std::chrono::seconds(2)};
+  bool json = false;
+  bool watches = false;
+};
+
+// One server's status, or the error from querying it.
+struct ServerStatus {
+  std::string endpoint;
+  std::string name;
+  std::string failure;
+  etcdserverpb::StatusResponse status;
+  [[nodiscard]] bool reachable() const { return failure.empty(); }
+  [[nodiscard]] uint64_t id() const { return status.header().member_id(); }
+  [[nodiscard]] bool is_leader() const { return reachable() && status.leader() != 0 && status.leader() == id(); }
+  [[nodiscard]] const char* role() const {
+    return !reachable() ? "" : is_leader() ? "leader" : status.islearner() ? "learner" : "follower";
+  }
+};
+
+// The combined status of the queried endpoints.
+struct Overview {
+  std::vector<ServerStatus> servers;
+  size_t voters = 0;  // zero if no server listed the members
+  size_t reachable_voters = 0;
+  [[nodiscard]] size_t quorum() const { return voters / 2 + 1; }
+  [[nodiscard]] bool has_leader() const {
+    return std::ranges::any_of(servers, [](const ServerStatus& server) { return server.is_leader(); });
+  }
+};
+
+Overview query_servers(Endpoints& endpoints, Duration timeout) {
+  Overview overview;
+  overview.servers.resize(endpoints.size());
+  // Query the servers in parallel, so that a dead one does not delay the others.
+  std::vector<std::future<Answer>> answers;
+  answers.reserve(endpoints.size());
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    answers.push_back(std::async(std::launch::async, [&endpoints, i, timeout] {
+      return endpoints.call_at(i, "/etcdserverpb.Maintenance/Status", {}, timeout);
+    }));
+  }
+  for (size_t i = 0; i < endpoints.size(); ++i) {
+    ServerStatus& server = overview.servers[i];
+    server.endpoint = endpoints.at(i).text();
+    const Answer answer = answers[i].get();
+    if (!answer.status.ok()) {
+      server.failure = answer.status.message.empty() ? "unreachable" : answer.status.message;
+    } else if (!server.status.ParseFromString(answer.message)) {
+      server.failure = "its answer could not be read";
+    }
+  }
+  std::optional<etcdserverpb::MemberListResponse> members;
+  for (size_t i = 0; i < endpoints.size() && !members; ++i) {
+    if (!overview.servers[i].reachable()) continue;
+    const Answer answer = endpoints.call_at(i, "/etcdserverpb.Cluster/MemberList", {}, timeout);
+    etcdserverpb::MemberListResponse list;
+    if (answer.status.ok() && list.ParseFromString(answer.message)) members = std::move(list);
+  }
+  if (!members) return overview;
+  for (const etcdserverpb::Member& member : members->members()) {
+    const auto server = std::ranges::find_if(overview.servers, [&](const ServerStatus& candidate) {
+      return candidate.reachable() && candidate.id() == member.id();
+    });
+    if (!member.islearner()) ++overview.voters;
+    if (server == overview.servers.end()) continue;
+    server->name = member.name();
+    if (!member.islearner()) ++overview.reachable_voters;
+  }
+  return overview;
+}
+
+bool has_quorum(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
+  if (view) return view->has_quorum();
+  return overview.has_leader() && overview.voters > 0 && overview.reachable_voters >= overview.quorum();
+}
+
+std::string quorum_line(const Overview& overview) {
+  const auto reachable = static_cast<size_t>(
+      std::ranges::count_if(overview.servers, [](const ServerStatus& server) { return server.reachable(); }));
+  if (reachable == 0) return "no server can be reached";
+  const std::string leader = overview.has_leader() ? "" : "; no leader among the servers asked";
+  if (overview.voters == 0) return fmt::format("{} of {} servers answer{}", reachable, overview.servers.size(), leader);
+  const std::string count = fmt::format("{} of {} members answer", overview.reachable_voters, overview.voters);
+  if (overview.reachable_voters < overview.quorum()) {
+    // Members that are not among the endpoints may still be up.
+    const bool all_asked = overview.servers.size() >= overview.voters;
+    return fmt::format("{}, {} are needed: {}{}", count, overview.quorum(),
+                       all_asked ? "no quorum" : "not all were asked", leader);
+  }
+  const size_t spare = overview.reachable_voters - overview.quorum();
+  return fmt::format("quorum: {}; tolerates {} more failure{}{}", count, spare, spare == 1 ? "" : "s", leader);
+}
+
+std::string last_contact_text(const v1::ServerStatus& server) {
+  if (!server.has_heard_ms()) return server.is_down() ? "never" : "-";
+  const uint32_t seconds = server.heard_ms() / 1000;
+  if (seconds < 2 && !server.is_down()) return "now";
+  return seconds < 120 ? fmt::format("{} s", seconds) : fmt::format("{} min", seconds / 60);
+}
+
+// Describes when the server's first certificate expires.
+std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now) {
+  std::optional<int64_t> first;
+  for (const v1::Certificate& each : server.condition().certificates()) {
+    first = std::min(first.value_or(each.ends()), each.ends());
+  }
+  if (!first) return "-";
+  return *first <= now ? "expired" : fmt::format("{} days", (*first - now) / 86'400);
+}
+
+std::string view_text(const v1::StatusResponse& view, int64_t now) {
+  Table table({"SERVER", "ROLE", "HEARD", ">BEHIND", ">DISK", "BUILD", "CERTIFICATE", "CLIENTS"});
+  for (const v1::ServerStatus& server : view.servers()) {
+    const v1::ServerCondition& condition = server.condition();
+    const std::string disk = !server.has_condition() ? "-"
+                             : condition.disk_full() ? "full"
+                                                     : fmt::format("{:.1f} ms", condition.disk_us() / 1000.0);
+    std::vector<std::string> clients;
+    for (const std::string& url : server.client_urls()) clients.push_back(url.substr(url.find("//") + 2));
+    table.add({server.name(),
+               server.is_down()        ? "down"
+               : server.role().empty() ? "waits"
+                                       : server.role(),
+               last_contact_text(server),
+               server.has_entries_behind() ? fmt::format("{}", server.entries_behind()) : "-", disk,
+               condition.build().empty() ? "-" : condition.build(), certificate_expiry_text(server, now),
+               clients.empty() ? "-" : fmt::format("{}", fmt::join(clients, ","))});
+  }
+  std::string text = table.text();
+  if (view.voters() > 0) {
+    const auto alive = std::ranges::count_if(
+        view.servers(), [](const v1::ServerStatus& server) { return server.role() != "learner" && !server.is_down(); });
+    text += fmt::format("cluster {}\n", view.cluster_id());
+    text += fmt::format("{}: {} of {} members are there{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive,
+                        view.voters(),
+                        view.has_quorum() ? fmt::format("; tolerates {} more failure{}", view.failures_tolerated(),
+                                                        view.failures_tolerated() == 1 ? "" : "s")
+                                          : "");
+  }
+  if (!view.is_leaders_view()) {
+    const bool is_led =
+        std::ranges::any_of(view.servers(), [](const auto& server) { return server.role() == "leader"; });
+    text += fmt::format("as {} sees it: {}\n", view.seen_by(),
+                        is_led ? "the leader did not answer, or runs an older build" : "no leader is known");
+  }
+  for (const v1::Finding& finding : view.findings()) {
+    text += fmt::format("{}: {}\n  {}\n", finding.severity(), finding.text(), finding.what_to_do());
+  }
+  return text;
+}
+
+// This is the fallback for older servers that cannot report the whole cluster's status.
+std::string table_text(const Overview& overview) {
+  Table table({"ENDPOINT", "NAME", "ID", "ROLE", ">TERM", ">INDEX", ">APPLIED", ">DB KIB", "VERSION"});
+  for (const ServerStatus& server : overview.servers) {
+    if (!server.reachable()) {
+      table.add({server.endpoint, "-", "-", "away", "", "", "", "", server.failure});
+      continue;
+    }
+    const auto& status = server.status;
+    table.add({server.endpoint, server.name.empty() ? "-" : server.name, fmt::format("{:x}", server.id()),
+               server.role(), fmt::format("{}", status.raftterm()), fmt::format("{}", status.raftindex()),
+               fmt::format("{}", status.raftappliedindex()), fmt::format("{}", (status.dbsize() + 1023) / 1024),
+               status.version()});
+  }
+  return fmt::format("{}{}\n", table.text(), quorum_line(overview));
+}
+
+std::string json_text(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
+  JsonBuilder servers;
+  for (const ServerStatus& server : overview.servers) {
+    JsonBuilder fields;
+    fields.field("endpoint", json_string(server.endpoint));
+    fields.field("reachable", server.reachable() ? "true" : "false");
+    if (!server.reachable()) {
+      fields.field("error", json_string(server.failure));
+    } else {
+      fields.field("name", json_string(server.name));
+      fields.field("id", json_string(fmt::format("{:x}", server.id())));
+      fields.field("role", json_string(server.role()));
+      fields.field("leader", json_string(fmt::format("{:x}", server.status.leader())));
+      fields.field("term", json_number(server.status.raftterm()));
+      fields.field("index", json_number(server.status.raftindex()));
+      fields.field("applied", json_number(server.status.raftappliedindex()));
+      fields.field("db_bytes", json_number(server.status.dbsize()));
+      fields.field("revision", json_number(server.status.header().revision()));
+      fields.field("version", json_string(server.status.version()));
+    }
+    servers.add(fields.object());
+  }
+  return fmt::format(
+      "{{\"servers\":{},\"members\":{},\"reachable_members\":{},\"quorum\":{},\"has_leader\":{},\"cluster\":{}}}\n",
+      servers.array(), overview.voters, overview.reachable_voters, has_quorum(overview, view), overview.has_leader(),
+      view ? json_message(*view) : "null");
+}
+
+// Returns what --watch compares outside a terminal. It leaves out times and log positions, which always change.
+std::string fingerprint_of(const v1::StatusResponse& view) {
+  std::string state = view.has_quorum() ? "quorum" : "no quorum";
+  for (const v1::ServerStatus& server : view.servers()) {
+    state += fmt::format(" {} {} {} {}", server.name(), server.role(), server.is_down(), server.condition().build());
+  }
+  for (const v1::Finding& finding : view.findings()) state += " " + finding.name();
+  return state;
+}
+
+Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bool& is_available) {
+  const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
+  if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return std::unexpected(*refusal);
+  // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
+  if (view && !arguments.json) {
+    is_available = view->has_quorum();
+    return Frame{view_text(*view, endpoints.clock().wall_milliseconds() / 1000), fingerprint_of(*view)};
+  }
+  const Overview overview = query_servers(endpoints, arguments.common.timeout);
+  is_available = has_quorum(overview, view);
+  return Frame{arguments.json ? json_text(overview, view) : table_text(overview),
+               view ? fingerprint_of(*view) : quorum_line(overview)};
+}
+
+int run(const Arguments& arguments) {
+  auto parsed = load_endpoints(arguments.common);
+  if (!parsed) return report(usage_failure(parsed.error()));
+  Endpoints endpoints(std::move(*parsed));
+  bool is_available = false;
+  const auto next_frame = [&] { return render_frame(endpoints, arguments, is_available); };
+  if (arguments.watches) return watch_frames(next_frame, arguments.json);
+  const Outcome<Frame> frame = next_frame();
+  if (!frame) return report(frame.error());
+  fmt::print("{}", frame->text);
+  return is_available ? kOk : kUnavailable;
+}
+
+}  // namespace
+
+void add_status(const Command& top) {
+  const Command verb =
+      top.add_subcommand("status", "show the cluster's health and how to fix problems; exit code 69 without a quorum");
+  const auto arguments = std::make_shared<Arguments>();
+  add_connection_flags(verb, arguments->common);
+  add_output_flag(verb, arguments->json);
+  verb.add_switch("-w,--watch", arguments->watches,
+                  "look every second; a terminal is redrawn, and a pipe gets each change");
+  verb.on_run([arguments] { return run(*arguments); });
+}
+
+}  // namespace conclave::cli

@@ -1,0 +1,141 @@
+#include "cli/output/listing_format.h"
+
+#include <algorithm>
+#include <cctype>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "cli/framework/failure.h"
+#include "cli/output/json.h"
+#include "cli/output/table.h"
+
+namespace conclave::cli {
+namespace {
+
+std::string heading_of(std::string name) {
+  if (name.ends_with("_ms")) name.resize(name.size() - 3);
+  if (name.ends_with("_base64")) name.resize(name.size() - 7);
+  for (char& letter : name) {
+    letter = letter == '_' ? ' ' : static_cast<char>(std::toupper(static_cast<unsigned char>(letter)));
+  }
+  return name;
+}
+
+void add_fields(JsonBuilder& object, const Row& row) {
+  for (const Field& field : row) object.field(field.name, field.json);
+}
+
+}  // namespace
+
+Field text_field(std::string name, std::string_view bytes) {
+  if (is_utf8(bytes)) return {.name = std::move(name), .text = std::string(bytes), .json = json_string(bytes)};
+  return {
+      .name = name + "_base64", .text = fmt::format("({} bytes)", bytes.size()), .json = json_string(base64(bytes))};
+}
+
+Field number_field(std::string name, int64_t number) {
+  return {.name = std::move(name), .text = std::to_string(number), .json = json_number(number)};
+}
+
+Field bool_field(std::string name, bool value) {
+  return {.name = std::move(name), .text = value ? "yes" : "no", .json = value ? "true" : "false"};
+}
+
+Field id_field(std::string name, int64_t id) {
+  if (id == 0) return {.name = std::move(name), .json = "null"};
+  return text_field(std::move(name), fmt::format("{:x}", static_cast<uint64_t>(id)));
+}
+
+Field duration_field(std::string name, std::optional<int64_t> milliseconds) {
+  return {.name = std::move(name),
+          .text = milliseconds ? format_short_duration(*milliseconds) : "",
+          .json = milliseconds ? json_number(*milliseconds) : "null",
+          .changes_with_time = true};
+}
+
+Field age_field(int64_t milliseconds, bool is_lower_bound) {
+  Field age = duration_field("age_ms", milliseconds > 0 || is_lower_bound ? std::optional(milliseconds) : std::nullopt);
+  if (is_lower_bound) age.text.insert(0, ">");
+  age.json += fmt::format(",\"age_at_least\":{}", is_lower_bound);
+  return age;
+}
+
+Field only_in_json(Field field) {
+  field.is_in_table = false;
+  return field;
+}
+
+std::string format_short_duration(int64_t milliseconds) {
+  const int64_t seconds = milliseconds / 1000;
+  if (seconds < 60) return fmt::format("{}s", seconds);
+  if (seconds < 3600) return fmt::format("{}m{}s", seconds / 60, seconds % 60);
+  if (seconds < 86'400) return fmt::format("{}h{}m", seconds / 3600, seconds / 60 % 60);
+  return fmt::format("{}d{}h", seconds / 86'400, seconds / 3600 % 24);
+}
+
+std::string as_table(const Section& section) {
+  if (section.rows.empty()) return "";
+  std::vector<std::string> headings;
+  for (const Field& field : section.rows.front()) {
+    if (field.is_in_table) headings.push_back(heading_of(field.name));
+  }
+  Table table(std::move(headings));
+  for (const Row& row : section.rows) {
+    std::vector<std::string> cells;
+    for (const Field& field : row) {
+      if (field.is_in_table) cells.push_back(field.text.empty() ? "-" : field.text);
+    }
+    table.add(std::move(cells));
+  }
+  return table.text();
+}
+
+std::string as_tables(const Listing& listing) {
+  std::string text;
+  if (!listing.is_missing_or_free && std::ranges::any_of(listing.summary, &Field::is_in_table)) {
+    text = as_table({.rows = {listing.summary}});
+  }
+  for (const Section& section : listing.sections) {
+    if (!section.rows.empty()) text += (text.empty() ? "" : "\n") + as_table(section);
+  }
+  return text;
+}
+
+std::string as_json(const Listing& listing) {
+  JsonBuilder document;
+  add_fields(document, listing.summary);
+  for (const Section& section : listing.sections) {
+    JsonBuilder rows;
+    for (const Row& row : section.rows) {
+      JsonBuilder object;
+      add_fields(object, row);
+      rows.add(object.object());
+    }
+    document.field(section.name, rows.array());
+  }
+  document.field("more", std::ranges::any_of(listing.sections, &Section::has_more) ? "true" : "false");
+  return document.object() + '\n';
+}
+
+std::string as_values(const Listing& listing) {
+  std::string text;
+  if (listing.values) {
+    for (const std::string& value : *listing.values) text += value + '\n';
+  } else if (!listing.sections.empty()) {
+    for (const Row& row : listing.sections.front().rows) text += escape_controls(row.front().text) + '\n';
+  }
+  return text;
+}
+
+std::string fingerprint(Listing listing) {
+  const auto changes_with_time = [](const Field& field) { return field.changes_with_time; };
+  std::erase_if(listing.summary, changes_with_time);
+  for (Section& section : listing.sections) {
+    for (Row& row : section.rows) std::erase_if(row, changes_with_time);
+  }
+  return as_json(listing);
+}
+
+}  // namespace conclave::cli

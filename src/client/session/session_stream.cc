@@ -1,0 +1,246 @@
+#include "client/session/session_stream.h"
+
+#include <algorithm>
+#include <unordered_set>
+#include <utility>
+
+#include <fmt/format.h>
+
+namespace conclave::client {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
+// The response timeout grows with the TTL. This cap ensures that a dead server is still noticed quickly.
+constexpr Duration kResponseTimeoutMax = 5s;
+// The minimum response timeout allows for an intercontinental round trip. A shorter one would abandon healthy servers.
+constexpr Duration kResponseTimeoutMin = 200ms;
+// A login gets at least this long however short the TTL is, because checking a password is slow on purpose.
+constexpr Duration kLoginTimeoutMin = 4s;
+constexpr Duration kProbeInterval = 10s;
+// The reconnect backoff. Even the first failover waits briefly, so that the clients of a dead server do not all
+// reconnect at once.
+constexpr Duration kBackoffMin = 20ms;
+constexpr Duration kBackoffMax = 1s;
+// The stream queues a few thousand requests. Further requests wait in their sessions, which have their own limits.
+constexpr size_t kQueuedBytesMax = size_t{4} << 20;
+// A safety limit on unanswered keep-alives. The stream normally times out long before it is reached.
+constexpr size_t kUnansweredKeepAlivesMax = 1024;
+
+}  // namespace
+
+SessionStream::SessionStream(net::Loop& loop, UnaryCaller& calls, std::vector<net::Endpoint> endpoints, uint64_t seed,
+                             SessionStreamEvents& events)
+    : loop_(loop),
+      unary_caller_(calls),
+      endpoints_(std::move(endpoints)),
+      events_(events),
+      random_(seed),
+      response_timeout_(kResponseTimeoutMax),
+      endpoint_index_(static_cast<size_t>(random_.below(endpoints_.size()))) {}
+
+SessionStream::~SessionStream() = default;
+
+void SessionStream::set_needed(bool wanted) {
+  is_needed_ = wanted;
+}
+
+void SessionStream::set_response_timeout(Duration response_timeout) {
+  response_timeout_ = std::clamp(response_timeout, kResponseTimeoutMin, kResponseTimeoutMax);
+}
+
+bool SessionStream::is_congested() const {
+  return call_ && (call_->queued_bytes() >= kQueuedBytesMax || pending_keep_alives_.size() >= kUnansweredKeepAlivesMax);
+}
+
+void SessionStream::send(const v1::SessionRequest& request) {
+  if (call_) call_->send(request.SerializeAsString());
+}
+
+void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
+  if (!call_) return;
+  v1::SessionRequest request;
+  v1::KeepSessions& keep = *request.mutable_keep_alive();
+  keep.set_id(next_keep_alive_id_);
+  keep.mutable_sessions()->Add(sessions.begin(), sessions.end());
+  pending_keep_alives_.push_back({.id = next_keep_alive_id_++, .sent = now, .sessions = std::move(sessions)});
+  send(request);
+}
+
+Instant SessionStream::probe_at() const {
+  if (!call_ || last_response_at_ == kNever || !pending_keep_alives_.empty()) return kNever;
+  return std::max(last_response_at_, idle_since_) + kProbeInterval;
+}
+
+Instant SessionStream::failover_deadline() const {
+  Instant since = unrenewed_since_;
+  if (last_response_at_ == kNever) since = std::min(since, opened_at_);
+  if (!pending_keep_alives_.empty()) since = std::min(since, pending_keep_alives_.front().sent);
+  return since == kNever ? kNever : since + response_timeout_;
+}
+
+Instant SessionStream::next_deadline() const {
+  if (!is_needed_) return call_ ? Instant{} : kNever;
+  if (!call_) return next_connect_at_;
+  if (is_broken_) return Instant{};
+  return failover_deadline();
+}
+
+void SessionStream::tick(Instant now) {
+  if (!is_needed_) {
+    if (call_) disconnect(now);
+    return;
+  }
+  if (call_ && is_broken_) disconnect(now);
+  if (call_ && now >= failover_deadline()) {
+    last_failure_ = fmt::format("{}: {} for {} ms", endpoints_[endpoint_index_].text(),
+                                unrenewed_since_ == kNever ? "no answer" : "no session was renewed",
+                                to_milliseconds(response_timeout_));
+    disconnect(now);
+  }
+  if (!call_ && now >= next_connect_at_) connect(now);
+}
+
+void SessionStream::choose_cluster() {
+  next_connect_at_ = kNever;
+  if (last_failure_.empty()) last_failure_ = fmt::format("{}: no answer", endpoints_[endpoint_index_].text());
+  unary_caller_.cluster_choice().make(kNever, [this](const net::GrpcStatus& status) {
+    has_surveyed_ = status.ok() && is_needed_;
+    next_connect_at_ = loop_.now() + (status.ok() ? Duration::zero() : kBackoffMax);
+    endpoint_index_ = unary_caller_.cluster_choice().with_quorum(endpoint_index_);
+    if (status.ok()) return;
+    const Error error = clusters_differ_error(status);
+    last_failure_ = error.message;
+    events_.on_clusters_differ(error);
+  });
+}
+
+void SessionStream::log_in() {
+  if (std::exchange(is_logging_in_, true)) return;
+  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_index_].text());
+  unary_caller_.log_in(endpoint_index_, std::max(2 * response_timeout_, kLoginTimeoutMin),
+                       [this](const UnaryCaller::Answer& answer) { on_login(answer); });
+}
+
+void SessionStream::on_login(const UnaryCaller::Answer& answer) {
+  is_logging_in_ = false;
+  last_failure_ =
+      answer.status.ok() ? "" : fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message);
+  login_refusal_ = is_wrong_password(answer.status) ? last_failure_ : "";
+  if (!is_needed_) return;
+  // A stream stays authenticated as the user that opened it, so a new auth token needs a new stream.
+  if (call_ && !awaits_login_ && auth_token_ == unary_caller_.token()) return;
+  is_login_conclusive_ = !login_refusal_.empty() || (awaits_login_ && !unary_caller_.token().empty());
+  has_tried_login_ = true;
+  is_broken_ = true;
+  next_connect_at_ = loop_.now();
+}
+
+bool SessionStream::retries_after_login(Instant now, v1::SessionResponse& response) {
+  if (!unary_caller_.may_login_help({.code = net::grpc_code::kOk, .message = response.error().reason()}, auth_token_))
+    return false;
+  if (!login_refusal_.empty()) response.mutable_error()->set_message(login_refusal_);
+  if (now < no_relogin_until_) return false;
+  unary_caller_.forget_token(auth_token_);
+  log_in();
+  // A refused operation cannot be retried under the same sequence number, so the login helps only later operations.
+  if (response.sequence() != 0) return false;
+  awaits_login_ = true;
+  return true;
+}
+
+void SessionStream::connect(Instant now) {
+  ClusterChoice& choice = unary_caller_.cluster_choice();
+  if (!choice.is_made() && !has_surveyed_) return choose_cluster();
+  // Later streams go round all endpoints, because the survey is old by then.
+  if (!std::exchange(has_connected_, true)) endpoint_index_ = choice.with_quorum(endpoint_index_);
+  if (unary_caller_.can_log_in() && unary_caller_.token().empty() && !has_tried_login_ && !is_logging_in_) {
+    // Wait only briefly for the login: a session opened before access control was enabled can attach without a token.
+    next_connect_at_ = now + response_timeout_ / 2;
+    return log_in();
+  }
+  has_surveyed_ = false;
+  has_tried_login_ = false;
+  awaits_login_ = false;
+  no_relogin_until_ = std::exchange(is_login_conclusive_, false) ? now + response_timeout_ : Instant{};
+  auth_token_ = unary_caller_.token();
+  const net::Endpoint& endpoint = endpoints_[endpoint_index_];
+  channel_ = net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls);
+  channel_->set_metadata("token", auth_token_);
+  channel_->set_cluster(choice.header());
+  opened_at_ = now;
+  last_response_at_ = kNever;
+  unrenewed_since_ = kNever;
+  is_broken_ = false;
+  call_ = channel_->open(kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
+                                        .on_finished =
+                                            [this](const net::GrpcStatus& status) {
+                                              is_broken_ = true;
+                                              unary_caller_.cluster_choice().on_call_failed(status);
+                                              last_failure_ = fmt::format("{}: {}", endpoints_[endpoint_index_].text(),
+                                                                          status.message);
+                                            }});
+  events_.on_connected(now);
+}
+
+void SessionStream::disconnect(Instant now) {
+  call_.reset();
+  channel_.reset();  // The connection may be dead too, so do not reuse it.
+  pending_keep_alives_.clear();
+  ++consecutive_failures_;  // reset when a stream works
+  endpoint_index_ = (endpoint_index_ + 1) % endpoints_.size();
+  const size_t rounds = std::min<size_t>(consecutive_failures_ / endpoints_.size(), 16);
+  const Duration pause = std::min(kBackoffMin * (int64_t{1} << rounds), std::min(kBackoffMax, response_timeout_));
+  next_connect_at_ = now + random_.between(pause / 2, pause);
+  events_.on_disconnected(now);
+}
+
+void SessionStream::on_message(ByteView message) {
+  const Instant now = loop_.now();
+  v1::SessionResponse response;
+  if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
+    is_broken_ = true;
+    last_failure_ = fmt::format("{}: malformed response", endpoints_[endpoint_index_].text());
+    return;
+  }
+  if (is_broken_) return;
+  last_response_at_ = now;
+  if (response.has_error() && retries_after_login(now, response)) return;
+  if (response.has_opened() || response.has_attached()) consecutive_failures_ = 0;
+  if (response.has_kept()) {
+    on_keep_alive_result(now, response.kept());
+  } else {
+    events_.on_response(now, response);
+  }
+  if (is_move_request(response)) {
+    is_broken_ = true;
+    last_failure_ =
+        fmt::format("{}: the server is lagging and redirected the client", endpoints_[endpoint_index_].text());
+  }
+}
+
+void SessionStream::on_keep_alive_result(Instant now, const v1::SessionsKept& kept) {
+  const auto found = std::ranges::find(pending_keep_alives_, kept.id(), &SentKeepAlive::id);
+  if (found == pending_keep_alives_.end()) return;
+  const SentKeepAlive sent = std::move(*found);
+  pending_keep_alives_.erase(found);
+  const std::unordered_set<int64_t> gone(kept.gone().begin(), kept.gone().end());
+  const std::unordered_set<int64_t> failed(kept.failed().begin(), kept.failed().end());
+  bool renewed = false;
+  for (const int64_t session : sent.sessions) {
+    const auto became = gone.contains(session)     ? SessionCore::KeepAliveResult::kGone
+                        : failed.contains(session) ? SessionCore::KeepAliveResult::kFailed
+                                                   : SessionCore::KeepAliveResult::kRenewed;
+    renewed |= became != SessionCore::KeepAliveResult::kFailed;
+    events_.on_keep_alive_result(now, session, sent.sent, became);
+  }
+  if (renewed) {
+    consecutive_failures_ = 0;
+    unrenewed_since_ = kNever;
+  } else if (unrenewed_since_ == kNever) {
+    unrenewed_since_ = sent.sent;
+  }
+}
+
+}  // namespace conclave::client

@@ -1,0 +1,118 @@
+// SessionStream is the stream that carries all sessions of a client to one server at a time. It chooses the server,
+// fails over with backoff if the server is silent or renews nothing, and batches keep-alives. It knows nothing of a
+// session's state, and is used on the loop's thread.
+//
+// A server is abandoned when a keep-alive, or a new stream, stays unanswered for a third of the smallest TTL. The first
+// third of a TTL passes before the keep-alive is sent, and the second while waiting for it, which leaves the last for
+// another server.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/random.h"
+#include "base/time.h"
+#include "client/core/session_core.h"
+#include "client/transport/unary_caller.h"
+#include "net/client.h"
+#include "net/endpoint.h"
+#include "net/loop/loop.h"
+
+namespace conclave::client {
+
+class SessionStreamEvents {
+ public:
+  virtual ~SessionStreamEvents() = default;
+  virtual void on_connected(Instant now) = 0;
+  virtual void on_disconnected(Instant now) = 0;
+  // No stream was opened, because the endpoints belong to different clusters.
+  virtual void on_clusters_differ(const Error& error) = 0;
+  virtual void on_response(Instant now, const v1::SessionResponse& response) = 0;
+  virtual void on_keep_alive_result(Instant now, int64_t session, Instant sent, SessionCore::KeepAliveResult kept) = 0;
+};
+
+class SessionStream {
+ public:
+  SessionStream(net::Loop& loop, UnaryCaller& calls, std::vector<net::Endpoint> endpoints, uint64_t seed,
+                SessionStreamEvents& events);
+  SessionStream(const SessionStream&) = delete;
+  SessionStream& operator=(const SessionStream&) = delete;
+  ~SessionStream();
+
+  // Sets whether any session needs the stream.
+  void set_needed(bool wanted);
+  void set_response_timeout(Duration response_timeout);
+
+  [[nodiscard]] bool is_connected() const { return call_ != nullptr; }
+  // Returns whether so much output is queued that further requests should wait.
+  [[nodiscard]] bool is_congested() const;
+  // The stream must be connected.
+  void send(const v1::SessionRequest& request);
+  void keep_alive(Instant now, std::vector<int64_t> sessions);
+  // Returns when an idle stream should send a keep-alive to check that the server is alive.
+  [[nodiscard]] Instant probe_at() const;
+  // Called when a probe is due but no session can send a keep-alive.
+  void postpone_probe(Instant now) { idle_since_ = now; }
+
+  // Called at the end of each event-loop iteration.
+  void tick(Instant now);
+  [[nodiscard]] Instant next_deadline() const;
+  // Returns a human-readable description of why the last stream ended.
+  [[nodiscard]] const std::string& last_failure() const { return last_failure_; }
+
+ private:
+  struct SentKeepAlive {
+    uint64_t id = 0;
+    Instant sent;
+    std::vector<int64_t> sessions;
+  };
+
+  void choose_cluster();
+  void log_in();
+  void on_login(const UnaryCaller::Answer& answer);
+  // Returns true if the refused request will be repeated on a new stream after a login.
+  [[nodiscard]] bool retries_after_login(Instant now, v1::SessionResponse& response);
+  void connect(Instant now);
+  void disconnect(Instant now);
+  void on_message(ByteView message);
+  void on_keep_alive_result(Instant now, const v1::SessionsKept& kept);
+  [[nodiscard]] Instant failover_deadline() const;
+
+  net::Loop& loop_;
+  UnaryCaller& unary_caller_;  // logs in and keeps the token
+  const std::vector<net::Endpoint> endpoints_;
+  SessionStreamEvents& events_;
+  Random random_;
+  Duration response_timeout_;
+  bool is_needed_ = false;
+  size_t endpoint_index_;            // the endpoint of the current or next stream
+  Instant next_connect_at_{};        // the earliest time for the next attempt
+  size_t consecutive_failures_ = 0;  // the number of consecutive streams that failed
+  std::string last_failure_;
+
+  bool has_surveyed_ = false;  // The endpoints were surveyed for the next stream.
+  bool has_connected_ = false;
+  bool is_logging_in_ = false;
+  bool has_tried_login_ = false;      // A login was attempted for the next stream.
+  bool is_login_conclusive_ = false;  // another login would not help the next stream
+  std::string login_refusal_;         // empty unless the last login had a wrong password
+
+  // The remaining fields describe the current stream.
+  std::string auth_token_;
+  bool awaits_login_ = false;  // an authentication error was withheld from its session, pending a login
+  Instant no_relogin_until_{};
+  std::unique_ptr<net::Channel> channel_;
+  std::unique_ptr<net::ClientCall> call_;
+  bool is_broken_ = false;  // The stream has ended, and tick() will clean up.
+  Instant opened_at_{};
+  Instant last_response_at_ = kNever;  // kNever until the first response
+  Instant idle_since_{};
+  Instant unrenewed_since_ = kNever;               // set while the server responds but fails to renew sessions
+  std::deque<SentKeepAlive> pending_keep_alives_;  // unanswered keep-alives, oldest first
+  uint64_t next_keep_alive_id_ = 1;
+};
+
+}  // namespace conclave::client

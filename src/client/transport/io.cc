@@ -1,0 +1,74 @@
+#include "client/transport/io.h"
+
+#include <csignal>
+#include <utility>
+
+#include "base/assert.h"
+#include "client/group/group_watch.h"
+#include "conclave/reasons.h"
+#include "env/posix/random.h"
+
+namespace conclave::client {
+
+Io::Io(const std::vector<net::Endpoint>& endpoints, Duration request_timeout, uint64_t seed)
+    : request_timeout_(request_timeout),
+      unary_caller_(loop_, endpoints),
+      sessions_(loop_, unary_caller_, endpoints, seed),
+      // The alarm's callback is empty: it only has to wake the loop, because turn_end() handles all deadlines.
+      alarm_(loop_, [] {}) {
+  loop_.add_turn_end_callback([this](Instant now) { turn_end(now); });
+  loop_.set_deadline([this] { return sessions_.next_deadline(); });
+}
+
+Io::~Io() = default;
+
+std::shared_ptr<Io> Io::start(const std::vector<net::Endpoint>& endpoints, Duration request_timeout) {
+  env::PosixRandom random;
+  std::shared_ptr<Io> io(new Io(endpoints, request_timeout, random.next()));
+  // Block all signals in the new thread, so that they go to the application's threads.
+  sigset_t all;
+  sigset_t before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_BLOCK, &all, &before);
+  io->thread_ = std::thread([io]() noexcept { io->loop_.run(); });
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  io->thread_id_ = io->thread_.get_id();
+  return io;
+}
+
+void Io::turn_end(Instant now) {
+  sessions_.tick(now);
+  const Instant next = sessions_.next_deadline();
+  // A deadline that has already passed needs no alarm.
+  if (next > now) alarm_.set(next);
+}
+
+void Io::post(std::move_only_function<void(Io&)> work) {
+  const std::lock_guard lock(mutex_);
+  if (is_closed_) return;
+  loop_.post([this, work = std::move(work)]() mutable { work(*this); });
+}
+
+Error Io::client_thread_error() {
+  return {ErrorKind::kRejected, reason::kOnClientThread, "a blocking function was called on the client's own thread"};
+}
+
+void Io::close() {
+  {
+    const std::lock_guard lock(mutex_);
+    if (std::exchange(is_closed_, true)) return;
+    loop_.post([this] {
+      for (const auto& watch : std::exchange(group_watches_, {})) watch->shut_down();
+      sessions_.shut_down();
+      unary_caller_.shut_down();
+      loop_.stop();
+    });
+  }
+  if (is_own_thread()) {
+    thread_.detach();
+  } else {
+    thread_.join();
+  }
+}
+
+}  // namespace conclave::client

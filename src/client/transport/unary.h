@@ -1,0 +1,39 @@
+// Makes a blocking unary call through the client's thread, and parses the response.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "client/transport/io.h"
+#include "conclave/reasons.h"
+
+namespace conclave::client {
+
+// Fails if it is called on the client's thread. `path` must stay valid until the call returns.
+template <class Response, class Request>
+[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
+                                                        UnaryCaller::RetryPolicy retry_policy, Duration timeout) {
+  auto answer = io.post_and_wait<std::string>(
+      [path, bytes = request.SerializeAsString(), retry_policy, timeout](Io& on, Promise<std::string> promise) mutable {
+        on.calls().call(path, std::move(bytes), retry_policy, timeout,
+                        [promise = std::move(promise)](std::expected<std::string, Error> got) mutable {
+                          promise.set_value(std::move(got));
+                        });
+      });
+  if (!answer) return std::unexpected(std::move(answer).error());
+  Response response;
+  if (!response.ParseFromString(*answer)) {
+    return std::unexpected(Error{
+        retry_policy == UnaryCaller::RetryPolicy::kIdempotent ? ErrorKind::kNotApplied : ErrorKind::kOutcomeUnknown,
+        reason::kUnreadable, "malformed response"});
+  }
+  return response;
+}
+template <class Response, class Request>
+[[nodiscard]] std::expected<Response, Error> call_unary(Io& io, std::string_view path, const Request& request,
+                                                        UnaryCaller::RetryPolicy retry_policy) {
+  return call_unary<Response>(io, path, request, retry_policy, io.request_timeout());
+}
+
+}  // namespace conclave::client

@@ -1,0 +1,298 @@
+#include "client/transport/unary_caller.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "client/transport/promise.h"
+#include "conclave/client/etcd_subset.pb.h"
+#include "conclave/reasons.h"
+
+namespace conclave::client {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::string_view kStatusPath = "/etcdserverpb.Maintenance/Status";
+constexpr std::string_view kLoginPath = "/etcdserverpb.Auth/Authenticate";
+constexpr std::string_view kAccessControlOffMessage = "etcdserver: authentication is not enabled";
+constexpr std::string_view kNoLeaderMessage = "etcdserver: no leader";
+// The error for a membership change that would lose the quorum.
+constexpr std::string_view kUnhealthyMessage = "etcdserver: unhealthy cluster";
+// The errors of a server whose replica has not started yet. A single server also sends them briefly at startup.
+constexpr std::array<std::string_view, 3> kNotReadyPrefixes = {
+    "the cluster has not begun", "this server waits for a leader", "this server lost its data"};
+// An attempt that can be retried elsewhere gets half of the call's timeout, but at least this much.
+constexpr Duration kAttemptTimeoutMin = 500ms;
+// The backoff after all servers have been tried.
+constexpr Duration kBackoffMin = 20ms;
+constexpr Duration kBackoffMax = 200ms;
+
+// Returns whether the error is a final answer, which a retry would not change.
+bool is_final_error(const net::GrpcStatus& status) {
+  if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthyMessage) return true;
+  return status.code != net::grpc_code::kCancelled && status.code != net::grpc_code::kDeadlineExceeded &&
+         status.code != net::grpc_code::kInternal && status.code != net::grpc_code::kUnavailable &&
+         status.code != net::grpc_code::kResourceExhausted;
+}
+
+// Returns whether the error guarantees that the request was not applied.
+bool is_not_applied(const net::GrpcStatus& status) {
+  if (status.code == net::grpc_code::kResourceExhausted) return true;
+  if (status.code != net::grpc_code::kUnavailable) return false;
+  return status.message == kNoLeaderMessage || status.message.starts_with(reason::kNoQuorum) ||
+         status.message.starts_with(reason::kWrongCluster) ||
+         std::ranges::any_of(kNotReadyPrefixes,
+                             [&](std::string_view text) { return status.message.starts_with(text); });
+}
+
+// Returns whether the server is reachable but temporarily unable to serve.
+bool is_temporary_error(const net::GrpcStatus& status) {
+  return status.code == net::grpc_code::kUnavailable &&
+         (status.message.starts_with("etcdserver:") || status.message.starts_with(reason::kNoQuorum));
+}
+
+// Ranks the errors of several servers by what they say about the cluster. An error from a running server says more
+// than a failed connection, and a temporary error even promises that a retry may succeed.
+int significance_of(const net::GrpcStatus& status) {
+  if (is_temporary_error(status)) return 2;
+  return is_not_applied(status) ? 1 : 0;
+}
+
+// A server without a leader would stall a write that another server could accept.
+bool has_no_leader(std::string_view status) {
+  etcd::StatusResponse response;
+  return response.ParseFromString(std::string(status)) && response.has_header() && response.leader() == 0;
+}
+
+}  // namespace
+
+std::string reason_of(const net::GrpcStatus& status) {
+  if (is_unauthenticated(status)) return std::string(reason::kUnauthenticated);
+  if (is_permission_denied(status)) return std::string(reason::kPermissionDenied);
+  const size_t end = status.message.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ_");
+  if (end != 0 && status.message.size() > 2) {
+    const std::string word = status.message.substr(0, end);
+    if (word.size() > 2) return word;
+  }
+  return fmt::format("GRPC_{}", status.code);
+}
+
+struct UnaryCaller::Call {
+  std::string path;
+  std::string request;
+  RetryPolicy retry_policy = RetryPolicy::kIdempotent;
+  bool waits_for_server = false;  // Keep retrying even if no server is reachable.
+  Instant end{};
+  Duration attempt_timeout{};
+  Duration backoff = kBackoffMin;
+  size_t endpoint = 0;
+  size_t servers_tried = 0;  // the number of servers tried in this round
+  std::string token{};       // sent with the last attempt
+  bool was_refused = false;
+  bool has_surveyed = false;  // The endpoints were surveyed for this round.
+  Answer failure;  // the most significant error of this round
+  AnswerCallback on_result;
+};
+
+UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
+    : loop_(loop),
+      endpoints_(std::move(endpoints)),
+      cluster_choice_(loop, endpoints_, [this] { on_cluster_chosen(); }) {
+  for (const net::Endpoint& endpoint : endpoints_) {
+    channels_.push_back(net::Channel::make(loop_, endpoint.host, endpoint.port, endpoint.tls));
+    channels_.back()->set_cluster(cluster_choice_.header());
+    if (endpoint.credentials) credentials_ = endpoint.credentials;
+  }
+}
+
+UnaryCaller::~UnaryCaller() = default;
+
+void UnaryCaller::shut_down() {
+  is_shut_down_ = true;
+  cluster_choice_.shut_down();
+  channels_.clear();
+  while (!pending_calls_.empty()) finish(std::shared_ptr(*pending_calls_.begin()), {});
+}
+
+void UnaryCaller::finish(const std::shared_ptr<Call>& call, Answer answer) {
+  if (pending_calls_.erase(call) != 0) call->on_result(std::move(answer));
+}
+
+void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                       Done done) {
+  start_call(path, std::move(request), retry_policy, timeout, true, preferred_endpoint_,
+             [this, done = std::move(done)](Answer answer) mutable {
+               if (is_shut_down_) return done(std::unexpected(client_closed()));
+               if (answer.status.ok()) return done(std::move(answer.message));
+               Error error{
+                   ErrorKind::kNotApplied,
+                   answer.status.code == net::grpc_code::kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
+                   fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+               if (answer.may_have_applied) {
+                 error.kind = ErrorKind::kOutcomeUnknown;
+                 error.reason = reason::kUnknownOutcome;
+               } else if (is_final_error(answer.status)) {
+                 error.kind = ErrorKind::kRejected;
+                 error.reason = reason_of(answer.status);
+               }
+               if (error.reason == reason::kClustersDiffer) error = clusters_differ_error(answer.status);
+               done(std::unexpected(std::move(error)));
+             });
+}
+
+void UnaryCaller::call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                                 AnswerCallback on_result) {
+  start_call(path, std::move(request), retry_policy, timeout, false, preferred_endpoint_, std::move(on_result));
+}
+
+void UnaryCaller::start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                             bool waits_for_server, size_t endpoint, AnswerCallback on_result) {
+  const auto call = std::make_shared<Call>(Call{
+      .path = std::string(path),
+      .request = std::move(request),
+      .retry_policy = retry_policy,
+      .waits_for_server = waits_for_server,
+      .end = loop_.now() + timeout,
+      .attempt_timeout = endpoints_.size() == 1 ? timeout : std::max(kAttemptTimeoutMin, timeout / 2),
+      .endpoint = endpoint,
+      .failure = {.status = {net::grpc_code::kUnavailable, "the timeout expired before the request was sent"},
+                  .message = {},
+                  .endpoint = endpoint},
+      .on_result = std::move(on_result),
+  });
+  pending_calls_.insert(call);
+  attempt(call);
+}
+
+void UnaryCaller::on_cluster_chosen() {
+  for (const auto& channel : channels_) channel->set_cluster(cluster_choice_.header());
+  preferred_endpoint_ = cluster_choice_.with_quorum(preferred_endpoint_);
+}
+
+void UnaryCaller::choose_cluster_for(const std::shared_ptr<Call>& call) {
+  cluster_choice_.make(call->end, [this, call](const net::GrpcStatus& status) {
+    call->has_surveyed = true;
+    const bool has_tried_a_server = call->backoff > kBackoffMin;
+    // If the time is up, what a server said in an earlier round explains more.
+    if (!status.ok() && (is_final_error(status) || !has_tried_a_server)) call->failure.status = status;
+    if (!status.ok()) return finish(call, std::move(call->failure));
+    call->endpoint = cluster_choice_.with_quorum(call->endpoint);
+    attempt(call);
+  });
+}
+
+void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_result) {
+  etcd::AuthenticateRequest request;
+  request.set_name(credentials_->user);
+  request.set_password(credentials_->password);
+  start_call(kLoginPath, request.SerializeAsString(), RetryPolicy::kIdempotent, timeout, true, endpoint,
+             [this, on_result = std::move(on_result)](Answer answer) mutable {
+               if (is_shut_down_) return;
+               etcd::AuthenticateResponse response;
+               is_access_control_off_ = answer.status.message == kAccessControlOffMessage;
+               if (is_access_control_off_) {
+                 answer.status = {};
+               } else if (answer.status.ok() && response.ParseFromString(answer.message) && !response.token().empty()) {
+                 set_token(response.token());
+               } else if (answer.status.ok()) {
+                 answer.status = {net::grpc_code::kInternal, "the answer to a login contains no token"};
+               }
+               on_result(std::move(answer));
+             });
+}
+
+void UnaryCaller::log_in_for(const std::shared_ptr<Call>& call) {
+  log_in(call->endpoint, call->end - loop_.now(), [this, call](Answer answer) {
+    if (!answer.status.ok()) return finish(call, std::move(answer));
+    call->endpoint = answer.endpoint;
+    attempt(call);
+  });
+}
+
+void UnaryCaller::set_token(std::string token) {
+  token_ = std::move(token);
+  for (const auto& channel : channels_) channel->set_metadata("token", token_);
+}
+
+bool UnaryCaller::may_login_help(const net::GrpcStatus& status, const std::string& token) const {
+  // Without a token, the server may have taken the name in the client's certificate for the user.
+  return can_log_in() && (is_unauthenticated(status) || (token.empty() && is_permission_denied(status)));
+}
+
+void UnaryCaller::forget_token(const std::string& refused) {
+  is_access_control_off_ = false;
+  if (token_ == refused) set_token({});
+}
+
+void UnaryCaller::authorize_with(const std::string& header) {
+  credentials_ = nullptr;
+  for (const auto& channel : channels_) channel->set_metadata("authorization", header);
+}
+
+void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
+  if (!pending_calls_.contains(call)) return;
+  const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
+  if (left <= Duration::zero()) return finish(call, std::move(call->failure));
+  if (!cluster_choice_.is_made() && !call->has_surveyed) return choose_cluster_for(call);
+  if (needs_login() && call->path != kLoginPath) return log_in_for(call);
+  net::Channel& channel = *channels_[call->endpoint];
+  const bool may_lead = channel.is_connected() && call->failure.status.message != kNoLeaderMessage;
+  if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
+  // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
+  channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
+    // A second attempt with a wrong password would only lengthen the delay that follows it.
+    if (is_wrong_password(status)) return on_answer(call, status, response);
+    const bool is_cut_off = status.ok() && has_no_leader(response);
+    if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
+    try_next_endpoint(
+        call, is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status);
+  });
+}
+
+void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
+  const Duration left = call->end - loop_.now();
+  if (left <= Duration::zero()) return finish(call, std::move(call->failure));
+  call->token = token_;
+  channels_[call->endpoint]->call(
+      call->path, call->request,
+      call->retry_policy == RetryPolicy::kNonIdempotent ? left : std::min(left, call->attempt_timeout),
+      [this, call](const net::GrpcStatus& status, ByteView response) { on_answer(call, status, response); });
+}
+
+void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status,
+                            std::string_view response) {
+  Answer answer{.status = status, .message = std::string(response), .endpoint = call->endpoint};
+  if (call->path != kLoginPath && may_login_help(status, call->token) && !std::exchange(call->was_refused, true)) {
+    // A refused call has changed nothing, so even a write may be repeated.
+    forget_token(call->token);
+    return attempt(call);
+  }
+  if (status.ok() || is_final_error(status)) {
+    preferred_endpoint_ = call->endpoint;
+    return finish(call, std::move(answer));
+  }
+  if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) return try_next_endpoint(call, status);
+  answer.may_have_applied = true;
+  finish(call, std::move(answer));
+}
+
+void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error) {
+  cluster_choice_.on_call_failed(error);
+  // The order of the endpoints must not decide whether the call is retried, or which error it reports.
+  if (call->servers_tried == 0 || significance_of(error) >= significance_of(call->failure.status)) {
+    call->failure = {.status = error, .message = {}, .endpoint = call->endpoint};
+  }
+  call->endpoint = (call->endpoint + 1) % endpoints_.size();
+  if (++call->servers_tried < endpoints_.size()) return attempt(call);
+  if (!call->waits_for_server && !is_temporary_error(call->failure.status))
+    return finish(call, std::move(call->failure));
+  call->servers_tried = 0;
+  call->has_surveyed = false;
+  loop_.call_at(std::min(loop_.now() + call->backoff, call->end), [this, call] { attempt(call); });
+  call->backoff = std::min(2 * call->backoff, kBackoffMax);
+}
+
+}  // namespace conclave::client

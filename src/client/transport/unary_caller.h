@@ -1,0 +1,105 @@
+// UnaryCaller makes asynchronous unary calls with failover, for the library and the command line. A call goes to the
+// server that responded last. It is retried on the next server if it is idempotent or is known to have had no effect.
+// The class is used on the loop's thread.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <unordered_set>
+#include <vector>
+
+#include "base/time.h"
+#include "client/core/refusals.h"
+#include "client/transport/cluster_choice.h"
+#include "conclave/error.h"
+#include "net/client.h"
+#include "net/endpoint.h"
+#include "net/loop/loop.h"
+
+namespace conclave::client {
+
+// The prefix of the error that Init returns when other servers do not respond. Retrying on another server would not
+// help.
+inline constexpr std::string_view kPeersMissingPrefix = "no answer from ";
+
+// Returns the reason at the start of a conclave.v1 error message, or "GRPC_" and the status code.
+[[nodiscard]] std::string reason_of(const net::GrpcStatus& status);
+
+class UnaryCaller {
+ public:
+  enum class RetryPolicy : uint8_t {
+    kIdempotent,    // may always be retried
+    kNonIdempotent  // retried only if it is known to have had no effect
+  };
+  using Done = std::move_only_function<void(std::expected<std::string, Error>)>;
+  // The response or the error that ended a call.
+  struct Answer {
+    net::GrpcStatus status;
+    std::string message;
+    size_t endpoint = 0;
+    bool may_have_applied = false;  // The call failed, but may still have been applied.
+  };
+  using AnswerCallback = std::move_only_function<void(Answer)>;
+
+  UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints);
+  UnaryCaller(const UnaryCaller&) = delete;
+  UnaryCaller& operator=(const UnaryCaller&) = delete;
+  ~UnaryCaller();
+
+  // Calls `done` once, at the latest after `timeout`.
+  void call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout, Done done);
+  // Like call(), but fails immediately if no server is reachable. This suits interactive commands.
+  void call_fail_fast(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                      AnswerCallback on_result);
+  // Returns the channel to one specific server.
+  [[nodiscard]] net::Channel& channel(size_t endpoint) { return *channels_[endpoint]; }
+  [[nodiscard]] size_t endpoints() const { return endpoints_.size(); }
+  // Returns the endpoint that responded last.
+  [[nodiscard]] size_t preferred_endpoint() const { return preferred_endpoint_; }
+  // Unary calls consult it automatically. Whoever uses channel() must do so too.
+  [[nodiscard]] ClusterChoice& cluster_choice() { return cluster_choice_; }
+  // Fails all pending calls with an unknown outcome.
+  void shut_down();
+
+  // ---- Logging in. Unary calls do this automatically; streams use these functions. ----
+  [[nodiscard]] bool can_log_in() const { return credentials_ != nullptr; }
+  [[nodiscard]] bool needs_login() const { return can_log_in() && token_.empty() && !is_access_control_off_; }
+  // Logs in, trying `endpoint` first. If access control is off, this succeeds without a token.
+  void log_in(size_t endpoint, Duration timeout, AnswerCallback on_result);
+  [[nodiscard]] const std::string& token() const { return token_; }
+  // Whether a login could help a call that was sent with `token` and ended with `status`.
+  [[nodiscard]] bool may_login_help(const net::GrpcStatus& status, const std::string& token) const;
+  // Discards the refused token, unless it has already been replaced.
+  void forget_token(const std::string& refused);
+  // Sends this `authorization` header with every call instead of logging in.
+  void authorize_with(const std::string& header);
+
+ private:
+  struct Call;
+  void start_call(std::string_view path, std::string request, RetryPolicy retry_policy, Duration timeout,
+                  bool waits_for_server, size_t endpoint, AnswerCallback on_result);
+  void set_token(std::string token);
+  void on_cluster_chosen();
+  void choose_cluster_for(const std::shared_ptr<Call>& call);
+  void log_in_for(const std::shared_ptr<Call>& call);
+  void attempt(const std::shared_ptr<Call>& call);
+  void send_request(const std::shared_ptr<Call>& call);
+  void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
+  void try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error);
+  void finish(const std::shared_ptr<Call>& call, Answer answer);
+
+  net::Loop& loop_;
+  const std::vector<net::Endpoint> endpoints_;
+  std::vector<std::unique_ptr<net::Channel>> channels_;
+  ClusterChoice cluster_choice_;
+  std::shared_ptr<const net::Credentials> credentials_;
+  std::string token_;
+  bool is_access_control_off_ = false;  // according to the last login
+  size_t preferred_endpoint_ = 0;
+  bool is_shut_down_ = false;
+  std::unordered_set<std::shared_ptr<Call>> pending_calls_;
+};
+
+}  // namespace conclave::client

@@ -1,0 +1,257 @@
+// Implements Router and the administration of pools. Worker is in worker.cc.
+#include "conclave/pool.h"
+
+#include <algorithm>
+#include <condition_variable>
+#include <map>
+#include <mutex>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "client/session/session_view.h"
+#include "client/transport/unary.h"
+#include "conclave/client.h"
+#include "conclave/v1/pool.pb.h"
+
+namespace conclave::client {
+namespace {
+
+// The number of shards created per transaction.
+constexpr uint32_t kShardsPerTransaction = 100;
+constexpr uint32_t kShardsMax = 100'000;
+
+PoolDescription description_of(const v1::PoolDescription& pool) {
+  PoolDescription out{.name = pool.name(),
+                      .ends = pool.settings().ends(),
+                      .delay = std::chrono::milliseconds(pool.settings().delay_ms()),
+                      .rejoin = std::chrono::milliseconds(pool.settings().rejoin_ms()),
+                      .items = pool.items(),
+                      .asked_back = pool.asked_back()};
+  for (const v1::UnservedCount& count : pool.unserved()) {
+    out.unserved.emplace_back(v1::Unserved_Name(count.why()), count.items());
+  }
+  for (const v1::WorkerDescription& worker : pool.workers()) {
+    out.workers.push_back({.name = worker.name(),
+                           .session = worker.session(),
+                           .items = worker.items(),
+                           .asked_back = worker.asked_back(),
+                           .capacity = worker.capacity(),
+                           .weight = worker.weight(),
+                           .is_drained = worker.is_drained(),
+                           .has_left = worker.has_left()});
+  }
+  return out;
+}
+
+}  // namespace
+
+std::string owner_key(const std::string& pool, const std::string& item) {
+  return fmt::format("/.conclave/owned/{}/{}", pool, item);
+}
+
+// ---- Router ----
+
+class Router::State {
+ public:
+  void apply_owner_changes(const GroupChange& change) {
+    apply_change(change, owners_, [](const Member& member) {
+      return Owner{.worker = member.value.substr(0, member.value.find(' ')), .address = {}, .token = member.since};
+    });
+  }
+  void apply_worker_changes(const GroupChange& change) {
+    apply_change(change, addresses_, [](const Member& member) { return member.value; });
+  }
+  void fail(const Error& error) {
+    const std::lock_guard lock(mutex_);
+    error_ = error;
+    changed_.notify_all();
+  }
+  [[nodiscard]] std::optional<Error> error() {
+    const std::lock_guard lock(mutex_);
+    return error_;
+  }
+  [[nodiscard]] std::optional<Owner> wait(const std::string& item, std::chrono::milliseconds timeout, int64_t after) {
+    std::unique_lock lock(mutex_);
+    std::optional<Owner> owner;
+    (void)changed_.wait_for(lock, clamp_timeout(timeout), [&] {
+      if (error_) return true;
+      const auto found = owners_.find(item);
+      if (found == owners_.end() || found->second.token <= after) return false;
+      // The worker's address comes from a separate watch, and may not have arrived yet.
+      const auto address = addresses_.find(found->second.worker);
+      if (address == addresses_.end()) return false;
+      owner = found->second;
+      owner->address = address->second;
+      return true;
+    });
+    return owner;
+  }
+
+ private:
+  template <class Of, class Read>
+  void apply_change(const GroupChange& change, std::map<std::string, Of>& known, Read read) {
+    const std::lock_guard lock(mutex_);
+    if (change.whole) known.clear();
+    for (const Member& member : change.left) known.erase(member.name);
+    for (const auto* members : {&change.joined, &change.changed}) {
+      for (const Member& member : *members) known[member.name] = read(member);
+    }
+    changed_.notify_all();
+  }
+
+  std::mutex mutex_;
+  std::condition_variable changed_;
+  std::map<std::string, Owner> owners_;           // by item, without their address
+  std::map<std::string, std::string> addresses_;  // by worker
+  std::optional<Error> error_;
+};
+
+Router::Router(std::shared_ptr<State> state, GroupWatch owners, GroupWatch workers)
+    : state_(std::move(state)), owners_(std::move(owners)), workers_(std::move(workers)) {}
+
+std::optional<Router::Owner> Router::owner(const std::string& item) const {
+  return state_->wait(item, std::chrono::milliseconds(0), 0);
+}
+
+std::optional<Router::Owner> Router::wait_owner(const std::string& item, std::chrono::milliseconds timeout,
+                                                int64_t after) const {
+  return state_->wait(item, timeout, after);
+}
+
+std::optional<Error> Router::error() const {
+  return state_->error();
+}
+
+Router Client::route(const std::string& pool) {
+  const auto state = std::make_shared<Router::State>();
+  const WatchGroupOptions options{.on_error = [state](const Error& error) { state->fail(error); }};
+  GroupWatch owners = watch_group(
+      fmt::format("/.conclave/owned/{}", pool),
+      [state](const GroupChange& change) { state->apply_owner_changes(change); }, options);
+  GroupWatch workers = watch_group(
+      fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->apply_worker_changes(change); },
+      options);
+  return {state, std::move(owners), std::move(workers)};
+}
+
+// ---- Operators ----
+
+std::expected<bool, Error> Client::create_pool(const std::string& pool, const PoolOptions& options) {
+  if (options.shards > kShardsMax || options.delay.count() < 0 || options.rejoin.count() < 0) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
+                                 "a pool may have at most 100,000 items, and its delays must not be negative"});
+  }
+  v1::CreatePool request;
+  request.set_name(pool);
+  const auto in_bounds = [](std::chrono::milliseconds time) {
+    return static_cast<uint32_t>(std::min<int64_t>(time.count(), UINT32_MAX));
+  };
+  request.mutable_settings()->set_delay_ms(in_bounds(options.delay));
+  request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
+  const auto created =
+      call_unary<v1::PoolCreated>(*io_, "/conclave.v1.Pools/Create", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!created) return std::unexpected(created.error());
+  const size_t digits = fmt::formatted_size("{}", std::max(options.shards, 1U) - 1);
+  for (uint32_t first = 0; first < options.shards;) {
+    const uint32_t last = std::min(first + kShardsPerTransaction, options.shards);
+    Transaction look;
+    for (uint32_t shard = first; shard < last; ++shard) {
+      look.reads.push_back(fmt::format("{}/{:0{}}", pool, shard, digits));
+    }
+    const auto seen = kv().commit(look);
+    if (!seen) return std::unexpected(seen.error());
+    Transaction make;
+    for (size_t i = 0; i < look.reads.size(); ++i) {
+      if (seen->read[i]) continue;
+      make.when.push_back({.key = look.reads[i], .create_revision = 0});
+      make.puts.push_back({.key = look.reads[i]});
+    }
+    if (!make.puts.empty()) {
+      const auto made = kv().commit(make);
+      if (!made) return std::unexpected(made.error());
+      if (!made->succeeded) continue;  // Another client is creating the same shards.
+    }
+    first = last;
+  }
+  return !created->existed();
+}
+
+std::expected<void, Error> Client::delete_pool(const std::string& pool) {
+  v1::DeletePool request;
+  request.set_name(pool);
+  const auto done =
+      call_unary<v1::PoolDeleted>(*io_, "/conclave.v1.Pools/Delete", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!done) return std::unexpected(done.error());
+  return {};
+}
+
+std::expected<PoolDescription, Error> Client::describe_pool(const std::string& pool) {
+  v1::DescribePool request;
+  request.set_name(pool);
+  const auto describe_response = call_unary<v1::PoolDescription>(*io_, "/conclave.v1.Pools/Describe", request,
+                                                                 UnaryCaller::RetryPolicy::kIdempotent);
+  if (!describe_response) return std::unexpected(describe_response.error());
+  return description_of(*describe_response);
+}
+
+std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {
+  std::vector<PoolDescription> out;
+  v1::ListPools request;
+  while (true) {
+    const auto page =
+        call_unary<v1::PoolList>(*io_, "/conclave.v1.Pools/List", request, UnaryCaller::RetryPolicy::kIdempotent);
+    if (!page) return std::unexpected(page.error());
+    for (const v1::PoolDescription& pool : page->pools()) out.push_back(description_of(pool));
+    if (!page->more() || page->pools().empty()) return out;
+    request.set_after(out.back().name);
+  }
+}
+
+std::expected<std::vector<PoolItemStanding>, Error> Client::pool_items(const std::string& pool, bool unsettled) {
+  std::vector<PoolItemStanding> out;
+  v1::ListItems request;
+  request.set_pool(pool);
+  request.set_unsettled(unsettled);
+  while (true) {
+    const auto page =
+        call_unary<v1::ItemList>(*io_, "/conclave.v1.Pools/Items", request, UnaryCaller::RetryPolicy::kIdempotent);
+    if (!page) return std::unexpected(page.error());
+    for (const v1::PoolItem& item : page->items()) {
+      out.push_back({.name = item.item(),
+                     .worker = item.worker(),
+                     .reason = item.worker().empty() ? v1::Unserved_Name(item.why()) : "",
+                     .next = item.next(),
+                     .token = item.token(),
+                     .left = std::chrono::milliseconds(item.for_ms()),
+                     .is_late = item.late()});
+    }
+    if (!page->more() || page->items().empty()) return out;
+    request.set_after(out.back().name);
+  }
+}
+
+std::expected<std::string, Error> Client::move_item(const std::string& pool, const std::string& item,
+                                                    const std::string& to) {
+  v1::MoveItem request;
+  request.set_pool(pool);
+  request.set_item(item);
+  request.set_to(to);
+  const auto moved =
+      call_unary<v1::ItemMoved>(*io_, "/conclave.v1.Pools/Move", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  if (!moved) return std::unexpected(moved.error());
+  return moved->from();
+}
+
+std::expected<int64_t, Error> Client::drain_worker(const std::string& pool, const std::string& worker, bool undo) {
+  v1::DrainWorker request;
+  request.set_pool(pool);
+  request.set_worker(worker);
+  request.set_undo(undo);
+  const auto drained =
+      call_unary<v1::WorkerDrained>(*io_, "/conclave.v1.Pools/Drain", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!drained) return std::unexpected(drained.error());
+  return drained->items();
+}
+
+}  // namespace conclave::client

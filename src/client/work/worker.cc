@@ -1,0 +1,212 @@
+// Implements Worker, which serves a pool through a session and reports item changes to the application.
+#include <map>
+#include <mutex>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "client/core/owned_items.h"
+#include "client/names.h"
+#include "client/work/working_session.h"
+#include "conclave/client.h"
+
+namespace conclave::client {
+namespace {
+
+using namespace std::chrono_literals;
+
+WorkItem work_item_of(const PoolItem& item) {
+  return {.name = item.name, .token = item.token, .value = item.value, .is_large = item.is_large};
+}
+
+}  // namespace
+
+class Worker::State final : public WorkingSession {
+ public:
+  State(std::shared_ptr<Io> io, std::string pool, WorkerOptions options)
+      : WorkingSession(std::move(io), {.ttl = options.ttl,
+                                       .description = fmt::format("worker {} of {}", options.name, pool),
+                                       .on_status = options.told,
+                                       .on_error = options.on_error}),
+        pool_(std::move(pool)),
+        options_(std::move(options)) {}
+
+  // ---- Safe to call from any thread ----
+  [[nodiscard]] const std::string& name() const { return options_.name; }
+  [[nodiscard]] std::optional<int64_t> token_of(const std::string& item, std::chrono::milliseconds timeout) const {
+    std::unique_lock lock(mutex_);
+    (void)changed_.wait_for(lock, clamp_timeout(timeout), [&] { return items_.token_of(item) != 0; });
+    const int64_t token = items_.token_of(item);
+    return token == 0 || !is_safe() ? std::nullopt : std::optional(token);
+  }
+  [[nodiscard]] size_t items() const {
+    const std::lock_guard lock(mutex_);
+    return items_.owned().size();
+  }
+  void give_back(const std::string& item) {
+    post_to_worker([this, item] { return_item(item); });
+  }
+  void give_back(const std::string& item, int64_t token) {
+    post_to_worker([this, item, token] {
+      if (items_.token_of(item) == token) return_item(item);
+    });
+  }
+  void set_capacity(uint32_t capacity) {
+    post_to_worker([this, capacity] {
+      options_.capacity = capacity;
+      if (is_registered_) serve(false);
+    });
+  }
+  bool drain(std::chrono::milliseconds timeout) {
+    set_capacity(0);
+    std::unique_lock lock(mutex_);
+    return changed_.wait_for(lock, clamp_timeout(timeout),
+                             [this] { return is_drained_ && items_.owned().empty() && !items_.has_pending_returns(); });
+  }
+
+ private:
+  // ---- WorkingSession, on its thread ----
+  void register_worker() override { serve(!is_starting()); }
+
+  // With `if_free`, this does not evict another worker that has taken over the name.
+  void serve(bool if_free) {
+    cancel_registration_retry();
+    v1::Serve request;
+    request.set_pool(pool_);
+    request.set_worker(options_.name);
+    request.set_address(options_.address);
+    request.set_capacity(options_.capacity);
+    request.set_weight(options_.weight);
+    request.set_if_free(if_free);
+    const bool drains = request.capacity() == 0;
+    submit([request = std::move(request)](SessionCore& core,
+                                          Instant now) mutable { return core.serve(now, std::move(request)); },
+           [this, drains](const OperationEnded& ended) { on_serve_result(ended, drains); });
+    if (if_free) report_status(fmt::format("waiting to serve '{}' as {}", pool_, options_.name));
+  }
+
+  void on_serve_result(const OperationEnded& ended, bool drains) {
+    if (ended.outcome == Outcome::kDone) {
+      is_registered_ = true;
+      report_status(fmt::format("serving '{}' as {}", pool_, options_.name));
+      start();
+      const std::lock_guard lock(mutex_);
+      is_drained_ = drains;
+      changed_.notify_all();
+      return;
+    }
+    if (is_starting() && ended.outcome == Outcome::kRejected) return stop_with_error(error_of(ended));
+    // Ignore failures caused by the session ending or the worker's name being taken over. Both have their own events.
+    if (ended.outcome != Outcome::kRejected || ended.reason == reason::kNotMember) return;
+    if (is_access_refusal(ended.reason) && !is_registered_) return stop_with_error(error_of(ended));
+    report_status(fmt::format("not serving '{}': {}", pool_, ended.message));
+    if (!is_access_refusal(ended.reason)) return retry_registration_later();
+    // The worker has lost its permission. The cluster drains such a worker by itself, so no retry is needed.
+    const std::lock_guard lock(mutex_);
+    is_drained_ = drains;
+    changed_.notify_all();
+  }
+
+  void handle_event(const SessionEvent& event) override {
+    std::vector<OwnedItems::Change> changes;
+    if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
+      const std::lock_guard lock(mutex_);
+      if (update->items.pool() == pool_) changes = items_.apply_update(update->items);
+      changed_.notify_all();
+    } else if (const auto* const lost = std::get_if<ClaimLost>(&event)) {
+      if (lost->name != worker_name(pool_, options_.name)) return;
+      is_registered_ = false;
+      report_status(lost->by == 0 ? fmt::format("'{}' was taken out of '{}'", options_.name, pool_)
+                                  : fmt::format("another worker has the name {}", options_.name));
+      serve(true);
+    } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
+      if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
+      const std::lock_guard lock(mutex_);
+      changes = items_.lose_all();
+      is_registered_ = false;
+    }
+    for (const OwnedItems::Change& change : changes) apply_item_change(change);
+  }
+
+  void apply_item_change(const OwnedItems::Change& change) {
+    const WorkItem item = work_item_of(change.item);
+    switch (change.kind) {
+      case OwnedItems::Change::Kind::kAssigned:
+        if (options_.assigned) options_.assigned(item);
+        return;
+      case OwnedItems::Change::Kind::kRecalled:
+        if (!options_.wanted || options_.wanted(item)) return_item(item.name);
+        return;
+      case OwnedItems::Change::Kind::kLost:
+        if (options_.lost) options_.lost(item);
+        return;
+    }
+  }
+
+  void return_item(const std::string& item) {
+    int64_t token = 0;
+    {
+      const std::lock_guard lock(mutex_);
+      token = items_.token_of(item);
+      if (token == 0) return;
+      items_.begin_return(item, token);
+      changed_.notify_all();
+    }
+    submit(
+        [pool = pool_, item, token](SessionCore& core, Instant now) { return core.give_back(now, pool, item, token); },
+        [this, item, token](const OperationEnded&) {
+          const std::lock_guard lock(mutex_);
+          items_.end_return(item, token);
+          changed_.notify_all();
+        });
+  }
+
+  const std::string pool_;
+  WorkerOptions options_;
+  OwnedItems items_;            // guarded by mutex_; written only by the worker's thread
+  bool is_drained_ = false;     // The cluster has confirmed a capacity of zero. Guarded by mutex_.
+  bool is_registered_ = false;  // used only by the worker's thread
+};
+
+Worker::Worker(std::shared_ptr<State> state) : state_(std::move(state)) {}
+Worker::Worker(Worker&& other) noexcept = default;
+Worker::~Worker() {
+  if (state_) state_->end();
+}
+const std::string& Worker::name() const {
+  return state_->name();
+}
+std::optional<int64_t> Worker::token_of(const std::string& item) const {
+  return state_->token_of(item, 0ms);
+}
+std::optional<int64_t> Worker::wait_token_of(const std::string& item, std::chrono::milliseconds timeout) const {
+  return state_->token_of(item, timeout);
+}
+size_t Worker::items() const {
+  return state_->items();
+}
+BootClock::time_point Worker::deadline() const {
+  return state_->deadline();
+}
+void Worker::give_back(const std::string& item) {
+  state_->give_back(item);
+}
+void Worker::give_back(const std::string& item, int64_t token) {
+  state_->give_back(item, token);
+}
+void Worker::set_capacity(uint32_t capacity) {
+  state_->set_capacity(capacity);
+}
+bool Worker::drain(std::chrono::milliseconds timeout) {
+  return state_->drain(timeout);
+}
+
+std::expected<Worker, Error> Client::serve(const std::string& pool, WorkerOptions options) {
+  if (options.name.empty()) options.name = name_of_this_process();
+  auto state = std::make_shared<Worker::State>(io_, pool, std::move(options));
+  Worker worker(state);
+  if (auto begun = state->begin(); !begun) return std::unexpected(std::move(begun).error());
+  return worker;
+}
+
+}  // namespace conclave::client

@@ -1,0 +1,15 @@
+conclave_library(conclave_coordination
+  SOURCES lock/claim_queue.cc lock/claim_record.cc command_builder.cc election/election_observers.cc election/election_operations.cc election/elections.cc
+    group/group_operations.cc lock/listing.cc lock/lock_operations.cc election/name_watch.cc session/operations.cc lock/owned_claim.cc session/parked_operations.cc
+    pool/planner.cc pool/pool_commands.cc pool/pool_operations.cc pool/pool_records.cc pool/pools.cc queue/queue_commands.cc queue/queue_operations.cc
+    queue/queue_records.cc queue/queues.cc recipe.cc refusal.cc lock/session_claims.cc lock/session_end.cc pool/session_items.cc
+    session/session_lifecycle.cc group/session_members.cc session/session_renewer.cc sessions.cc lock/shared_lock_queue.cc session/stream_registry.cc
+    session/withdrawals.cc pool/worker_review.cc
+  DEPENDS conclave_base conclave_keyspace conclave_proto
+  BATCHED APART lock/claim_record.cc election/election_observers.cc election/election_operations.cc lock/listing.cc pool/pool_operations.cc pool/pool_records.cc
+    pool/pools.cc queue/queues.cc session/withdrawals.cc)
+
+conclave_test(coordination_test
+  SOURCES lock/claim_queue_test.cc election/elections_test.cc group/groups_test.cc lock/listing_test.cc election/name_watch_test.cc pool/planner_test.cc
+    pool/pools_test.cc queue/queues_test.cc recipe_test.cc session/session_faults_test.cc sessions_test.cc lock/shared_lock_queue_test.cc
+  DEPENDS conclave_coordination)

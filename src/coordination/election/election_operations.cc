@@ -1,0 +1,164 @@
+#include "coordination/election/election_operations.h"
+
+#include "base/mark.h"
+#include "coordination/lock/claim_record.h"
+#include "coordination/lock/listing.h"
+#include "coordination/lock/lock_operations.h"
+#include "coordination/recipe.h"
+
+namespace conclave::coordination {
+namespace {
+
+using enum keyspace::GrpcCode;
+
+// After this many conflicts with concurrent changes, Resign stops trying to elect a successor in the same entry.
+constexpr uint32_t kConflictRetriesMax = 8;
+
+constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER", "the token is not that of the current leader"};
+
+int64_t token_of(const v1::SessionRequest& request) {
+  return request.has_transfer() ? request.transfer().token() : request.resign().token();
+}
+
+}  // namespace
+
+// ---- Campaign ----
+
+std::string_view CampaignOperation::validate(const v1::SessionRequest& request) const {
+  const bool fits = request.campaign().value().size() <= kElectionValueBytesMax;
+  return fits ? std::string_view() : "a candidate's value has at most 64 KiB";
+}
+
+Plan CampaignOperation::plan(const OperationContext& context) {
+  const std::string& name = context.names.front();
+  const LeaseId lease = lease_of(context.session);
+  const std::string record = candidate_record_key(name, context.session);
+  const v1::Campaign& campaign = context.request.campaign();
+  CommandBuilder command;
+  command.if_create_revision(claim_key(name, lease), Revision())
+      .if_record_written_at(record, LogIndex())
+      .put_record(record, encode(CandidateRecord{.priority = campaign.priority(), .value = campaign.value()}), lease);
+  return command;
+}
+
+Outcome CampaignOperation::on_applied(const OperationContext& context, bool) {
+  return track_claims(backend_, claims_, context, ClaimKind::kElection);
+}
+
+Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t) {
+  return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
+}
+
+// ---- Proclaim ----
+
+std::string_view ProclaimOperation::validate(const v1::SessionRequest& request) const {
+  const bool fits = request.proclaim().value().size() <= kElectionValueBytesMax;
+  return fits ? std::string_view() : "a leader's value has at most 64 KiB";
+}
+
+Plan ProclaimOperation::plan(const OperationContext& context) {
+  const v1::Proclaim& proclaim = context.request.proclaim();
+  const LeaseId lease = lease_of(context.session);
+  const std::string key = claim_key(context.names.front(), lease);
+  CommandBuilder command;
+  command.if_create_revision(key, Revision(proclaim.token())).put(key, proclaim.value(), lease);
+  return command;
+}
+
+Outcome ProclaimOperation::on_applied(const OperationContext& context, bool) {
+  const auto own = backend_.view().get(claim_key(context.names.front(), lease_of(context.session)));
+  v1::SessionResponse out;
+  out.mutable_proclaimed()->set_revision(own ? own->mod.value() : 0);
+  return out;
+}
+
+Outcome ProclaimOperation::on_guard_failed(const OperationContext&, uint64_t) {
+  return kNotOwner;
+}
+
+// ---- Resign and Transfer ----
+
+std::string_view ResignOrTransferOperation::validate(const v1::SessionRequest& request) const {
+  if (!request.has_transfer()) return {};
+  const int64_t to = request.transfer().to();
+  return to > 0 && to != request.session() ? std::string_view()
+                                           : "leadership can only be transferred to another session";
+}
+
+Plan ResignOrTransferOperation::plan(const OperationContext& context) {
+  const keyspace::View& view = backend_.view();
+  const std::string& name = context.names.front();
+  const std::string key = claim_key(name, lease_of(context.session));
+  const bool transfers = context.request.has_transfer();
+  const Revision token(token_of(context.request));
+  CommandBuilder command;
+  command.if_create_revision(key, token);
+  erase_claim(command, view, context.session, name);
+  const keyspace::Session* known = view.session(context.session);
+  if (known != nullptr && known->was_applied(context.sequence)) return command;
+  const ElectionClaims line = election_claims_of(view, name);
+  const bool leads = line.owner && line.owner->key == key && line.owner->create == token;
+  const SessionId to(transfers ? static_cast<uint64_t>(context.request.transfer().to()) : 0);
+  if (leads && transfers && line.next && line.next->key == claim_key(name, lease_of(to))) {
+    REACHED(term_transferred_to_the_bound);
+    // New claims queue behind the successor's claim, so it is enough to require that this claim still exists.
+    command.if_create_revision(line.next->key, line.next->create);
+    return command;
+  }
+  if (leads && line.claims == 1) {
+    std::optional<Candidate> next;
+    if (transfers) {
+      const keyspace::Record* candidate = view.system_record(candidate_record_key(name, to));
+      if (candidate != nullptr) next = candidate_of(to, *candidate);
+    } else if (context.conflicts < kConflictRetriesMax && !elections_.is_rebuilding()) {
+      next = elections_.best_candidate(view, name, context.session);
+    }
+    if (next) {
+      const std::string prefix = claim_prefix(name);
+      command.if_none_created_after(prefix, claim_prefix_end(prefix), view.revision());
+      add_elect_candidate(command, view, name, *next);
+      return command;
+    }
+  }
+  if (!transfers) return command;
+  if (!context.is_state_current) return NeedsReadRound{};
+  if (!leads) return kNotOwner;
+  if (line.claims > 1) {
+    return Refusal{kFailedPrecondition, "FOREIGN_WAITERS",
+                   "clients of etcd's recipe are waiting and cannot be bypassed"};
+  }
+  return Refusal{kNotFound, "NO_CANDIDATE", "that session is not a candidate in the election"};
+}
+
+Outcome ResignOrTransferOperation::on_applied(const OperationContext& context, bool repeated) {
+  if (repeated && context.request.has_transfer()) {
+    if (const std::optional<Refusal> refusal = refusal_of_repeated_attempt(context)) return *refusal;
+  }
+  return finish_release(claims_, context, token_of(context.request));
+}
+
+// Handles a retried Transfer whose sequence number is already used. Returns nullopt if the transfer took effect, or a
+// refusal if the number was used by the empty command that is committed before a retry is refused.
+std::optional<Refusal> ResignOrTransferOperation::refusal_of_repeated_attempt(const OperationContext& context) const {
+  const v1::Transfer& transfer = context.request.transfer();
+  const std::string prefix = claim_prefix(transfer.name());
+  const auto own = backend_.view().get(claim_key(transfer.name(), lease_of(context.session)));
+  if (own && own->create.value() == transfer.token()) {
+    REACHED(session_refused_before);
+    return Refusal{kNotFound, "NO_CANDIDATE", "it was refused before: that session was not a candidate"};
+  }
+  const auto owner = oldest_direct_claim(backend_.view(), prefix, claim_prefix_end(prefix));
+  if (owner && owner->lease.value() == transfer.to()) return std::nullopt;
+  return Refusal{kNotFound, "CLAIM_LOST", "the operation completed earlier, and the session is no longer the leader"};
+}
+
+Outcome ResignOrTransferOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
+  // A new claim appeared or the candidate left after the command was planned.
+  if (guard > 0) return Replan{};
+  if (context.request.has_transfer()) return kNotOwner;
+  v1::SessionResponse out;
+  out.mutable_released()->set_held(false);
+  return out;
+}
+
+}  // namespace conclave::coordination

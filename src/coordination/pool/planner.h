@@ -1,0 +1,263 @@
+// Assigns the items of one pool to its workers. The caller keeps the planner's index in step with the keyspace. The
+// planner returns a few steps at a time and stores no plan that could become stale.
+//
+// A pool is balanced when moving any one item would not lower the highest load per weight. This is the D'Hondt method
+// of apportionment. With it, a new worker receives its share and no other item moves.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/time.h"
+#include "base/types.h"
+#include "conclave/v1/pool.pb.h"
+
+namespace conclave::coordination {
+
+class Planner {
+ public:
+  struct Settings {
+    size_t items_max = 100'000;
+    Duration delay{};               // how long an item stays unassigned after its owner's session expires
+    Duration rejoin_window{};       // how long an item is reserved for a returning worker of the same name
+    bool is_being_deleted = false;  // the pool is being deleted, so all items are recalled
+  };
+  // A session that serves the pool or still owns some of its items.
+  struct Worker {
+    std::string name;
+    LeaseId lease;
+    LogIndex record_written_at;  // the log index at which the worker's record was last written
+    uint32_t capacity = 0;
+    uint32_t weight = 1;
+    bool is_registered = false;     // the worker's record exists
+    uint32_t owned_items = 0;       // the number of items that the worker owns
+    uint32_t outgoing_items = 0;    // owned items that are being recalled
+    uint32_t items_in_backoff = 0;  // owned items whose recall timed out and is in back-off
+    uint32_t incoming_items = 0;    // items that are on their way to this worker
+    [[nodiscard]] uint32_t load() const { return owned_items - outgoing_items + incoming_items; }
+  };
+  // The decoded ownership key of an item.
+  struct Owner {
+    Revision token;
+    LeaseId lease;
+    ByteView worker;
+    ByteView next;  // the next owner; empty unless the item is being recalled
+  };
+  // The reason why set_item() is called.
+  enum class Cause : uint8_t {
+    kOrdinaryChange,
+    kExpired,          // the owner's session expired
+    kLoadedAtRebuild,  // the item was read while the index was being rebuilt
+  };
+
+  explicit Planner(const Settings& settings) : settings_(settings) {}
+  Planner(const Planner&) = delete;
+  Planner& operator=(const Planner&) = delete;
+
+  // ---- Updating the index ----
+  void set_settings(const Settings& settings);
+  [[nodiscard]] const Settings& settings() const { return settings_; }
+  struct WorkerRegistration {
+    LeaseId lease;
+    LogIndex record_written_at;
+    uint32_t capacity = 0;
+    uint32_t weight = 1;
+  };
+  void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
+  void remove_worker(const std::string& name);
+  // A `created` revision of zero means that the item does not exist.
+  void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause);
+  [[nodiscard]] bool has_item(ByteView name, Revision created) const;
+  // Call this once all existing items and workers have been loaded.
+  void finish_loading(Instant now) { loaded_at_ = now; }
+
+  // ---- Planning ----
+  struct Step {
+    enum class Kind : uint8_t {
+      kGrant,         // assigns the item to `worker`
+      kRecall,        // asks `worker` to release the item, for `next` if that is set
+      kCancelRecall,  // cancels a recall that `worker` has not answered
+    };
+    Kind kind = Kind::kGrant;
+    ByteView item;
+    Revision created;
+    Revision token;  // the current owner's fencing token
+    const Worker* worker = nullptr;
+    const Worker* next = nullptr;
+  };
+  // The planner assumes that the returned steps succeed until set_item() reports otherwise. Their pointers and views
+  // are valid until the next change to the planner.
+  [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t steps_max);
+  // Returns when a timer next produces steps, even if the state does not change.
+  [[nodiscard]] Instant next_deadline() const {
+    return item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first;
+  }
+
+  // ---- Status and metrics ----
+  [[nodiscard]] size_t items() const { return items_.size(); }
+  [[nodiscard]] size_t owned() const { return owned_count_; }
+  [[nodiscard]] size_t recalled_count() const { return recalled_count_; }
+  // Counts the items that were ignored because the pool exceeded items_max.
+  [[nodiscard]] size_t ignored_items() const { return ignored_item_count_; }
+  struct Summary {
+    v1::Unserved why = v1::SERVED;
+    Instant until = kNever;          // when the item's delay or back-off ends
+    bool is_recall_overdue = false;  // the owner has ignored a recall for a minute
+  };
+  // Returns nullopt for an unknown item.
+  [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
+  using UnservedCounts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
+  [[nodiscard]] UnservedCounts unserved() const;
+  void for_each_worker(const std::function<void(const Worker&)>& visit) const;
+
+ private:
+  struct WorkerState;
+  enum class ItemState : uint8_t {
+    kUntracked,
+    kFree,      // can be granted, preferably to `next` if that is set
+    kWithheld,  // unowned, but withheld until a deadline
+    kGranting,  // a grant has been proposed
+    kOwned,
+    kStale,          // still owned, although the item's key was deleted or recreated
+    kRecalling,      // the owner has been asked to release the item
+    kRecallBackoff,  // a recall timed out and is not retried for a while
+  };
+  struct Item {
+    Revision created;
+    Revision token;
+    WorkerState* owner = nullptr;
+    WorkerState* next = nullptr;
+    uint32_t at = 0;                  // the item's index in the list for its state
+    uint32_t granted_at_seconds = 0;  // in seconds; zero if unknown
+    ItemState state = ItemState::kUntracked;
+    bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
+  };
+  using Entry = std::pair<const std::string, Item>;
+  using ItemList = std::deque<Entry*>;
+  struct Hash {
+    using is_transparent = void;
+    size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
+  };
+  // Maps names to items with many small hash tables, because rehashing one table of a million items would stall the
+  // event loop. The tables have different load factors, so they do not all rehash at once.
+  class Items {
+   public:
+    Items();
+    using Table = std::unordered_map<std::string, Item, Hash, std::equal_to<>>;
+    // Returns null for an unknown item.
+    [[nodiscard]] Entry* find(ByteView name);
+    [[nodiscard]] const Entry* find(ByteView name) const { return const_cast<Items*>(this)->find(name); }
+    [[nodiscard]] Entry* add(ByteView name);
+    void erase(const Entry& entry);
+    [[nodiscard]] size_t size() const { return size_; }
+
+   private:
+    [[nodiscard]] Table& table_of(ByteView name) { return tables_[Hash()(name) >> 56]; }
+    std::vector<Table> tables_{256};
+    size_t size_ = 0;
+  };
+  // Few items need these fields, so they are stored outside Item to save memory.
+  struct ItemHistory {
+    Instant deadline = kNever;  // the item's deadline in item_deadlines_
+    Instant owner_lost_at = Instant::min();
+    Instant withheld_until = Instant::min();
+    uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
+    v1::Unserved why = v1::SERVED;
+    std::string previous_owner;  // the name of the previous owner
+  };
+  struct LoadRank {
+    uint64_t items = 0;
+    uint64_t weight = 1;
+    LeaseId lease;
+    friend bool operator==(const LoadRank&, const LoadRank&) = default;
+  };
+  // Orders workers by the load per weight that they would have with one more item, lowest first.
+  struct LeastLoadedFirst {
+    bool operator()(const LoadRank& a, const LoadRank& b) const {
+      const uint64_t left = (a.items + 1) * b.weight;
+      const uint64_t right = (b.items + 1) * a.weight;
+      return left != right ? left < right : a.lease < b.lease;
+    }
+  };
+  struct MostLoadedFirst {
+    bool operator()(const LoadRank& a, const LoadRank& b) const {
+      const uint64_t left = a.items * b.weight;
+      const uint64_t right = b.items * a.weight;
+      return left != right ? left > right : a.lease < b.lease;
+    }
+  };
+  struct WorkerState : Worker {
+    ItemList movable_items;
+    // These fields record how the worker is currently filed in the planner's ordered sets.
+    LoadRank rank{};
+    bool has_spare_capacity = false;
+    bool has_movable_items = false;
+    bool is_over_capacity = false;
+  };
+
+  [[nodiscard]] WorkerState& worker_state_of(LeaseId lease, ByteView name);
+  [[nodiscard]] WorkerState* find_serving_worker(std::string_view name) const;
+  [[nodiscard]] WorkerState* least_loaded_worker();
+  [[nodiscard]] uint32_t capacity_of(const WorkerState& member) const {
+    return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
+  }
+  [[nodiscard]] bool has_room(const WorkerState& member) const {
+    return member.owned_items + member.incoming_items < capacity_of(member);
+  }
+  // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
+  void reindex_worker(WorkerState* member);
+
+  [[nodiscard]] ItemList& list_of(Item& item);
+  void enter_state(Entry& entry, ItemState state, Instant deadline = kNever);
+  void leave_state(Entry& entry);
+  void set_deadline(Entry& entry, Instant deadline);
+  void mark_item_free(Instant now, Entry& entry);
+  [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
+  void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
+  void process_deadlines(Instant now);
+  void clear_recall_backoff(const WorkerState& member);
+
+  void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
+  void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
+  void grant_free_items(std::vector<Step>& steps, size_t steps_max);
+  void cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max);
+  void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
+  [[nodiscard]] static Entry* pick_item_to_move(const WorkerState& member);
+  void rebalance(Instant now, std::vector<Step>& steps, size_t steps_max);
+
+  Settings settings_;
+  Instant loaded_at_{};
+  Items items_;
+  std::unordered_map<const Entry*, ItemHistory> histories_;
+  ItemList free_items_;
+  ItemList reserved_items_;  // free items that are reserved for a particular worker
+  ItemList stale_items_;
+  // the deadlines of items that are withheld, being recalled or in back-off
+  std::set<std::pair<Instant, std::string_view>> item_deadlines_;
+  std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
+
+  std::map<LeaseId, WorkerState> workers_;
+  std::map<std::string, WorkerState*, std::less<>> serving_workers_;
+  std::set<LoadRank, LeastLoadedFirst> available_workers_;
+  std::set<LoadRank, MostLoadedFirst> donor_workers_;
+  std::set<LeaseId> over_capacity_workers_;
+
+  size_t owned_count_ = 0;
+  size_t grants_in_flight_ = 0;
+  size_t recalled_count_ = 0;
+  size_t ignored_item_count_ = 0;
+  UnservedCounts withheld_counts_{};
+};
+
+}  // namespace conclave::coordination

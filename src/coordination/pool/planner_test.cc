@@ -1,0 +1,421 @@
+#include "coordination/pool/planner.h"
+
+#include <gtest/gtest.h>
+
+#include <fmt/format.h>
+
+#include "base/random.h"
+
+namespace conclave::coordination {
+namespace {
+
+using namespace std::chrono_literals;
+
+// A fake keyspace that applies the planner's steps immediately. Workers release items only when the test says so.
+class World {
+ public:
+  explicit World(const Planner::Settings& settings = {}) : planner(settings) {}
+
+  void worker(const std::string& name, int64_t lease, uint32_t capacity = 4000, uint32_t weight = 1) {
+    planner.set_worker(now, name,
+                       {.lease = LeaseId(lease), .record_written_at = {}, .capacity = capacity, .weight = weight});
+    leases[name] = lease;
+  }
+  void make(size_t items) {
+    for (size_t i = 0; i < items; ++i) make(fmt::format("i{:04}", i));
+  }
+  void make(const std::string& item) {
+    created[item] = ++revision;
+    refresh_item(item);
+  }
+  void end(const std::string& item) {
+    created.erase(item);
+    refresh_item(item);
+  }
+  void refresh_item(const std::string& item, Planner::Cause cause = Planner::Cause::kOrdinaryChange) {
+    std::optional<Planner::Owner> owner;
+    const auto owned = owners.find(item);
+    if (owned != owners.end()) {
+      const Ownership& by = owned->second;
+      owner = {.token = Revision(by.token), .lease = LeaseId(by.lease), .worker = by.worker, .next = by.next};
+    }
+    const auto made = created.find(item);
+    planner.set_item(now, item, Revision(made == created.end() ? 0 : made->second), owner, cause);
+  }
+  // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, "-ITEM<WORKER>NEXT" a recall, and "~ITEM" a
+  // cancelled recall.
+  std::string turn(size_t steps_max = 10'000) {
+    std::string out;
+    std::vector<std::string> items;
+    for (const Planner::Step& step : planner.take_steps(now, steps_max)) {
+      const std::string item(step.item);
+      const std::string next = step.next == nullptr ? "-" : step.next->name;
+      items.push_back(item);
+      ++steps;
+      if (!out.empty()) out += ' ';
+      if (step.kind == Planner::Step::Kind::kGrant) {
+        EXPECT_FALSE(owners.contains(item));
+        owners[item] = {.token = ++revision, .lease = step.worker->lease.value(), .worker = step.worker->name};
+        out += fmt::format("+{}>{}", item, step.worker->name);
+      } else if (step.kind == Planner::Step::Kind::kRecall) {
+        EXPECT_EQ(owners.at(item).token, step.token.value());
+        owners.at(item).next = next;
+        ++recall_count;
+        out += fmt::format("-{}<{}>{}", item, step.worker->name, next);
+      } else {
+        owners.at(item).next.clear();
+        out += fmt::format("~{}", item);
+      }
+    }
+    for (const std::string& item : items) refresh_item(item);
+    return out;
+  }
+  // Makes the workers release all recalled items.
+  bool answer() {
+    std::vector<std::string> back;
+    for (const auto& [item, owned] : owners) {
+      if (!owned.next.empty()) back.push_back(item);
+    }
+    for (const std::string& item : back) {
+      owners.erase(item);
+      refresh_item(item);
+    }
+    return !back.empty();
+  }
+  void settle() {
+    for (int left = 10'000; !turn().empty() || answer(); --left) {
+      if (left == 0) return ADD_FAILURE() << "it does not come to rest";
+    }
+  }
+  void expire(const std::string& worker) {
+    const int64_t lease = leases.at(worker);
+    planner.remove_worker(worker);
+    std::vector<std::string> lost;
+    for (const auto& [item, owned] : owners) {
+      if (owned.lease == lease) lost.push_back(item);
+    }
+    for (const std::string& item : lost) {
+      owners.erase(item);
+      refresh_item(item, Planner::Cause::kExpired);
+    }
+  }
+  size_t count(const std::string& worker) const {
+    return static_cast<size_t>(
+        std::ranges::count_if(owners, [&](const auto& each) { return each.second.worker == worker; }));
+  }
+  std::string why(const std::string& item) const {
+    const auto summary = planner.summary(item);
+    return summary ? v1::Unserved_Name(summary->why) : "unknown";
+  }
+
+  struct Ownership {
+    int64_t token = 0;
+    int64_t lease = 0;
+    std::string worker;
+    std::string next;
+  };
+  Planner planner;
+  Instant now{1h};
+  int64_t revision = 1;
+  std::map<std::string, int64_t> created;
+  std::map<std::string, Ownership> owners;
+  std::map<std::string, int64_t> leases;
+  size_t steps = 0;
+  size_t recall_count = 0;
+};
+
+TEST(PlannerTest, ItemsAreSpreadEvenlyAndStayWhereTheyAre) {
+  World world;
+  world.make(10);
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.why("i0000"), "NO_WORKERS");
+  for (int64_t i = 1; i <= 3; ++i) world.worker(fmt::format("w{}", i), i);
+  world.settle();
+  EXPECT_EQ(world.count("w1"), 4U);
+  EXPECT_EQ(world.count("w2"), 3U);
+  EXPECT_EQ(world.count("w3"), 3U);
+  EXPECT_EQ(world.why("i0000"), "SERVED");
+  EXPECT_EQ(world.recall_count, 0U);
+  EXPECT_EQ(world.turn(), "") << "at rest nothing is done";
+}
+
+TEST(PlannerTest, WhoComesOrGoesMovesItsShareOnly) {
+  World world;
+  world.make(1000);
+  for (int64_t i = 1; i <= 9; ++i) world.worker(fmt::format("w{}", i), i);
+  world.settle();
+  world.worker("w10", 10);
+  world.settle();
+  EXPECT_EQ(world.count("w10"), 100U);
+  EXPECT_EQ(world.recall_count, 100U);
+  world.worker("w1", 1, 0);  // a capacity of zero drains the worker
+  world.settle();
+  EXPECT_EQ(world.count("w1"), 0U);
+  EXPECT_EQ(world.recall_count, 200U);
+  for (int64_t i = 2; i <= 10; ++i) EXPECT_NEAR(static_cast<double>(world.count(fmt::format("w{}", i))), 111, 1);
+}
+
+TEST(PlannerTest, WeightsAndCapacitiesHold) {
+  World world;
+  world.worker("small", 1, 4000, 1);
+  world.worker("large", 2, 4000, 3);
+  world.worker("full", 3, 5, 3);
+  world.make(85);
+  world.settle();
+  EXPECT_EQ(world.count("small"), 20U);
+  EXPECT_EQ(world.count("large"), 60U);
+  EXPECT_EQ(world.count("full"), 5U);
+  world.worker("large", 2, 10, 3);
+  world.worker("small", 1, 30, 1);
+  world.settle();
+  EXPECT_EQ(world.count("large"), 10U);
+  EXPECT_EQ(world.count("small"), 30U);
+  EXPECT_EQ(world.planner.unserved()[v1::NO_ROOM], 40U);
+}
+
+TEST(PlannerTest, OnlySoManyAreAskedBackAtATime) {
+  World world;
+  world.make(1000);
+  world.worker("w1", 1);
+  world.settle();
+  world.worker("w2", 2);
+  (void)world.turn();
+  EXPECT_EQ(world.planner.recalled_count(), 100U);
+  (void)world.answer();
+  (void)world.turn();
+  EXPECT_EQ(world.planner.recalled_count(), 100U);
+  EXPECT_EQ(world.count("w2"), 100U);
+}
+
+TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
+  World world;
+  world.make(4);
+  world.worker("w1", 1);
+  world.settle();
+  world.worker("w2", 2);
+  const std::string first = world.turn();
+  EXPECT_EQ(world.planner.recalled_count(), 2U) << first;
+  world.now += 59s;
+  EXPECT_EQ(world.turn(), "");
+  world.now += 1s;
+  EXPECT_TRUE(world.turn().starts_with("~"));
+  (void)world.turn();
+  EXPECT_EQ(world.planner.recalled_count(), 2U) << "the others are asked for";
+  world.now += 60s;
+  (void)world.turn();
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.planner.recalled_count(), 0U);
+  EXPECT_EQ(world.planner.next_deadline(), world.now + 9min);
+  // All items of a draining worker are recalled, and those recalls never time out.
+  world.worker("w1", 1, 0);
+  (void)world.turn();
+  EXPECT_EQ(world.planner.recalled_count(), 4U);
+  world.now += 61s;
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.planner.recalled_count(), 4U);
+  EXPECT_TRUE(world.planner.summary("i0000")->is_recall_overdue);
+}
+
+TEST(PlannerTest, AKeyThatIsGoneIsAskedBackForNobody) {
+  World world;
+  world.make("a");
+  world.worker("w1", 1);
+  world.settle();
+  world.end("a");
+  EXPECT_EQ(world.turn(), "-a<w1>-");
+  (void)world.answer();
+  EXPECT_EQ(world.why("a"), "unknown");
+  world.make("a");
+  EXPECT_EQ(world.turn(), "+a>w1");
+  world.end("a");
+  world.make("a");
+  EXPECT_EQ(world.turn(), "-a<w1>-") << "it is another item of that name";
+  (void)world.answer();
+  EXPECT_EQ(world.turn(), "+a>w1");
+}
+
+TEST(PlannerTest, ASuccessorOfTheSameNameInherits) {
+  World world;
+  world.make(40);
+  for (int64_t i = 1; i <= 4; ++i) world.worker(fmt::format("w{}", i), i);
+  world.settle();
+  std::set<std::string> had;
+  for (const auto& [item, owned] : world.owners) {
+    if (owned.worker == "w1") had.insert(item);
+  }
+  world.worker("w1", 11);
+  world.settle();
+  EXPECT_EQ(world.recall_count, had.size());
+  for (const std::string& item : had) EXPECT_EQ(world.owners.at(item).lease, 11);
+}
+
+TEST(PlannerTest, AfterAnExpiryAnItemIsDelayedAndKept) {
+  World world({.delay = 5s, .rejoin_window = 20s});
+  world.make(2);
+  world.worker("w1", 1);
+  world.settle();
+  world.now += 5min;
+  world.expire("w1");
+  world.worker("w2", 2);
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.why("i0000"), "DELAYED");
+  EXPECT_EQ(world.planner.next_deadline(), world.now + 5s);
+  world.now += 5s;
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.why("i0000"), "KEPT");
+  world.worker("w1", 11);
+  (void)world.turn();
+  EXPECT_EQ(world.count("w1"), 2U);
+  world.now += 5min;
+  world.settle();
+  world.expire("w1");
+  world.now += 20s;
+  (void)world.turn();
+  EXPECT_EQ(world.count("w2"), 2U) << "nobody came";
+}
+
+TEST(PlannerTest, ADelayHoldsForAnItemThatIsLostAsSoonAsItIsGiven) {
+  World world({.delay = 2s});
+  world.worker("a", 1);
+  world.make("i1");
+  ASSERT_EQ(world.planner.take_steps(world.now, 1).size(), 1U);
+  world.worker("b", 2);
+  // The grant and the expiry are applied in the same turn, so the planner sees the item only after both.
+  world.planner.remove_worker("a");
+  world.refresh_item("i1", Planner::Cause::kExpired);
+  EXPECT_EQ(world.turn(), "");
+  world.now += 1900ms;
+  EXPECT_EQ(world.turn(), "");
+  world.now += 100ms;
+  EXPECT_EQ(world.turn(), "+i1>b");
+}
+
+TEST(PlannerTest, ADelayHoldsForAnItemThatIsMadeAnew) {
+  World world({.delay = 5s});
+  world.make("a");
+  world.worker("w1", 1);
+  world.settle();
+  world.now += 5min;
+  world.expire("w1");
+  world.worker("w2", 2);
+  world.end("a");
+  EXPECT_EQ(world.planner.unserved(), Planner::UnservedCounts{}) << "there is none";
+  world.make("a");
+  EXPECT_EQ(world.turn(), "");
+  world.now += 5s;
+  EXPECT_EQ(world.turn(), "+a>w2");
+  world.expire("w2");
+  world.end("a");
+  world.now += 5s;
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.planner.items(), 0U);
+}
+
+TEST(PlannerTest, AnItemThatEndsItsWorkersIsHeldBack) {
+  World world;
+  world.make("poison");
+  for (int64_t i = 1; i <= 3; ++i) {
+    const std::string name = fmt::format("w{}", i);
+    world.worker(name, i);
+    EXPECT_EQ(world.turn(), "+poison>" + name);
+    world.now += 59s;
+    world.expire(name);
+  }
+  world.worker("w4", 4);
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.why("poison"), "HELD_BACK");
+  world.now += 10s;
+  EXPECT_EQ(world.turn(), "+poison>w4");
+  // A voluntary release soon after the grant also counts as a loss.
+  world.owners.erase("poison");
+  world.refresh_item("poison");
+  EXPECT_EQ(world.turn(), "");
+  world.now += 19s;
+  EXPECT_EQ(world.turn(), "");
+  world.now += 1s;
+  EXPECT_EQ(world.turn(), "+poison>w4");
+  world.now += 61s;
+  world.expire("w4");
+  world.worker("w5", 5);
+  EXPECT_EQ(world.turn(), "+poison>w5") << "it was well for long";
+}
+
+TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
+  World world;
+  world.make(3);
+  world.worker("w1", 1);
+  world.settle();
+  world.planner.set_settings({.is_being_deleted = true});
+  EXPECT_FALSE(world.turn().empty());
+  (void)world.answer();
+  EXPECT_EQ(world.turn(), "");
+  EXPECT_EQ(world.planner.owned(), 0U);
+}
+
+TEST(PlannerTest, ItemsBeyondTheMostAreLeftOut) {
+  World world({.items_max = 2});
+  world.make(3);
+  EXPECT_EQ(world.planner.items(), 2U);
+  EXPECT_EQ(world.planner.ignored_items(), 1U);
+}
+
+// After any sequence of events, the planner assigns all items evenly and then stops producing steps.
+TEST(PlannerTest, ComesToRestAfterAnything) {
+  for (uint64_t seed = 1; seed <= 200; ++seed) {
+    Random random(seed);
+    World world({.delay = random.coin() ? 0s : 2s, .rejoin_window = random.coin() ? 0s : 5s});
+    int64_t lease = 0;
+    for (int i = 0; i < 300; ++i) {
+      const std::string worker = fmt::format("w{}", random.below(6));
+      const std::string item = fmt::format("i{}", random.below(60));
+      switch (random.below(10)) {
+        case 0:
+        case 1:
+          world.worker(worker, ++lease, random.coin() ? 4000 : static_cast<uint32_t>(random.below(20)),
+                       1 + static_cast<uint32_t>(random.below(3)));
+          break;
+        case 2:
+          if (world.leases.contains(worker)) world.expire(worker);
+          break;
+        case 3:
+        case 4:
+        case 5:
+          world.make(item);
+          break;
+        case 6:
+          world.end(item);
+          break;
+        case 7:
+          (void)world.answer();
+          break;
+        case 8:
+          world.now += random.between(1s, Duration(90s));
+          break;
+        default:
+          (void)world.turn(1 + random.below(20));
+      }
+    }
+    world.worker("last", ++lease);
+    for (int i = 0; i < 40; ++i) {
+      world.settle();
+      world.now += 1min;
+    }
+    world.settle();
+    ASSERT_EQ(world.turn(), "") << seed;
+    ASSERT_EQ(world.owners.size(), world.created.size()) << seed;
+    size_t owned_items = 0;
+    world.planner.for_each_worker([&](const Planner::Worker& each) {
+      owned_items += each.owned_items;
+      ASSERT_LE(each.owned_items, each.capacity) << seed;
+      ASSERT_EQ(each.outgoing_items + each.incoming_items, 0U) << seed;
+      world.planner.for_each_worker([&](const Planner::Worker& other) {
+        if (!each.is_registered || !other.is_registered || other.owned_items >= other.capacity) return;
+        ASSERT_LE(uint64_t{each.owned_items} * other.weight, (uint64_t{other.owned_items} + 1) * each.weight) << seed;
+      });
+    });
+    ASSERT_EQ(owned_items, world.created.size()) << seed;
+  }
+}
+
+}  // namespace
+}  // namespace conclave::coordination

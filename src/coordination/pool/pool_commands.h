@@ -1,0 +1,37 @@
+// Builds the commands with which operators manage pools. Each is guarded by the state from which it was built.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "base/bytes.h"
+#include "base/types.h"
+#include "conclave/v1/pool.pb.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+
+// The command fails if the pool already exists.
+[[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings);
+// Starts deleting an existing pool. The pool disappears once all its items have been released.
+[[nodiscard]] std::string encode_delete_pool(const keyspace::View& view, ByteView pool);
+
+// A copy of an item's ownership key.
+struct OwnedItem {
+  std::string key;
+  Revision token;
+  LeaseId lease;
+  std::string worker;
+  std::string next;
+};
+[[nodiscard]] std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item);
+// Builds a command that recalls the item from its owner so that the worker `to` gets it.
+[[nodiscard]] std::string encode_move(const OwnedItem& owner, ByteView to);
+
+[[nodiscard]] bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker);
+// Returns nullopt if no worker of that name serves the pool.
+[[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker,
+                                                      bool undo);
+
+}  // namespace conclave::coordination

@@ -1,0 +1,200 @@
+#include "coordination/pool/pool_operations.h"
+
+#include <algorithm>
+
+#include "base/mark.h"
+#include "coordination/group/group_operations.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/recipe.h"
+
+namespace conclave::coordination {
+namespace {
+
+using enum keyspace::GrpcCode;
+
+constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
+                            "the session does not own the item under that token, or not any more"};
+constexpr Refusal kReplaced{kFailedPrecondition, "NOT_MEMBER", "the session is not a worker under that name"};
+
+WorkerRecord record_of(const v1::Serve& serve) {
+  return {.capacity = serve.has_capacity() ? serve.capacity() : kItemsPerWorkerMax,
+          .weight = std::max<uint32_t>(serve.weight(), 1)};
+}
+
+// Returns the other worker name under which the session serves this pool, or an empty string.
+std::string other_worker_name_of(const keyspace::View& view, LeaseId lease, const v1::Serve& serve) {
+  std::string other;
+  const std::string prefix = worker_record_key(serve.pool(), {});
+  view.scan_lease_records(lease, prefix, 2, [&](ByteView key, const keyspace::Record&) {
+    if (!key.starts_with(prefix)) return false;
+    if (key.substr(prefix.size()) != serve.worker()) other = std::string(key.substr(prefix.size()));
+    return true;
+  });
+  // A former name also counts while the session owns items under it, because routers look up owners by name.
+  const std::string owned = ownership_key(serve.pool(), {});
+  for (const std::string& key : view.lease_keys(lease, owned, 1)) {
+    const std::optional<keyspace::KeyValue> item = key.starts_with(owned) ? view.get(key) : std::nullopt;
+    const bool is_of_pool = key.find('/', owned.size()) == std::string::npos;
+    if (item && is_of_pool && owner_value_of(item->value).worker != serve.worker()) {
+      other = std::string(owner_value_of(item->value).worker);
+    }
+  }
+  return other;
+}
+
+}  // namespace
+
+// ---- Serve ----
+
+std::string_view ServeOperation::validate(const v1::SessionRequest& request) const {
+  const v1::Serve& serve = request.serve();
+  if (const auto why = validate_pool_name(serve.pool())) return *why;
+  if (const auto why = validate_worker_name(serve.worker())) return *why;
+  if (serve.address().size() > kMemberValueBytesMax) return "a worker's address has at most 4 KiB";
+  if (serve.capacity() > kItemsPerWorkerMax) return "a worker takes at most 4,000 items";
+  if (serve.weight() > kWeightMax) return "a worker's weight is 1 to 1,000";
+  return {};
+}
+
+std::vector<std::string> ServeOperation::names_of(const v1::SessionRequest& request) const {
+  return {request.serve().pool()};
+}
+
+Plan ServeOperation::plan(const OperationContext& context) {
+  const v1::Serve& serve = context.request.serve();
+  const keyspace::View& view = backend_.view();
+  const LeaseId lease = lease_of(context.session);
+  const std::string key = member_key(worker_group_name(serve.pool()), serve.worker());
+  const std::optional<keyspace::KeyValue> own = view.get(key);
+  const bool is_own_worker = own && own->lease == lease;
+  const std::optional<v1::PoolSettings> settings = pool_settings(view, serve.pool());
+  const std::string other = other_worker_name_of(view, lease, serve);
+  Refusal refusal;
+  // No check of the feature level is needed, because a pool can exist only if all servers support pools.
+  if (!settings || settings->ends()) {
+    refusal = {kNotFound, "NO_POOL", "there is no such pool, or it is being deleted"};
+  } else if (!other.empty()) {
+    refusal = {kFailedPrecondition, "ALREADY_SERVES",
+               "the session serves the pool under another name, or still owns items under another name"};
+  } else if (own && !own->lease.is_set()) {
+    refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
+  } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsPerSessionMax) {
+    refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
+  }
+  if (refusal.reason.empty() && serve.update() && !is_own_worker) refusal = kReplaced;
+  if (!refusal.reason.empty()) {
+    if (!context.is_state_current) return NeedsReadRound{};
+    return refusal;
+  }
+  if (own && !is_own_worker && serve.if_free()) {
+    Parked parked{.response = {}, .awaited_key = key};
+    parked.response.mutable_joined()->set_waits(true);
+    return parked;
+  }
+  const std::string record_key = worker_record_key(serve.pool(), serve.worker());
+  WorkerRecord record = record_of(serve);
+  WorkerRecord before;
+  const keyspace::Record* const known = view.system_record(record_key);
+  // A drain by an operator stays in effect as long as the same session has the worker's name.
+  if (is_own_worker && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
+  CommandBuilder command;
+  if (own) {
+    command.if_attached_to_lease(key, own->lease);
+  } else {
+    command.if_create_revision(key, Revision());
+  }
+  command.put(key, serve.address(), lease).put_record(record_key, encode(record), lease);
+  return command;
+}
+
+Outcome ServeOperation::on_applied(const OperationContext& context, bool) {
+  const v1::Serve& serve = context.request.serve();
+  const std::string key = member_key(worker_group_name(serve.pool()), serve.worker());
+  const std::optional<keyspace::KeyValue> own = backend_.view().get(key);
+  if (!own || own->lease != lease_of(context.session)) {
+    REACHED(session_worker_replaced_before_answer);
+    return kReplaced;
+  }
+  members_.track(context.session, key);
+  items_.list(context.session, serve.pool());
+  v1::SessionResponse out;
+  out.mutable_joined()->set_revision(own->mod.value());
+  return out;
+}
+
+Outcome ServeOperation::on_guard_failed(const OperationContext&, uint64_t) {
+  return Replan{};
+}
+
+// ---- StopServing ----
+
+std::string_view StopServingOperation::validate(const v1::SessionRequest& request) const {
+  if (const auto why = validate_pool_name(request.stop_serving().pool())) return *why;
+  return validate_worker_name(request.stop_serving().worker()).value_or(std::string_view());
+}
+
+std::vector<std::string> StopServingOperation::names_of(const v1::SessionRequest& request) const {
+  return {request.stop_serving().pool()};
+}
+
+Plan StopServingOperation::plan(const OperationContext& context) {
+  const v1::StopServing& stop = context.request.stop_serving();
+  const std::string key = member_key(worker_group_name(stop.pool()), stop.worker());
+  return CommandBuilder()
+      .if_attached_to_lease(key, lease_of(context.session))
+      .erase(key)
+      .erase_record(worker_record_key(stop.pool(), stop.worker()));
+}
+
+Outcome StopServingOperation::on_applied(const OperationContext& context, bool) {
+  const v1::StopServing& stop = context.request.stop_serving();
+  members_.forget(context.session, member_key(worker_group_name(stop.pool()), stop.worker()));
+  v1::SessionResponse out;
+  out.mutable_left()->set_revision(backend_.view().revision().value());
+  return out;
+}
+
+Outcome StopServingOperation::on_guard_failed(const OperationContext& context, uint64_t) {
+  const v1::StopServing& stop = context.request.stop_serving();
+  members_.forget(context.session, member_key(worker_group_name(stop.pool()), stop.worker()));
+  return kReplaced;
+}
+
+// ---- GiveBack ----
+
+std::string_view GiveBackOperation::validate(const v1::SessionRequest& request) const {
+  const v1::GiveBack& back = request.give_back();
+  if (const auto why = validate_pool_name(back.pool())) return *why;
+  if (!is_item_name(back.item()) || back.item().find('/') != std::string::npos) {
+    return "an item's name has 1 to 512 bytes of UTF-8, without slashes";
+  }
+  return back.token() > 0 ? std::string_view() : "a token must be positive";
+}
+
+std::vector<std::string> GiveBackOperation::names_of(const v1::SessionRequest& request) const {
+  return {request.give_back().pool()};
+}
+
+Plan GiveBackOperation::plan(const OperationContext& context) {
+  const v1::GiveBack& back = context.request.give_back();
+  const std::string key = ownership_key(back.pool(), back.item());
+  // The lease guard keeps a session from releasing another session's item, even if it knows that item's token.
+  return CommandBuilder()
+      .if_create_revision(key, Revision(back.token()))
+      .if_attached_to_lease(key, lease_of(context.session))
+      .erase(key);
+}
+
+Outcome GiveBackOperation::on_applied(const OperationContext& context, bool) {
+  const v1::GiveBack& back = context.request.give_back();
+  items_.forget(context.session, ownership_key(back.pool(), back.item()));
+  v1::SessionResponse out;
+  out.mutable_given_back()->set_revision(backend_.view().revision().value());
+  return out;
+}
+
+Outcome GiveBackOperation::on_guard_failed(const OperationContext&, uint64_t) {
+  return kNotOwner;
+}
+
+}  // namespace conclave::coordination

@@ -1,0 +1,344 @@
+#include "coordination/pool/pools.h"
+
+#include <algorithm>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "coordination/command_builder.h"
+#include "coordination/recipe.h"
+
+namespace conclave::coordination {
+namespace {
+
+using std::chrono::milliseconds;
+
+// Limits the items that one command changes, so that its events fit into the watchers' queues (keyspace/limits.h).
+constexpr size_t kStepsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
+// A failed proposal is planned again after this delay.
+constexpr Duration kRetryDelay = milliseconds(100);
+
+Planner::Settings settings_of(const v1::PoolSettings& settings) {
+  return {.delay = milliseconds(settings.delay_ms()),
+          .rejoin_window = milliseconds(settings.rejoin_ms()),
+          .is_being_deleted = settings.ends()};
+}
+
+// Returns the item's create revision, or zero if there is no item. A key with a lease is a claim or a member, not an
+// item.
+Revision create_revision_of(const std::optional<keyspace::KeyValue>& item) {
+  return item && !item->lease.is_set() ? item->create : Revision();
+}
+
+}  // namespace
+
+// ---- The index ----
+
+void Pools::begin_rebuild() {
+  pools_.clear();
+  expired_items_.clear();
+  pending_changes_.clear();
+  pools_to_load_.clear();
+  pools_to_plan_.clear();
+  pool_deadlines_.clear();
+  begin_load_phase(LoadPhase::kWorkers);
+  is_listing_pools_ = true;
+  next_key_to_list_.assign(kPoolKeyPrefix);
+}
+
+void Pools::on_event(const keyspace::Version& event, bool expired) {
+  const ByteView key = event.key->bytes();
+  if (key.starts_with(kPoolKeyPrefix)) {
+    pending_changes_.push_back({.pool = std::string(key.substr(kPoolKeyPrefix.size())), .item = {}});
+    return;
+  }
+  const bool is_owner = key.starts_with(kOwnershipKeyPrefix);
+  const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
+  if (!name) return;
+  const auto found = pools_.find(name->pool);
+  if (found == pools_.end() || !is_item_name(name->item)) return;
+  // Ignore a change of a known item's value, such as a checkpoint.
+  if (!is_owner && !event.is_tombstone() && event.lease() == 0 &&
+      found->second->planner.has_item(name->item, Revision(event.create))) {
+    return;
+  }
+  auto& to = is_owner && expired && event.is_tombstone() ? expired_items_ : pending_changes_;
+  to.push_back({.pool = found->first, .item = std::string(name->item)});
+}
+
+void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
+  const std::optional<WorkerName> name = parse_worker_record_key(key);
+  if (!name) return;
+  const auto found = pools_.find(name->pool);
+  if (found == pools_.end()) return;
+  Pool& pool = *found->second;
+  pools_to_plan_.insert(found->first);
+  const std::string worker(name->worker);
+  const keyspace::Record* const record = view.system_record(key);
+  WorkerRecord decoded;
+  if (record == nullptr || !decode(record->value, decoded)) {
+    pool.planner.remove_worker(worker);
+    return;
+  }
+  if (!may_work_(record->lease, name->pool)) decoded.capacity = 0;
+  pool.planner.set_worker(now, worker,
+                          {.lease = record->lease,
+                           .record_written_at = record->last_write_index,
+                           .capacity = decoded.is_drained ? 0 : decoded.capacity,
+                           .weight = decoded.weight});
+}
+
+void Pools::begin_load_phase(LoadPhase phase) {
+  load_phase_ = phase;
+  next_key_to_load_.clear();
+}
+
+void Pools::refresh_settings(const keyspace::View& view, const std::string& name) {
+  const std::optional<v1::PoolSettings> settings = pool_settings(view, name);
+  const auto found = pools_.find(name);
+  if (!settings) {
+    if (found == pools_.end()) return;
+    set_deadline(name, *found->second, kNever);
+    pools_.erase(found);
+    // If the deleted pool was being loaded, start loading the next pool from its beginning.
+    if (!pools_to_load_.empty() && pools_to_load_.front() == name) begin_load_phase(LoadPhase::kWorkers);
+    std::erase(pools_to_load_, name);
+    return;
+  }
+  if (found != pools_.end()) {
+    found->second->planner.set_settings(settings_of(*settings));
+    pools_to_plan_.insert(name);
+    return;
+  }
+  if (pools_.size() >= kPoolsMax) return;
+  auto pool = std::make_unique<Pool>(settings_of(*settings));
+  pool->number = ++last_pool_number_;
+  pool->steps_max = kStepsPerCommandMax;
+  pools_.emplace(name, std::move(pool));
+  pools_to_load_.push_back(name);
+}
+
+void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause) {
+  if (changed.item.empty()) {
+    refresh_settings(view, changed.pool);
+    return;
+  }
+  const auto found = pools_.find(changed.pool);
+  if (found == pools_.end()) return;
+  pools_to_plan_.insert(found->first);
+  const Revision created = create_revision_of(view.get(item_key(changed.pool, changed.item)));
+  std::optional<Planner::Owner> owner;
+  const std::optional<keyspace::KeyValue> owned = view.get(ownership_key(changed.pool, changed.item));
+  if (owned) {
+    const OwnerValue value = owner_value_of(owned->value);
+    owner = {.token = owned->create, .lease = owned->lease, .worker = value.worker, .next = value.next};
+  }
+  // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
+  const bool is_known = found->second->is_loaded || cause == Planner::Cause::kExpired;
+  found->second->planner.set_item(now, changed.item, created, owner,
+                                  is_known ? cause : Planner::Cause::kLoadedAtRebuild);
+}
+
+void Pools::after_entry(Instant now, const keyspace::View& view, size_t keys_max) {
+  if (expired_items_.size() + pending_changes_.size() <= keys_max) process_changes(now, view, keys_max);
+}
+
+void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
+  keys_max -= process_changes(now, view, keys_max);
+  if (keys_max == 0) return;
+  if (is_listing_pools_) {
+    list_pools(view, keys_max);
+  } else if (!pools_to_load_.empty()) {
+    load_next_batch(now, view, keys_max);
+  }
+}
+
+size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t keys_max) {
+  const size_t before = keys_max;
+  for (; keys_max > 0 && !expired_items_.empty(); --keys_max) {
+    refresh_item(now, view, expired_items_.front(), Planner::Cause::kExpired);
+    expired_items_.pop_front();
+  }
+  for (; keys_max > 0 && !pending_changes_.empty(); --keys_max) {
+    refresh_item(now, view, pending_changes_.front(), Planner::Cause::kOrdinaryChange);
+    pending_changes_.pop_front();
+  }
+  return before - keys_max;
+}
+
+void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
+  std::vector<std::string> names;
+  const std::string end = claim_prefix_end(kPoolKeyPrefix);
+  const std::optional<std::string> next =
+      view.scan(keyspace::KeyRange::of(next_key_to_list_, end), keys_max, [&](const keyspace::KeyValue& key) {
+        names.emplace_back(key.key.substr(kPoolKeyPrefix.size()));
+        return true;
+      });
+  for (const std::string& name : names) refresh_settings(view, name);
+  is_listing_pools_ = next.has_value();
+  if (next) next_key_to_list_ = *next;
+}
+
+// Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
+void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys_max) {
+  const std::string name = pools_to_load_.front();
+  Pool& pool = *pools_.find(name)->second;
+  if (load_phase_ == LoadPhase::kWorkers) {
+    std::vector<std::string> records;
+    view.scan_records(worker_record_key(name, {}), next_key_to_load_, keys_max,
+                      [&](ByteView key, const keyspace::Record&) {
+                        records.emplace_back(key);
+                        return true;
+                      });
+    for (const std::string& record : records) on_record(now, view, record);
+    if (records.size() < keys_max) return begin_load_phase(LoadPhase::kItems);
+    next_key_to_load_ = records.back() + '\0';
+    return;
+  }
+  const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : ownership_key(name, {});
+  if (next_key_to_load_.empty()) next_key_to_load_ = prefix;
+  std::vector<std::string> items;
+  const std::optional<std::string> next =
+      scan_direct_children(view, prefix, next_key_to_load_, keys_max, [&](ByteView item, const keyspace::KeyValue&) {
+        if (is_item_name(item)) items.emplace_back(item);
+        return true;
+      });
+  for (std::string& item : items) {
+    refresh_item(now, view, {.pool = name, .item = std::move(item)}, Planner::Cause::kLoadedAtRebuild);
+  }
+  if (next) {
+    next_key_to_load_ = *next;
+  } else if (load_phase_ == LoadPhase::kItems) {
+    begin_load_phase(LoadPhase::kOwners);
+  } else {
+    begin_load_phase(LoadPhase::kWorkers);
+    pools_to_load_.pop_front();
+    pool.is_loaded = true;
+    pool.planner.finish_loading(now);
+    pools_to_plan_.insert(name);
+  }
+}
+
+// ---- Decisions ----
+
+void Pools::set_leader_term(Term term) {
+  if (leader_term_ == term) return;
+  leader_term_ = term;
+  for (const auto& [name, pool] : pools_) pools_to_plan_.insert(name);
+}
+
+void Pools::set_deadline(const std::string& name, Pool& pool, Instant deadline) {
+  if (pool.deadline == deadline) return;
+  if (pool.deadline != kNever) pool_deadlines_.erase({pool.deadline, name});
+  pool.deadline = deadline;
+  if (deadline != kNever) pool_deadlines_.emplace(deadline, name);
+}
+
+std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view) {
+  // Plan only when the index has caught up with all changes.
+  if (leader_term_ == Term() || !expired_items_.empty() || !pending_changes_.empty()) return std::nullopt;
+  while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
+    const std::string name = pool_deadlines_.begin()->second;
+    set_deadline(name, *pools_.find(name)->second, kNever);
+    pools_to_plan_.insert(name);
+  }
+  while (!pools_to_plan_.empty()) {
+    const std::string name = *pools_to_plan_.begin();
+    pools_to_plan_.erase(pools_to_plan_.begin());
+    const auto found = pools_.find(name);
+    // A skipped pool is queued again when it has been loaded or its command completes.
+    if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
+    Pool& pool = *found->second;
+    std::optional<std::string> command = build_next_command(now, view, name, pool);
+    set_deadline(name, pool, pool.planner.next_deadline());
+    if (!command) continue;
+    pool.has_command_in_flight = true;
+    return Decision{.pool = name, .number = pool.number, .command = std::move(*command)};
+  }
+  return std::nullopt;
+}
+
+std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, const std::string& name,
+                                                     Pool& pool) {
+  const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.steps_max);
+  // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
+  CommandBuilder command;
+  const std::string decided = std::string(kPoolSequencerRecordPrefix) + name;
+  const keyspace::Record* const last = view.system_record(decided);
+  command.if_record_written_at(decided, last == nullptr ? LogIndex() : last->last_write_index);
+  if (!steps.empty()) {
+    command.put_record(decided, "\1", {});
+    add_steps(view, name, pool, steps, command);
+    return command.build();
+  }
+  if (!pool.planner.settings().is_being_deleted || pool.planner.owned() > 0) return std::nullopt;
+  const std::string key = pool_key(name);
+  const std::optional<keyspace::KeyValue> settings = view.get(key);
+  if (!settings) return std::nullopt;
+  REACHED(pool_deleted);
+  return command.if_create_revision(key, settings->create).erase(key).erase_record(decided).build();
+}
+
+void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
+                      const std::vector<Planner::Step>& steps, CommandBuilder& command) {
+  std::set<LeaseId> workers;
+  pool.items.clear();
+  for (const Planner::Step& step : steps) {
+    pool.items.emplace_back(step.item);
+    const std::string key = ownership_key(name, step.item);
+    const Planner::Worker& worker = *step.worker;
+    if (step.kind == Planner::Step::Kind::kGrant) {
+      // Require, once for each worker, that its record is unchanged.
+      if (workers.insert(worker.lease).second) {
+        command.if_record_written_at(worker_record_key(name, worker.name), worker.record_written_at);
+      }
+      command.if_create_revision(key, Revision())
+          .if_create_revision(item_key(name, step.item), step.created)
+          .put(key, encode_owner(worker.name, {}), worker.lease);
+      continue;
+    }
+    std::string_view next;
+    if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNoNextOwner : step.next->name;
+    // Reuse the worker name that the ownership key already has, because a session can briefly have two names.
+    const std::optional<keyspace::KeyValue> owned = view.get(key);
+    const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);
+    command.if_create_revision(key, step.token).put(key, encode_owner(owner, next), worker.lease);
+  }
+}
+
+void Pools::on_proposal_finished(Instant now, const std::string& name, uint64_t number, ProposalOutcome outcome) {
+  const auto found = pools_.find(name);
+  if (found == pools_.end() || found->second->number != number) return;
+  Pool& pool = *found->second;
+  pool.has_command_in_flight = false;
+  std::vector<std::string> items = std::exchange(pool.items, {});
+  pools_to_plan_.insert(name);
+  if (outcome == ProposalOutcome::kDone) {
+    pool.steps_max = std::min(2 * pool.steps_max, kStepsPerCommandMax);
+    return;  // the command's events update the planner
+  }
+  // The planner assumed that the steps would succeed, so read the items again.
+  for (std::string& item : items) pending_changes_.push_back({.pool = name, .item = std::move(item)});
+  if (outcome == ProposalOutcome::kGuardFailed && pool.steps_max > 1) {
+    // A smaller batch is less likely to conflict with users who keep creating and deleting items.
+    REACHED(pool_steps_not_so);
+    pool.steps_max /= 2;
+    return;
+  }
+  pools_to_plan_.erase(name);
+  set_deadline(name, pool, now + kRetryDelay);
+}
+
+// ---- Status and metrics ----
+
+const Planner* Pools::find(std::string_view pool) const {
+  const auto found = pools_.find(pool);
+  return found == pools_.end() || !found->second->is_loaded ? nullptr : &found->second->planner;
+}
+
+void Pools::for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const {
+  for (const auto& [name, pool] : pools_) {
+    if (pool->is_loaded) visit(name, pool->planner);
+  }
+}
+
+}  // namespace conclave::coordination

@@ -1,0 +1,125 @@
+// Keeps a Planner for every pool and turns its steps into commands. Every server maintains the planners, so that it can
+// report status and take over at once. Only the leader proposes commands (docs/internals/safety.md, rule 6).
+//
+// Events only queue the names of changed items. The items are read from the keyspace later, in batches, so the planner
+// always receives their current state.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/bytes.h"
+#include "base/types.h"
+#include "coordination/pool/may_work.h"
+#include "coordination/pool/planner.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/proposal_outcome.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+
+class CommandBuilder;
+
+inline constexpr size_t kPoolsMax = 1000;
+
+class Pools {
+ public:
+  explicit Pools(WorkerPermissionCheck may_work = allow_all_workers) : may_work_(std::move(may_work)) {}
+
+  // ---- The index ----
+  // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
+  void begin_rebuild();
+  [[nodiscard]] bool needs_events() const { return !pools_.empty(); }
+  // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
+  void on_event(const keyspace::Version& event, bool expired);
+  void on_record(Instant now, const keyspace::View& view, ByteView key);
+  [[nodiscard]] bool has_work() const { return !expired_items_.empty() || !pending_changes_.empty() || is_loading(); }
+  // Processes the queued changes after an entry, unless there are more than `keys_max`. Larger backlogs are left to
+  // work(), because one turn of the event loop can apply thousands of entries.
+  void after_entry(Instant now, const keyspace::View& view, size_t keys_max);
+  // Processes up to `keys_max` keys that have changed or have not been loaded yet.
+  void work(Instant now, const keyspace::View& view, size_t keys_max);
+
+  // ---- The leader's decisions ----
+  void set_leader_term(Term term);
+  [[nodiscard]] Term term() const { return leader_term_; }
+  struct Decision {
+    std::string pool;
+    uint64_t number = 0;
+    std::string command;
+  };
+  // Returns the next command to propose, if this server is the leader. Report its outcome with on_proposal_finished().
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
+  void on_proposal_finished(Instant now, const std::string& pool, uint64_t number, ProposalOutcome outcome);
+  [[nodiscard]] Instant next_deadline() const {
+    return leader_term_ == Term() || pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
+  }
+  [[nodiscard]] bool has_decisions() const {
+    return leader_term_ != Term() && expired_items_.empty() && pending_changes_.empty() && !pools_to_plan_.empty();
+  }
+
+  // ---- Status and metrics ----
+  // Returns null if the pool does not exist or is still being loaded.
+  [[nodiscard]] const Planner* find(std::string_view pool) const;
+  void for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
+
+ private:
+  struct Pool {
+    explicit Pool(const Planner::Settings& settings) : planner(settings) {}
+    Planner planner;
+    uint64_t number = 0;  // distinguishes this pool from deleted pools of the same name
+    bool is_loaded = false;
+    bool has_command_in_flight = false;  // a command has been proposed and has not completed
+    std::vector<std::string> items;      // the items that the command in flight changes
+    size_t steps_max = 0;                // the maximum number of steps in the next command
+    Instant deadline = kNever;           // the pool's deadline in pool_deadlines_
+  };
+  struct PendingChange {
+    std::string pool;
+    std::string item;  // empty if the pool's settings changed
+  };
+  enum class LoadPhase : uint8_t { kWorkers, kItems, kOwners };
+
+  [[nodiscard]] bool is_loading() const { return is_listing_pools_ || !pools_to_load_.empty(); }
+  // Returns the number of changes processed.
+  size_t process_changes(Instant now, const keyspace::View& view, size_t keys_max);
+  void refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause);
+  void refresh_settings(const keyspace::View& view, const std::string& name);
+  void list_pools(const keyspace::View& view, size_t keys_max);
+  void begin_load_phase(LoadPhase phase);
+  void load_next_batch(Instant now, const keyspace::View& view, size_t keys_max);
+  [[nodiscard]] std::optional<std::string> build_next_command(Instant now, const keyspace::View& view,
+                                                              const std::string& name, Pool& pool);
+  static void add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
+                        const std::vector<Planner::Step>& steps, CommandBuilder& command);
+  void set_deadline(const std::string& name, Pool& pool, Instant deadline);
+
+  std::map<std::string, std::unique_ptr<Pool>, std::less<>> pools_;
+  uint64_t last_pool_number_ = 0;
+  std::deque<PendingChange>
+      expired_items_;  // items of expired sessions; processed first, so that their delay is applied
+  std::deque<PendingChange> pending_changes_;
+  WorkerPermissionCheck may_work_;
+  Term leader_term_;
+  std::set<std::string> pools_to_plan_;  // pools that changed since they were last planned
+  std::set<std::pair<Instant, std::string>> pool_deadlines_;
+
+  // These fields track the progress of a rebuild.
+  bool is_listing_pools_ = false;
+  std::string next_key_to_list_;
+  std::deque<std::string> pools_to_load_;
+  LoadPhase load_phase_ = LoadPhase::kWorkers;
+  std::string next_key_to_load_;
+};
+
+}  // namespace conclave::coordination

@@ -1,0 +1,230 @@
+// Tests of pools through the session protocol.
+#include <gtest/gtest.h>
+
+#include "coordination/command_builder.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/testing/fake_backend.h"
+
+namespace conclave::coordination {
+namespace {
+
+using namespace std::chrono_literals;
+
+class PoolsTest : public testing::Test {
+ protected:
+  PoolsTest() {
+    for (const int64_t session : {1, 2, 3}) stream_.open(session);
+    backend_.sessions().set_leading(Term(1));
+    create("p");
+  }
+  void apply(const CommandBuilder& command) {
+    backend_.apply({.kind = keyspace::CommandKind::kInternal}, command.build());
+    backend_.settle();
+  }
+  void create(const std::string& pool, const v1::PoolSettings& settings = {}) {
+    apply(CommandBuilder().put(pool_key(pool), encode(settings), {}));
+  }
+  void make(const std::string& item, const std::string& value = "") {
+    std::string body;
+    keyspace::append_bytes_field(body, 1, "p/" + item);
+    keyspace::append_bytes_field(body, 2, value);
+    backend_.apply({.kind = keyspace::CommandKind::kPut}, body);
+    backend_.settle();
+  }
+  static v1::SessionRequest serve_of(int64_t session, uint64_t sequence, const std::string& worker,
+                                     std::optional<uint32_t> capacity = {}, bool if_free = false) {
+    v1::SessionRequest request = TestStream::operation_of(session, sequence);
+    request.mutable_serve()->set_pool("p");
+    request.mutable_serve()->set_worker(worker);
+    request.mutable_serve()->set_address("at " + worker);
+    request.mutable_serve()->set_if_free(if_free);
+    if (capacity) request.mutable_serve()->set_capacity(*capacity);
+    return request;
+  }
+  std::string round_trip(const v1::SessionRequest& request) {
+    stream_.send_request(request);
+    return stream_.responses();
+  }
+  std::string give_back(int64_t session, uint64_t sequence, const std::string& item, int64_t token) {
+    v1::SessionRequest request = TestStream::operation_of(session, sequence);
+    request.mutable_give_back()->set_pool("p");
+    request.mutable_give_back()->set_item(item);
+    request.mutable_give_back()->set_token(token);
+    return round_trip(request);
+  }
+  std::string owner_of(const std::string& item) {
+    const auto found = backend_.view().get(ownership_key("p", item));
+    return found ? fmt::format("{} on {}", found->value, found->lease.value()) : "none";
+  }
+  int64_t token_of(const std::string& item) { return backend_.view().get(ownership_key("p", item))->create.value(); }
+
+  FakeBackend backend_;
+  TestStream stream_{backend_};
+};
+
+TEST_F(PoolsTest, AWorkerIsToldWhatItOwns) {
+  make("a", "half done");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "w1")), "1#1 joined 4; 1 items of p whole +a@5=half done");
+  EXPECT_EQ(owner_of("a"), "w1 on 1");
+  const auto member = backend_.view().get("p.workers/w1");
+  ASSERT_TRUE(member);
+  EXPECT_EQ(member->value, "at w1");
+  make("b");
+  EXPECT_EQ(stream_.responses(), "1 items of p +b@7=");
+  make("a", "nearly done");
+  EXPECT_EQ(stream_.responses(), "") << "how far the work got is its own affair";
+}
+
+TEST_F(PoolsTest, ItemsAreAskedBackAndHandedOver) {
+  make("a");
+  make("b");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  const std::string responses = round_trip(serve_of(2, 1, "w2"));
+  EXPECT_TRUE(responses.find("1 items of p ?b@") != std::string::npos) << responses;
+  EXPECT_EQ(owner_of("b"), "w1 w2 on 1");
+  const int64_t token = token_of("b");
+  EXPECT_EQ(give_back(1, 2, "b", token - 1), "1#2 error NOT_OWNER");
+  EXPECT_EQ(give_back(2, 2, "b", token), "2#2 error NOT_OWNER") << "it is another's";
+  const std::string handed = give_back(1, 3, "b", token);
+  EXPECT_TRUE(handed.starts_with("1#3 given back")) << handed;
+  EXPECT_TRUE(handed.find("2 items of p +b@") != std::string::npos) << handed;
+  EXPECT_EQ(owner_of("b"), "w2 on 2");
+  EXPECT_GT(token_of("b"), token);
+  EXPECT_EQ(give_back(1, 4, "b", token), "1#4 error NOT_OWNER");
+}
+
+TEST_F(PoolsTest, AllOfASessionGoesAtOnceAndIsPlacedAnew) {
+  for (int i = 0; i < 200; ++i) make(fmt::format("i{}", i));
+  (void)round_trip(serve_of(1, 1, "w1"));
+  EXPECT_EQ(owner_of("i199"), "w1 on 1");
+  (void)round_trip(serve_of(2, 1, "w2", 4000));
+  backend_.expire(1);
+  backend_.settle();
+  for (int i = 0; i < 200; ++i) EXPECT_TRUE(owner_of(fmt::format("i{}", i)).ends_with(" on 2"));
+}
+
+TEST_F(PoolsTest, WhoComesTakesTheNameAndHasTheItemsAfterwards) {
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w"));
+  const std::string responses = round_trip(serve_of(2, 1, "w"));
+  EXPECT_TRUE(responses.find("1 replaced in p.workers/w by 2") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("1 items of p ?a@") != std::string::npos) << responses;
+  EXPECT_EQ(owner_of("a"), "w w on 1");
+  v1::SessionRequest update = serve_of(1, 2, "w", 7);
+  update.mutable_serve()->set_update(true);
+  EXPECT_EQ(round_trip(update), "1#2 error NOT_MEMBER") << "another capacity does not bring the name back";
+  EXPECT_EQ(round_trip(serve_of(1, 3, "w", {}, true)), "1#3 waits") << "who was replaced throws nobody out";
+  (void)give_back(1, 4, "a", token_of("a"));
+  EXPECT_EQ(owner_of("a"), "w on 2");
+}
+
+TEST_F(PoolsTest, ADrainedWorkerGivesBackAllItHas) {
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  const std::string responses = round_trip(serve_of(1, 2, "w1", 0));
+  EXPECT_TRUE(responses.find("?a@") != std::string::npos) << responses;
+  EXPECT_EQ(owner_of("a"), "w1 - on 1");
+  (void)give_back(1, 3, "a", token_of("a"));
+  EXPECT_EQ(owner_of("a"), "none");
+  EXPECT_EQ(backend_.sessions().pools().find("p")->summary("a")->why, v1::NO_ROOM);
+  v1::SessionRequest stop = TestStream::operation_of(1, 4);
+  stop.mutable_stop_serving()->set_pool("p");
+  stop.mutable_stop_serving()->set_worker("w1");
+  EXPECT_TRUE(round_trip(stop).starts_with("1#4 left"));
+  EXPECT_EQ(backend_.sessions().pools().find("p")->summary("a")->why, v1::NO_WORKERS);
+}
+
+TEST_F(PoolsTest, AnAttachedSessionIsToldAllItOwns) {
+  make("a", "x");
+  make("b", std::string(5000, 'v'));
+  (void)round_trip(serve_of(1, 1, "w1"));
+  stream_.close();
+  TestStream other(backend_);
+  other.send_request(TestStream::attach_of(1, 2));
+  const std::string responses = other.responses();
+  EXPECT_TRUE(responses.find("items of p whole") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("=x") != std::string::npos) << responses;
+  EXPECT_TRUE(responses.find("large") != std::string::npos) << responses;
+}
+
+TEST_F(PoolsTest, OnlyTheLeaderDecides) {
+  backend_.sessions().set_leading(Term());
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  EXPECT_EQ(owner_of("a"), "none");
+  EXPECT_EQ(backend_.sessions().pools().find("p")->items(), 1U) << "the others follow";
+  backend_.term = 2;
+  backend_.sessions().set_leading(Term(2));
+  backend_.settle();
+  EXPECT_EQ(owner_of("a"), "w1 on 1");
+}
+
+TEST_F(PoolsTest, NoTwoDecisionsAreMadeOnOneState) {
+  make("b");
+  make("a");
+  stream_.send_request(serve_of(1, 1, "w1", 1));
+  EXPECT_TRUE(backend_.step());
+  ASSERT_EQ(backend_.writes_waiting(), 1U) << "it gets an item";
+  // The grant stays in flight while a snapshot makes the server forget it.
+  backend_.delay_write();
+  backend_.sessions().before_state_replaced(backend_.now);
+  backend_.settle();
+  EXPECT_EQ(owner_of("b"), "w1 on 1");
+  backend_.apply_delayed_writes();
+  EXPECT_EQ(owner_of("a"), "none") << "it takes one";
+}
+
+TEST_F(PoolsTest, AnIndexIsReadFromTheState) {
+  for (int i = 0; i < 50; ++i) make(fmt::format("i{}", i));
+  backend_.put("p/claim", LeaseId(3));
+  make("deeper/item");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  backend_.erase("p/i7");
+  backend_.settle();
+  const std::string before = owner_of("i7");
+  backend_.sessions().before_state_replaced(backend_.now);
+  backend_.settle();
+  const Planner* const planner = backend_.sessions().pools().find("p");
+  ASSERT_NE(planner, nullptr);
+  EXPECT_EQ(planner->items(), 50U) << "one of them is gone, and owned still";
+  EXPECT_EQ(planner->owned(), 50U);
+  EXPECT_EQ(before, "w1 - on 1");
+  EXPECT_EQ(owner_of("i7"), before);
+}
+
+TEST_F(PoolsTest, APoolIsGoneOnceItsItemsAreBack) {
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  v1::PoolSettings ends;
+  ends.set_ends(true);
+  create("p", ends);
+  EXPECT_EQ(owner_of("a"), "w1 - on 1");
+  EXPECT_EQ(round_trip(serve_of(2, 1, "w2")).substr(0, 18), "1 items of p ?a@5;");
+  (void)give_back(1, 2, "a", token_of("a"));
+  EXPECT_FALSE(backend_.view().get(pool_key("p")));
+  EXPECT_TRUE(backend_.view().get("p/a")) << "the items are their user's";
+  create("p");
+  EXPECT_EQ(owner_of("a"), "w1 on 1") << "who served it serves it again";
+}
+
+TEST_F(PoolsTest, BadRequestsAreRefused) {
+  EXPECT_EQ(round_trip(serve_of(1, 1, "a b")), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "-")), "1#1 error INVALID_REQUEST");
+  EXPECT_EQ(round_trip(serve_of(1, 1, "w", 4001)), "1#1 error INVALID_REQUEST");
+  v1::SessionRequest other = serve_of(1, 1, "w");
+  other.mutable_serve()->set_pool("none");
+  EXPECT_EQ(round_trip(other), "1#1 error NO_POOL");
+  EXPECT_TRUE(round_trip(serve_of(1, 2, "w")).starts_with("1#2 joined"));
+  EXPECT_EQ(round_trip(serve_of(1, 3, "v")), "1#3 error ALREADY_SERVES");
+  make("a");
+  v1::SessionRequest stop = TestStream::operation_of(1, 4);
+  stop.mutable_stop_serving()->set_pool("p");
+  stop.mutable_stop_serving()->set_worker("w");
+  (void)round_trip(stop);
+  EXPECT_EQ(round_trip(serve_of(1, 5, "v")), "1#5 error ALREADY_SERVES") << "it has an item under the other name";
+  (void)give_back(1, 6, "a", token_of("a"));
+  EXPECT_TRUE(round_trip(serve_of(1, 7, "v")).starts_with("1#7 joined"));
+}
+
+}  // namespace
+}  // namespace conclave::coordination

@@ -1,0 +1,55 @@
+// Implements Consume, Done, Failed and Enqueue (conclave/v1/queue.proto).
+#pragma once
+
+#include "coordination/pool/session_items.h"
+#include "coordination/session/operation.h"
+
+namespace conclave::coordination {
+
+// Registers the session as a consumer, or unregisters it if the requested capacity is zero.
+class ConsumeOperation final : public Operation {
+ public:
+  ConsumeOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
+  [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
+
+ private:
+  SessionsBackend& backend_;
+  SessionItems& items_;
+};
+
+// Implements Done and Failed. Both release the task. Done also deletes it, and Failed counts an attempt.
+class EndTaskOperation final : public Operation {
+ public:
+  EndTaskOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
+  [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
+
+ private:
+  SessionsBackend& backend_;
+  SessionItems& items_;
+};
+
+class EnqueueOperation final : public Operation {
+ public:
+  explicit EnqueueOperation(SessionsBackend& backend) : backend_(backend) {}
+  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
+  [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  [[nodiscard]] Plan plan(const OperationContext& context) override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
+
+ private:
+  SessionsBackend& backend_;
+};
+
+}  // namespace conclave::coordination

@@ -1,0 +1,49 @@
+#include "coordination/refusal.h"
+
+namespace conclave::coordination {
+
+using keyspace::ErrorId;
+using enum keyspace::GrpcCode;
+
+Refusal refusal_of(ErrorId error) {
+  switch (error) {
+    case ErrorId::kNoLeader:
+    case ErrorId::kTimeout:
+      return {kUnavailable, "NO_QUORUM", "no leader was reached in time; nothing was done: try again"};
+    case ErrorId::kLeaderChanged:
+      return {kUnavailable, "NO_QUORUM", "this server installed a snapshot; nothing was done: try again"};
+    case ErrorId::kTooManyRequests:
+      return {kResourceExhausted, "OVERLOADED", "the server is overloaded; nothing was done: try again later"};
+    case ErrorId::kNoSpace:
+      return {kResourceExhausted, "NO_SPACE", "the quota is used up; nothing was done: delete keys or raise the quota"};
+    case ErrorId::kDiskFull:
+      return {kResourceExhausted, "NO_SPACE", "the leader's disk is full; nothing was done: free some space there"};
+    case ErrorId::kCorrupt:
+      return {kDataLoss, "CORRUPT", "the cluster refuses writes until an operator clears its CORRUPT alarm"};
+    case ErrorId::kSessionExpired:
+    case ErrorId::kLeaseNotFound:
+      return {kNotFound, "SESSION_EXPIRED", "the session has ended"};
+    case ErrorId::kStaleIncarnation:
+      return {kFailedPrecondition, "TAKEN_OVER", "a later incarnation has taken over the session"};
+    case ErrorId::kPermissionDenied:
+      return {kPermissionDenied, "PERMISSION_DENIED", "the user does not have the permission that this needs"};
+    case ErrorId::kUserEmpty:
+      return {kUnauthenticated, "UNAUTHENTICATED", "access control is enabled, and the call names no user"};
+    case ErrorId::kAuthOldRevision:
+      return {kUnauthenticated, "UNAUTHENTICATED", "users or roles changed during the call: log in and try again"};
+    case ErrorId::kInvalidAuthToken:
+      return {kUnauthenticated, "UNAUTHENTICATED", "the token or password is not valid: log in again"};
+    case ErrorId::kMalformed:
+      return invalid_request("the request cannot be decoded");
+    default:
+      return {keyspace::grpc_code(error), "INVALID_REQUEST", keyspace::error_text(error)};
+  }
+}
+
+Refusal retryable_refusal_of(ErrorId error) {
+  const Refusal refusal = refusal_of(error);
+  if (refusal.reason == "OVERLOADED" || refusal.reason == "NO_SPACE") return refusal;
+  return {kUnavailable, "NO_QUORUM", refusal.message};
+}
+
+}  // namespace conclave::coordination

@@ -1,0 +1,77 @@
+// The interface for one kind of session operation, such as Acquire or Campaign. An implementation plans the command and
+// builds the response. Operations (operations.h) handles retries and cancellation for all kinds.
+//
+// Implementations are stateless, so one object serves all sessions. Register new ones in the constructor of
+// Sessions::Impl.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <variant>
+#include <vector>
+
+#include "base/time.h"
+#include "base/types.h"
+#include "conclave/v1/session.pb.h"
+#include "coordination/command_builder.h"
+#include "coordination/session/stream_registry.h"
+
+namespace conclave::coordination {
+
+struct OperationContext {
+  SessionId session;
+  uint64_t sequence = 0;
+  const v1::SessionRequest& request;
+  const std::vector<std::string>& names;
+  bool is_state_current = false;   // a read round has confirmed that the state is no older than the request
+  uint32_t conflicts = 0;          // counts the guards that failed because of concurrent changes
+  bool are_claims_loaded = false;  // the session's claims have just been loaded
+  // True if another Acquire or Campaign of the session is in flight or is being withdrawn on this server.
+  bool has_other_claims_in_flight = false;
+};
+
+// The local state would lead to a refusal but may be stale. Plan again after a linearizable read round.
+struct NeedsReadRound {};
+// The session's claims are not loaded on this server. Plan again after loading them.
+struct NeedsClaimsLoaded {};
+// An index that the operation needs is still being built. Plan again in the next turn of the event loop.
+struct RetryNextTurn {};
+// The operation must wait for a key to be deleted. Send `response` now, and plan again after the deletion.
+struct Parked {
+  v1::SessionResponse response;
+  std::string awaited_key;
+};
+// The result of planning: a command to propose, a refusal, or a reason to plan again later.
+using Plan = std::variant<CommandBuilder, Refusal, NeedsReadRound, NeedsClaimsLoaded, RetryNextTurn, Parked>;
+
+// The claim is queued. The client gets `response` now and a notification when the claim is granted.
+struct Queued {
+  v1::SessionResponse response;
+};
+struct Replan {};
+// The result of an applied command. The Operations class adds the session and sequence number to a response.
+using Outcome = std::variant<v1::SessionResponse, Queued, Refusal, Replan>;
+
+class Operation {
+ public:
+  virtual ~Operation() = default;
+  // Returns why the request is invalid, or an empty string if it is valid. The caller validates the names.
+  [[nodiscard]] virtual std::string_view validate(const v1::SessionRequest& request) const = 0;
+  [[nodiscard]] virtual std::vector<std::string> names_of(const v1::SessionRequest& request) const = 0;
+  // Returns whether plan() reads keys. If so, planning is deferred while a large entry is being applied.
+  [[nodiscard]] virtual bool reads_keys(const v1::SessionRequest&) const { return false; }
+  // Returns whether the operation queues a claim, which can be withdrawn while it waits.
+  [[nodiscard]] virtual bool queues_claim() const { return false; }
+  [[nodiscard]] virtual std::optional<Duration> wait_timeout(const v1::SessionRequest&) const { return std::nullopt; }
+
+  [[nodiscard]] virtual Plan plan(const OperationContext& context) = 0;
+  // Called when the command was applied. `repeated` means that an earlier attempt had already been applied, so the
+  // response must be derived from the current state.
+  [[nodiscard]] virtual Outcome on_applied(const OperationContext& context, bool repeated) = 0;
+  // Called when the guard at position `guard` failed and the command had no effect.
+  [[nodiscard]] virtual Outcome on_guard_failed(const OperationContext& context, uint64_t guard) = 0;
+};
+
+}  // namespace conclave::coordination

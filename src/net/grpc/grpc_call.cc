@@ -1,0 +1,291 @@
+// Implements a gRPC call on an HTTP/2 stream: message framing, the deadline and the final status.
+#include <array>
+#include <optional>
+#include <span>
+#include <utility>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "net/grpc/gzip.h"
+#include "net/http2/http2_server.h"
+
+namespace conclave::net {
+namespace {
+
+constexpr std::string_view kEncodings = "identity,gzip";
+
+// The gRPC status codes that this file produces.
+class GrpcCall final : public Http2Stream, public ServerCall {
+ public:
+  GrpcCall(Http2Server& connection, int32_t id, RequestHead head)
+      : Http2Stream(connection, id), head_(std::move(head)) {}
+  GrpcCall(const GrpcCall&) = delete;
+  GrpcCall& operator=(const GrpcCall&) = delete;
+  ~GrpcCall() override;
+
+  // ---- ServerCall ----
+  [[nodiscard]] std::string_view path() const override { return head_.path(); }
+  [[nodiscard]] std::string_view header(std::string_view name) const override { return head_.header(name); }
+  [[nodiscard]] Instant deadline() const override { return deadline_; }
+  void send(std::string message) override;
+  void send_pieces(std::span<std::string> pieces) override;
+  void finish(const GrpcStatus& status) override;
+  [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
+  [[nodiscard]] std::string client() const override { return connection_.client(); }
+  [[nodiscard]] ClientIdentity identity() const override { return connection_.identity(); }
+
+  // ---- Http2Stream ----
+  void begin() override;
+  void on_data(ByteView piece) override;
+  void on_half_close() override;
+  void cancel() override;
+  void notify_drained() override;
+
+ private:
+  void set_end_of_data_flags(uint32_t& flags) override;
+  void on_deadline();
+  void read_messages(ByteView piece);
+  void read_compressed(ByteView message);
+  void abort_with_status(uint32_t code, std::string message, Duration retry_after = {});
+  void submit_trailers_only();
+  void submit_trailers();
+  void start_response();
+
+  const RequestHead head_;
+  std::unique_ptr<CallHandler> handler_;  // null before begin() and once finished
+  MessageReader reader_{kRequestBytesMax};
+  GrpcStatus status_;
+  Instant deadline_ = kNever;
+  TimerId timer_ = 0;
+  bool sends_accept_encoding_ = false;  // set if the client used an unsupported encoding
+};
+
+GrpcCall::~GrpcCall() {
+  connection_.loop().cancel(timer_);
+  (void)connection_.quota().resize_request(reader_.buffered_size(), 0);
+}
+
+void GrpcCall::begin() {
+  if (head_.is_too_large()) return abort_with_status(grpc_code::kResourceExhausted, "request headers are too large");
+  if (connection_.quota().is_full())
+    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this connection");
+  if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
+    reader_.allow_compressed();
+  } else if (!encoding.empty() && encoding != "identity") {
+    sends_accept_encoding_ = true;
+    return abort_with_status(grpc_code::kUnimplemented, "messages may be compressed by gzip only");
+  }
+  if (const std::string_view text = header("grpc-timeout"); !text.empty()) {
+    const std::optional<Duration> timeout = parse_grpc_timeout(text);
+    if (!timeout) return abort_with_status(grpc_code::kInternal, "malformed grpc-timeout");
+    deadline_ = connection_.loop().now() + *timeout;
+    timer_ = connection_.loop().call_at(deadline_, [this] {
+      timer_ = 0;
+      on_deadline();
+    });
+  }
+  std::unique_ptr<CallHandler> handler = connection_.service().open(*this);
+  if (finished_) {
+    if (handler) connection_.destroy_later(std::move(handler));
+    return;
+  }
+  if (!handler) return abort_with_status(grpc_code::kUnimplemented, "unknown method");
+  handler_ = std::move(handler);
+}
+
+void GrpcCall::on_data(ByteView piece) {
+  if (handler_ == nullptr) return;
+  const size_t held_before = reader_.buffered_size();
+  read_messages(piece);
+  if (connection_.quota().resize_request(held_before, reader_.buffered_size()) || handler_ == nullptr) return;
+  REACHED(net_partial_requests_full);
+  abort_with_status(grpc_code::kResourceExhausted, "too many unfinished request messages", kRetryAfter);
+}
+
+void GrpcCall::read_messages(ByteView piece) {
+  reader_.feed(piece);
+  for (;;) {
+    ByteView message;
+    switch (reader_.next(message)) {
+      case MessageReader::Next::kMessage:
+        on_stream_active();
+        if (reader_.is_compressed()) {
+          read_compressed(message);
+        } else {
+          handler_->on_message(message);
+        }
+        if (finished_) return;
+        break;
+      case MessageReader::Next::kNeedMoreInput:
+        return;
+      case MessageReader::Next::kTooLarge:
+        return abort_with_status(grpc_code::kResourceExhausted, "request message is too large");
+      case MessageReader::Next::kCompressed:
+        // gRPC requires a grpc-encoding header for compressed messages.
+        return abort_with_status(grpc_code::kInternal, "a compressed message without grpc-encoding");
+      case MessageReader::Next::kMalformed:
+        return abort_with_status(grpc_code::kInternal, "malformed message prefix");
+    }
+  }
+}
+
+void GrpcCall::read_compressed(ByteView message) {
+  std::string inflated;
+  const GunzipResult how = gunzip(message, kRequestBytesMax, inflated);
+  connection_.charge_decompression(message.size(), inflated.size());
+  switch (how) {
+    case GunzipResult::kDone:
+      return handler_->on_message(inflated);
+    case GunzipResult::kTooLarge:
+      REACHED(net_gzip_bomb);
+      return abort_with_status(grpc_code::kResourceExhausted, "request message is too large once it is decompressed");
+    case GunzipResult::kMalformed:
+      return abort_with_status(grpc_code::kInternal, "request message is not gzip");
+  }
+}
+
+void GrpcCall::on_half_close() {
+  if (handler_ == nullptr) return;
+  on_stream_active();
+  if (reader_.has_partial_message())
+    return abort_with_status(grpc_code::kInternal, "the request ends within a message");
+  handler_->on_half_close();
+}
+
+void GrpcCall::cancel() {
+  if (finished_) return;
+  finished_ = true;
+  if (handler_ == nullptr) return;
+  handler_->on_cancel();
+  connection_.destroy_later(std::move(handler_));
+}
+
+void GrpcCall::on_deadline() {
+  abort_with_status(grpc_code::kDeadlineExceeded, "context deadline exceeded");
+}
+
+// Cancels the handler and fails the call with a status from the server itself.
+void GrpcCall::abort_with_status(uint32_t code, std::string message, Duration retry_after) {
+  if (handler_ != nullptr) {
+    handler_->on_cancel();
+    connection_.destroy_later(std::move(handler_));
+  }
+  finish({.code = code, .message = std::move(message), .retry_after = retry_after});
+}
+
+void GrpcCall::send(std::string message) {
+  ASSERT(!finished_);
+  const size_t before = out_.size();
+  out_.add(std::move(message));
+  on_output_queued(before);
+  start_response();
+}
+
+void GrpcCall::send_pieces(std::span<std::string> pieces) {
+  ASSERT(!finished_);
+  const size_t before = out_.size();
+  out_.add_pieces(pieces);
+  on_output_queued(before);
+  start_response();
+}
+
+void GrpcCall::finish(const GrpcStatus& status) {
+  ASSERT(!finished_);
+  finished_ = true;
+  status_ = status;
+  connection_.loop().cancel(std::exchange(timer_, 0));
+  if (handler_) connection_.destroy_later(std::move(handler_));
+  if (started_) {
+    start_response();
+  } else {
+    submit_trailers_only();
+  }
+}
+
+void GrpcCall::start_response() {
+  if (started_) return resume();
+  const std::array<nghttp2_nv, 2> headers = {http2_static_header(":status", "200"),
+                                             http2_static_header("content-type", "application/grpc")};
+  start(headers);
+}
+
+void GrpcCall::set_end_of_data_flags(uint32_t& flags) {
+  flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
+  submit_trailers();
+}
+
+// Formats a status code, capped at 99.
+std::string_view code_text(uint32_t code, std::array<char, 2>& buffer) {
+  if (code == 0) return "0";
+  const uint32_t known = std::min(code, uint32_t{99});
+  if (known < 10) {
+    buffer[0] = static_cast<char>('0' + known);
+    return {buffer.data(), 1};
+  }
+  buffer[0] = static_cast<char>('0' + known / 10);
+  buffer[1] = static_cast<char>('0' + known % 10);
+  return {buffer.data(), 2};
+}
+
+// The optional trailers that carry a status's reason and retry delay.
+class DetailTrailers {
+ public:
+  explicit DetailTrailers(const GrpcStatus& status) : details_(format_status_details(status)) {
+    if (status.retry_after != Duration::zero()) pushback_ = format_pushback(status.retry_after);
+  }
+  // Appends the trailers after the first `count` entries and returns the new count. The span must have room.
+  [[nodiscard]] size_t add(std::span<nghttp2_nv> trailers, size_t count) const {
+    constexpr uint8_t kFlags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
+    if (!pushback_.empty()) trailers[count++] = http2_header("grpc-retry-pushback-ms", pushback_, kFlags);
+    if (!details_.empty()) trailers[count++] = http2_header("grpc-status-details-bin", details_, kFlags);
+    return count;
+  }
+
+ private:
+  std::string pushback_;
+  std::string details_;
+};
+
+void GrpcCall::submit_trailers() {
+  if (status_.ok() && status_.message.empty()) {
+    const nghttp2_nv ok = http2_static_header("grpc-status", "0");
+    nghttp2_submit_trailer(connection_.session(), id_, &ok, 1);
+    return;
+  }
+  std::array<char, 2> buffer;
+  const std::string message = percent_encode(status_.message);
+  const DetailTrailers details(status_);
+  std::array<nghttp2_nv, 4> trailers = {
+      http2_header("grpc-status", code_text(status_.code, buffer), NGHTTP2_NV_FLAG_NO_COPY_NAME)};
+  size_t count = 1;
+  if (!message.empty()) trailers[count++] = http2_header("grpc-message", message, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+  count = details.add(trailers, count);
+  nghttp2_submit_trailer(connection_.session(), id_, trailers.data(), count);
+}
+
+void GrpcCall::submit_trailers_only() {
+  std::array<char, 2> buffer;
+  const std::string message = percent_encode(status_.message);
+  const DetailTrailers details(status_);
+  std::array<nghttp2_nv, 7> headers = {
+      http2_static_header(":status", "200"), http2_static_header("content-type", "application/grpc"),
+      http2_header("grpc-status", code_text(status_.code, buffer), NGHTTP2_NV_FLAG_NO_COPY_NAME)};
+  size_t count = 3;
+  if (!message.empty()) headers[count++] = http2_header("grpc-message", message, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+  if (sends_accept_encoding_) headers[count++] = http2_static_header("grpc-accept-encoding", kEncodings);
+  count = details.add(headers, count);
+  nghttp2_submit_response(connection_.session(), id_, headers.data(), count, nullptr);
+  connection_.request_flush();
+}
+
+void GrpcCall::notify_drained() {
+  if (handler_ != nullptr) handler_->on_drained();
+}
+
+}  // namespace
+
+std::unique_ptr<Http2Stream> make_grpc_call(Http2Server& connection, int32_t id, RequestHead head) {
+  return std::make_unique<GrpcCall>(connection, id, std::move(head));
+}
+
+}  // namespace conclave::net

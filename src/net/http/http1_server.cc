@@ -1,0 +1,238 @@
+// The server side of an HTTP/1.1 connection. It handles one request at a time, so responses stay in order.
+#include <optional>
+#include <utility>
+
+#include "base/assert.h"
+#include "base/mark.h"
+#include "net/http/http1.h"
+#include "net/http/http_exchange.h"
+#include "net/protocol.h"
+
+namespace conclave::net {
+namespace {
+
+constexpr Duration kIdleTimeout = std::chrono::seconds(60);
+// The limit for pipelined input that arrives while a response is pending.
+constexpr size_t kPipelinedBytesMax = size_t{160} << 10;
+constexpr size_t kInputBytesMax = kHttp1HeaderBytesMax + kHttpBodyBytesMax + kPipelinedBytesMax;
+
+class Http1Server final : public Protocol, private HttpResponder {
+ public:
+  Http1Server(ProtocolHost& host, const ProtocolContext& context)
+      : host_(host),
+        loop_(context.loop),
+        service_(context.service),
+        guard_(context.guard),
+        buffered_bytes_(context.buffered_bytes),
+        timeout_at_(loop_.now() + kHttpRequestTimeout) {}
+  Http1Server(const Http1Server&) = delete;
+  Http1Server& operator=(const Http1Server&) = delete;
+  ~Http1Server() override {
+    buffered_bytes_.requests -= counted_input_bytes_;
+    buffered_bytes_.responses -= counted_output_bytes_;
+  }
+
+  void on_bytes(ByteView bytes) override {
+    if (finished_) return;
+    exchange_.destroy_finished_handler();
+    if (input_.size() + bytes.size() > (is_responding_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
+    input_.append(bytes);
+    update_buffered_bytes();
+    if (buffered_bytes_.requests > kServerRequestBytesMax) {
+      REACHED(net_http1_requests_full);
+      return refuse(503);
+    }
+    // Do not parse again until the whole body has arrived.
+    if (!is_responding_ && input_.size() >= bytes_needed_) serve();
+  }
+
+  void produce_output(std::string& out, size_t bytes_max) override {
+    exchange_.destroy_finished_handler();
+    const size_t taken = std::min(queued_bytes(), bytes_max - std::min(bytes_max, out.size()));
+    out.append(output_, sent_output_bytes_, taken);
+    sent_output_bytes_ += taken;
+    if (sent_output_bytes_ == output_.size()) {
+      output_.clear();
+      sent_output_bytes_ = 0;
+      if (output_.capacity() > kHttp1HeaderBytesMax) output_ = std::string();
+    }
+    update_buffered_bytes();
+    if (above_drain_threshold_ && queued_bytes() < kHttpDrainThresholdBytes) {
+      above_drain_threshold_ = false;
+      exchange_.on_drained();
+    }
+  }
+  [[nodiscard]] bool is_finished() const override { return finished_ && queued_bytes() == 0; }
+  [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_output_bytes_; }
+  [[nodiscard]] std::string client() const override { return host_.client(); }
+  [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
+  [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
+  [[nodiscard]] Activity activity() const override {
+    if (is_responding_) return Activity::kBusy;
+    return has_received_request_ && !finished_ ? Activity::kIdle : Activity::kNoRequestYet;
+  }
+  void send_goaway() override { finished_ = true; }
+  void drain() override {
+    draining_ = true;
+    if (!is_responding_) finished_ = true;
+    host_.request_flush();
+  }
+  void end() override {
+    finished_ = true;
+    exchange_.cancel();
+  }
+
+ private:
+  void refuse(int status) {
+    finished_ = true;
+    exchange_.cancel();
+    // An error response cannot be sent in the middle of another response.
+    if (!is_responding_) format_http1(http_refusal(status), false, false, output_);
+    host_.request_flush();
+  }
+
+  // Updates the server-wide count of buffered bytes.
+  void update_buffered_bytes() {
+    const size_t input = input_.size() + current_request_.request.body.size();
+    buffered_bytes_.requests += input - counted_input_bytes_;
+    buffered_bytes_.responses += queued_bytes() - counted_output_bytes_;
+    counted_input_bytes_ = input;
+    counted_output_bytes_ = queued_bytes();
+  }
+
+  void serve() {
+    if (!(chunked_body_ ? parse_chunked_body() : parse_next_request())) return;
+    chunked_body_.reset();
+    const Http1Request asked = std::exchange(current_request_, {});
+    if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
+    update_buffered_bytes();
+    if (buffered_bytes_.responses > kServerResponseBytesMax) {
+      REACHED(net_http1_answers_full);
+      return refuse(503);
+    }
+    is_responding_ = true;
+    has_received_request_ = true;
+    timeout_at_ = kNever;
+    keep_alive_ = asked.keep_alive;
+    is_head_request_ = asked.request.method == "HEAD";
+    is_http_1_1_ = asked.is_http_1_1;
+    if (const std::optional<HttpResponse> refused = guard_.refusal(asked.request)) return answer(*refused);
+    exchange_.begin(service_, asked.request, *this);
+  }
+
+  // Returns true once `current_request_` holds a complete request. The function below returns the same.
+  bool parse_next_request() {
+    const Http1ParseResult next = parse_http1(input_, current_request_);
+    if (next == Http1ParseResult::kNeedMoreInput) {
+      if (bytes_needed_ == 0 && current_request_.bytes > 0) send_continue();
+      bytes_needed_ = current_request_.bytes;
+      return false;
+    }
+    if (!check_parse_result(next)) return false;
+    bytes_needed_ = 0;
+    input_.erase(0, current_request_.bytes);
+    if (next == Http1ParseResult::kRequest) return true;
+    chunked_body_.emplace();
+    if (input_.empty()) send_continue();
+    return parse_chunked_body();
+  }
+  bool parse_chunked_body() {
+    const Http1ParseResult next = chunked_body_->take(input_, current_request_.request.body);
+    update_buffered_bytes();
+    return next != Http1ParseResult::kNeedMoreInput && check_parse_result(next);
+  }
+
+  void send_continue() {
+    if (!current_request_.expects_continue) return;
+    output_.append(kHttp1Continue);
+    host_.request_flush();
+  }
+
+  bool check_parse_result(Http1ParseResult next) {
+    if (next == Http1ParseResult::kBad) refuse(400);
+    if (next == Http1ParseResult::kTooLarge) refuse(413);
+    return !finished_;
+  }
+
+  // ---- HttpResponder ----
+
+  void answer(const HttpResponse& response) override {
+    if (finished_) return;
+    format_http1(response, keeps_alive(), is_head_request_, output_);
+    on_response_complete();
+  }
+  void begin(const HttpResponse& head) override {
+    if (finished_) return;
+    if (!is_http_1_1_) keep_alive_ = false;
+    format_http1_head(head, keeps_alive(), is_http_1_1_, output_);
+    host_.request_flush();
+  }
+  void send(std::string_view piece) override {
+    if (finished_ || is_head_request_) return;
+    if (is_http_1_1_) {
+      format_http1_chunk(piece, output_);
+    } else {
+      output_.append(piece);
+    }
+    update_buffered_bytes();
+    if (queued_bytes() > kHttpDrainThresholdBytes) above_drain_threshold_ = true;
+    host_.request_flush();
+  }
+  void finish() override {
+    if (finished_) return;
+    if (is_http_1_1_ && !is_head_request_) output_.append(kHttp1LastChunk);
+    on_response_complete();
+  }
+
+  [[nodiscard]] bool keeps_alive() const { return keep_alive_ && !draining_; }
+
+  void on_response_complete() {
+    finished_ = !keeps_alive();
+    is_responding_ = false;
+    if (exchange_.is_open()) exchange_.end();
+    timeout_at_ = loop_.now() + kIdleTimeout;
+    update_buffered_bytes();
+    host_.request_flush();
+    // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
+    if (!finished_ && !input_.empty()) {
+      loop_.post([at = std::weak_ptr(alive_)] {
+        const std::shared_ptr<Http1Server*> self = at.lock();
+        if (self && !(*self)->is_responding_ && !(*self)->finished_) (*self)->serve();
+      });
+    }
+  }
+
+  ProtocolHost& host_;
+  Loop& loop_;
+  Service& service_;
+  const OriginGuard& guard_;
+  BufferedBytes& buffered_bytes_;
+  const std::shared_ptr<Http1Server*> alive_ = std::make_shared<Http1Server*>(this);
+  std::string input_;
+  size_t bytes_needed_ = 0;  // the input size at which parsing is tried again
+  std::string output_;
+  size_t sent_output_bytes_ = 0;  // the bytes of output_ that were already sent
+  size_t counted_input_bytes_ = 0;
+  size_t counted_output_bytes_ = 0;
+  Http1Request current_request_;             // the request whose body is being received
+  std::optional<ChunkedBody> chunked_body_;  // set while a chunked body is being received
+  HttpExchange exchange_;                    // the request that is being answered
+  Instant timeout_at_;
+  bool is_responding_ = false;
+  bool has_received_request_ = false;  // At least one complete request has arrived.
+  bool keep_alive_ = false;
+  bool is_head_request_ = false;
+  bool is_http_1_1_ = false;
+  bool above_drain_threshold_ =
+      false;  // queued bytes were above kHttpDrainThresholdBytes since on_drained() was called
+  bool draining_ = false;
+  bool finished_ = false;
+};
+
+}  // namespace
+
+std::unique_ptr<Protocol> make_http1_protocol(ProtocolHost& host, const ProtocolContext& context) {
+  return std::make_unique<Http1Server>(host, context);
+}
+
+}  // namespace conclave::net

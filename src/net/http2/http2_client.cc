@@ -1,0 +1,689 @@
+// The client side of gRPC over HTTP/2, built on nghttp2. Input is processed as it arrives, and output is produced at
+// the end of a turn. Callbacks never run from within a function that the user called.
+#include "net/http2/http2_client.h"
+
+#include <nghttp2/nghttp2.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "base/assert.h"
+#include "base/cluster_name.h"
+#include "net/grpc/grpc_framing.h"
+#include "net/tcp/address.h"
+#include "net/tcp/tcp.h"
+#include "net/tls/tls_socket.h"
+
+namespace conclave::net {
+namespace {
+
+constexpr int32_t kStreamWindowBytes = 4 << 20;
+constexpr int32_t kConnectionWindowBytes = 16 << 20;
+constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
+constexpr size_t kOutputBatchBytes = size_t{256} << 10;
+constexpr size_t kFlushBytesMax = size_t{1} << 20;
+constexpr size_t kGoawayTextBytesMax = 200;
+constexpr Duration kConnectTimeout = std::chrono::seconds(5);
+// The connection is closed if the server leaves sent data unacknowledged for this long.
+constexpr Duration kAckTimeout = std::chrono::seconds(20);
+
+nghttp2_nv header(std::string_view name, std::string_view value, uint8_t flags) {
+  return {.name = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(name.data())),
+          .value = const_cast<uint8_t*>(reinterpret_cast<const uint8_t*>(value.data())),
+          .namelen = name.size(),
+          .valuelen = value.size(),
+          .flags = flags};
+}
+// Makes a header from strings that outlive the session.
+nghttp2_nv static_header(std::string_view name, std::string_view value) {
+  return header(name, value, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE);
+}
+
+std::string_view view(const uint8_t* data, size_t size) {
+  return {reinterpret_cast<const char*>(data), size};
+}
+
+// Maps an HTTP status to a gRPC status, as the gRPC specification does.
+GrpcStatus status_of_http(int http_status) {
+  const auto code = [&]() -> uint32_t {
+    switch (http_status) {
+      case 400:
+        return grpc_code::kInternal;
+      case 401:
+        return grpc_code::kUnauthenticated;
+      case 403:
+        return grpc_code::kPermissionDenied;
+      case 404:
+        return grpc_code::kUnimplemented;
+      case 429:
+      case 502:
+      case 503:
+      case 504:
+        return grpc_code::kUnavailable;
+      default:
+        return grpc_code::kUnknown;
+    }
+  };
+  return {.code = code(), .message = fmt::format("the server answered with HTTP status {}", http_status)};
+}
+
+// Maps the error code of RST_STREAM to a gRPC status.
+GrpcStatus status_of_reset(uint32_t error) {
+  const auto code = [&]() -> uint32_t {
+    switch (error) {
+      case NGHTTP2_REFUSED_STREAM:
+        return grpc_code::kUnavailable;
+      case NGHTTP2_CANCEL:
+        return grpc_code::kCancelled;
+      case NGHTTP2_ENHANCE_YOUR_CALM:
+        return grpc_code::kResourceExhausted;
+      case NGHTTP2_INADEQUATE_SECURITY:
+        return grpc_code::kPermissionDenied;
+      default:
+        return grpc_code::kInternal;
+    }
+  };
+  return {.code = code(), .message = fmt::format("the stream was reset: {}", nghttp2_http2_strerror(error))};
+}
+
+class Session;
+
+// One call. The session owns it until nghttp2 closes the stream.
+class Stream {
+ public:
+  explicit Stream(Session& session) : session_(session) {}
+  Stream(const Stream&) = delete;
+  Stream& operator=(const Stream&) = delete;
+  virtual ~Stream() = default;
+
+  void add_header(std::string_view name, std::string_view value);
+  void on_data(ByteView piece);
+  // Called when the server has ended the stream.
+  void on_end();
+  void on_closed(uint32_t error);
+  // Reports the final status to the caller. Later calls do nothing.
+  void finish(const GrpcStatus& status);
+  // Suppresses all further callbacks.
+  void detach() { finished_ = true; }
+  void reset();
+
+  void send(std::string_view message);
+  void half_close();
+  [[nodiscard]] ssize_t read(size_t length, uint32_t* flags);
+  OutboundMessages& out() { return out_; }
+  [[nodiscard]] bool finished() const { return finished_; }
+
+  int32_t id = 0;
+  Stream* next = nullptr;
+  Stream* previous = nullptr;
+
+ protected:
+  virtual void deliver_message(ByteView message) = 0;
+  virtual void deliver_status(const GrpcStatus& status) = 0;
+  Session& session() { return session_; }
+
+ private:
+  [[nodiscard]] GrpcStatus final_status() const;
+  void fail(uint32_t code, std::string message);
+
+  Session& session_;
+  MessageReader reader_{kResponseBytesMax};
+  OutboundMessages out_;
+  size_t header_list_bytes_ = 0;
+  int http_status_ = 0;
+  bool is_grpc_ = false;
+  std::optional<uint32_t> grpc_status_;
+  std::string grpc_message_;
+  Duration retry_after_{};
+  bool is_half_closed_ = false;
+  bool is_data_deferred_ = false;
+  bool finished_ = false;
+};
+
+class Session final : public Http2Client, public TcpEvents, public std::enable_shared_from_this<Session> {
+ public:
+  Session(Loop& loop, const std::string& host, uint16_t port);
+  Session(const Session&) = delete;
+  Session& operator=(const Session&) = delete;
+  ~Session() override;
+  void connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls);
+
+  [[nodiscard]] bool accepts_calls() const override {
+    return !dead_ && nghttp2_session_check_request_allowed(session_) != 0;
+  }
+  [[nodiscard]] bool is_connected() const override { return !dead_ && has_received_settings_; }
+  [[nodiscard]] const std::string& goaway_text() const { return goaway_text_; }
+  [[nodiscard]] bool is_dead() const override { return dead_; }
+  [[nodiscard]] size_t calls() const override { return call_count_; }
+  void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
+  [[nodiscard]] std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) override;
+  void set_metadata(const std::string& name, const std::string& value) override {
+    metadata_name_ = name;
+    metadata_value_ = value;
+  }
+  void set_cluster(const std::string& name) override { cluster_ = name; }
+  void abandon() override;
+
+  void on_connected() override;
+  void on_bytes(ByteView bytes) override;
+  void on_writable() override { request_flush(); }
+  void on_closed(CloseReason end) override;
+
+  Loop& loop() { return loop_; }
+  nghttp2_session* session() { return session_; }
+  void request_flush();
+
+ private:
+  struct Callbacks;
+  static Session& self(void* user_data) { return *static_cast<Session*>(user_data); }
+  Stream* find(int32_t stream) { return static_cast<Stream*>(nghttp2_session_get_stream_user_data(session_, stream)); }
+  void start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout);
+  void remove(Stream& stream);
+  void on_frame(const nghttp2_frame& frame);
+  void arm_keep_alive();
+  void flush();
+  bool send_output();
+  void fail_connection(const GrpcStatus& status);
+
+  Loop& loop_;
+  const std::string authority_;
+  std::string metadata_name_;
+  std::string metadata_value_;
+  std::string cluster_;
+  nghttp2_session* session_ = nullptr;
+  std::unique_ptr<TcpSocket> socket_;
+  Stream* streams_ = nullptr;
+  size_t call_count_ = 0;
+  std::string unsent_output_;  // output that the kernel has not accepted yet
+  std::string scratch_;        // a buffer for flush()
+  TimerId connect_timer_ = 0;
+  TimerId keep_alive_timer_ = 0;  // runs while there are calls
+  Instant last_received_at_{};
+  std::optional<Instant> ping_sent_at_;  // unset unless a keep-alive ping is outstanding
+  bool connected_ = false;               // The socket is connected.
+  bool has_received_settings_ = false;   // The server's SETTINGS have arrived.
+  std::string goaway_text_;              // the debug text of a GOAWAY with an error
+  bool flush_scheduled_ = false;
+  bool dead_ = false;
+};
+
+class UnaryStream final : public Stream {
+ public:
+  UnaryStream(Session& session, Http2Client::Done done) : Stream(session), done_(std::move(done)) {}
+  UnaryStream(const UnaryStream&) = delete;
+  UnaryStream& operator=(const UnaryStream&) = delete;
+  ~UnaryStream() override { session().loop().cancel(timer_); }
+
+  void set_timeout(Duration timeout) {
+    timer_ = session().loop().call_at(session().loop().now() + timeout, [this] {
+      timer_ = 0;
+      reset();
+      finish({.code = grpc_code::kDeadlineExceeded, .message = "deadline exceeded"});
+    });
+  }
+
+ protected:
+  void deliver_message(ByteView message) override {
+    if (++message_count_ == 1) response_.assign(message);
+  }
+  void deliver_status(const GrpcStatus& status) override {
+    session().loop().cancel(std::exchange(timer_, 0));
+    Http2Client::Done done = std::move(done_);
+    if (status.ok() && message_count_ != 1) {
+      done({.code = grpc_code::kInternal, .message = fmt::format("{} answers to one request", message_count_)}, {});
+    } else {
+      done(status, status.ok() ? ByteView(response_) : ByteView());
+    }
+  }
+
+ private:
+  Http2Client::Done done_;
+  std::string response_;
+  size_t message_count_ = 0;
+  TimerId timer_ = 0;
+};
+
+// The state shared by a stream and the caller's handle, either of which may be destroyed first.
+struct CallState {
+  Stream* stream = nullptr;  // null once the stream is closed
+  ClientCallEvents events;
+};
+
+class StreamingCallStream final : public Stream {
+ public:
+  StreamingCallStream(Session& session, std::shared_ptr<CallState> link)
+      : Stream(session), call_state_(std::move(link)) {
+    call_state_->stream = this;
+  }
+  StreamingCallStream(const StreamingCallStream&) = delete;
+  StreamingCallStream& operator=(const StreamingCallStream&) = delete;
+  ~StreamingCallStream() override { call_state_->stream = nullptr; }
+
+ protected:
+  void deliver_message(ByteView message) override {
+    if (call_state_->events.on_message) call_state_->events.on_message(message);
+  }
+  void deliver_status(const GrpcStatus& status) override {
+    if (call_state_->events.on_finished) call_state_->events.on_finished(status);
+  }
+
+ private:
+  const std::shared_ptr<CallState> call_state_;
+};
+
+class StreamingCall final : public ClientCall {
+ public:
+  explicit StreamingCall(std::shared_ptr<CallState> link) : call_state_(std::move(link)) {}
+  StreamingCall(const StreamingCall&) = delete;
+  StreamingCall& operator=(const StreamingCall&) = delete;
+  ~StreamingCall() override {
+    Stream* const stream = call_state_->stream;
+    if (stream == nullptr || stream->finished()) return;
+    stream->detach();
+    stream->reset();
+  }
+  void send(std::string_view message) override {
+    if (call_state_->stream != nullptr) call_state_->stream->send(message);
+  }
+  void half_close() override {
+    if (call_state_->stream != nullptr) call_state_->stream->half_close();
+  }
+  [[nodiscard]] size_t queued_bytes() const override {
+    return call_state_->stream == nullptr ? 0 : call_state_->stream->out().size();
+  }
+
+ private:
+  const std::shared_ptr<CallState> call_state_;
+};
+
+void Stream::add_header(std::string_view name, std::string_view value) {
+  header_list_bytes_ += name.size() + value.size() + 32;
+  if (header_list_bytes_ > kHeaderListBytesMax) return fail(grpc_code::kInternal, "response headers are too large");
+  if (name == ":status") {
+    (void)std::from_chars(value.data(), value.data() + value.size(), http_status_);
+  } else if (name == "content-type") {
+    is_grpc_ = value.starts_with("application/grpc");
+  } else if (name == "grpc-status") {
+    uint32_t code = grpc_code::kUnknown;
+    (void)std::from_chars(value.data(), value.data() + value.size(), code);
+    grpc_status_ = code;
+  } else if (name == "grpc-message") {
+    grpc_message_ = percent_decode(value);
+  } else if (name == "grpc-retry-pushback-ms") {
+    retry_after_ = parse_pushback(value).value_or(Duration::zero());
+  }
+}
+
+void Stream::on_data(ByteView piece) {
+  if (finished_ || !is_grpc_) return;
+  reader_.feed(piece);
+  for (;;) {
+    ByteView message;
+    switch (reader_.next(message)) {
+      case MessageReader::Next::kMessage:
+        deliver_message(message);
+        if (finished_) return;
+        break;
+      case MessageReader::Next::kNeedMoreInput:
+        return;
+      case MessageReader::Next::kTooLarge:
+        return fail(grpc_code::kResourceExhausted, "response message is too large");
+      case MessageReader::Next::kCompressed:
+      case MessageReader::Next::kMalformed:
+        return fail(grpc_code::kInternal, "malformed response message");
+    }
+  }
+}
+
+GrpcStatus Stream::final_status() const {
+  if (grpc_status_) {
+    if (*grpc_status_ == 0 && reader_.has_partial_message()) {
+      return {.code = grpc_code::kInternal, .message = "the response ends within a message"};
+    }
+    return {.code = *grpc_status_, .message = grpc_message_, .retry_after = retry_after_};
+  }
+  if (http_status_ != 200) return status_of_http(http_status_);
+  return {.code = grpc_code::kUnknown, .message = "the server ended the stream without a status"};
+}
+
+void Stream::on_end() {
+  finish(final_status());
+  // The server has finished, so stop sending.
+  if (!is_half_closed_) reset();
+}
+
+void Stream::on_closed(uint32_t error) {
+  if (finished_) return;
+  if (grpc_status_ || error == NGHTTP2_NO_ERROR) return finish(final_status());
+  GrpcStatus status = status_of_reset(error);
+  if (!session_.goaway_text().empty()) status.message = session_.goaway_text();
+  finish(status);
+}
+
+void Stream::finish(const GrpcStatus& status) {
+  if (std::exchange(finished_, true)) return;
+  deliver_status(status);
+}
+
+void Stream::fail(uint32_t code, std::string message) {
+  reset();
+  finish({.code = code, .message = std::move(message)});
+}
+
+void Stream::reset() {
+  if (session_.is_dead()) return;
+  nghttp2_submit_rst_stream(session_.session(), NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
+  session_.request_flush();
+}
+
+void Stream::send(std::string_view message) {
+  if (is_half_closed_ || finished_ || session_.is_dead()) return;
+  out_.add(message);
+  if (std::exchange(is_data_deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
+  session_.request_flush();
+}
+
+void Stream::half_close() {
+  if (std::exchange(is_half_closed_, true) || session_.is_dead()) return;
+  if (std::exchange(is_data_deferred_, false)) nghttp2_session_resume_data(session_.session(), id);
+  session_.request_flush();
+}
+
+ssize_t Stream::read(size_t length, uint32_t* flags) {
+  const size_t count = std::min(length, out_.size());
+  if (count == 0 && !is_half_closed_) {
+    is_data_deferred_ = true;
+    return NGHTTP2_ERR_DEFERRED;
+  }
+  *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+  if (is_half_closed_ && count == out_.size()) *flags |= NGHTTP2_DATA_FLAG_EOF;
+  return static_cast<ssize_t>(count);
+}
+
+struct Session::Callbacks {
+  Callbacks() {
+    nghttp2_session_callbacks_new(&callbacks);
+    nghttp2_session_callbacks_set_on_header_callback(
+        callbacks, [](nghttp2_session*, const nghttp2_frame* frame, const uint8_t* name, size_t name_size,
+                      const uint8_t* value, size_t value_size, uint8_t, void* user_data) {
+          if (Stream* stream = self(user_data).find(frame->hd.stream_id)) {
+            stream->add_header(view(name, name_size), view(value, value_size));
+          }
+          return 0;
+        });
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(
+        callbacks, [](nghttp2_session*, uint8_t, int32_t id, const uint8_t* data, size_t size, void* user_data) {
+          if (Stream* stream = self(user_data).find(id)) stream->on_data(view(data, size));
+          return 0;
+        });
+    nghttp2_session_callbacks_set_on_frame_recv_callback(
+        callbacks, [](nghttp2_session*, const nghttp2_frame* frame, void* user_data) {
+          self(user_data).on_frame(*frame);
+          return 0;
+        });
+    nghttp2_session_callbacks_set_on_stream_close_callback(
+        callbacks, [](nghttp2_session*, int32_t id, uint32_t error, void* user_data) {
+          if (Stream* stream = self(user_data).find(id)) {
+            stream->on_closed(error);
+            self(user_data).remove(*stream);
+          }
+          return 0;
+        });
+    nghttp2_session_callbacks_set_send_data_callback(
+        callbacks, [](nghttp2_session*, nghttp2_frame*, const uint8_t* head, size_t length, nghttp2_data_source* source,
+                      void* user_data) {
+          self(user_data).scratch_.append(view(head, 9));
+          static_cast<Stream*>(source->ptr)->out().take(length, self(user_data).scratch_);
+          return 0;
+        });
+    nghttp2_option_new(&option);
+    nghttp2_option_set_no_closed_streams(option, 1);
+  }
+  ~Callbacks() {
+    nghttp2_session_callbacks_del(callbacks);
+    nghttp2_option_del(option);
+  }
+  Callbacks(const Callbacks&) = delete;
+  Callbacks& operator=(const Callbacks&) = delete;
+
+  nghttp2_session_callbacks* callbacks = nullptr;
+  nghttp2_option* option = nullptr;
+};
+
+Session::Session(Loop& loop, const std::string& host, uint16_t port)
+    : loop_(loop),
+      authority_(host.starts_with(kUnixPrefix) ? "localhost" : Address{.host = host, .port = port}.text()) {
+  static const Callbacks kCallbacks;
+  const int failed = nghttp2_session_client_new2(&session_, kCallbacks.callbacks, this, kCallbacks.option);
+  ASSERT_CMP(failed, ==, 0);
+  const std::array<nghttp2_settings_entry, 3> settings = {
+      {{NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
+       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, static_cast<uint32_t>(kStreamWindowBytes)},
+       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(kHeaderListBytesMax)}}};
+  nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
+}
+
+Session::~Session() {
+  loop_.cancel(connect_timer_);
+  loop_.cancel(keep_alive_timer_);
+  while (streams_ != nullptr) delete std::exchange(streams_, streams_->next);
+  nghttp2_session_del(session_);
+}
+
+void Session::connect(const std::string& host, uint16_t port, const std::shared_ptr<const TlsContext>& tls) {
+  socket_ = tls ? connect_tls(loop_, *this, host, port, tls, host) : TcpSocket::connect(loop_, *this, host, port);
+  // The timeout runs until the server's SETTINGS arrive, in case the peer accepts but never responds.
+  connect_timer_ = loop_.call_at(loop_.now() + kConnectTimeout, [at = weak_from_this()] {
+    const std::shared_ptr<Session> session = at.lock();
+    if (!session) return;
+    session->connect_timer_ = 0;
+    session->fail_connection({.code = grpc_code::kUnavailable, .message = "the connection attempt timed out"});
+  });
+}
+
+void Session::call(std::string_view path, std::string_view request, Duration timeout, Done done) {
+  auto stream = std::make_unique<UnaryStream>(*this, std::move(done));
+  stream->send(request);
+  stream->half_close();
+  if (timeout > Duration::zero()) stream->set_timeout(timeout);
+  start(std::move(stream), path, timeout);
+}
+
+std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvents events) {
+  auto link = std::make_shared<CallState>();
+  link->events = std::move(events);
+  start(std::make_unique<StreamingCallStream>(*this, link), path, Duration::zero());
+  return std::make_unique<StreamingCall>(std::move(link));
+}
+
+void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
+  std::array<nghttp2_nv, 9> headers = {static_header(":method", "POST"),
+                                       static_header(":scheme", socket_->tls() == nullptr ? "http" : "https"),
+                                       header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
+                                       static_header(":authority", authority_),
+                                       static_header("content-type", "application/grpc"),
+                                       static_header("te", "trailers")};
+  size_t count = 6;
+  if (!metadata_value_.empty()) headers[count++] = header(metadata_name_, metadata_value_, NGHTTP2_NV_FLAG_NONE);
+  if (!cluster_.empty()) headers[count++] = header(kClusterHeader, cluster_, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+  std::string timeout_text;
+  if (timeout > Duration::zero()) {
+    timeout_text = format_grpc_timeout(timeout);
+    headers[count++] = header("grpc-timeout", timeout_text, NGHTTP2_NV_FLAG_NO_COPY_NAME);
+  }
+  nghttp2_data_provider provider;
+  provider.source.ptr = stream.get();
+  provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t length, uint32_t* flags,
+                              nghttp2_data_source* source,
+                              void*) { return static_cast<Stream*>(source->ptr)->read(length, flags); };
+  // This fails only if accepts_calls() is false or memory runs out.
+  const int32_t id = nghttp2_submit_request(session_, nullptr, headers.data(), count, &provider, stream.get());
+  ASSERT_CMP(id, >, 0);
+  Stream* const raw = stream.release();
+  raw->id = id;
+  raw->next = streams_;
+  if (streams_ != nullptr) streams_->previous = raw;
+  streams_ = raw;
+  ++call_count_;
+  if (keep_alive_timer_ == 0) arm_keep_alive();
+  request_flush();
+}
+
+void Session::arm_keep_alive() {
+  keep_alive_timer_ = loop_.call_at(loop_.now() + kChannelPingInterval / 2, [this] {
+    keep_alive_timer_ = 0;
+    if (streams_ == nullptr) return;
+    const Instant now = loop_.now();
+    if (ping_sent_at_ && now - *ping_sent_at_ >= kChannelPingInterval) {
+      return fail_connection({.code = grpc_code::kUnavailable, .message = "the server does not answer any more"});
+    }
+    if (has_received_settings_ && !ping_sent_at_ && now - last_received_at_ >= kChannelPingInterval) {
+      ping_sent_at_ = now;
+      nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
+      request_flush();
+    }
+    arm_keep_alive();
+  });
+}
+
+void Session::remove(Stream& stream) {
+  if (stream.previous != nullptr) {
+    stream.previous->next = stream.next;
+  } else {
+    streams_ = stream.next;
+  }
+  if (stream.next != nullptr) stream.next->previous = stream.previous;
+  --call_count_;
+  delete &stream;
+}
+
+void Session::on_frame(const nghttp2_frame& frame) {
+  // nghttp2 reports a GOAWAY before it closes the refused streams, so their errors can include its text.
+  if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
+    goaway_text_ = view(frame.goaway.opaque_data, std::min<size_t>(frame.goaway.opaque_data_len, kGoawayTextBytesMax));
+    while (!goaway_text_.empty() && goaway_text_.back() == '\n') goaway_text_.pop_back();
+  }
+  if (frame.hd.type == NGHTTP2_SETTINGS && (frame.hd.flags & NGHTTP2_FLAG_ACK) == 0 && !has_received_settings_) {
+    has_received_settings_ = true;
+    loop_.cancel(std::exchange(connect_timer_, 0));
+  }
+  if (frame.hd.type != NGHTTP2_HEADERS && frame.hd.type != NGHTTP2_DATA) return;
+  if ((frame.hd.flags & NGHTTP2_FLAG_END_STREAM) == 0) return;
+  if (Stream* stream = find(frame.hd.stream_id)) stream->on_end();
+}
+
+void Session::request_flush() {
+  if (flush_scheduled_ || dead_) return;
+  flush_scheduled_ = true;
+  loop_.at_turn_end([at = weak_from_this()] {
+    if (const std::shared_ptr<Session> session = at.lock()) session->flush();
+  });
+}
+
+void Session::on_connected() {
+  if (socket_->tls() != nullptr && socket_->tls()->protocol() != kChannelProtocol) {
+    return fail_connection({.code = grpc_code::kUnavailable, .message = "TLS: the server does not offer HTTP/2"});
+  }
+  connected_ = true;
+  socket_->set_ack_timeout(kAckTimeout);
+  socket_->read_next();
+  request_flush();
+}
+
+void Session::on_bytes(ByteView bytes) {
+  const std::shared_ptr<Session> alive = shared_from_this();
+  request_flush();  // Reading resumes only after the flush.
+  last_received_at_ = loop_.now();
+  ping_sent_at_.reset();
+  const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
+  if (used < 0)
+    fail_connection({.code = grpc_code::kUnavailable,
+                     .message = fmt::format("not HTTP/2: {}", nghttp2_strerror(static_cast<int>(used)))});
+}
+
+void Session::on_closed(CloseReason end) {
+  if (end == CloseReason::kTls) {
+    return fail_connection(
+        {.code = grpc_code::kUnavailable, .message = fmt::format("TLS: {}", socket_->tls()->failure())});
+  }
+  fail_connection({.code = grpc_code::kUnavailable, .message = std::string(to_string(end))});
+}
+
+bool Session::send_output() {
+  size_t flushed = 0;
+  if (!unsent_output_.empty()) {
+    const ByteView piece = unsent_output_;
+    const size_t taken = socket_->write({&piece, 1});
+    unsent_output_.erase(0, taken);
+    if (!unsent_output_.empty()) return true;
+    flushed = taken;
+  }
+  while (flushed < kFlushBytesMax) {
+    scratch_.clear();
+    while (scratch_.size() < kOutputBatchBytes) {
+      const uint8_t* data = nullptr;
+      const ssize_t size = nghttp2_session_mem_send(session_, &data);
+      if (size < 0) return false;
+      if (size == 0) break;
+      scratch_.append(view(data, static_cast<size_t>(size)));
+    }
+    if (scratch_.empty() || dead_) return true;
+    const ByteView piece = scratch_;
+    const size_t taken = socket_->write({&piece, 1});
+    flushed += taken;
+    if (taken < piece.size()) {
+      unsent_output_.assign(piece.substr(taken));
+      return true;
+    }
+    if (piece.size() < kOutputBatchBytes) return true;
+  }
+  request_flush();  // Send the rest in the next turn.
+  return true;
+}
+
+void Session::flush() {
+  flush_scheduled_ = false;
+  if (dead_ || !connected_) return;
+  if (!send_output()) return fail_connection({.code = grpc_code::kUnavailable, .message = "the connection broke"});
+  if (dead_) return;
+  if (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0 && unsent_output_.empty()) {
+    return fail_connection({.code = grpc_code::kUnavailable, .message = "the server closes the connection"});
+  }
+  socket_->read_next();
+}
+
+void Session::fail_connection(const GrpcStatus& status) {
+  if (std::exchange(dead_, true)) return;
+  const std::shared_ptr<Session> alive = shared_from_this();
+  socket_->close();
+  loop_.cancel(std::exchange(connect_timer_, 0));
+  loop_.cancel(std::exchange(keep_alive_timer_, 0));
+  // A callback may end other calls, which only marks them. No stream is freed here, because one may still be in use
+  // further up the stack.
+  for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->finish(status);
+  call_count_ = 0;
+}
+
+void Session::abandon() {
+  if (std::exchange(dead_, true)) return;
+  socket_->close();
+  loop_.cancel(std::exchange(connect_timer_, 0));
+  loop_.cancel(std::exchange(keep_alive_timer_, 0));
+  for (Stream* stream = streams_; stream != nullptr; stream = stream->next) stream->detach();
+}
+
+}  // namespace
+
+std::shared_ptr<Http2Client> Http2Client::connect(Loop& loop, const std::string& host, uint16_t port,
+                                                  const std::shared_ptr<const TlsContext>& tls) {
+  auto session = std::make_shared<Session>(loop, host, port);
+  session->connect(host, port, tls);
+  return session;
+}
+
+}  // namespace conclave::net

@@ -1,0 +1,186 @@
+#include "server/data/data_directory.h"
+
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <system_error>
+#include <utility>
+
+#include "server/data/formation_files.h"
+#include "server/recovery/prepared_state.h"
+#include "wal/blank.h"
+#include "wal/log.h"
+#include "wal/snapshot.h"
+
+namespace conclave::server {
+namespace {
+
+Status make_directory(const std::string& path) {
+  if (::mkdir(path.c_str(), 0700) == 0 || errno == EEXIST) return {};
+  return fail(ErrorCode::kIo, "cannot make the directory {}: {}", path, std::generic_category().message(errno));
+}
+
+// Returns whether the directory has neither a snapshot nor a log record.
+Result<bool> is_log_blank(env::Disk& disk) {
+  const auto snapshots = disk.list(wal::kSnapshotDirectory);
+  if (!snapshots && snapshots.error().code != ErrorCode::kNotFound) return std::unexpected(snapshots.error());
+  if (snapshots && !snapshots->empty()) return false;
+  return wal::is_log_blank(disk);
+}
+
+// Determines the server's identity, except for the new boot number. It writes nothing.
+Result<Identity> load_or_create_identity(env::Disk& disk, const RequestedIdentity& claim, bool is_log_blank) {
+  const Result<Identity> found = read_identity(disk);
+  if (!found) {
+    if (found.error().code != ErrorCode::kNotFound) return std::unexpected(found.error());
+    return claim.identity;
+  }
+  const bool is_out = found->removed || found->diverged_at.value() != 0;
+  if (!is_log_blank || is_out) {
+    RETURN_IF_ERROR(check_identity(*found, claim.identity.name, claim.cluster));
+    return *found;
+  }
+  Identity identity = claim.identity;
+  // A server that was added but not yet contacted keeps its identity, so --cluster is needed only at the first start.
+  const bool was_added = found->node != node_id_of(found->name);
+  if (was_added && !claim.cluster && found->name == identity.name) identity = *found;
+  identity.boot = found->boot;
+  return identity;
+}
+
+bool holds_etcd_data(const std::filesystem::path& path) {
+  std::error_code error;
+  return std::filesystem::exists(path / "member/snap", error) || std::filesystem::exists(path / "member/wal", error) ||
+         std::filesystem::exists(path / "snap/db", error);
+}
+
+// Finishes what the directory's origin records, and returns the origin that is left.
+Result<Origin> settle_origin(DataDirectory& directory, const Result<Origin>& origin, env::Clock& clock,
+                             const node::StorageOptions& options) {
+  const auto replica = directory.opened.replicas.find(kRaftGroup);
+  const bool is_as_prepared = replica != directory.opened.replicas.end() && is_unused(replica->second.recovered);
+  if (!origin) {
+    if (!is_as_prepared) return Origin();
+    return fail(ErrorCode::kMalformed, "{}: make this directory again, or start with an empty one",
+                origin.error().message);
+  }
+  if (origin->kind != Origin::Kind::kPrepared && origin->kind != Origin::Kind::kContinuing) return *origin;
+  if (is_as_prepared && origin->kind == Origin::Kind::kPrepared) return *origin;
+  // Otherwise its state is lost.
+  if (is_as_prepared) {
+    directory.generation = {.number = origin->generation, .has_data = true};
+    RETURN_IF_ERROR(write_generation(*directory.disk, directory.generation));
+    RETURN_IF_ERROR(
+        continue_prepared_state(*directory.opened.storage, directory.identity.node, replica->second, origin->revision));
+    directory.opened = {};
+    ASSIGN_OR_RETURN(directory.opened, node::Storage::open(*directory.disk, clock, options));
+  }
+  RETURN_IF_ERROR(write_origin(*directory.disk, {}));
+  return Origin();
+}
+
+}  // namespace
+
+Status check_data_path(const std::string& path) {
+  std::error_code error;
+  if (std::filesystem::exists(std::filesystem::path(path) / "identity", error)) return {};
+  const auto is_control = [](char each) { return static_cast<unsigned char>(each) < ' '; };
+  const std::string_view stray = std::ranges::any_of(path, is_control) ? "a carriage return or control character"
+                                 : path.starts_with(' ') || path.ends_with(' ')    ? "a space at one end"
+                                 : path.starts_with('"') || path.starts_with('\'') ? "quotes"
+                                                                                   : "";
+  if (!stray.empty()) {
+    std::string shown = path;
+    std::ranges::replace_if(shown, is_control, '?');
+    return fail(ErrorCode::kInvalidArgument,
+                "the name of the data directory, <{}>, has {}. Check --data, CONCLAVE_DATA and the file that sets it",
+                shown, stray);
+  }
+  if (holds_etcd_data(path)) {
+    return fail(ErrorCode::kInvalidArgument,
+                "{} holds etcd's data, which Conclave cannot read. Choose another --data; `conclave import` copies the "
+                "keys of a running etcd",
+                path);
+  }
+  return {};
+}
+
+std::string superseded_text(const std::string& path, ClusterId cluster) {
+  return fmt::format(
+      "this server founded a cluster of its own, but it is a member of cluster {0:016x}, so it had lost its disk. What "
+      "clients wrote to it since is not in that cluster. Move {1} away, and start it with a --join that names the "
+      "other "
+      "members. If cluster {0:016x} is obsolete instead, stop its servers and delete {1}/origin",
+      cluster.value(), path);
+}
+
+DirectoryContents DataDirectory::contents() const {
+  const auto replica = opened.replicas.find(kRaftGroup);
+  DirectoryContents contents{.cluster = identity.cluster,
+                             .node = identity.node,
+                             .has_state = replica != opened.replicas.end(),
+                             .has_lost_data = has_lost_data,
+                             .generation = generation,
+                             .origin = origin};
+  if (origin.kind != Origin::Kind::kPrepared) return contents;
+  contents.revision = replica->second.keyspace->revision().value();
+  for (const Member& member : replica->second.recovered.snapshot.membership.members()) {
+    contents.voters.push_back(member.id);
+  }
+  return contents;
+}
+
+Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
+  RETURN_IF_ERROR(check_data_path(path));
+  RETURN_IF_ERROR(make_directory(path));
+  DataDirectory directory;
+  ASSIGN_OR_RETURN(directory.disk, env::PosixDisk::open_directory(path));
+  env::Disk& disk = *directory.disk;
+  // Test the lock now, before the log takes it, so that a second process never touches a running server's files.
+  if (const auto lock = disk.lock(); !lock) {
+    if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
+    return fail(ErrorCode::kLocked, "another server runs on the directory {}: stop it, or choose a different --data",
+                path);
+  }
+  if (disk.open(kRestoringFile, {})) {
+    return fail(ErrorCode::kMalformed,
+                "the restore, recovery or `import prepare` that writes {} has not finished: run it again", path);
+  }
+  Result<Origin> origin = read_origin(disk);
+  if (!origin && origin.error().code != ErrorCode::kMalformed) return std::unexpected(origin.error());
+  if (origin && origin->kind == Origin::Kind::kSuperseded) {
+    return fail(ErrorCode::kForeign, "{}", superseded_text(path, origin->cluster));
+  }
+  if (origin && origin->kind == Origin::Kind::kDiscarding) {
+    RETURN_IF_ERROR(discard_prepared_state(disk));
+    origin = Origin();
+    RETURN_IF_ERROR(write_origin(disk, *origin));
+  }
+  ASSIGN_OR_RETURN(directory.generation, read_generation(disk));
+  ASSIGN_OR_RETURN(const bool has_nothing, is_log_blank(disk));
+  const bool was_blank = has_nothing && !directory.generation.has_data;
+  ASSIGN_OR_RETURN(directory.identity, load_or_create_identity(disk, claim, was_blank));
+  directory.identity.boot = next_boot(directory.identity.boot, clock.wall_milliseconds());
+  RETURN_IF_ERROR(write_identity(disk, directory.identity));
+
+  const node::StorageOptions options{.owner = {.cluster = directory.identity.cluster, .node = directory.identity.node},
+                                     .write_path = wal::WritePath::kProbe};
+  auto opened = node::Storage::open(disk, clock, options);
+  if (!opened && was_blank && opened.error().code == ErrorCode::kForeign) {
+    // An earlier start with a different identity created this log. It has no records, so it can be discarded.
+    RETURN_IF_ERROR(wal::Log::discard(disk));
+    opened = node::Storage::open(disk, clock, options);
+  }
+  if (!opened) return std::unexpected(opened.error());
+  directory.opened = std::move(*opened);
+  ASSIGN_OR_RETURN(directory.origin, settle_origin(directory, origin, clock, options));
+  if (directory.origin.kind != Origin::Kind::kPrepared && std::exchange(directory.identity.is_prepared, false)) {
+    RETURN_IF_ERROR(write_identity(disk, directory.identity));
+  }
+  directory.has_lost_data = directory.opened.replicas.empty() && !was_blank;
+  return directory;
+}
+
+}  // namespace conclave::server

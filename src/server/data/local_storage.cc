@@ -1,0 +1,141 @@
+#include "server/data/local_storage.h"
+
+#include <algorithm>
+#include <cstdlib>
+#include <utility>
+
+#include "conclave/v1/cluster.pb.h"
+#include "server/data/formation_files.h"
+#include "server/log/log.h"
+
+namespace conclave::server {
+namespace {
+
+void log_recovery(const node::Storage::Opened& opened) {
+  log_info("log_opened", "recovered the log",
+           {{"segments", fmt::to_string(opened.recovery.segments)},
+            {"records", fmt::to_string(opened.recovery.records)},
+            {"writes_by", fmt::format("{}", opened.recovery.write_path)}});
+  for (const wal::DamageFinding& finding : opened.recovery.findings) {
+    log_warning("log_finding", fmt::format("{}", finding.what),
+                {{"segment", fmt::to_string(finding.sequence)},
+                 {"slot", fmt::to_string(finding.slot)},
+                 {"sectors", fmt::format("{}-{}", finding.from_sector, finding.to_sector)}});
+  }
+  if (opened.data_discarded) {
+    log_error("data_discarded", "the data is unusable; starting empty and requesting re-admission",
+              {{"reason", opened.discard_reason}});
+  }
+}
+
+// The exit code is EX_IOERR, as for any other failure of the disk.
+[[noreturn]] void exit_after_failure(std::string_view event, std::string_view text, const Error& error) {
+  log_error(event, text, {{"error", error.message}});
+  log_flush();
+  std::_Exit(74);
+}
+
+}  // namespace
+
+LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_result)
+    : loop_(loop), on_result_(std::move(on_result)) {
+  take(std::move(data));
+}
+
+DirectoryContents LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
+  threads_.reset();
+  recovered_.reset();
+  disk_.reset();
+  disk_full_ = false;
+  Result<DataDirectory> data = open_data_directory(path, clock, claim);
+  if (!data)
+    exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", data.error());
+  DirectoryContents contents = data->contents();
+  take(std::move(*data));
+  return contents;
+}
+
+void LocalStorage::take(DataDirectory data) {
+  identity_ = std::move(data.identity);
+  disk_ = std::move(data.disk);
+  threads_.emplace(std::move(data.opened.storage), loop_,
+                   [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
+  log_recovery(data.opened);
+  const auto found = data.opened.replicas.find(kRaftGroup);
+  if (found != data.opened.replicas.end()) recovered_ = std::move(found->second);
+}
+
+std::optional<node::RecoveredReplica> LocalStorage::take_recovered() {
+  return std::exchange(recovered_, std::nullopt);
+}
+
+void LocalStorage::deliver(std::vector<node::StorageResult> results) {
+  for (node::StorageResult& result : results) {
+    if (const auto* changed = std::get_if<node::SpaceChanged>(&result)) {
+      disk_full_ = changed->full;
+      if (disk_full_) {
+        log_warning("disk_full", "the disk has no space for another segment of the log");
+      } else {
+        log_info("disk_has_space", "the disk has space for the log again");
+      }
+    }
+    on_result_(std::move(result));
+  }
+}
+
+void LocalStorage::mark_removed() {
+  identity_.removed = true;
+  if (const Status written = write_identity(*disk_, identity_); !written) {
+    log_error("identity_not_written", "cannot record that this server was removed",
+              {{"error", written.error().message}});
+  }
+}
+
+void LocalStorage::mark_diverged(LogIndex index) {
+  identity_.diverged_at = index;
+  if (const Status written = write_identity(*disk_, identity_); !written) {
+    log_error("identity_not_written", "cannot record that this server's state differs",
+              {{"error", written.error().message}});
+  }
+}
+
+void LocalStorage::save_generation(const GenerationRecord& record) {
+  const Status written = write_generation(*disk_, record);
+  if (!written) {
+    exit_after_failure("generation_not_written", "cannot record the cluster's generation; exiting", written.error());
+  }
+}
+
+void LocalStorage::save_origin(const Origin& origin) {
+  const Status written = write_origin(*disk_, origin);
+  if (!written)
+    exit_after_failure("origin_not_written", "cannot record the directory's origin; exiting", written.error());
+}
+
+void LocalStorage::log_slow_writes(Instant now) {
+  if (const auto line = slow_writes_.poll(now, threads_->gauge())) log_warning("slow_write", *line);
+}
+
+void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
+  const wal::WriteGauge& writes = threads_->gauge();
+  const Duration write = std::max(writes.last(), writes.running_for(now));
+  condition.set_disk_us(static_cast<uint32_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count()));
+  condition.set_disk_full(disk_full_ || threads_->space().snapshot_out_of_space());
+}
+
+api::DiskMetrics LocalStorage::metrics(Instant now) const {
+  static_assert(api::DiskMetrics::kBucketBoundCount == wal::WriteGauge::kBucketCount);
+  const auto seconds = [](Duration duration) { return std::chrono::duration<double>(duration).count(); };
+  const wal::WriteGauge& writes = threads_->gauge();
+  const wal::SpaceGauge& space = threads_->space();
+  api::DiskMetrics metrics{.live_bytes = space.live_bytes(),
+                           .spare_bytes = space.spare_bytes(),
+                           .full = space.full(),
+                           .last_write_seconds = seconds(writes.last()),
+                           .running_write_seconds = seconds(writes.running_for(now)),
+                           .write_seconds_sum = seconds(writes.sum())};
+  for (size_t i = 0; i < metrics.writes.size(); ++i) metrics.writes[i] = writes.count(i);
+  return metrics;
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,63 @@
+// LocalStorage owns a running server's data directory: the small files, and the threads that write
+// the log. It is used on the loop's thread.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "api/service.h"
+#include "server/data/data_directory.h"
+#include "server/data/storage_threads.h"
+#include "server/monitoring/slow_write_monitor.h"
+
+namespace conclave::server {
+
+class LocalStorage {
+ public:
+  using OnResult = std::function<void(node::StorageResult result)>;
+
+  // `on_result` is called on the loop's thread with the result of each job.
+  LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_result);
+
+  // Closes the directory and opens it again. No job may be pending. The process ends if that fails.
+  [[nodiscard]] DirectoryContents reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim);
+
+  // Returns the replica that was recovered from disk, if there was one. Later calls return nothing.
+  [[nodiscard]] std::optional<node::RecoveredReplica> take_recovered();
+
+  // Jobs are collected during a turn of the loop, and submitted together at its end.
+  void add(node::StorageJob job) { threads_->add(std::move(job)); }
+  void submit() { threads_->submit(); }
+
+  [[nodiscard]] const Identity& identity() const { return identity_; }
+  // Each of the next two functions writes a small file synchronously. A failure is only logged.
+  void mark_removed();
+  void mark_diverged(LogIndex index);
+  // A server that could forget these might join the wrong history, so a failure ends the process.
+  void save_generation(const GenerationRecord& record);
+  void save_origin(const Origin& origin);
+
+  [[nodiscard]] bool is_full() const { return disk_full_; }
+  void log_slow_writes(Instant now);
+  // Fills in the fields of `condition` that describe the disk.
+  void describe(Instant now, v1::ServerCondition& condition) const;
+  [[nodiscard]] api::DiskMetrics metrics(Instant now) const;
+
+ private:
+  void take(DataDirectory data);
+  void deliver(std::vector<node::StorageResult> results);
+
+  net::Loop& loop_;
+  const OnResult on_result_;
+  Identity identity_;
+  std::unique_ptr<env::Disk> disk_;
+  std::optional<node::RecoveredReplica> recovered_;
+  bool disk_full_ = false;
+  SlowWriteMonitor slow_writes_;
+  // Always set. It is declared last, so that the threads stop before the disk is closed.
+  std::optional<StorageThreads> threads_;
+};
+
+}  // namespace conclave::server

@@ -1,0 +1,65 @@
+#include "server/log/state_change_logger.h"
+
+#include <algorithm>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "server/log/log.h"
+
+namespace conclave::server {
+
+void StateChangeLogger::log_leader_change(const raft::Status& role, NodeId self) {
+  if (role.leader == leader_ && (!role.leader.is_set() || role.term == term_)) return;
+  leader_ = role.leader;
+  term_ = role.term;
+  const std::string term = fmt::format("{}", role.term);
+  if (role.leader.is_set()) {
+    log_info("leader_changed", role.leader == self ? "this server leads" : "another server leads",
+             {{"term", term}, {"leader", fmt::format("{:x}", role.leader.value())}, {"name", name_of_(role.leader)}});
+  } else {
+    log_warning("leader_lost", "no leader is known", {{"term", term}});
+  }
+}
+
+void StateChangeLogger::log_alarm_changes(const std::vector<api::Alarm>& alarms) {
+  if (alarms == alarms_) return;
+  const auto tell = [](const std::vector<api::Alarm>& those, const std::vector<api::Alarm>& before, bool raised) {
+    for (const api::Alarm& alarm : those) {
+      if (std::ranges::find(before, alarm) != before.end()) continue;
+      const LogFields fields = {{"kind", std::string(to_string(alarm.kind))},
+                                {"member", fmt::format("{:x}", alarm.member.value())}};
+      if (raised) {
+        log_warning("alarm_raised", "an alarm was raised", fields);
+      } else {
+        log_info("alarm_cleared", "an alarm was cleared", fields);
+      }
+    }
+  };
+  tell(alarms, alarms_, true);
+  tell(alarms_, alarms, false);
+  alarms_ = alarms;
+}
+
+void StateChangeLogger::poll(Instant now, const node::Replica& replica, const raft::Status& role,
+                             const std::vector<api::Alarm>& alarms) {
+  log_leader_change(role, replica.raft().options().self);
+  log_alarm_changes(alarms);
+  const uint64_t installed = replica.counters().snapshots_installed;
+  if (std::exchange(snapshots_installed_, installed) != installed) {
+    log_info("snapshot_installed", "installed a snapshot from another server",
+             {{"index", fmt::format("{}", replica.raft().snapshot().last.index)}});
+  }
+  const bool lags = replica.is_lagging(now);
+  if (std::exchange(is_lagging_, lags) == lags) return;
+  const LogFields at = {{"applied", fmt::format("{}", replica.applied())},
+                        {"commit", fmt::format("{}", replica.raft().status().commit)}};
+  if (lags) {
+    log_warning("lag_began",
+                "this server lags more than a second behind the leader; moving its sessions to other servers", at);
+  } else {
+    log_info("lag_ended", "this server has caught up with its leader", at);
+  }
+}
+
+}  // namespace conclave::server

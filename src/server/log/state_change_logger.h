@@ -1,0 +1,35 @@
+// StateChangeLogger logs the events that operators search for after an incident: leader changes, alarms, installed
+// snapshots and replication lag.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "api/cluster/alarms.h"
+#include "node/replica.h"
+
+namespace conclave::server {
+
+class StateChangeLogger {
+ public:
+  // `name_of` returns the name of a member.
+  explicit StateChangeLogger(std::function<std::string(NodeId)> name_of) : name_of_(std::move(name_of)) {}
+
+  // Logs everything that has changed since the previous call.
+  void poll(Instant now, const node::Replica& replica, const raft::Status& role, const std::vector<api::Alarm>& alarms);
+
+ private:
+  void log_leader_change(const raft::Status& role, NodeId self);
+  void log_alarm_changes(const std::vector<api::Alarm>& alarms);
+
+  std::function<std::string(NodeId)> name_of_;
+  NodeId leader_;
+  Term term_;
+  std::vector<api::Alarm> alarms_;
+  uint64_t snapshots_installed_ = 0;
+  bool is_lagging_ = false;
+};
+
+}  // namespace conclave::server

@@ -1,0 +1,35 @@
+// Certificates tracks when the server's certificates expire, for the log, the metrics and the status report. It also
+// logs failed TLS handshakes, at most once per reason and minute.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "api/monitoring/metrics.h"
+#include "base/time.h"
+#include "net/tls/tls.h"
+
+namespace conclave::server {
+
+class CertificateMonitor {
+ public:
+  static constexpr Duration kRefusalLogInterval = std::chrono::minutes(1);
+  static constexpr size_t kRefusalReasonsMax = 100;
+
+  // Replaces the certificates recorded for `port`, which is "client" or "peer".
+  void set(std::string_view port, const net::TlsContext& context);
+  [[nodiscard]] const std::vector<api::CertificateMetrics>& all() const { return certificates_; }
+  // Logs the expiry date of every certificate, or only of those that expire soon.
+  void log_expiry(int64_t wall_seconds, bool only_expiring) const;
+
+  void log_tls_refusal(Instant now, std::string_view port, std::string_view why, const std::string& from);
+
+ private:
+  std::vector<api::CertificateMetrics> certificates_;
+  std::map<std::string, Instant> refusal_logged_at_;  // keyed by port and reason
+};
+
+}  // namespace conclave::server

@@ -1,0 +1,175 @@
+#include "server/monitoring/cluster_view.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "api/cluster/members.h"
+#include "server/monitoring/findings.h"
+#include "server/peers/unreachable_peers.h"
+
+namespace conclave::server {
+namespace {
+
+constexpr std::string_view kOtherClusterRemedy =
+    "If its data is obsolete, start it with an empty directory, and the leader re-admits it. But if it was restored or "
+    "recovered to replace this cluster, stop this one now: both can grant the same lock.";
+
+class ViewBuilder {
+ public:
+  explicit ViewBuilder(const ViewInputs& inputs) : inputs_(inputs) {}
+
+  v1::StatusResponse build() {
+    view_.set_cluster_id(fmt::format("{:x}", inputs_.identity.cluster.value()));
+    view_.set_seen_by(inputs_.identity.name);
+    NodeId leader;
+    if (inputs_.replica != nullptr) {
+      leader = inputs_.replica->raft().status().leader;
+      view_.set_is_leaders_view(leader == inputs_.identity.node);
+      for (const Member& member : inputs_.replica->raft().membership().members()) add(member, member.id == leader);
+    } else {
+      add_join_list_servers();
+    }
+    std::ranges::sort(*view_.mutable_servers(), {}, [](const v1::ServerStatus& server) { return server.name(); });
+    std::optional<uint64_t> held_level;
+    if (inputs_.replica != nullptr && node::is_feature_level_held(inputs_.replica->keyspace())) {
+      held_level = inputs_.replica->feature_level();
+    }
+    diagnose({.waits_for = inputs_.waits_for,
+              .has_leader = leader.is_set(),
+              .wall_seconds = inputs_.wall_seconds,
+              .alarms = inputs_.alarms,
+              .pinned_feature_level = held_level,
+              .remedies = remedies_},
+             view_);
+    return std::move(view_);
+  }
+
+ private:
+  v1::ServerStatus& add(NodeId id, const std::string& name) {
+    v1::ServerStatus& server = *view_.add_servers();
+    server.set_id(fmt::format("{:x}", id.value()));
+    server.set_name(name);
+    if (id == inputs_.identity.node) {
+      *server.mutable_condition() = inputs_.own;
+      return server;
+    }
+    const v1::ServerCondition* const condition = inputs_.status_exchange.condition_of(id);
+    if (condition != nullptr) *server.mutable_condition() = *condition;
+    const auto link = std::ranges::find(inputs_.links, id, &net::PeerLinkState::id);
+    const auto last_contact_with = inputs_.status_exchange.last_contact_with(id);
+    if (last_contact_with)
+      server.set_heard_ms(
+          static_cast<uint32_t>(std::min<int64_t>(to_milliseconds(inputs_.now - *last_contact_with), UINT32_MAX)));
+    const bool is_silent =
+        condition != nullptr && last_contact_with && inputs_.now - *last_contact_with > kPeerSilenceTimeout;
+    const bool is_linked = link != inputs_.links.end() && (link->connected || link->has_incoming_link);
+    server.set_is_down(!is_linked || is_silent);
+    if (!is_linked && link != inputs_.links.end()) {
+      const auto places = inputs_.peers.peers_to_link();
+      const auto place = std::ranges::find(places, id, &net::PeerAddress::id);
+      if (place != places.end()) server.set_why_down(describe_link_failure(*link, *place));
+    }
+    // An empty server would have taken this cluster's id. Before init, a different --join is the likely cause.
+    const bool is_elsewhere = !is_linked && link != inputs_.links.end() && !link->connect_error &&
+                              link->refusal == net::PeerVerdict::kWrongCluster;
+    if (is_elsewhere && inputs_.replica != nullptr) {
+      count_as_down(server, "it belongs to another cluster", std::string(kOtherClusterRemedy));
+    } else if (is_elsewhere && inputs_.waits_for == StartupWait::kPreparedMajority) {
+      count_as_down(server, "it was not restored from the same source, with the same --join and --above",
+                    "Restore it as this server was restored.");
+    }
+    if (is_linked && inputs_.generation.is_other_generation(id)) {
+      count_as_down(server, "its data is of another cluster with the same id, such as an earlier restore",
+                    std::string(kOtherClusterRemedy));
+    }
+    return server;
+  }
+
+  void count_as_down(v1::ServerStatus& server, std::string why, std::string remedy) {
+    server.set_is_down(true);
+    server.set_why_down(std::move(why));
+    remedies_[server.id()] = std::move(remedy);
+  }
+
+  // A connection proves little. A member helps the quorum only if it has its data and stores what the leader sends.
+  void check_replication(const Member& member, v1::ServerStatus& server) {
+    const raft::Raft& raft = inputs_.replica->raft();
+    const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
+    const bool is_known = peer != raft.peers().end();
+    const bool has_other_incarnation =
+        member.id == inputs_.identity.node
+            ? !raft.status().voter
+            : is_known && peer->boot.value() != 0 && !raft.membership().is_voter(member.id, peer->incarnation);
+    if (inputs_.generation.has_no_data(member.id) || (member.role == MemberRole::kVoter && has_other_incarnation)) {
+      return count_as_down(server, "it has none of the cluster's data",
+                           raft.leader().is_set() ? "The leader admits it automatically, and sends it the data."
+                                                  : "Only a leader can admit it, and that needs a majority with data.");
+    }
+    if (!view_.is_leaders_view() || !is_known) return;
+    const Instant last_response = peer->has_responded ? peer->last_response_at : inputs_.leads_since;
+    if (inputs_.now - last_response > kPeerSilenceTimeout) {
+      count_as_down(
+          server, "it does not answer the leader",
+          "Read its log. If a copy of its directory has run elsewhere, stop that copy and restart the server.");
+    } else if (server.condition().disk_full() && peer->match < raft.commit()) {
+      count_as_down(server, "it cannot store entries", "Free some space on its disk.");
+    }
+  }
+
+  void add(const Member& member, bool leads) {
+    const auto record = api::member_record(inputs_.replica->keyspace(), member.id);
+    const bool is_self = member.id == inputs_.identity.node;
+    std::string name = record ? record->name() : is_self ? inputs_.identity.name : std::string();
+    // If the member has not published its name yet, take it from --join.
+    if (name.empty()) {
+      const auto places = inputs_.peers.peers_to_link();
+      const auto place = std::ranges::find(places, member.id, &net::PeerAddress::id);
+      if (place != places.end()) name = place->name;
+    }
+    if (name.empty()) name = fmt::format("{:x}", member.id.value());
+    v1::ServerStatus& server = add(member.id, name);
+    if (record) {
+      *server.mutable_peer_urls() = record->peerurls();
+      *server.mutable_client_urls() = record->clienturls();
+    }
+    server.set_role(leads ? "leader" : member.role == MemberRole::kVoter ? "follower" : "learner");
+    if (!server.is_down()) check_replication(member, server);
+    if (!view_.is_leaders_view() || is_self) return;
+    const raft::Raft& raft = inputs_.replica->raft();
+    const auto peer = std::ranges::find(raft.peers(), member.id, &raft::Peer::id);
+    // The lag is unknown if the follower has not responded during this term.
+    if (peer == raft.peers().end() || !peer->has_responded) return;
+    server.set_entries_behind(raft.status().last.index.value() -
+                              std::min(peer->match, raft.status().last.index).value());
+  }
+
+  // Adds the servers of --join. A server that may have either of two ids is listed once, under the id that is
+  // connected.
+  void add_join_list_servers() {
+    add(inputs_.identity.node, inputs_.identity.name);
+    for (const net::PeerAddress& peer : inputs_.peers.peers_to_link()) {
+      const auto same = std::ranges::find(*view_.mutable_servers(), peer.name, &v1::ServerStatus::name);
+      if (same == view_.servers().end()) {
+        add(peer.id, peer.name);
+      } else if (same->is_down()) {
+        view_.mutable_servers()->erase(same);
+        add(peer.id, peer.name);
+      }
+    }
+  }
+
+  const ViewInputs& inputs_;
+  v1::StatusResponse view_;
+  std::map<std::string, std::string> remedies_;
+};
+
+}  // namespace
+
+v1::StatusResponse build_cluster_view(const ViewInputs& inputs) {
+  return ViewBuilder(inputs).build();
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,39 @@
+// Builds the cluster status as this server sees it: the state of each server, and the resulting findings (findings.h).
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+
+#include "api/cluster/alarms.h"
+#include "conclave/v1/cluster.pb.h"
+#include "net/peer/peer_links.h"
+#include "node/replica.h"
+#include "server/data/identity.h"
+#include "server/formation/generation.h"
+#include "server/monitoring/findings.h"
+#include "server/monitoring/status_exchange.h"
+#include "server/peers/peer_directory.h"
+
+namespace conclave::server {
+
+// Peers report every second, so a peer that is silent for this long is down or partitioned.
+inline constexpr Duration kPeerSilenceTimeout = 3 * kConditionInterval;
+
+struct ViewInputs {
+  Instant now;
+  int64_t wall_seconds = 0;
+  const Identity& identity;
+  const node::Replica* replica = nullptr;  // null until the replica has started
+  StartupWait waits_for = StartupWait::kNothing;
+  const PeerDirectory& peers;
+  std::span<const net::PeerLinkState> links;
+  const StatusExchange& status_exchange;
+  const Generation& generation;
+  Instant leads_since;  // meaningful only while this server leads
+  v1::ServerCondition own;
+  std::span<const api::Alarm> alarms;
+};
+[[nodiscard]] v1::StatusResponse build_cluster_view(const ViewInputs& inputs);
+
+}  // namespace conclave::server

@@ -1,0 +1,180 @@
+#include "server/monitoring/findings.h"
+
+#include <map>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+namespace conclave::server {
+namespace {
+
+constexpr std::string_view kCritical = "critical";
+constexpr std::string_view kWarning = "warning";
+constexpr std::string_view kNote = "note";
+
+// Formats a duration in the largest unit that suits it.
+std::string format_period(int64_t seconds) {
+  if (seconds >= 2 * 86'400) return fmt::format("{} days", seconds / 86'400);
+  if (seconds >= 2 * 3'600) return fmt::format("{} hours", seconds / 3'600);
+  if (seconds >= 120) return fmt::format("{} minutes", seconds / 60);
+  return fmt::format("{} s", seconds);
+}
+
+class Diagnosis {
+ public:
+  Diagnosis(const DiagnosisInputs& inputs, v1::StatusResponse& view) : inputs_(inputs), view_(view) {}
+
+  void run() {
+    if (inputs_.waits_for != StartupWait::kNothing) check_startup();
+    if (inputs_.waits_for == StartupWait::kNothing || inputs_.waits_for == StartupWait::kSecondCluster) check_quorum();
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (server.is_down()) {
+        report_down_server(server);
+      } else if (server.entries_behind() >= kFarBehindEntries) {
+        add_finding(kWarning, "behind",
+                    fmt::format("{} is {} entries behind the leader", server.name(), server.entries_behind()),
+                    "It catches up automatically. If the number does not fall, its disk is slow or full.");
+      }
+      check_server_health(server);
+    }
+    check_alarms();
+    check_builds();
+    if (inputs_.pinned_feature_level) {
+      add_finding(kNote, "feature_level_held",
+                  fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
+                              *inputs_.pinned_feature_level),
+                  "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
+    }
+    for (const std::string_view severity : {kCritical, kWarning, kNote}) {
+      for (const v1::Finding& finding : findings_) {
+        if (finding.severity() == severity) *view_.add_findings() = finding;
+      }
+    }
+  }
+
+ private:
+  void add_finding(std::string_view severity, std::string_view name, std::string text, std::string_view what_to_do) {
+    v1::Finding& finding = findings_.emplace_back();
+    finding.set_severity(std::string(severity));
+    finding.set_name(std::string(name));
+    finding.set_text(std::move(text));
+    finding.set_what_to_do(std::string(what_to_do));
+  }
+
+  void check_startup() {
+    Advice advice = advice_for(inputs_.waits_for, view_.seen_by());
+    add_finding(kCritical, advice.finding, std::move(advice.problem), advice.remedy);
+  }
+
+  void check_quorum() {
+    std::vector<std::string> down;
+    uint32_t alive = 0;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (server.role() == "learner") continue;
+      view_.set_voters(view_.voters() + 1);
+      if (server.is_down()) {
+        down.push_back(server.name());
+      } else {
+        ++alive;
+      }
+    }
+    const uint32_t majority = view_.voters() / 2 + 1;
+    view_.set_has_quorum(inputs_.has_leader && alive >= majority);
+    view_.set_failures_tolerated(view_.has_quorum() ? alive - majority : 0);
+    if (alive < majority) {
+      add_finding(kCritical, "no_quorum",
+                  fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
+                              fmt::join(down, ", ")),
+                  "Start them again. If their data is lost for good: `conclave recover plan`.");
+    } else if (!inputs_.has_leader) {
+      add_finding(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
+                  "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
+    } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
+      add_finding(kWarning, "no_spare", "one more failure stops the cluster",
+                  "Restart or replace the servers that are down.");
+    }
+  }
+
+  void report_down_server(const v1::ServerStatus& server) {
+    if (const auto remedy = inputs_.remedies.find(server.id()); remedy != inputs_.remedies.end()) {
+      return add_finding(kWarning, "server_down",
+                         fmt::format("{} runs, but does not replicate: {}", server.name(), server.why_down()),
+                         remedy->second);
+    }
+    const std::string since = server.has_heard_ms()
+                                  ? fmt::format("has not been heard for {}", format_period(server.heard_ms() / 1000))
+                                  : std::string("was not heard yet");
+    const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
+    add_finding(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
+                inputs_.waits_for == StartupWait::kNothing
+                    ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
+                    : "Start it, with the same --join as the others.");
+  }
+
+  void check_server_health(const v1::ServerStatus& server) {
+    const v1::ServerCondition& condition = server.condition();
+    if (condition.disk_full()) {
+      add_finding(kWarning, "disk_full", fmt::format("the disk of {} is full", server.name()),
+                  "Free some space, and it resumes automatically. The other servers continue meanwhile.");
+    }
+    if (condition.disk_us() >= kSlowDiskMicroseconds && !server.is_down()) {
+      add_finding(kWarning, "disk_slow",
+                  fmt::format("the disk of {} takes {} ms for a write", server.name(), condition.disk_us() / 1000),
+                  "Every write waits for a majority of the disks. Check what else uses this disk.");
+    }
+    for (const v1::Certificate& certificate : condition.certificates()) {
+      const int64_t left = certificate.ends() - inputs_.wall_seconds;
+      constexpr std::string_view kWhatToDo = "Create a new one with `conclave cert issue`, and send the server SIGHUP.";
+      if (left <= 0) {
+        add_finding(kCritical, "certificate_expired",
+                    fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
+      } else if (left < kCertificateWarningSeconds) {
+        add_finding(
+            kWarning, "certificate_ends",
+            fmt::format("{}: the certificate in {} ends in {}", server.name(), certificate.file(), format_period(left)),
+            kWhatToDo);
+      }
+    }
+  }
+
+  void check_alarms() {
+    for (const api::Alarm& alarm : inputs_.alarms) {
+      if (alarm.kind == api::AlarmKind::kCorrupt) {
+        add_finding(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
+                    "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
+                    "directory, then run `etcdctl alarm disarm`.");
+      } else {
+        add_finding(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
+                    "Delete something, or raise it: `conclave setting quota SIZE`.");
+      }
+    }
+  }
+
+  void check_builds() {
+    std::map<std::string, std::vector<std::string>> builds;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (!server.condition().build().empty()) builds[server.condition().build()].push_back(server.name());
+    }
+    if (builds.size() < 2) return;
+    std::vector<std::string> parts;
+    for (const auto& [build, names] : builds) parts.push_back(fmt::format("{} on {}", build, fmt::join(names, ", ")));
+    add_finding(kNote, "builds_differ", fmt::format("the servers run different builds: {}", fmt::join(parts, "; ")),
+                "Finish the upgrade. New features are enabled once every member supports them.");
+  }
+
+  const DiagnosisInputs& inputs_;
+  v1::StatusResponse& view_;
+  std::vector<v1::Finding> findings_;
+};
+
+}  // namespace
+
+void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view) {
+  Diagnosis(inputs, view).run();
+}
+
+}  // namespace conclave::server

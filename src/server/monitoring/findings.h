@@ -1,0 +1,38 @@
+// Diagnoses the cluster for operators: whether it works, how many more servers may fail, what is wrong and how to fix
+// it. docs/on-call.md describes each finding.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <span>
+#include <string>
+
+#include "api/cluster/alarms.h"
+#include "conclave/v1/cluster.pb.h"
+#include "server/formation/advice.h"
+
+namespace conclave::server {
+
+// A certificate that expires within this time produces a finding.
+inline constexpr int64_t kCertificateWarningSeconds = int64_t{30} * 24 * 3600;
+// A log write that takes longer than this produces a finding.
+inline constexpr uint32_t kSlowDiskMicroseconds = 500'000;
+// A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
+inline constexpr uint64_t kFarBehindEntries = 10'000;
+
+struct DiagnosisInputs {
+  StartupWait waits_for = StartupWait::kNothing;
+  bool has_leader = false;
+  int64_t wall_seconds = 0;
+  std::span<const api::Alarm> alarms;
+  // Set if an operator has pinned the feature level (node/settings.h).
+  std::optional<uint64_t> pinned_feature_level;
+  // By server id, what to do about each server that counts as down although it runs.
+  std::map<std::string, std::string> remedies;
+};
+
+// Computes the quorum summary and the findings of `view` from view.servers.
+void diagnose(const DiagnosisInputs& inputs, v1::StatusResponse& view);
+
+}  // namespace conclave::server

@@ -1,0 +1,133 @@
+#include "server/monitoring/findings.h"
+
+#include <array>
+#include <string>
+
+#include <gtest/gtest.h>
+
+namespace conclave::server {
+namespace {
+
+constexpr int64_t kNow = 1'800'000'000;
+constexpr int64_t kDay = 24 * 3600;
+
+v1::StatusResponse cluster_of(int servers, int down = 0) {
+  v1::StatusResponse view;
+  for (int i = 1; i <= servers; ++i) {
+    v1::ServerStatus& server = *view.add_servers();
+    server.set_name("n" + std::to_string(i));
+    server.set_role(i == 1 ? "leader" : "follower");
+    server.set_is_down(i > servers - down);
+  }
+  return view;
+}
+
+// Returns one line per finding, as "severity name: text".
+std::string findings_text(v1::StatusResponse& view, const DiagnosisInputs& inputs) {
+  diagnose(inputs, view);
+  std::string lines;
+  for (const v1::Finding& finding : view.findings()) {
+    EXPECT_FALSE(finding.what_to_do().empty()) << finding.name();
+    lines += finding.severity() + " " + finding.name() + ": " + finding.text() + "\n";
+  }
+  return lines;
+}
+
+TEST(FindingsTest, AHealthyClusterHasNoFindings) {
+  v1::StatusResponse view = cluster_of(3);
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}), "");
+  EXPECT_TRUE(view.has_quorum());
+  EXPECT_EQ(view.voters(), 3U);
+  EXPECT_EQ(view.failures_tolerated(), 1U);
+}
+
+TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {
+  v1::StatusResponse view = cluster_of(3, 1);
+  view.mutable_servers(2)->set_heard_ms(11 * 60 * 1000);
+  view.mutable_servers(2)->set_why_down("nobody listens at 10.0.0.3:2380");
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
+            "warning no_spare: one more failure stops the cluster\n"
+            "warning server_down: n3 has not been heard for 11 minutes: nobody listens at 10.0.0.3:2380\n");
+  EXPECT_TRUE(view.has_quorum());
+  EXPECT_EQ(view.failures_tolerated(), 0U);
+}
+
+TEST(FindingsTest, WithoutAQuorumThoseWhoAreDownAreNamedFirst) {
+  v1::StatusResponse view = cluster_of(3, 2);
+  const std::string lines = findings_text(view, {.has_leader = false, .wall_seconds = kNow});
+  EXPECT_TRUE(lines.starts_with("critical no_quorum: 2 of 3 members are down: n2, n3. Nothing can be written\n"))
+      << lines;
+  EXPECT_FALSE(view.has_quorum());
+}
+
+TEST(FindingsTest, ALearnerCountsForNothing) {
+  v1::StatusResponse view = cluster_of(3);
+  view.mutable_servers(2)->set_role("learner");
+  view.mutable_servers(2)->set_is_down(true);
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
+            "warning server_down: n3 was not heard yet\n");
+  EXPECT_EQ(view.voters(), 2U);
+}
+
+TEST(FindingsTest, BeforeInitAndDuringAnElection) {
+  v1::StatusResponse waits = cluster_of(3, 1);
+  EXPECT_EQ(findings_text(waits, {.waits_for = StartupWait::kInit, .wall_seconds = kNow}),
+            "critical not_begun: no cluster has begun: the servers wait for `conclave init`\n"
+            "warning server_down: n3 was not heard yet\n");
+  v1::StatusResponse elects = cluster_of(3);
+  EXPECT_TRUE(findings_text(elects, {.has_leader = false, .wall_seconds = kNow}).starts_with("critical no_leader: "));
+  EXPECT_FALSE(elects.has_quorum());
+}
+
+TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
+  v1::StatusResponse lost;
+  lost.set_seen_by("n1");
+  v1::StatusResponse added = lost;
+  EXPECT_EQ(findings_text(lost, {.waits_for = StartupWait::kReadmission}),
+            "critical data_lost: n1 lost its data and waits to be re-admitted\n");
+  EXPECT_EQ(findings_text(added, {.waits_for = StartupWait::kAddition}),
+            "critical not_added: n1 waits for a leader to reach it\n");
+}
+
+TEST(FindingsTest, ReportsEachServersHealth) {
+  v1::StatusResponse view = cluster_of(3);
+  view.mutable_servers(0)->mutable_condition()->set_build("1.0.0");
+  v1::ServerCondition& condition = *view.mutable_servers(1)->mutable_condition();
+  condition.set_build("1.1.0");
+  condition.set_disk_full(true);
+  condition.set_disk_us(800'000);
+  view.mutable_servers(2)->set_entries_behind(48'201);
+  const std::array ends = {kNow - 1, kNow + 9 * kDay, kNow + 31 * kDay};
+  for (const int64_t end : ends) {
+    v1::Certificate& certificate = *condition.add_certificates();
+    certificate.set_file("f" + std::to_string((end - kNow) / kDay));
+    certificate.set_ends(end);
+  }
+  EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
+            "critical certificate_expired: n2: the certificate in f0 has expired\n"
+            "warning disk_full: the disk of n2 is full\n"
+            "warning disk_slow: the disk of n2 takes 800 ms for a write\n"
+            "warning certificate_ends: n2: the certificate in f9 ends in 9 days\n"
+            "warning behind: n3 is 48201 entries behind the leader\n"
+            "note builds_differ: the servers run different builds: 1.0.0 on n1; 1.1.0 on n2\n");
+}
+
+TEST(FindingsTest, AHeldFeatureLevel) {
+  v1::StatusResponse view = cluster_of(3);
+  EXPECT_EQ(
+      findings_text(view, {.has_leader = true, .wall_seconds = kNow, .pinned_feature_level = 1}),
+      "note feature_level_held: the feature level is held at 1: nothing is written that the build before does not "
+      "know\n");
+}
+
+TEST(FindingsTest, Alarms) {
+  v1::StatusResponse view = cluster_of(1);
+  const std::array alarms = {api::Alarm{.kind = api::AlarmKind::kNoSpace},
+                             api::Alarm{.kind = api::AlarmKind::kCorrupt}};
+  const std::string lines = findings_text(view, {.has_leader = true, .wall_seconds = kNow, .alarms = alarms});
+  EXPECT_NE(lines.find("critical quota_used_up: "), std::string::npos);
+  EXPECT_NE(lines.find("critical state_differs: "), std::string::npos);
+}
+
+}  // namespace
+}  // namespace conclave::server

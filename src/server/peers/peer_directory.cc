@@ -1,0 +1,139 @@
+#include "server/peers/peer_directory.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "api/cluster/members.h"
+#include "server/peers/address_frames.h"
+
+namespace conclave::server {
+
+bool PeerDirectory::is_member_with_leader() const {
+  if (replica_ == nullptr || !replica_->raft().membership().contains(self_)) return false;
+  // A server that is far behind has no address for a leader that was added since, and must still reply to it.
+  const NodeId leader = replica_->raft().status().leader;
+  return leader.is_set() && (replica_->raft().membership().contains(leader) || applied_membership().contains(leader));
+}
+
+void PeerDirectory::on_leader_known() {
+  has_seen_leader_ = true;
+  expects_unlisted_members_ = false;
+  announced_members_.clear();
+}
+
+const Membership& PeerDirectory::applied_membership() const {
+  const raft::Raft& raft = replica_->raft();
+  return raft.membership_at(std::max(replica_->applied(), raft.snapshot().last.index));
+}
+
+std::string PeerDirectory::name_of(NodeId id) const {
+  const auto record = replica_ == nullptr ? std::nullopt : api::member_record(replica_->keyspace(), id);
+  return record ? record->name() : std::string();
+}
+
+bool PeerDirectory::has_name(std::string_view name) const {
+  return name == self_name_ || std::ranges::count(peers_to_link(), name, &net::PeerAddress::name) > 0;
+}
+
+const JoinEntry* PeerDirectory::join_entry_of(NodeId id) const {
+  const std::string name = name_of(id);
+  const auto found = std::ranges::find_if(join_list_, [&](const JoinEntry& entry) {
+    return node_id_of(entry.name) == id || node_id_from_address(entry) == id || entry.name == name;
+  });
+  return found == join_list_.end() ? nullptr : &*found;
+}
+
+// The published address is preferred while the cluster works. At startup, --join is preferred: the servers may all have
+// moved, and cannot publish new addresses without a leader.
+std::optional<net::PeerAddress> PeerDirectory::address_of(NodeId id) const {
+  std::optional<net::PeerAddress> joined;
+  if (const JoinEntry* entry = join_entry_of(id)) {
+    joined = {.id = id, .host = entry->host, .port = entry->port, .name = entry->name};
+  }
+  if (joined && !has_seen_leader_) return joined;
+  const auto record = replica_ == nullptr ? std::nullopt : api::member_record(replica_->keyspace(), id);
+  if (!record || record->peerurls().empty()) return joined;
+  const auto text = api::address_of_url(record->peerurls(0));
+  const auto address = net::parse_address(text.value_or(""));
+  if (!address) return joined;
+  const std::string name = record->name().empty() && joined ? joined->name : record->name();
+  return net::PeerAddress{.id = id, .host = address->host, .port = address->port, .name = name};
+}
+
+std::vector<net::PeerAddress> PeerDirectory::peers_to_link() const {
+  std::vector<net::PeerAddress> peers;
+  const auto add = [&](net::PeerAddress peer) {
+    if (peer.id == self_ || std::ranges::find(peers, peer.id, &net::PeerAddress::id) != peers.end()) return;
+    const auto reported_address = self_reported_addresses_.find(peer.id);
+    if (reported_address != self_reported_addresses_.end() &&
+        reported_address->second != net::Address{.host = peer.host, .port = peer.port}) {
+      peer.alternate_address = reported_address->second;
+    }
+    peers.push_back(std::move(peer));
+  };
+  // Use both configurations. The applied one includes members that must still learn of their removal, and the latest
+  // one includes members being added.
+  if (replica_ != nullptr) {
+    for (const Membership* membership : {&replica_->raft().membership(), &applied_membership()}) {
+      for (const Member& member : membership->members()) {
+        if (const auto address = address_of(member.id)) add(*address);
+      }
+    }
+  }
+  if (is_member_with_leader()) return peers;
+  // The leader may be a server that this one does not know yet, so also link to the --join list. Address-based ids are
+  // tried only for an existing cluster.
+  for (const JoinEntry& entry : join_list_) {
+    if (entry.name == self_name_) continue;
+    const NodeId by_name = node_id_of(entry.name);
+    const NodeId by_address = node_id_from_address(entry);
+    const bool is_there = std::ranges::any_of(peers, [&](const net::PeerAddress& peer) {
+      return peer.id == by_name || peer.id == by_address || peer.name == entry.name;
+    });
+    if (is_there) continue;
+    add({.id = by_name, .host = entry.host, .port = entry.port, .name = entry.name});
+    if (expects_added_members_ || replica_ != nullptr) {
+      add({.id = by_address, .host = entry.host, .port = entry.port, .name = entry.name});
+    }
+  }
+  for (const net::PeerAddress& peer : announced_members_) add(peer);
+  return peers;
+}
+
+bool PeerDirectory::is_known(NodeId id) const {
+  if (replica_ != nullptr) {
+    const raft::Raft& raft = replica_->raft();
+    if (raft.membership().contains(id) || applied_membership().contains(id)) return true;
+  }
+  if (is_member_with_leader()) return false;
+  if (expects_unlisted_members_) return true;
+  return std::ranges::find(announced_members_, id, &net::PeerAddress::id) != announced_members_.end() ||
+         std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
+           return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
+         });
+}
+
+bool PeerDirectory::on_member_addresses(ByteView frame) {
+  if (is_member_with_leader()) return false;
+  auto members = decode_member_addresses(frame);
+  if (!members) return false;
+  // No peer lists itself, so its address is known only from another peer's list.
+  for (net::PeerAddress& earlier : announced_members_) {
+    const bool is_listed = std::ranges::find(*members, earlier.id, &net::PeerAddress::id) != members->end();
+    if (!is_listed && members->size() < kMembersMax) members->push_back(std::move(earlier));
+  }
+  announced_members_ = std::move(*members);
+  return true;
+}
+
+bool PeerDirectory::on_peer_address(NodeId from, ByteView frame) {
+  auto address = decode_own_address(frame);
+  if (!address || !is_known(from)) return false;
+  std::erase_if(self_reported_addresses_, [this](const auto& each) { return !is_known(each.first); });
+  net::Address& reported_address = self_reported_addresses_[from];
+  if (reported_address == *address) return false;
+  reported_address = std::move(*address);
+  return true;
+}
+
+}  // namespace conclave::server

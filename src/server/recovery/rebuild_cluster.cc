@@ -1,0 +1,78 @@
+#include "server/recovery/rebuild_cluster.h"
+
+#include <algorithm>
+#include <filesystem>
+
+#include "env/posix/clock.h"
+#include "env/posix/disk.h"
+#include "server/data/data_directory.h"
+#include "server/data/formation_files.h"
+#include "server/recovery/prepared_state.h"
+
+namespace conclave::server {
+namespace {
+
+// Earlier releases gave restored clusters no generation. With another id, theirs are never taken for one of ours.
+constexpr uint64_t kPreparedClusterSalt = 0x7072'6570'6172'6564;
+
+// Returns the directory, which holds only kRestoringFile. Whatever an interrupted restore has left there is deleted.
+Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path) {
+  RETURN_IF_ERROR(check_data_path(path));
+  std::error_code error;
+  const bool is_new = std::filesystem::create_directories(path, error);
+  if (error) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
+  ASSIGN_OR_RETURN(auto disk, env::PosixDisk::open_directory(path));
+  ASSIGN_OR_RETURN(std::vector<std::string> names, disk->list(""));
+  std::erase(names, "lost+found");  // A new volume is not quite empty.
+  const bool was_interrupted = std::erase(names, kRestoringFile) > 0;
+  if (!names.empty() && !was_interrupted) return fail(ErrorCode::kInvalidArgument, "{} is not empty", path);
+
+  // The root of a volume may belong to someone else, who has then chosen its permissions.
+  std::filesystem::permissions(path, std::filesystem::perms::owner_all, error);
+  if (error && is_new) return fail(ErrorCode::kIo, "{}: {}", path, error.message());
+  if (!was_interrupted) RETURN_IF_ERROR(disk->open(kRestoringFile, {.mode = env::OpenMode::kCreate}));
+  // The other restore may still be running.
+  ASSIGN_OR_RETURN(const auto lock, disk->lock());
+  std::erase(names, "lock");
+  for (const std::string& name : names) {
+    std::filesystem::remove_all(std::filesystem::path(path) / name, error);
+    if (error) return fail(ErrorCode::kIo, "{}/{}: {}", path, name, error.message());
+  }
+  RETURN_IF_ERROR(disk->sync_directory(""));
+  return disk;
+}
+
+}  // namespace
+
+Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewServer& server, const OldState& old,
+                                       Term term) {
+  env::PosixClock clock;
+  RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
+  ASSIGN_OR_RETURN(begun.revision, first_revision({.saved_revision = begun.revision_before,
+                                                   .above = old.above,
+                                                   .wall_microseconds = clock.wall_milliseconds() * 1000}));
+  std::vector<NodeId> voters;
+  voters.reserve(server.servers.size());
+  for (const JoinEntry& each : server.servers) voters.push_back(node_id_of(each.name));
+  std::ranges::sort(voters);
+  const SnapshotMetadata metadata{.last = {.term = term, .index = old.last.index},
+                                  .membership = Membership::of_voters(voters)};
+  // --above changes the id, so servers that were given different revisions refuse each other.
+  const uint64_t source = old.cluster.value() ^ static_cast<uint64_t>(old.above) ^ kPreparedClusterSalt;
+  begun.cluster = cluster_id_of(server.servers, ClusterId(source), old.last);
+  const Identity identity{
+      .cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name, .is_prepared = true};
+  ASSIGN_OR_RETURN(const auto disk, begin_directory(server.data));
+  RETURN_IF_ERROR(write_generation(*disk, {.has_data = true}));
+  RETURN_IF_ERROR(write_origin(*disk, {.kind = Origin::Kind::kPrepared}));
+  ASSIGN_OR_RETURN(auto opened, node::Storage::open(*disk, clock,
+                                                    {.owner = {.cluster = identity.cluster, .node = identity.node},
+                                                     .write_path = wal::WritePath::kBuffered}));
+  RETURN_IF_ERROR(write_prepared_state(*opened.storage, identity.node, keyspace, begun.revision, metadata));
+  RETURN_IF_ERROR(write_identity(*disk, identity));
+  RETURN_IF_ERROR(disk->remove(kRestoringFile));
+  RETURN_IF_ERROR(disk->sync_directory(""));
+  return begun;
+}
+
+}  // namespace conclave::server

@@ -1,0 +1,177 @@
+#include "server/recovery/recover.h"
+
+#include <algorithm>
+#include <memory>
+#include <utility>
+
+#include "env/posix/disk.h"
+#include "keyspace/keyspace.h"
+#include "node/storage.h"
+#include "server/data/formation_files.h"
+
+namespace conclave::server {
+namespace {
+
+constexpr GroupId kRaftGroupId{1};
+
+// An open surviving data directory. It stays locked while this object exists.
+struct OpenSurvivor {
+  std::unique_ptr<env::PosixDisk> disk;
+  std::unique_ptr<env::DirectoryLock> lock;
+  Identity identity;
+  uint64_t generation = 0;
+  node::RecoveredReplica found;
+};
+
+Result<OpenSurvivor> open_survivor(const std::string& directory) {
+  OpenSurvivor opened;
+  ASSIGN_OR_RETURN(opened.disk, env::PosixDisk::open_directory(directory));
+  ASSIGN_OR_RETURN(opened.identity, read_identity(*opened.disk));
+  ASSIGN_OR_RETURN(const GenerationRecord generation, read_generation(*opened.disk));
+  opened.generation = generation.number;
+  auto lock = opened.disk->lock();
+  if (!lock) {
+    if (lock.error().code != ErrorCode::kLocked) return std::unexpected(lock.error());
+    return fail(ErrorCode::kLocked, "{}: server '{}' runs; recover is for clusters that are down", directory,
+                opened.identity.name);
+  }
+  opened.lock = std::move(*lock);
+  ASSIGN_OR_RETURN(node::Storage::Inspection seen, node::Storage::inspect(*opened.disk, opened.identity.cluster));
+  const auto replica = seen.replicas.find(kRaftGroupId);
+  if (replica == seen.replicas.end()) {
+    return fail(ErrorCode::kNotFound, "{}: server '{}' holds nothing", directory, opened.identity.name);
+  }
+  opened.found = std::move(replica->second);
+  return opened;
+}
+
+// Returns the index of the last entry before the first damaged one.
+LogIndex last_readable_index(const RecoveredState& recovered) {
+  LogIndex last_readable = recovered.snapshot.last.index;
+  for (const Entry& entry : recovered.entries) {
+    if (entry.index <= last_readable) continue;
+    if (entry.type == EntryType::kHole || entry.index != last_readable.next()) break;
+    last_readable = entry.index;
+  }
+  return last_readable;
+}
+
+// Applies all readable entries. Entries not known to be committed are included, because the lost servers may have
+// acknowledged them to clients.
+Result<LogIndex> apply_all(node::RecoveredReplica& found) {
+  keyspace::Keyspace& keyspace = *found.keyspace;
+  const LogIndex last_readable = last_readable_index(found.recovered);
+  for (const Entry& entry : found.recovered.entries) {
+    if (entry.index <= keyspace.applied()) continue;
+    if (entry.index > last_readable) break;
+    if (entry.type != EntryType::kCommand) {
+      keyspace.skip(entry.index);
+      continue;
+    }
+    bool done = keyspace.apply(entry.index, entry.term, entry.payload);
+    while (!done) done = keyspace.run_slice();
+  }
+  if (keyspace.applied().value() == 0) return fail(ErrorCode::kNotFound, "there is no data to recover");
+  return keyspace.applied();
+}
+
+}  // namespace
+
+Membership membership_of(const RecoveredState& recovered) {
+  Membership membership = recovered.snapshot.membership;
+  for (const Entry& entry : recovered.entries) {
+    if (entry.type != EntryType::kConfiguration) continue;
+    if (auto decoded = Membership::decode(entry.payload.view())) membership = *decoded;
+  }
+  return membership;
+}
+
+Result<Survivor> inspect_survivor(const std::string& directory) {
+  ASSIGN_OR_RETURN(const OpenSurvivor opened, open_survivor(directory));
+  const RecoveredState& recovered = opened.found.recovered;
+  return Survivor{.directory = directory,
+                  .identity = opened.identity,
+                  .generation = opened.generation,
+                  .certainty = recovered.certainty,
+                  .term = std::max(recovered.vote.term, recovered.last.term),
+                  .last = recovered.last,
+                  .last_readable = last_readable_index(recovered),
+                  .commit = recovered.commit,
+                  .membership = membership_of(recovered)};
+}
+
+Result<RecoveryPlan> plan_recovery(std::vector<Survivor> survivors) {
+  if (survivors.empty()) return fail(ErrorCode::kInvalidArgument, "no directory was given");
+  for (const Survivor& survivor : survivors) {
+    if (survivor.identity.cluster != survivors.front().identity.cluster) {
+      return fail(ErrorCode::kInvalidArgument, "{} and {} belong to different clusters", survivors.front().directory,
+                  survivor.directory);
+    }
+    // The positions of two generations say nothing about which one is newer.
+    for (const Survivor& other : survivors) {
+      if (survivor.generation == 0 || other.generation == 0 || survivor.generation == other.generation) continue;
+      return fail(ErrorCode::kInvalidArgument,
+                  "{} and {} belong to different clusters with the same id, such as two restores of one snapshot",
+                  survivor.directory, other.directory);
+    }
+  }
+  // Order the logs as a Raft election does, preferring those that are fully readable. Diverged servers come last.
+  std::ranges::sort(survivors, [](const Survivor& a, const Survivor& b) {
+    if (a.has_diverged() != b.has_diverged()) return b.has_diverged();
+    const bool a_whole = a.last_readable == a.last.index;
+    const bool b_whole = b.last_readable == b.last.index;
+    if (a_whole != b_whole) return a_whole;
+    if (a.last != b.last) return a.last > b.last;
+    if (a.last_readable != b.last_readable) return a.last_readable > b.last_readable;
+    return a.directory < b.directory;
+  });
+  RecoveryPlan plan;
+  const Survivor& best = survivors.front();
+  for (const bool before : {false, true}) {
+    if (before && !best.membership.is_joint()) break;
+    size_t voters = 0;
+    size_t surviving_voters = 0;
+    for (const Member& member : best.membership.members()) {
+      if ((before ? member.old_role : member.role) != MemberRole::kVoter) continue;
+      ++voters;
+      surviving_voters += std::ranges::any_of(survivors,
+                                              [&](const Survivor& survivor) {
+                                                return survivor.identity.node == member.id &&
+                                                       survivor.certainty == StateCertainty::kCertain;
+                                              })
+                              ? 1
+                              : 0;
+    }
+    if (!before) {
+      plan.members = voters;
+      plan.surviving_voters = surviving_voters;
+      plan.complete = true;
+    }
+    plan.complete = plan.complete && surviving_voters > voters / 2;
+  }
+  // If a damaged log is ahead of the best intact log, its extra entries are lost.
+  plan.complete = plan.complete && best.last_readable == best.last.index && !best.has_diverged() &&
+                  std::ranges::all_of(survivors, [&](const Survivor& each) { return each.last <= best.last; });
+  plan.survivors = std::move(survivors);
+  return plan;
+}
+
+Result<RebuiltCluster> recover(const RecoverOptions& options) {
+  ASSIGN_OR_RETURN(const std::vector<JoinEntry> servers, parse_join(options.join));
+  if (std::ranges::find(servers, options.name, &JoinEntry::name) == servers.end()) {
+    return fail(ErrorCode::kInvalidArgument, "--join does not name '{}'", options.name);
+  }
+  ASSIGN_OR_RETURN(OpenSurvivor opened, open_survivor(options.from));
+  keyspace::Keyspace& keyspace = *opened.found.keyspace;
+  ASSIGN_OR_RETURN(const LogIndex index, apply_all(opened.found));
+  const RecoveredState& recovered = opened.found.recovered;
+  // Start in a term that no entry of the old cluster has.
+  const Term term = std::max(recovered.vote.term, recovered.last.term).next();
+  return rebuild_cluster(keyspace, {.data = options.data, .name = options.name, .servers = servers},
+                         {.cluster = ClusterId(opened.identity.cluster.value() ^ opened.generation),
+                          .last = {.term = recovered.last.term, .index = index},
+                          .above = options.above},
+                         term);
+}
+
+}  // namespace conclave::server
