@@ -99,8 +99,7 @@ class MessageChecker {
     if (sender() == nullptr) return Refusal::kUnknownSender;
     // Reject acknowledgements of entries or rounds that this leader never sent.
     const LogIndex last = raft_.log().last_index();
-    const bool beyond =
-        reply.round > raft_.replicator_.round() || reply.match > last || reply.rejected_prev_index > last;
+    const bool beyond = reply.round > raft_.heartbeat_round_ || reply.match > last || reply.rejected_prev_index > last;
     return beyond ? Refusal::kAcknowledgesUnsentEntries : Refusal::kNone;
   }
   Refusal operator()(const SnapshotChunk& chunk) const {
@@ -127,8 +126,8 @@ class MessageChecker {
   Refusal operator()(const ReadRequest& request) const { return require_valid_numbers(in_bounds(request.id)); }
   Refusal operator()(const ReadReply& reply) const {
     if (!in_bounds(reply.id, reply.index)) return Refusal::kNumberOutOfRange;
-    return require_expected(std::ranges::any_of(raft_.read_index_.forwarded_reads(),
-                                                [&](const auto& read) { return read.id == reply.id; }));
+    return require_expected(
+        std::ranges::any_of(raft_.forwarded_reads_, [&](const auto& read) { return read.id == reply.id; }));
   }
   Refusal operator()(const TimeoutNow&) const {
     return header_.term < raft_.vote().term ? Refusal::kUnexpectedResponse : check_leader();
@@ -139,7 +138,7 @@ class MessageChecker {
   Refusal operator()(const FetchReply& reply) const {
     if (!is_valid_position(reply.prev) || !is_valid_position(reply.last)) return Refusal::kNumberOutOfRange;
     if (const Refusal refusal = check_entries(reply.prev, reply.entries); refusal != Refusal::kNone) return refusal;
-    const LogFetch& fetch = raft_.fetcher_.fetch();
+    const LogFetch& fetch = raft_.fetch_;
     if (!matches_fetch(reply.id) || (reply.ok && reply.prev != fetch.prev)) return Refusal::kUnexpectedResponse;
     const bool repair = fetch.kind == LogFetch::Kind::kRepair;
     for (size_t i = 0; repair && i < reply.entries.size(); ++i) {
@@ -159,7 +158,7 @@ class MessageChecker {
     return in_bounds(position.term, position.index) && position.term <= header_.term;
   }
   [[nodiscard]] bool matches_fetch(uint64_t id) const {
-    const LogFetch& fetch = raft_.fetcher_.fetch();
+    const LogFetch& fetch = raft_.fetch_;
     return (fetch.kind == LogFetch::Kind::kRepair || fetch.kind == LogFetch::Kind::kCatchUp) &&
            fetch.peer == header_.from && fetch.id == id;
   }
@@ -212,8 +211,7 @@ class MessageChecker {
   // Returns true if the snapshot contradicts committed entries or entries that the same leader sent earlier.
   [[nodiscard]] bool conflicts(Position snapshot) const {
     const Log& log = raft_.log();
-    const LogIndex through =
-        from_same_leader() ? std::max(raft_.commit(), raft_.follower_.leader_match_index()) : raft_.commit();
+    const LogIndex through = from_same_leader() ? std::max(raft_.commit(), raft_.leader_match_index_) : raft_.commit();
     if (snapshot.index < log.start().index || snapshot.index > std::min(through, log.last_index())) return false;
     const Term here = log.term_at(snapshot.index);
     return here.value() != 0 && here != snapshot.term;
@@ -227,8 +225,7 @@ class MessageChecker {
     if (comparable && prev.index <= known && !log.matches(prev)) return Refusal::kConflictsWithCommitted;
     if (prev.index >= log.start().index && !log.matches(prev)) return Refusal::kNone;
     // A leader must not overwrite entries that it sent earlier in its term (Leader Append-Only, dissertation 3.5).
-    return conflicts(request.entries,
-                     from_same_leader() ? std::max(known, raft_.follower_.leader_match_index()) : known)
+    return conflicts(request.entries, from_same_leader() ? std::max(known, raft_.leader_match_index_) : known)
                ? Refusal::kConflictsWithCommitted
                : Refusal::kNone;
   }

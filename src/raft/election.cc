@@ -1,65 +1,44 @@
-#include "raft/election.h"
-
+// Leader election with pre-votes (dissertation 3.4, 4.2.3, 9.6). This file owns the server's role, the election
+// timer and its promises not to vote, which make a leader's clock lease safe.
 #include <algorithm>
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "raft/follower.h"
-#include "raft/identity_verifier.h"
-#include "raft/leadership_transfer.h"
-#include "raft/log_fetcher.h"
-#include "raft/read_index.h"
-#include "raft/replicator.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-Election::Election(StepContext& context, PersistentState& state, PeerSet& peers, const IdentityVerifier& identity,
-                   Replicator& replicator, Follower& follower, ReadIndex& read_index, LeadershipTransfer& transfer,
-                   LogFetcher& fetcher)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      identity_(identity),
-      replicator_(replicator),
-      follower_(follower),
-      read_index_(read_index),
-      transfer_(transfer),
-      fetcher_(fetcher),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-bool Election::has_live_leader() const {
+bool Raft::has_live_leader() const {
   if (role_ == Role::kLeader) return true;
   return leader_.is_set() && !leader_link_broken_ && context_.now < last_leader_contact_ + options_.election_timeout;
 }
 
-bool Election::can_campaign() const {
-  return role_ != Role::kLeader && identity_.identity_proven() && state_.is_voter() && !log_.has_gap() &&
+bool Raft::can_campaign() const {
+  return role_ != Role::kLeader && identity_proven_ && state_.is_voter() && !log_.has_gap() &&
          context_.now >= no_vote_after_restart_until_ && context_.now >= promised_not_to_vote_until_ &&
-         !fetcher_.is_catching_up();
+         !is_catching_up();
 }
 
-void Election::start() {
+void Raft::start_election_timer() {
   // The disk records that this server promised not to vote, but not until when, so assume a full election timeout.
   if (vote_.has_promised_not_to_vote) no_vote_after_restart_until_ = context_.now + options_.election_timeout;
   election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.startup_campaign_delay_max);
 }
 
-void Election::tick() {
+void Raft::tick_election() {
   if (election_deadline_ > context_.now) return;
   if (role_ == Role::kPreCandidate && is_blocked_by_stale_log()) {
-    fetcher_.start_catch_up();
+    start_catch_up();
   } else if (can_campaign()) {
     start_pre_vote();
   } else {
     // Otherwise a learner would report a leader for ever after its cluster has gone.
     if (role_ == Role::kFollower && leader_.is_set()) return become_follower(vote_.term, NodeId());
-    reset_deadline();
+    reset_election_deadline();
   }
 }
 
-void Election::on(const WillingToLead& input) {
+void Raft::on(const WillingToLead& input) {
   if (input.server == options_.self) {
     willing_to_lead_ = input.willing_to_lead;
   } else if (Peer* const peer = peers_.find_peer(input.server)) {
@@ -67,7 +46,7 @@ void Election::on(const WillingToLead& input) {
   }
 }
 
-void Election::on_link_broken(const LinkBroken& input) {
+void Raft::on_leader_link_broken(const LinkBroken& input) {
   if (role_ == Role::kLeader || input.peer != leader_ || !leader_.is_set()) return;
   // The leader has probably exited, so campaign soon. If it is alive, its other followers reject the pre-vote.
   leader_link_broken_ = true;
@@ -81,7 +60,7 @@ void Election::on_link_broken(const LinkBroken& input) {
   }
 }
 
-void Election::on_peer_restarted(const Header& header) {
+void Raft::on_peer_restarted(const Header& header) {
   if (header.from == leader_ && role_ == Role::kFollower && header.term == vote_.term) {
     // The leader restarted, so it cannot lead this term again.
     leader_ = NodeId();
@@ -89,7 +68,7 @@ void Election::on_peer_restarted(const Header& header) {
   }
 }
 
-void Election::on_identity_proven() {
+void Raft::on_identity_proven() {
   if (role_ == Role::kFollower && !has_live_leader()) {
     election_deadline_ =
         std::min(election_deadline_,
@@ -97,25 +76,25 @@ void Election::on_identity_proven() {
   }
 }
 
-void Election::on_leader_message(const Header& header) {
+void Raft::on_leader_message(const Header& header) {
   const bool new_leader = header.term > vote_.term || leader_ != header.from || role_ != Role::kFollower;
   if (new_leader) {
     become_follower(header.term, header.from);
     // There is a leader now, so catching up for an election is pointless. The fetched entries are kept.
-    if (fetcher_.is_catching_up()) fetcher_.stop();
+    if (is_catching_up()) stop_fetch();
   }
   last_leader_contact_ = context_.now;
   leader_link_broken_ = false;
-  reset_deadline();
+  reset_election_deadline();
 }
 
-void Election::handle(const Header& header, const VoteRequest& request) {
+void Raft::handle(const Header& header, const VoteRequest& request) {
   auto refuse_with = [&](VoteRefusal refusal) {
-    peers_.send(header.from, VoteReply{.pre_vote = request.pre_vote,
-                                       .campaign_term = request.campaign_term,
-                                       .granted = false,
-                                       .refusal = refusal,
-                                       .last = log_.last()});
+    send(header.from, VoteReply{.pre_vote = request.pre_vote,
+                                .campaign_term = request.campaign_term,
+                                .granted = false,
+                                .refusal = refusal,
+                                .last = log_.last()});
   };
   if (request.campaign_term < vote_.term || (request.pre_vote && request.campaign_term == vote_.term)) {
     refuse_with(VoteRefusal::kStaleTerm);
@@ -136,7 +115,7 @@ void Election::handle(const Header& header, const VoteRequest& request) {
     return;
   }
   if (!request.pre_vote && request.campaign_term > vote_.term) become_follower(request.campaign_term, NodeId());
-  if (!identity_.identity_proven()) {
+  if (!identity_proven_) {
     refuse_with(VoteRefusal::kIdentityUnproven);
     return;
   }
@@ -155,16 +134,15 @@ void Election::handle(const Header& header, const VoteRequest& request) {
       return;
     }
     if (vote_.candidate != header.from) state_.set_vote(vote_.term, header.from);
-    reset_deadline();
+    reset_election_deadline();
     if (role_ != Role::kFollower) become_follower(vote_.term, NodeId());
   }
-  peers_.send(
-      header.from,
-      VoteReply{
-          .pre_vote = request.pre_vote, .campaign_term = request.campaign_term, .granted = true, .last = log_.last()});
+  send(header.from,
+       VoteReply{
+           .pre_vote = request.pre_vote, .campaign_term = request.campaign_term, .granted = true, .last = log_.last()});
 }
 
-void Election::handle(const Header& header, const VoteReply& reply) {
+void Raft::handle(const Header& header, const VoteReply& reply) {
   if (header.term > vote_.term) {
     // This server's term was stale. Retry in the newer term.
     become_follower(header.term, NodeId());
@@ -179,41 +157,41 @@ void Election::handle(const Header& header, const VoteReply& reply) {
     peer->vote_response = Peer::VoteResponse::kGranted;
   } else if (reply.refusal == VoteRefusal::kLogBehind && log_.last() < reply.last) {
     peer->vote_response = Peer::VoteResponse::kRefusedLogBehind;
-    fetcher_.consider_catch_up_source(header.from, reply.last);
+    consider_catch_up_source(header.from, reply.last);
   } else {
     peer->vote_response = Peer::VoteResponse::kRefused;
   }
   count_votes();
 }
 
-void Election::handle(const Header& header, const TimeoutNow&) {
+void Raft::handle(const Header& header, const TimeoutNow&) {
   become_follower(header.term, header.from);
-  if (!identity_.identity_proven() || !state_.is_voter() || log_.has_gap()) {
+  if (!identity_proven_ || !state_.is_voter() || log_.has_gap()) {
     REACHED(handover_not_taken);
     return;
   }
   // The leader gave up its lease before sending TimeoutNow, so the promise not to vote no longer applies.
-  fetcher_.stop();
+  stop_fetch();
   campaign(true);
 }
 
-void Election::become_follower(Term term, NodeId leader) {
+void Raft::become_follower(Term term, NodeId leader) {
   ASSERT_CMP(term, >=, vote_.term);
   const bool new_term = term > vote_.term;
   if (role_ == Role::kLeader) stop_leading();
   if (new_term) state_.set_vote(term, NodeId());
   if (new_term || leader_ != leader) {
-    follower_.reset();
+    forget_progress_with_leader();
     leader_link_broken_ = false;
-    read_index_.fail_forwarded_reads();
+    fail_forwarded_reads();
   }
-  if (role_ != Role::kFollower || new_term || leader_ != leader) reset_deadline();
+  if (role_ != Role::kFollower || new_term || leader_ != leader) reset_election_deadline();
   role_ = Role::kFollower;
   leader_ = leader;
   campaign_term_ = Term();
 }
 
-void Election::start_pre_vote() {
+void Raft::start_pre_vote() {
   ASSERT(can_campaign());
   role_ = Role::kPreCandidate;
   leader_ = NodeId();
@@ -221,16 +199,16 @@ void Election::start_pre_vote() {
   campaign_term_ = vote_.term.next();
   campaign_is_transfer_ = false;
   for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
-  read_index_.fail_forwarded_reads();
-  reset_deadline();
-  fetcher_.clear_catch_up_source();
+  fail_forwarded_reads();
+  reset_election_deadline();
+  clear_catch_up_source();
   for (const Peer& peer : peers_) {
-    peers_.send(peer.id, VoteRequest{.pre_vote = true, .campaign_term = campaign_term_, .last = log_.last()});
+    send(peer.id, VoteRequest{.pre_vote = true, .campaign_term = campaign_term_, .last = log_.last()});
   }
   count_votes();
 }
 
-void Election::count_votes() {
+void Raft::count_votes() {
   const bool pre_vote = role_ == Role::kPreCandidate;
   if (!pre_vote && role_ != Role::kCandidate) return;
   if (has_campaign_quorum([](const Peer& peer) { return peer.vote_response == Peer::VoteResponse::kGranted; })) {
@@ -253,7 +231,7 @@ void Election::count_votes() {
     if (possible) {
       election_deadline_ = std::min(election_deadline_, context_.now + 2 * options_.heartbeat_interval);
     } else {
-      fetcher_.start_catch_up();
+      start_catch_up();
     }
     return;
   }
@@ -265,67 +243,66 @@ void Election::count_votes() {
   }
 }
 
-void Election::abandon_campaign() {
+void Raft::abandon_campaign() {
   role_ = Role::kFollower;
   campaign_term_ = Term();
-  reset_deadline();
+  reset_election_deadline();
 }
 
-void Election::promise_not_to_vote(Duration duration) {
+void Raft::promise_not_to_vote(Duration duration) {
   state_.record_promise_not_to_vote();
   promised_not_to_vote_until_ = std::max(promised_not_to_vote_until_, context_.now + duration);
   promised_term_ = vote_.term;
 }
 
-void Election::reset_deadline() {
+void Raft::reset_election_deadline() {
   election_deadline_ = context_.now + options_.election_timeout +
                        context_.random.between(Duration::zero(), options_.election_timeout - Duration(1)) +
                        extra_campaign_delay(options_.election_timeout);
 }
 
-void Election::retry_election_soon() {
+void Raft::retry_election_soon() {
   election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
                        extra_campaign_delay(options_.election_timeout / 4);
 }
 
-void Election::campaign(bool transfer) {
+void Raft::campaign(bool transfer) {
   role_ = Role::kCandidate;
   leader_ = NodeId();
   campaign_is_transfer_ = transfer;
   state_.set_vote(vote_.term.next(), options_.self);
   campaign_term_ = vote_.term;
-  follower_.reset();
+  forget_progress_with_leader();
   for (Peer& peer : peers_) peer.vote_response = Peer::VoteResponse::kNoResponse;
-  reset_deadline();
+  reset_election_deadline();
   for (const Peer& peer : peers_) {
-    peers_.send(
-        peer.id,
-        VoteRequest{.pre_vote = false, .transfer = transfer, .campaign_term = campaign_term_, .last = log_.last()});
+    send(peer.id,
+         VoteRequest{.pre_vote = false, .transfer = transfer, .campaign_term = campaign_term_, .last = log_.last()});
   }
   count_votes();
 }
 
-void Election::become_leader() {
+void Raft::become_leader() {
   ASSERT(role_ == Role::kCandidate);
   ASSERT(state_.is_voter());
   ASSERT(!log_.has_gap());
   role_ = Role::kLeader;
   leader_ = options_.self;
   election_deadline_ = kNever;
-  fetcher_.stop();
-  transfer_.start_term(campaign_is_transfer_);
-  read_index_.start_term();
-  replicator_.start_term();
+  stop_fetch();
+  reset_transfer(campaign_is_transfer_);
+  clock_lease_forfeited_ = false;
+  start_replication();
 }
 
-void Election::stop_leading() {
-  read_index_.fail_reads(Refusal::kLeaderChanged);
-  transfer_.cancel();
-  replicator_.stop();
+void Raft::stop_leading() {
+  fail_reads(Refusal::kLeaderChanged);
+  cancel_transfer();
+  heartbeat_deadline_ = kNever;
 }
 
 template <class Counts>
-bool Election::has_campaign_quorum(Counts&& counts) const {
+bool Raft::has_campaign_quorum(Counts&& counts) const {
   return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return vote_.incarnation == incarnation;
     const Peer* peer = peers_.find_peer(id);
@@ -333,8 +310,8 @@ bool Election::has_campaign_quorum(Counts&& counts) const {
   });
 }
 
-bool Election::is_blocked_by_stale_log() const {
-  return fetcher_.fetch().peer.is_set() && has_campaign_quorum([](const Peer& peer) {
+bool Raft::is_blocked_by_stale_log() const {
+  return fetch_.peer.is_set() && has_campaign_quorum([](const Peer& peer) {
            return peer.vote_response == Peer::VoteResponse::kGranted ||
                   peer.vote_response == Peer::VoteResponse::kRefusedLogBehind;
          });

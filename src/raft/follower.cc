@@ -1,51 +1,36 @@
-#include "raft/follower.h"
-
+// The receiving side of log replication: merges entries and snapshots from other servers into the local log
+// (dissertation 3.5).
 #include <algorithm>
 
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/log_fetcher.h"
-#include "raft/membership_changer.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-Follower::Follower(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
-                   MembershipChanger& changer, LogFetcher& fetcher)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      membership_changer_(changer),
-      fetcher_(fetcher),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-void Follower::reset() {
+void Raft::forget_progress_with_leader() {
   leader_match_index_ = LogIndex();
   last_acknowledged_round_ = ReadId();
 }
 
-void Follower::on_hole_found() {
+void Raft::stop_acknowledging_after_hole() {
   // Entries after the hole must not be acknowledged until the hole is repaired.
   leader_match_index_ =
       std::min(leader_match_index_, std::max(log_.last_contiguous_index(), state_.snapshot().last.index));
 }
 
-void Follower::handle(const Header& header, const AppendRequest& request) {
+void Raft::handle(const Header& header, const AppendRequest& request) {
   if (header.term < vote_.term) {
     // The newer term in the reply makes the stale leader step down.
-    peers_.send(
-        header.from,
-        AppendReply{.ok = false, .round = request.round, .rejected_prev_index = request.prev.index, .match_hint = {}});
+    send(header.from,
+         AppendReply{.ok = false, .round = request.round, .rejected_prev_index = request.prev.index, .match_hint = {}});
     return;
   }
-  election_.on_leader_message(header);
+  on_leader_message(header);
   peers_.merge_watermarks(request.durable_watermarks);
 
   AppendReply reply{.round = request.round};
   if (request.promise_duration > Duration::zero() && request.promise_duration <= options_.election_timeout) {
-    election_.promise_not_to_vote(request.promise_duration);
+    promise_not_to_vote(request.promise_duration);
     reply.promised_not_to_vote = true;
   }
 
@@ -55,16 +40,16 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
     reply.match_hint = request.prev.index > log_.last_contiguous_index()
                            ? log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))
                            : log_.last_at_or_before(request.prev.index, request.prev.term);
-    peers_.send(header.from, reply);
+    send(header.from, reply);
     return;
   }
-  merge(request.entries);
+  merge_entries(request.entries);
   const LogIndex end = request.prev.index + request.entries.size();
   leader_match_index_ = std::max(leader_match_index_, std::min(end, log_.last_contiguous_index()));
   const LogIndex commit = std::min(request.commit, leader_match_index_);
   if (commit > state_.commit()) {
     state_.set_commit(commit);
-    membership_changer_.on_configuration_committed();
+    on_configuration_committed();
   }
   reply.ok = true;
   if (request.entries.empty()) {
@@ -72,15 +57,15 @@ void Follower::handle(const Header& header, const AppendRequest& request) {
     if (request.round <= last_acknowledged_round_) return;  // a commit index update needs no reply
     last_acknowledged_round_ = request.round;
     reply.match = std::min(leader_match_index_, state_.durable_index());
-    peers_.send(header.from, reply);
+    send(header.from, reply);
   } else {
     last_acknowledged_round_ = std::max(last_acknowledged_round_, request.round);
     reply.match = leader_match_index_;
-    peers_.send(header.from, reply, state_.pending_log_write());
+    send(header.from, reply, state_.pending_log_write());
   }
 }
 
-void Follower::merge(const EntrySlices& entries) {
+void Raft::merge_entries(const EntrySlices& entries) {
   for (size_t i = 0; i < entries.size(); ++i) {
     const Entry& entry = entries[i];
     if (entry.index <= log_.start().index) continue;
@@ -106,7 +91,7 @@ void Follower::merge(const EntrySlices& entries) {
           const bool last_of_gap = gap->from == gap->to;
           state_.fill_hole(entry);
           if (same && last_of_gap && entry.index < log_.last_index()) state_.close_first_gap();
-          if (entry.type == EntryType::kConfiguration) membership_changer_.adopt_configuration(log_.entry(entry.index));
+          if (entry.type == EntryType::kConfiguration) adopt_configuration(log_.entry(entry.index));
         } else if (gap != nullptr && gap->from == entry.index) {
           // The sender has the same entry after the gap, so the entries after the gap belong to this log (log.h).
           REACHED(suffix_behind_hole_proven);
@@ -117,21 +102,21 @@ void Follower::merge(const EntrySlices& entries) {
       // The conflicting suffix was never committed. Remove it and its configurations (dissertation 3.5, 4.1).
       REACHED(suffix_truncated);
       state_.truncate_from(entry.index);
-      membership_changer_.sync_peers();
+      sync_peers();
     }
     state_.append(entry);
-    if (entry.type == EntryType::kConfiguration) membership_changer_.adopt_configuration(entry);
+    if (entry.type == EntryType::kConfiguration) adopt_configuration(entry);
   }
-  if (!log_.has_gap() && fetcher_.fetch().kind == LogFetch::Kind::kRepair) fetcher_.stop();
+  if (!log_.has_gap() && fetch_.kind == LogFetch::Kind::kRepair) stop_fetch();
 }
 
-void Follower::install_snapshot(const SnapshotMetadata& metadata) {
+void Raft::install_snapshot(const SnapshotMetadata& metadata) {
   const LogIndex index = metadata.last.index;
-  if (index <= state_.commit() || election_.role() == Role::kLeader) return;
+  if (index <= state_.commit() || role_ == Role::kLeader) return;
   REACHED(snapshot_installed);
   const bool kept_suffix = state_.install_snapshot(metadata);
   leader_match_index_ = kept_suffix ? std::max(leader_match_index_, index) : index;
-  membership_changer_.sync_peers();
+  sync_peers();
   context_.output->install = metadata;
 }
 

@@ -1,24 +1,11 @@
-#include "raft/leadership_transfer.h"
-
+// Transfers leadership to a peer (dissertation 3.10). The leader stops accepting proposals, waits until the peer has
+// the whole log, and then sends it TimeoutNow.
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/read_index.h"
-#include "raft/replicator.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-LeadershipTransfer::LeadershipTransfer(const StepContext& context, const PersistentState& state, PeerSet& peers,
-                                       const Election& election, const Replicator& replicator, ReadIndex& read_index)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      replicator_(replicator),
-      read_index_(read_index),
-      options_(context.options),
-      log_(state.log()) {}
-
-const Peer* LeadershipTransfer::best_transferee() const {
+const Peer* Raft::best_transferee() const {
   const Peer* best = nullptr;
   for (const Peer& peer : peers_) {
     if (!peer.willing_to_lead || !peer.identity_proven || !state_.membership().is_voter(peer.id, peer.incarnation) ||
@@ -30,22 +17,22 @@ const Peer* LeadershipTransfer::best_transferee() const {
   return best;
 }
 
-void LeadershipTransfer::start_term(bool elected_by_transfer) {
-  cancel();
+void Raft::reset_transfer(bool elected_by_transfer) {
+  cancel_transfer();
   stall_transfer_not_before_ =
       elected_by_transfer ? context_.now + options_.disk_stall_transfer_interval : context_.now;
 }
 
-void LeadershipTransfer::tick() {
-  if (deadline_ <= context_.now) {
+void Raft::tick_transfer() {
+  if (transfer_deadline_ <= context_.now) {
     // Abort a transfer that did not finish within an election timeout (dissertation 3.10).
     REACHED(transfer_abandoned);
-    cancel();
+    cancel_transfer();
   }
 }
 
-void LeadershipTransfer::on(const Transfer& input) {
-  if (election_.role() != Role::kLeader) {
+void Raft::on(const Transfer& input) {
+  if (role_ != Role::kLeader) {
     context_.output->refused = Refusal::kNotLeader;
     return;
   }
@@ -56,14 +43,13 @@ void LeadershipTransfer::on(const Transfer& input) {
     context_.output->refused = Refusal::kBadTransferee;
     return;
   }
-  start(target->id);
+  start_transfer(target->id);
 }
 
-void LeadershipTransfer::start_if_disk_stalled() {
-  if (state_.pending_writes().empty() || target_.is_set() || context_.now < stall_transfer_not_before_) return;
+void Raft::transfer_if_disk_stalled() {
+  if (state_.pending_writes().empty() || transfer_target_.is_set() || context_.now < stall_transfer_not_before_) return;
   const PendingWrite& oldest = state_.pending_writes().front();
-  if (oldest.last < replicator_.first_index_of_term() ||
-      oldest.started_at + options_.disk_stall_threshold > context_.now) {
+  if (oldest.last < first_index_of_term_ || oldest.started_at + options_.disk_stall_threshold > context_.now) {
     return;
   }
   const bool others = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
@@ -76,35 +62,35 @@ void LeadershipTransfer::start_if_disk_stalled() {
   if (target == nullptr) return;
   REACHED(handover_from_stalled_disk);
   stall_transfer_not_before_ = context_.now + options_.disk_stall_transfer_interval;
-  start(target->id);
+  start_transfer(target->id);
 }
 
-void LeadershipTransfer::finish_if_caught_up() {
-  if (!target_.is_set() || timeout_now_sent_) return;
-  const Peer* target = peers_.find_peer(target_);
+void Raft::finish_transfer_if_caught_up() {
+  if (!transfer_target_.is_set() || timeout_now_sent_) return;
+  const Peer* target = peers_.find_peer(transfer_target_);
   if (target == nullptr) {
-    target_ = NodeId();
-    deadline_ = kNever;
+    transfer_target_ = NodeId();
+    transfer_deadline_ = kNever;
     return;
   }
   if (target->match != log_.last_index()) return;
   // The target may become leader at any later time, so the clock lease is unsafe for the rest of this term.
-  read_index_.forfeit_clock_lease();
+  forfeit_clock_lease();
   timeout_now_sent_ = true;
-  peers_.send(target->id, TimeoutNow{});
+  send(target->id, TimeoutNow{});
 }
 
-void LeadershipTransfer::cancel() {
-  target_ = NodeId();
-  deadline_ = kNever;
+void Raft::cancel_transfer() {
+  transfer_target_ = NodeId();
+  transfer_deadline_ = kNever;
   timeout_now_sent_ = false;
 }
 
-void LeadershipTransfer::start(NodeId target) {
-  target_ = target;
-  deadline_ = context_.now + options_.election_timeout;
+void Raft::start_transfer(NodeId target) {
+  transfer_target_ = target;
+  transfer_deadline_ = context_.now + options_.election_timeout;
   timeout_now_sent_ = false;
-  finish_if_caught_up();
+  finish_transfer_if_caught_up();
 }
 
 }  // namespace conclave::raft

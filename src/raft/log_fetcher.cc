@@ -1,67 +1,53 @@
-#include "raft/log_fetcher.h"
-
+// Fetches entries from peers that need not be the leader, either to repair a hole in the log or to catch up before an
+// election. It also serves such requests. docs/internals/raft.md gives the safety arguments.
 #include <algorithm>
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/follower.h"
-#include "raft/snapshot_transfer.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-LogFetcher::LogFetcher(const StepContext& context, const PersistentState& state, PeerSet& peers, Election& election,
-                       Follower& follower, SnapshotTransfer& snapshots)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      follower_(follower),
-      snapshots_(snapshots),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-void LogFetcher::tick() {
+void Raft::tick_fetch() {
   if (fetch_.retry_at <= context_.now) {
     if (fetch_.kind == LogFetch::Kind::kRepair) {
       start_repair();
     } else {
       // The peer did not respond in time.
       REACHED(catch_up_abandoned);
-      stop();
-      election_.retry_election_soon();
+      stop_fetch();
+      retry_election_soon();
     }
   }
 }
 
-void LogFetcher::on_write_done() {
+void Raft::finish_catch_up_if_durable() {
   if (fetch_.kind == LogFetch::Kind::kAwaitDurable && state_.durable_index() >= log_.last_index()) {
-    stop();
-    if (election_.role() == Role::kFollower && !election_.has_live_leader() && election_.can_campaign()) {
-      election_.start_pre_vote();
+    stop_fetch();
+    if (role_ == Role::kFollower && !has_live_leader() && can_campaign()) {
+      start_pre_vote();
     }
   }
 }
 
-void LogFetcher::handle(const Header& header, const FetchRequest& request) {
+void Raft::handle(const Header& header, const FetchRequest& request) {
   FetchReply reply{.id = request.id,
                    .last = log_.position_at(std::max(log_.last_contiguous_index(), log_.start().index))};
   const bool repair = request.position_after_gap.index.value() != 0;
   if (request.prev.index < log_.start().index) {
     // The requested entries are compacted, so send the snapshot. It is committed, so the logs need not be compared.
-    snapshots_.send_requested_chunk(header, request.id, state_.snapshot(), 0);
+    send_requested_chunk(header, request.id, state_.snapshot(), 0);
     return;
   }
   if (repair && !log_.matches(request.position_after_gap)) {
     // This log may differ from the requester's before that position, so it cannot be used to repair the hole.
     reply.prev = Position();
-    peers_.send(header.from, reply);
+    send(header.from, reply);
     return;
   }
   if (!log_.matches(request.prev)) {
     reply.prev = log_.last_at_or_before(request.prev.index, request.prev.term);
-    peers_.send(header.from, reply);
+    send(header.from, reply);
     return;
   }
   reply.ok = true;
@@ -72,10 +58,10 @@ void LogFetcher::handle(const Header& header, const FetchRequest& request) {
     count = std::min(count, static_cast<size_t>(request.position_after_gap.index - request.prev.index));
   }
   reply.entries = log_.slices(request.prev.index.next(), count);
-  peers_.send(header.from, reply);
+  send(header.from, reply);
 }
 
-void LogFetcher::handle(const Header& header, const FetchReply& reply) {
+void Raft::handle(const Header& header, const FetchReply& reply) {
   if (fetch_.kind == LogFetch::Kind::kRepair) {
     if (!reply.ok || reply.entries.empty()) {
       // Try the next peer. After all peers have failed, wait for the retry timer.
@@ -90,52 +76,52 @@ void LogFetcher::handle(const Header& header, const FetchReply& reply) {
       start_repair();  // the log changed after the request was sent
       return;
     }
-    follower_.merge(reply.entries);
+    merge_entries(reply.entries);
     if (log_.has_gap()) {
       REACHED(repair_goes_on);
       --next_repair_peer_;  // fetch the rest from the same peer
       start_repair();
     } else {
       REACHED(repaired_by_peer);
-      stop();
+      stop_fetch();
     }
     return;
   }
-  if (header.term > vote_.term) election_.become_follower(header.term, NodeId());
+  if (header.term > vote_.term) become_follower(header.term, NodeId());
   if (!reply.ok) {
     const Position prev = log_.last_at_or_before(reply.prev.index, reply.prev.term);
     const bool progress =
         prev.index < fetch_.prev.index && prev.index >= state_.commit() && reply.prev.index >= log_.start().index;
     if (!progress || ++fetch_.attempts > kMembersMax * 16) {
-      stop();
-      election_.reset_deadline();
+      stop_fetch();
+      reset_election_deadline();
       return;
     }
     fetch_.prev = prev;
-    send_request();
+    send_fetch_request();
     return;
   }
   if (!log_.matches(reply.prev) || !(log_.last() < reply.last) || reply.entries.empty()) {
     // The peer is no longer ahead, or its newer entries are in a hole.
-    stop();
-    election_.retry_election_soon();
+    stop_fetch();
+    retry_election_soon();
     return;
   }
-  follower_.merge(reply.entries);
+  merge_entries(reply.entries);
   continue_catch_up();
 }
 
-void LogFetcher::start_repair() {
-  stop();
+void Raft::start_repair() {
+  stop_fetch();
   if (!log_.has_gap() || peers_.empty()) return;
   fetch_.kind = LogFetch::Kind::kRepair;
   fetch_.prev = log_.position_at(log_.last_contiguous_index());
   fetch_.position_after_gap = log_.known_position_after_gap();
   fetch_.peer = peers_.all()[next_repair_peer_++ % peers_.size()].id;
-  send_request();
+  send_fetch_request();
 }
 
-void LogFetcher::postpone_repair() {
+void Raft::postpone_repair() {
   if (fetch_.kind == LogFetch::Kind::kRepair) {
     // The leader's snapshot also covers the hole. Only one snapshot can be received at a time, and two transfers would
     // keep resetting each other. The repair resumes if the leader's chunks stop arriving.
@@ -144,7 +130,7 @@ void LogFetcher::postpone_repair() {
   }
 }
 
-void LogFetcher::consider_catch_up_source(NodeId peer, Position last) {
+void Raft::consider_catch_up_source(NodeId peer, Position last) {
   // Fetch from the peer that is furthest ahead, because its log is also recent enough to win the other peers' votes.
   if (fetch_.target < last) {
     fetch_.target = last;
@@ -152,28 +138,28 @@ void LogFetcher::consider_catch_up_source(NodeId peer, Position last) {
   }
 }
 
-void LogFetcher::clear_catch_up_source() {
+void Raft::clear_catch_up_source() {
   fetch_.target = {};
   fetch_.peer = NodeId();
 }
 
-void LogFetcher::start_catch_up() {
+void Raft::start_catch_up() {
   REACHED(catch_up_started);
   ASSERT(fetch_.peer.is_set());
   ASSERT_CMP(fetch_.target.term, <=, vote_.term);
-  election_.abandon_campaign();
+  abandon_campaign();
   fetch_.kind = LogFetch::Kind::kCatchUp;
   fetch_.prev = log_.last();
   fetch_.position_after_gap = Position();
   fetch_.attempts = 0;
-  send_request();
+  send_fetch_request();
 }
 
-void LogFetcher::continue_catch_up() {
+void Raft::continue_catch_up() {
   if (log_.last() < fetch_.target) {
     fetch_.prev = log_.last();
     fetch_.attempts = 0;
-    send_request();
+    send_fetch_request();
     return;
   }
   REACHED(caught_up);
@@ -181,24 +167,24 @@ void LogFetcher::continue_catch_up() {
   fetch_.kind = LogFetch::Kind::kAwaitDurable;
   fetch_.retry_at = kNever;
   if (state_.durable_index() >= log_.last_index()) {
-    stop();
-    if (election_.can_campaign()) election_.start_pre_vote();
+    stop_fetch();
+    if (can_campaign()) start_pre_vote();
   }
 }
 
-void LogFetcher::extend_deadline() {
+void Raft::extend_fetch_deadline() {
   fetch_.retry_at = context_.now + options_.election_timeout;
 }
 
-void LogFetcher::stop() {
+void Raft::stop_fetch() {
   fetch_ = LogFetch();
 }
 
-void LogFetcher::send_request() {
-  fetch_.id = ++last_request_id_;
+void Raft::send_fetch_request() {
+  fetch_.id = ++last_fetch_id_;
   fetch_.retry_at = context_.now + 2 * options_.heartbeat_interval;
-  peers_.send(fetch_.peer,
-              FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .position_after_gap = fetch_.position_after_gap});
+  send(fetch_.peer,
+       FetchRequest{.id = fetch_.id, .prev = fetch_.prev, .position_after_gap = fetch_.position_after_gap});
 }
 
 }  // namespace conclave::raft

@@ -1,38 +1,20 @@
-#include "raft/membership_changer.h"
-
+// Changes the membership by joint consensus (dissertation 4.3). Changes run one at a time, and only after the leader
+// has committed an entry in its term (the 2015 correction to chapter 4). A voter is a pair of server and incarnation,
+// so readmitting a server that lost its data works like promoting a learner.
 #include <string>
 
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/identity_verifier.h"
-#include "raft/leadership_transfer.h"
-#include "raft/read_index.h"
-#include "raft/replicator.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-MembershipChanger::MembershipChanger(const StepContext& context, PersistentState& state, PeerSet& peers,
-                                     IdentityVerifier& identity, Election& election, Replicator& replicator,
-                                     ReadIndex& read_index, const LeadershipTransfer& transfer)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      identity_(identity),
-      election_(election),
-      replicator_(replicator),
-      read_index_(read_index),
-      transfer_(transfer),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-void MembershipChanger::propose_change(const Membership& wanted) {
+void Raft::propose_membership(const Membership& wanted) {
   ProposalResult& result = context_.output->proposal.emplace();
-  if (election_.role() != Role::kLeader) {
+  if (role_ != Role::kLeader) {
     result.refusal = Refusal::kNotLeader;
     return;
   }
-  if (transfer_.in_progress()) {
+  if (is_transferring()) {
     result.refusal = Refusal::kTransferring;
     return;
   }
@@ -71,12 +53,12 @@ void MembershipChanger::propose_change(const Membership& wanted) {
   std::string payload;
   joint.encode(payload);
   result.term = vote_.term;
-  result.first = replicator_.append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
-  replicator_.broadcast_appends();
+  result.first = append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
+  broadcast_appends();
 }
 
-void MembershipChanger::admit_caught_up_member() {
-  if (election_.role() != Role::kLeader || transfer_.in_progress() || !may_change_membership()) return;
+void Raft::admit_caught_up_member() {
+  if (role_ != Role::kLeader || is_transferring() || !may_change_membership()) return;
   const Membership& current = state_.membership();
   for (const Member& member : current.members()) {
     if (member.id == options_.self) continue;
@@ -94,21 +76,21 @@ void MembershipChanger::admit_caught_up_member() {
     target.set(voter);
     std::string payload;
     current.joint_with_target(target).encode(payload);
-    replicator_.append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
-    replicator_.broadcast_appends();
+    append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
+    broadcast_appends();
     return;
   }
 }
 
-void MembershipChanger::adopt_configuration(const Entry& entry) {
+void Raft::adopt_configuration(const Entry& entry) {
   state_.add_configuration(entry);
   sync_peers();
 }
 
-void MembershipChanger::on_configuration_committed() {
+void Raft::on_configuration_committed() {
   const Configuration& newest = state_.configurations().back();
   if (newest.index > state_.commit()) return;
-  if (election_.role() != Role::kLeader) {
+  if (role_ != Role::kLeader) {
     sync_peers();
     return;
   }
@@ -116,10 +98,10 @@ void MembershipChanger::on_configuration_committed() {
     // The joint configuration is committed, so the current leader completes the change.
     std::string payload;
     newest.membership.leave_joint().encode(payload);
-    replicator_.append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
-    replicator_.broadcast_appends();
+    append_as_leader(EntryType::kConfiguration, SharedBytes::copy_of(payload));
+    broadcast_appends();
     // The new quorum may already confirm pending reads. Check now, because a leader without peers gets no replies.
-    read_index_.finish_reads();
+    finish_reads();
     return;
   }
   bool removed_peer = false;
@@ -128,9 +110,9 @@ void MembershipChanger::on_configuration_committed() {
     removed_peer = true;
     // Notify the peer of its removal. If this message is lost, the peer campaigns harmlessly (dissertation 4.2.3).
     if (peer.mode == Peer::ReplicationMode::kReplicate) {
-      replicator_.send_appends(peer);
+      send_appends(peer);
       // send_appends() may have switched the peer to receiving a snapshot.
-      if (peer.mode == Peer::ReplicationMode::kReplicate) replicator_.send_append(peer, 0);
+      if (peer.mode == Peer::ReplicationMode::kReplicate) send_append(peer, 0);
     }
   }
   if (removed_peer) sync_peers();
@@ -138,29 +120,28 @@ void MembershipChanger::on_configuration_committed() {
     // The leader committed its own removal. It transfers leadership and steps down (dissertation 4.2.2).
     REACHED(leader_removed_itself);
     for (Peer& peer : peers_) {
-      replicator_.send_appends(peer);
+      send_appends(peer);
       if (peer.mode == Peer::ReplicationMode::kReplicate && peer.last_sent_commit_index < state_.commit()) {
-        replicator_.send_append(peer, 0);
+        send_append(peer, 0);
       }
     }
-    read_index_.forfeit_clock_lease();
-    if (const Peer* next = transfer_.best_transferee()) peers_.send(next->id, TimeoutNow{});
-    election_.become_follower(vote_.term, NodeId());
+    forfeit_clock_lease();
+    if (const Peer* next = best_transferee()) send(next->id, TimeoutNow{});
+    become_follower(vote_.term, NodeId());
   }
 }
 
-void MembershipChanger::sync_peers() {
+void Raft::sync_peers() {
   peers_.sync_with_membership();
-  identity_.on_peers_changed();
+  on_peers_changed();
 }
 
-bool MembershipChanger::may_change_membership() const {
+bool Raft::may_change_membership() const {
   const Configuration& newest = state_.configurations().back();
-  return state_.commit() >= replicator_.first_index_of_term() && newest.index <= state_.commit() &&
-         !newest.membership.is_joint();
+  return state_.commit() >= first_index_of_term_ && newest.index <= state_.commit() && !newest.membership.is_joint();
 }
 
-bool MembershipChanger::is_caught_up(const Peer& peer) const {
+bool Raft::is_caught_up(const Peer& peer) const {
   return peer.mode == Peer::ReplicationMode::kReplicate && peer.has_responded &&
          peer.last_response_at + options_.election_timeout > context_.now && peer.match >= state_.commit().prev() &&
          log_.last_index() - peer.match <= options_.entries_per_message_max;

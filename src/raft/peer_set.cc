@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "base/mark.h"
-#include "raft/identity_verifier.h"
 
 namespace conclave::raft {
 
@@ -25,13 +24,8 @@ void merge_watermark(Peer& peer, const DurableWatermark& watermark) {
   }
 }
 
-PeerSet::PeerSet(const StepContext& context, const PersistentState& state, IdentityVerifier& identity)
-    : context_(context),
-      state_(state),
-      identity_(identity),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
+PeerSet::PeerSet(const StepContext& context, const PersistentState& state)
+    : context_(context), state_(state), options_(context.options), log_(state.log()), vote_(state.vote()) {}
 
 void PeerSet::sync_with_membership() {
   // A removed member keeps receiving messages until its removal is committed.
@@ -86,23 +80,6 @@ bool PeerSet::record_sender(const Header& header) {
   merge_watermark(*peer,
                   {.node = header.from, .boot = header.boot, .incarnation = identity, .term = header.term, .last = {}});
   return is_new_boot;
-}
-
-void PeerSet::send(NodeId to, const Body& body, WriteSequence after) {
-  // The term and the identity in the header must be durable before the message is sent.
-  if (!state_.is_vote_durable()) after = std::max(after, state_.last_vote_write());
-  const Peer* peer = find_peer(to);
-  context_.output->messages.push_back(
-      {.message = {.header = {.group = options_.group,
-                              .from = options_.self,
-                              .to = to,
-                              .term = vote_.term,
-                              .boot = options_.boot,
-                              .receiver_boot = peer == nullptr ? BootNumber() : peer->boot,
-                              .incarnation = vote_.incarnation,
-                              .identity_proven = identity_.identity_proven()},
-                   .body = body},
-       .after = after});
 }
 
 std::vector<DurableWatermark> PeerSet::durable_watermarks() const {

@@ -1,4 +1,4 @@
-// The other members of the group: this server's view of each, and the sending of messages to them.
+// The other members of the group: this server's view of each, and their durable watermarks.
 #pragma once
 
 #include <cstddef>
@@ -10,8 +10,6 @@
 #include "raft/step_context.h"
 
 namespace conclave::raft {
-
-class IdentityVerifier;
 
 // This server's view of another member.
 struct Peer {
@@ -88,11 +86,13 @@ bool has_quorum(const Membership& membership, Counts&& counts) {
 
 class PeerSet {
  public:
-  PeerSet(const StepContext& context, const PersistentState& state, IdentityVerifier& identity);
+  PeerSet(const StepContext& context, const PersistentState& state);
 
   [[nodiscard]] const std::vector<Peer>& all() const { return peers_; }
   auto begin() { return peers_.begin(); }
   auto end() { return peers_.end(); }
+  [[nodiscard]] auto begin() const { return peers_.begin(); }
+  [[nodiscard]] auto end() const { return peers_.end(); }
   [[nodiscard]] size_t size() const { return peers_.size(); }
   [[nodiscard]] bool empty() const { return peers_.empty(); }
   // Returns null if `id` is not a peer.
@@ -108,8 +108,6 @@ class PeerSet {
   void sync_with_membership();
   // Updates a peer from the header of its message. Returns true if the message is the first of a new boot.
   bool record_sender(const Header& header);
-  // Adds a message to the output. The driver holds it back until write `after` is durable.
-  void send(NodeId to, const Body& body, WriteSequence after = WriteSequence());
 
   // Returns the watermarks of all peers, for persisting.
   [[nodiscard]] std::vector<DurableWatermark> durable_watermarks() const;
@@ -120,7 +118,6 @@ class PeerSet {
  private:
   const StepContext& context_;
   const PersistentState& state_;
-  IdentityVerifier& identity_;
   const Options& options_;
   const Log& log_;
   const Vote& vote_;

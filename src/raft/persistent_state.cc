@@ -77,7 +77,7 @@ void PersistentState::set_incarnation(Incarnation incarnation) {
 
 void PersistentState::record_promise_not_to_vote() {
   if (!vote_.has_promised_not_to_vote) {
-    // The promise must survive a restart, so PeerSet::send() holds back the reply until this flag is durable.
+    // The promise must survive a restart, so Raft::send() holds back the reply until this flag is durable.
     vote_.has_promised_not_to_vote = true;
     write_vote();
   }

@@ -1,26 +1,17 @@
-#include "raft/read_index.h"
+// Linearizable reads without log entries (dissertation 6.4). The leader records its commit index and then confirms
+// its leadership with a heartbeat round that starts after the read arrived. Followers forward reads to the leader.
+#include <algorithm>
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/replicator.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-ReadIndex::ReadIndex(const StepContext& context, const PersistentState& state, PeerSet& peers, const Election& election,
-                     Replicator& replicator)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      replicator_(replicator),
-      options_(context.options),
-      vote_(state.vote()) {}
-
-void ReadIndex::on(const Read& input) {
-  if (election_.role() == Role::kLeader) {
+void Raft::on(const Read& input) {
+  if (role_ == Role::kLeader) {
     if (!input.require_heartbeat_round && context_.now < clock_lease_expiry() &&
-        state_.commit() >= replicator_.first_index_of_term()) {
+        state_.commit() >= first_index_of_term_) {
       REACHED(read_on_clock_lease);
       context_.output->reads.push_back({.context = input.context, .index = state_.commit()});
       return;
@@ -28,7 +19,7 @@ void ReadIndex::on(const Read& input) {
     add_read({.context = input.context});
     return;
   }
-  if (!election_.leader().is_set()) {
+  if (!leader_.is_set()) {
     context_.output->reads.push_back({.context = input.context, .refusal = Refusal::kNotLeader});
     return;
   }
@@ -40,23 +31,23 @@ void ReadIndex::on(const Read& input) {
   ++last_read_id_;
   forwarded_reads_.push_back(
       {.context = input.context, .id = last_read_id_, .deadline = context_.now + options_.election_timeout});
-  peers_.send(election_.leader(), ReadRequest{.id = last_read_id_});
+  send(leader_, ReadRequest{.id = last_read_id_});
 }
 
-void ReadIndex::handle(const Header& header, const ReadRequest& request) {
+void Raft::handle(const Header& header, const ReadRequest& request) {
   const Peer* peer = peers_.find_peer(header.from);
-  if (election_.role() != Role::kLeader || peer == nullptr) {
-    peers_.send(header.from, ReadReply{.id = request.id, .ok = false});
+  if (role_ != Role::kLeader || peer == nullptr) {
+    send(header.from, ReadReply{.id = request.id, .ok = false});
     return;
   }
-  if (context_.now < clock_lease_expiry() && state_.commit() >= replicator_.first_index_of_term()) {
-    peers_.send(header.from, ReadReply{.id = request.id, .ok = true, .index = state_.commit()});
+  if (context_.now < clock_lease_expiry() && state_.commit() >= first_index_of_term_) {
+    send(header.from, ReadReply{.id = request.id, .ok = true, .index = state_.commit()});
     return;
   }
   add_read({.peer = header.from, .context = request.id.value(), .boot = header.boot});
 }
 
-void ReadIndex::handle(const Header&, const ReadReply& reply) {
+void Raft::handle(const Header&, const ReadReply& reply) {
   auto found = std::ranges::find(forwarded_reads_, reply.id, &ForwardedRead::id);
   ASSERT(found != forwarded_reads_.end());  // guaranteed by MessageChecker
   context_.output->reads.push_back({.context = found->context,
@@ -65,12 +56,12 @@ void ReadIndex::handle(const Header&, const ReadReply& reply) {
   forwarded_reads_.erase(found);
 }
 
-void ReadIndex::on_commit() {
+void Raft::start_reads_awaiting_commit() {
   // Start the reads that were waiting for the first commit of this term (dissertation 6.4, step 1).
   if (!pending_reads_.empty() && pending_reads_.front().round.value() == 0) start_read_round();
 }
 
-void ReadIndex::finish_reads() {
+void Raft::finish_reads() {
   while (!pending_reads_.empty()) {
     const PendingRead read = pending_reads_.front();
     if (read.round.value() == 0) {
@@ -87,7 +78,7 @@ void ReadIndex::finish_reads() {
     if (read.peer.is_set()) {
       const Peer* peer = peers_.find_peer(read.peer);
       if (peer != nullptr && peer->boot == read.boot) {
-        peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = true, .index = read.index});
+        send(read.peer, ReadReply{.id = ReadId(read.context), .ok = true, .index = read.index});
       }
     } else {
       context_.output->reads.push_back({.context = read.context, .index = read.index});
@@ -95,11 +86,11 @@ void ReadIndex::finish_reads() {
   }
 }
 
-void ReadIndex::fail_reads(Refusal refusal) {
+void Raft::fail_reads(Refusal refusal) {
   while (!pending_reads_.empty()) {
     const PendingRead& read = pending_reads_.front();
     if (read.peer.is_set()) {
-      peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
+      send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
     } else {
       context_.output->reads.push_back({.context = read.context, .refusal = refusal});
     }
@@ -107,14 +98,14 @@ void ReadIndex::fail_reads(Refusal refusal) {
   }
 }
 
-void ReadIndex::fail_forwarded_reads() {
+void Raft::fail_forwarded_reads() {
   for (const ForwardedRead& read : forwarded_reads_) {
     context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kLeaderChanged});
   }
   forwarded_reads_.clear();
 }
 
-void ReadIndex::expire_forwarded_reads() {
+void Raft::expire_forwarded_reads() {
   std::erase_if(forwarded_reads_, [this](const ForwardedRead& read) {
     if (read.deadline > context_.now) return false;
     context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kTimedOut});
@@ -122,12 +113,12 @@ void ReadIndex::expire_forwarded_reads() {
   });
 }
 
-void ReadIndex::on(const ClockLeaseSetting& input) {
+void Raft::on(const ClockLeaseSetting& input) {
   clock_lease_enabled_ = input.enabled;
 }
 
-Instant ReadIndex::clock_lease_expiry() const {
-  if (election_.role() != Role::kLeader || !clock_lease_enabled_ || clock_lease_forfeited_) return Instant::min();
+Instant Raft::clock_lease_expiry() const {
+  if (role_ != Role::kLeader || !clock_lease_enabled_ || clock_lease_forfeited_) return Instant::min();
   auto held_at = [&](Instant from) {
     return has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
       if (id == options_.self) return vote_.incarnation == incarnation;
@@ -147,11 +138,11 @@ Instant ReadIndex::clock_lease_expiry() const {
   return from + Duration(timeout - timeout / 1'000'000 * 2 * options_.clock_drift_ppm_max);
 }
 
-void ReadIndex::add_read(PendingRead read) {
+void Raft::add_read(PendingRead read) {
   if (pending_reads_.size() >= options_.reads_pending_max) {
     REACHED(read_overload);
     if (read.peer.is_set()) {
-      peers_.send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
+      send(read.peer, ReadReply{.id = ReadId(read.context), .ok = false});
     } else {
       context_.output->reads.push_back({.context = read.context, .refusal = Refusal::kOverloaded});
     }
@@ -162,13 +153,13 @@ void ReadIndex::add_read(PendingRead read) {
   if (!running) start_read_round();
 }
 
-void ReadIndex::start_read_round() {
+void Raft::start_read_round() {
   // A leader does not know the true commit index until it has committed an entry in its term.
-  if (state_.commit() < replicator_.first_index_of_term()) return;
-  replicator_.broadcast_heartbeat();
+  if (state_.commit() < first_index_of_term_) return;
+  broadcast_heartbeat();
   for (size_t i = 0; i < pending_reads_.size(); ++i) {
     if (pending_reads_[i].round.value() != 0) continue;
-    pending_reads_[i].round = replicator_.round();
+    pending_reads_[i].round = heartbeat_round_;
     pending_reads_[i].index = state_.commit();
   }
   finish_reads();

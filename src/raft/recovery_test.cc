@@ -1,4 +1,4 @@
-// Tests hole repair and catch-up before elections (log.h, log_fetcher.h).
+// Tests hole repair and catch-up before elections (log.h, log_fetcher.cc).
 #include <gtest/gtest.h>
 
 #include "raft/describe.h"

@@ -1,35 +1,16 @@
-#include "raft/replicator.h"
-
+// The leader's side of log replication: proposals, heartbeats, flow control and commitment (dissertation 3.5, 3.6,
+// 10.2). The leader writes to its own disk in parallel with replicating (10.2.1).
 #include <algorithm>
 #include <functional>
 #include <utility>
 
 #include "base/assert.h"
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/leadership_transfer.h"
-#include "raft/membership_changer.h"
-#include "raft/read_index.h"
-#include "raft/snapshot_transfer.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-Replicator::Replicator(const StepContext& context, PersistentState& state, PeerSet& peers, Election& election,
-                       ReadIndex& read_index, LeadershipTransfer& transfer, MembershipChanger& changer,
-                       SnapshotTransfer& snapshots)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      read_index_(read_index),
-      transfer_(transfer),
-      membership_changer_(changer),
-      snapshots_(snapshots),
-      options_(context.options),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-void Replicator::start_term() {
+void Raft::start_replication() {
   for (Peer& peer : peers_) {
     peer.mode = Peer::ReplicationMode::kProbe;
     peer.probe_sent = false;
@@ -52,7 +33,7 @@ void Replicator::start_term() {
   broadcast_heartbeat();
 }
 
-void Replicator::tick() {
+void Raft::tick_heartbeat() {
   if (heartbeat_deadline_ > context_.now) return;
   const bool reached = has_quorum(state_.membership(), [&](NodeId id, Incarnation incarnation) {
     if (id == options_.self) return true;
@@ -62,22 +43,22 @@ void Replicator::tick() {
   if (!reached) {
     // A leader that cannot reach a quorum steps down so that clients can find a working leader (dissertation 6.2).
     REACHED(leader_lost_quorum);
-    election_.become_follower(vote_.term, NodeId());
+    become_follower(vote_.term, NodeId());
     return;
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
-  transfer_.start_if_disk_stalled();
-  membership_changer_.admit_caught_up_member();
+  transfer_if_disk_stalled();
+  admit_caught_up_member();
   broadcast_heartbeat();
 }
 
-void Replicator::on(const Propose& input) {
+void Raft::on(const Propose& input) {
   ProposalResult& result = context_.output->proposal.emplace();
-  if (election_.role() != Role::kLeader) {
+  if (role_ != Role::kLeader) {
     result.refusal = Refusal::kNotLeader;
     return;
   }
-  if (transfer_.in_progress()) {
+  if (is_transferring()) {
     result.refusal = Refusal::kTransferring;
     return;
   }
@@ -100,10 +81,10 @@ void Replicator::on(const Propose& input) {
   if (!input.commands.empty()) broadcast_appends();
 }
 
-void Replicator::on_link_broken(const LinkBroken& input) {
+void Raft::on_peer_link_broken(const LinkBroken& input) {
   if (Peer* peer = peers_.find_peer(input.peer)) {
     peer->link_broken = true;
-    if (election_.role() == Role::kLeader && peer->mode == Peer::ReplicationMode::kReplicate) {
+    if (role_ == Role::kLeader && peer->mode == Peer::ReplicationMode::kReplicate) {
       // The in-flight messages are lost, so probe for the position at which to resume.
       peer->mode = Peer::ReplicationMode::kProbe;
       peer->probe_sent = false;
@@ -113,12 +94,12 @@ void Replicator::on_link_broken(const LinkBroken& input) {
   }
 }
 
-void Replicator::handle(const Header& header, const AppendReply& reply) {
+void Raft::handle(const Header& header, const AppendReply& reply) {
   if (header.term > vote_.term) {
-    election_.become_follower(header.term, NodeId());
+    become_follower(header.term, NodeId());
     return;
   }
-  if (header.term < vote_.term || election_.role() != Role::kLeader) return;  // stale reply
+  if (header.term < vote_.term || role_ != Role::kLeader) return;  // stale reply
   Peer* peer = peers_.find_peer(header.from);
   peer->last_response_at = context_.now;
   peer->has_responded = true;
@@ -152,17 +133,17 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
     grow_window(*peer);
     // Committing a configuration can remove the peer or make this server step down.
     advance_commit();
-    if (election_.role() != Role::kLeader) return;
-    read_index_.finish_reads();
+    if (role_ != Role::kLeader) return;
+    finish_reads();
     if (peer = peers_.find_peer(header.from); peer == nullptr) return;
     send_appends(*peer);
     if (peer->mode == Peer::ReplicationMode::kReplicate && peer->last_sent_commit_index < state_.commit())
       send_append(*peer, 0);
-    transfer_.finish_if_caught_up();
-    membership_changer_.admit_caught_up_member();
+    finish_transfer_if_caught_up();
+    admit_caught_up_member();
     return;
   }
-  read_index_.finish_reads();
+  finish_reads();
   if (peer->mode == Peer::ReplicationMode::kSnapshot) return;
   if (peer->mode == Peer::ReplicationMode::kReplicate) {
     // A rejection at or below the acknowledged index is stale.
@@ -187,21 +168,21 @@ void Replicator::handle(const Header& header, const AppendReply& reply) {
   send_appends(*peer);
 }
 
-LogIndex Replicator::append_as_leader(EntryType type, SharedBytes payload) {
-  ASSERT(election_.role() == Role::kLeader);
+LogIndex Raft::append_as_leader(EntryType type, SharedBytes payload) {
+  ASSERT(role_ == Role::kLeader);
   const LogIndex index = log_.last_index().next();
   uncommitted_bytes_ += payload.size();
   state_.append({.index = index, .term = vote_.term, .type = type, .payload = std::move(payload)});
-  if (type == EntryType::kConfiguration) membership_changer_.adopt_configuration(log_.entry(index));
+  if (type == EntryType::kConfiguration) adopt_configuration(log_.entry(index));
   return index;
 }
 
-void Replicator::send_append(Peer& peer, size_t count) {
+void Raft::send_append(Peer& peer, size_t count) {
   AppendRequest request{
       .prev = log_.position_at(peer.next.prev()),
       .commit = state_.commit(),
       .round = heartbeat_round_,
-      .promise_duration = read_index_.uses_clock_lease() ? options_.election_timeout : Duration::zero(),
+      .promise_duration = uses_clock_lease() ? options_.election_timeout : Duration::zero(),
       // Only the number of entries matters here. They are attached again at the end of the step, when the log is final.
       .entries = log_.slices(peer.next, count),
   };
@@ -209,10 +190,10 @@ void Replicator::send_append(Peer& peer, size_t count) {
   if (peer.last_sent_commit_index < state_.commit() || count == 0)
     request.durable_watermarks = peers_.watermarks_to_send();
   peer.last_sent_commit_index = state_.commit();
-  peers_.send(peer.id, request);
+  send(peer.id, request);
 }
 
-void Replicator::send_appends(Peer& peer) {
+void Raft::send_appends(Peer& peer) {
   if (peer.mode != Peer::ReplicationMode::kSnapshot && peer.next <= log_.start().index) {
     REACHED(peer_needs_snapshot);
     peer.mode = Peer::ReplicationMode::kSnapshot;
@@ -221,7 +202,7 @@ void Replicator::send_appends(Peer& peer) {
   }
   switch (peer.mode) {
     case Peer::ReplicationMode::kSnapshot:
-      snapshots_.send_chunk(peer);
+      send_chunk(peer);
       break;
     case Peer::ReplicationMode::kProbe: {
       if (peer.probe_sent) return;
@@ -242,11 +223,11 @@ void Replicator::send_appends(Peer& peer) {
   }
 }
 
-void Replicator::broadcast_appends() {
+void Raft::broadcast_appends() {
   for (Peer& peer : peers_) send_appends(peer);
 }
 
-void Replicator::broadcast_heartbeat() {
+void Raft::broadcast_heartbeat() {
   ++heartbeat_round_;
   round_start_times_[heartbeat_round_.value() % round_start_times_.size()] = context_.now;
   for (Peer& peer : peers_) {
@@ -254,7 +235,7 @@ void Replicator::broadcast_heartbeat() {
     if (peer.mode == Peer::ReplicationMode::kProbe) peer.probe_sent = false;
     if (peer.mode == Peer::ReplicationMode::kSnapshot) {
       if (peer.snapshot_sent_at + options_.election_timeout <= context_.now) peer.chunk_in_flight = false;
-      snapshots_.send_chunk(peer);
+      send_chunk(peer);
       // The peer's next entry is compacted, so the heartbeat refers to the start of the log.
       const LogIndex next = peer.next;
       peer.next = log_.first_index();
@@ -267,13 +248,13 @@ void Replicator::broadcast_heartbeat() {
       send_append(peer, 0);
     }
     if (context_.output->messages.size() == before && peer.mode == Peer::ReplicationMode::kSnapshot) {
-      snapshots_.send_chunk(peer);
+      send_chunk(peer);
     }
   }
 }
 
-void Replicator::advance_commit() {
-  ASSERT(election_.role() == Role::kLeader);
+void Raft::advance_commit() {
+  ASSERT(role_ == Role::kLeader);
   // Find the highest index that is durable on a majority of each configuration. The leader's own disk need not be part
   // of that majority.
   const Membership& members = state_.membership();
@@ -303,23 +284,23 @@ void Replicator::advance_commit() {
     uncommitted_bytes_ -= log_.entry(at).payload.size();
   }
   state_.set_commit(index);
-  membership_changer_.on_configuration_committed();
-  if (election_.role() != Role::kLeader) return;
+  on_configuration_committed();
+  if (role_ != Role::kLeader) return;
   for (Peer& peer : peers_) {
     send_appends(peer);
     // Followers serve clients too, so send them the commit index now instead of with the next entry.
     if (peer.mode == Peer::ReplicationMode::kReplicate && peer.last_sent_commit_index < state_.commit())
       send_append(peer, 0);
   }
-  read_index_.on_commit();
-  transfer_.finish_if_caught_up();
+  start_reads_awaiting_commit();
+  finish_transfer_if_caught_up();
 }
 
-size_t Replicator::window_size(const Peer& peer) const {
+size_t Raft::window_size(const Peer& peer) const {
   return peer.window == 0 ? options_.inflight_messages_max : peer.window;
 }
 
-void Replicator::grow_window(Peer& peer) const {
+void Raft::grow_window(Peer& peer) const {
   if (peer.window == 0 || peer.acks_in_window < peer.window) return;
   peer.acks_in_window = 0;
   if (++peer.window >= options_.inflight_messages_max) peer.window = 0;

@@ -1,28 +1,12 @@
-#include "raft/snapshot_transfer.h"
-
+// Sends and receives snapshots in chunks (dissertation 5.1). The driver reads and stores the bytes.
 #include <algorithm>
 
 #include "base/mark.h"
-#include "raft/election.h"
-#include "raft/follower.h"
-#include "raft/log_fetcher.h"
-#include "raft/replicator.h"
+#include "raft/raft.h"
 
 namespace conclave::raft {
 
-SnapshotTransfer::SnapshotTransfer(const StepContext& context, PersistentState& state, PeerSet& peers,
-                                   Election& election, Replicator& replicator, Follower& follower, LogFetcher& fetcher)
-    : context_(context),
-      state_(state),
-      peers_(peers),
-      election_(election),
-      replicator_(replicator),
-      follower_(follower),
-      fetcher_(fetcher),
-      log_(state.log()),
-      vote_(state.vote()) {}
-
-void SnapshotTransfer::send_chunk(Peer& peer) {
+void Raft::send_chunk(Peer& peer) {
   if (peer.chunk_in_flight) return;
   const bool kept =
       peer.snapshot.last == state_.snapshot().last || peer.snapshot.last == state_.previous_snapshot().last;
@@ -32,18 +16,17 @@ void SnapshotTransfer::send_chunk(Peer& peer) {
   }
   peer.chunk_in_flight = true;
   peer.snapshot_sent_at = context_.now;
-  peers_.send(peer.id,
-              SnapshotChunk{.metadata = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
+  send(peer.id, SnapshotChunk{.metadata = peer.snapshot, .commit = state_.commit(), .offset = peer.snapshot_offset});
 }
 
-void SnapshotTransfer::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata,
-                                            uint64_t offset) {
+void Raft::send_requested_chunk(const Header& header, uint64_t fetch_id, const SnapshotMetadata& metadata,
+                                uint64_t offset) {
   if (metadata.last.index.value() == 0) return;
-  peers_.send(header.from,
-              SnapshotChunk{.fetch_id = fetch_id, .metadata = metadata, .commit = state_.commit(), .offset = offset});
+  send(header.from,
+       SnapshotChunk{.fetch_id = fetch_id, .metadata = metadata, .commit = state_.commit(), .offset = offset});
 }
 
-void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) {
+void Raft::handle(const Header& header, const SnapshotReply& reply) {
   if (reply.fetch_id != 0) {
     const bool older = reply.last == state_.previous_snapshot().last;
     const bool known = older || reply.last == state_.snapshot().last;
@@ -53,7 +36,7 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) 
   }
   Peer* peer = peers_.find_peer(header.from);
   if (header.term > vote_.term) {
-    election_.become_follower(header.term, NodeId());
+    become_follower(header.term, NodeId());
     return;
   }
   peer->last_response_at = context_.now;
@@ -65,20 +48,20 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotReply& reply) 
     peer->mode = Peer::ReplicationMode::kProbe;
     peer->probe_sent = false;
     peer->snapshot = SnapshotMetadata();
-    replicator_.advance_commit();
-    if (election_.role() != Role::kLeader) return;
-    if (peer = peers_.find_peer(header.from); peer != nullptr) replicator_.send_appends(*peer);
+    advance_commit();
+    if (role_ != Role::kLeader) return;
+    if (peer = peers_.find_peer(header.from); peer != nullptr) send_appends(*peer);
     return;
   }
   peer->snapshot_offset = reply.offset;
   send_chunk(*peer);
 }
 
-void SnapshotTransfer::on(const SnapshotUnreadable& input) {
+void Raft::on(const SnapshotUnreadable& input) {
   if (input.metadata.last != state_.previous_snapshot().last) return;
   REACHED(older_snapshot_given_up);
   state_.drop_previous_snapshot();
-  if (election_.role() != Role::kLeader) return;
+  if (role_ != Role::kLeader) return;
   for (Peer& peer : peers_) {
     if (peer.mode != Peer::ReplicationMode::kSnapshot || peer.snapshot.last != input.metadata.last) continue;
     peer.chunk_in_flight = false;
@@ -86,11 +69,11 @@ void SnapshotTransfer::on(const SnapshotUnreadable& input) {
   }
 }
 
-void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) {
+void Raft::handle(const Header& header, const SnapshotChunk& chunk) {
   if (chunk.fetch_id != 0) {
     // A server's term must be at least as high as every term in its log.
-    if (header.term > vote_.term) election_.become_follower(header.term, NodeId());
-    fetcher_.extend_deadline();
+    if (header.term > vote_.term) become_follower(header.term, NodeId());
+    extend_fetch_deadline();
     context_.output->chunk = ChunkToStore{.from = header.from,
                                           .metadata = chunk.metadata,
                                           .offset = chunk.offset,
@@ -99,16 +82,16 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) 
     return;
   }
   if (header.term < vote_.term) {
-    peers_.send(header.from, AppendReply{.ok = false});
+    send(header.from, AppendReply{.ok = false});
     return;
   }
-  election_.on_leader_message(header);
+  on_leader_message(header);
   if (chunk.metadata.last.index <= state_.commit()) {
-    peers_.send(header.from, SnapshotReply{.last = chunk.metadata.last, .offset = chunk.total, .installed = true},
-                state_.pending_log_write());
+    send(header.from, SnapshotReply{.last = chunk.metadata.last, .offset = chunk.total, .installed = true},
+         state_.pending_log_write());
     return;
   }
-  fetcher_.postpone_repair();
+  postpone_repair();
   context_.output->chunk = ChunkToStore{.from = header.from,
                                         .metadata = chunk.metadata,
                                         .offset = chunk.offset,
@@ -116,27 +99,25 @@ void SnapshotTransfer::handle(const Header& header, const SnapshotChunk& chunk) 
                                         .bytes = chunk.bytes};
 }
 
-void SnapshotTransfer::on(const ChunkStored& input) {
-  if (input.complete) follower_.install_snapshot(input.metadata);
+void Raft::on(const ChunkStored& input) {
+  if (input.complete) install_snapshot(input.metadata);
   const bool installed = input.metadata.last.index <= state_.commit();
-  const bool fetched =
-      fetcher_.fetch().peer == input.from && election_.leader() != input.from &&
-      (fetcher_.fetch().kind == LogFetch::Kind::kRepair || fetcher_.fetch().kind == LogFetch::Kind::kCatchUp);
+  const bool fetched = fetch_.peer == input.from && leader_ != input.from &&
+                       (fetch_.kind == LogFetch::Kind::kRepair || fetch_.kind == LogFetch::Kind::kCatchUp);
   if (!fetched) {
-    peers_.send(input.from, SnapshotReply{.last = input.metadata.last, .offset = input.offset, .installed = installed},
-                installed ? state_.pending_log_write() : WriteSequence());
+    send(input.from, SnapshotReply{.last = input.metadata.last, .offset = input.offset, .installed = installed},
+         installed ? state_.pending_log_write() : WriteSequence());
     return;
   }
   if (!installed) {
-    fetcher_.extend_deadline();
-    peers_.send(input.from,
-                SnapshotReply{.fetch_id = fetcher_.fetch().id, .last = input.metadata.last, .offset = input.offset});
-  } else if (fetcher_.fetch().kind == LogFetch::Kind::kRepair) {
+    extend_fetch_deadline();
+    send(input.from, SnapshotReply{.fetch_id = fetch_.id, .last = input.metadata.last, .offset = input.offset});
+  } else if (fetch_.kind == LogFetch::Kind::kRepair) {
     REACHED(repaired_by_snapshot);
-    fetcher_.start_repair();
+    start_repair();
   } else {
     REACHED(caught_up_by_snapshot);
-    fetcher_.continue_catch_up();
+    continue_catch_up();
   }
 }
 

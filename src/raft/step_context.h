@@ -1,4 +1,4 @@
-// The environment in which Raft's components run: options, randomness, and the time and output of the current step.
+// What Raft shares with PersistentState and PeerSet: options, randomness, and the time and output of the current step.
 #pragma once
 
 #include "base/random.h"

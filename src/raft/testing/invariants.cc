@@ -59,8 +59,8 @@ std::string Invariants::check(const Raft& raft) {
           "commit {}", raft.commit());
   REQUIRE(raft.state_.durable_index() <= log.last_index(), "durable {} last {}", raft.state_.durable_index(),
           log.last_index());
-  REQUIRE(raft.follower_.leader_match_index() <= std::max(log.last_contiguous_index(), raft.snapshot().last.index),
-          "verified {}", raft.follower_.leader_match_index());
+  REQUIRE(raft.leader_match_index_ <= std::max(log.last_contiguous_index(), raft.snapshot().last.index), "verified {}",
+          raft.leader_match_index_);
   REQUIRE(raft.snapshot().last.index <= raft.commit(), "snapshot {} commit {}", raft.snapshot().last.index,
           raft.commit());
   REQUIRE(log.start().index <= raft.snapshot().last.index || raft.snapshot().last.index.value() == 0,
@@ -77,34 +77,30 @@ std::string Invariants::check(const Raft& raft) {
   }
   if (raft.role() == Role::kCandidate || raft.role() == Role::kLeader) {
     REQUIRE(raft.vote().candidate == raft.options().self, "voted for {}", raft.vote().candidate);
-    REQUIRE(raft.vote().incarnation.value() > 0 && raft.identity_.identity_proven(), "incarnation {}",
-            raft.vote().incarnation);
+    REQUIRE(raft.vote().incarnation.value() > 0 && raft.identity_proven_, "incarnation {}", raft.vote().incarnation);
     REQUIRE(!log.has_gap(), "gap at {}", log.last_contiguous_index());
   }
   if (raft.role() == Role::kLeader) {
     REQUIRE(raft.leader() == raft.options().self, "leader {}", raft.leader());
-    REQUIRE(raft.replicator_.first_index_of_term() <= log.last_index(), "term's first {}",
-            raft.replicator_.first_index_of_term());
+    REQUIRE(raft.first_index_of_term_ <= log.last_index(), "term's first {}", raft.first_index_of_term_);
     REQUIRE(raft.state_.is_vote_durable(), "leads before its vote is durable");
     size_t bytes = 0;
-    for (LogIndex i = std::max(raft.commit().next(), raft.replicator_.first_index_of_term());
+    for (LogIndex i = std::max(raft.commit().next(), raft.first_index_of_term_);
          i <= log.last_index() && i - raft.commit() < 1000; ++i) {
       bytes += log.entry(i).payload.size();
     }
-    REQUIRE(log.last_index() - raft.commit() >= 1000 || bytes == raft.replicator_.uncommitted_bytes(),
-            "uncommitted {} counted {}", bytes, raft.replicator_.uncommitted_bytes());
+    REQUIRE(log.last_index() - raft.commit() >= 1000 || bytes == raft.uncommitted_bytes_, "uncommitted {} counted {}",
+            bytes, raft.uncommitted_bytes_);
     for (const Peer& peer : raft.peers()) {
       REQUIRE(peer.match <= log.last_index(), "match {} of {}", peer.match, peer.id);
       REQUIRE(peer.next > peer.match && peer.next <= log.last_index().next(), "next {} of {}", peer.next, peer.id);
       REQUIRE(peer.inflight_last_indexes.size() <= raft.options().inflight_messages_max, "inflight {}",
               peer.inflight_last_indexes.size());
     }
-    REQUIRE(raft.read_index_.pending_reads().size() <= raft.options().reads_pending_max, "reads {}",
-            raft.read_index_.pending_reads().size());
+    REQUIRE(raft.pending_reads_.size() <= raft.options().reads_pending_max, "reads {}", raft.pending_reads_.size());
   } else {
-    REQUIRE(raft.read_index_.pending_reads().empty(), "reads {} without leadership",
-            raft.read_index_.pending_reads().size());
-    REQUIRE(!raft.transfer_.in_progress(), "transfer without leadership");
+    REQUIRE(raft.pending_reads_.empty(), "reads {} without leadership", raft.pending_reads_.size());
+    REQUIRE(!raft.is_transferring(), "transfer without leadership");
   }
   return {};
 }
@@ -146,7 +142,7 @@ std::string Invariants::check_step(const State& before, const Raft& raft, const 
     }
     if (const auto* reply = std::get_if<VoteReply>(&outgoing.message.body)) {
       REQUIRE(!reply->granted || reply->pre_vote || raft.vote().candidate == header.to, "granted to {}", header.to);
-      REQUIRE(!reply->granted || (raft.vote().incarnation.value() > 0 && raft.identity_.identity_proven()),
+      REQUIRE(!reply->granted || (raft.vote().incarnation.value() > 0 && raft.identity_proven_),
               "granted without identity");
     }
     if (const auto* append = std::get_if<AppendRequest>(&outgoing.message.body)) {
