@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "server/data/identity.h"
-#include "server/server.h"
+#include "server/options.h"
 
 namespace conclave::server {
 

@@ -7,8 +7,8 @@
 #include "net/loop/loop.h"
 #include "net/tcp/tcp.h"
 #include "net/tls/tls.h"
+#include "server/options.h"
 #include "server/plan.h"
-#include "server/server.h"
 
 namespace conclave::server {
 

@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "net/server.h"
+#include "server/options.h"
 #include "server/plan.h"
 #include "server/ports/admin_socket.h"
-#include "server/server.h"
 
 namespace conclave::server {
 

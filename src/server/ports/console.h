@@ -8,7 +8,7 @@
 
 #include "api/auth/page_access.h"
 #include "net/server.h"
-#include "server/server.h"
+#include "server/options.h"
 
 namespace conclave::server {
 

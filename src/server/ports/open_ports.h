@@ -2,8 +2,8 @@
 // the network can change even if the server's configuration does not.
 #pragma once
 
+#include "server/options.h"
 #include "server/plan.h"
-#include "server/server.h"
 
 namespace conclave::server {
 
