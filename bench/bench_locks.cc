@@ -80,7 +80,7 @@ class Bench {
  private:
   StreamId stream_of(int64_t session) {
     const size_t stream = static_cast<size_t>(session) / kSessionsPerStream;
-    while (streams_.size() <= stream) streams_.push_back(backend_.sessions().open_stream());
+    while (streams_.size() <= stream) streams_.push_back(backend_.open_stream());
     return streams_[stream];
   }
   void open(int64_t session) {

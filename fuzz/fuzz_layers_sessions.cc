@@ -70,7 +70,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   FakeBackend backend;
   backend.sessions().set_leading(Term(1));
   backend.apply({.kind = keyspace::CommandKind::kInternal}, encode_create_pool("p", {}));
-  StreamId streams[] = {backend.sessions().open_stream(), backend.sessions().open_stream()};
+  StreamId streams[] = {backend.open_stream(), backend.open_stream()};
   ByteReader reader(bytes);
   for (size_t step = 0; step < kStepsMax && reader.ok() && !reader.rest().empty(); ++step) {
     const uint8_t what = reader.fixed<uint8_t>();
@@ -90,7 +90,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
         break;
       case 4:
         backend.sessions().close_stream(stream);
-        stream = backend.sessions().open_stream();
+        stream = backend.open_stream();
         break;
       case 5:
         backend.expire(what >> 4 & 7);

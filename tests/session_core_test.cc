@@ -29,7 +29,7 @@ class SessionCoreTest : public testing::Test {
     StreamId stream = 0;
   };
   void connect(Peer& peer) {
-    peer.stream = backend_.sessions().open_stream();
+    peer.stream = backend_.open_stream();
     peer.core.on_connected(backend_.now);
   }
   void disconnect(Peer& peer) {
@@ -555,7 +555,7 @@ TEST_F(SessionCoreTest, AMoveDoesNotCloseASession) {
 
 TEST_F(SessionCoreTest, AnotherWithTheSameSecretTakesOver) {
   open(one_);
-  const StreamId other = backend_.sessions().open_stream();
+  const StreamId other = backend_.open_stream();
   v1::SessionRequest attach;
   attach.set_session(1);
   attach.mutable_attach()->set_secret("0123456789abcdef");

@@ -19,7 +19,7 @@ ALLOWED = {
     "keyspace": {"base", "proto"},
     "wal": {"base", "env"},
     "access": {"base", "keyspace"},
-    "coordination": {"base", "keyspace", "proto"},
+    "coordination": {"base", "access", "keyspace", "proto"},
     "node": {"base", "env", "raft", "keyspace", "wal", "coordination"},
     "net": {"base", "env"},
     "api": {"base", "access", "env", "keyspace", "coordination", "net", "node", "proto"},
@@ -48,7 +48,6 @@ WRITES_AS_CLUSTER = {
     "api/auth/gate.h",
     "api/cluster/members.cc",
     "api/native/session_adoptions.cc",
-    "api/native/sessions.cc",
     "api/native/sessions_host.cc",
     "api/auth/token_keys.cc",
 }

@@ -141,7 +141,7 @@ def json_api(conclave: str) -> str:
         own_routes = routes(f"http://{servers.servers[0].endpoint}")
     finally:
         servers.close()
-    etcd_routes = re.findall(r'\{"([\w/-]+)", Method::', (ROOT / "src/api/json.cc").read_text())
+    etcd_routes = re.findall(r'"([a-z/-]+)"\},', (ROOT / "src/api/methods.cc").read_text())
     return page(
         "The JSON API",
         "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [connecting.md](../connecting.md#http-and-json) has an example.",
@@ -157,7 +157,8 @@ def json_api(conclave: str) -> str:
         *own_routes,
         "## etcd's routes",
         "These are served below `/v3/` and `/v3beta/`, as by etcd's gateway:",
-        ", ".join(f"`{route}`" for route in etcd_routes) + ".")
+        ", ".join(f"`{route}`" for route in etcd_routes) + ".",
+        "`lease/revoke`, `lease/timetolive` and `lease/leases` are also served below `kv/`.")
 
 
 def main() -> int:

@@ -91,7 +91,7 @@ void add_access_suite() {
                            "snapshots installed",
                            "watches ended by their server",
                            "writes proposed again"};
-  suite.coverage_mark_files = {"src/api/call/held_requests.cc", "src/api/native/session_adoptions.cc"};
+  suite.coverage_mark_files = {"src/api/call/call.cc", "src/api/native/session_adoptions.cc"};
   suite.default_last_seed = 40;
   add_suite(std::move(suite));
 }

@@ -34,6 +34,7 @@ class Check {
   // These require access to all keys below NAME/, which make up a lock, election, group, pool or queue.
   Check& require_read_below(ByteView name);
   Check& require_write_below(ByteView name);
+  Check& require_read_write_below(ByteView name) { return require_read_below(name).require_write_below(name); }
 
   Check& require_read_lease(LeaseId lease);
   Check& require_write_lease(LeaseId lease);

@@ -37,7 +37,7 @@ std::string repeat(const std::string& text, int times) {
 
 // Encodes a request for the method from protobuf's text format.
 std::string encode(const std::string& path, const std::string& text) {
-  return testing::encode_request(method_of(path).value(), text);
+  return testing::encode_request(path, text);
 }
 
 // Starts with keys a and b written at revisions 2 to 4, history compacted at revision 3, and lease 7.

@@ -23,82 +23,32 @@ namespace {
 namespace protobuf = google::protobuf;
 using keyspace::GrpcCode;
 
-struct Route {
-  std::string_view path;  // without the version prefix
-  Method method;
-};
-// etcd's routes, which are served under /v3/ and /v3beta/.
-constexpr Route kEtcdRoutes[] = {
-    {"kv/range", Method::kRange},
-    {"kv/put", Method::kPut},
-    {"kv/deleterange", Method::kDeleteRange},
-    {"kv/txn", Method::kTxn},
-    {"kv/compaction", Method::kCompact},
-    {"watch", Method::kWatch},
-    {"lease/grant", Method::kLeaseGrant},
-    {"lease/revoke", Method::kLeaseRevoke},
-    {"kv/lease/revoke", Method::kLeaseRevoke},
-    {"lease/keepalive", Method::kLeaseKeepAlive},
-    {"lease/timetolive", Method::kLeaseTimeToLive},
-    {"kv/lease/timetolive", Method::kLeaseTimeToLive},
-    {"lease/leases", Method::kLeaseLeases},
-    {"kv/lease/leases", Method::kLeaseLeases},
-    {"cluster/member/add", Method::kMemberAdd},
-    {"cluster/member/remove", Method::kMemberRemove},
-    {"cluster/member/update", Method::kMemberUpdate},
-    {"cluster/member/list", Method::kMemberList},
-    {"cluster/member/promote", Method::kMemberPromote},
-    {"maintenance/alarm", Method::kAlarm},
-    {"maintenance/status", Method::kStatus},
-    {"maintenance/defragment", Method::kDefragment},
-    {"maintenance/hash", Method::kHash},
-    {"maintenance/hashkv", Method::kHashKv},
-    {"maintenance/snapshot", Method::kSnapshot},
-    {"maintenance/transfer-leadership", Method::kMoveLeader},
-    {"maintenance/downgrade", Method::kDowngrade},
-    {"auth/enable", Method::kAuthEnable},
-    {"auth/disable", Method::kAuthDisable},
-    {"auth/status", Method::kAuthStatus},
-    {"auth/authenticate", Method::kAuthenticate},
-    {"auth/user/add", Method::kUserAdd},
-    {"auth/user/get", Method::kUserGet},
-    {"auth/user/list", Method::kUserList},
-    {"auth/user/delete", Method::kUserDelete},
-    {"auth/user/changepw", Method::kUserChangePassword},
-    {"auth/user/grant", Method::kUserGrantRole},
-    {"auth/user/revoke", Method::kUserRevokeRole},
-    {"auth/role/add", Method::kRoleAdd},
-    {"auth/role/get", Method::kRoleGet},
-    {"auth/role/list", Method::kRoleList},
-    {"auth/role/delete", Method::kRoleDelete},
-    {"auth/role/grant", Method::kRoleGrantPermission},
-    {"auth/role/revoke", Method::kRoleRevokePermission},
-    {"lock/lock", Method::kLock},
-    {"lock/unlock", Method::kUnlock},
-    {"election/campaign", Method::kCampaign},
-    {"election/proclaim", Method::kProclaim},
-    {"election/leader", Method::kLeader},
-    {"election/observe", Method::kObserve},
-    {"election/resign", Method::kResign},
-};
-
-// Derives our routes under /v1/ from the method names. For example, Locks.ForceRelease becomes "lock/force_release".
-std::unordered_map<std::string, Method> native_routes() {
+// Derives one of our routes from the method's name. For example, Locks.ForceRelease becomes "lock/force_release".
+std::string native_route_of(const Method& method) {
   constexpr std::string_view kPackage = "/conclave.v1.";
-  std::unordered_map<std::string, Method> routes;
-  for (size_t i = 0; i < kMethodCount; ++i) {
-    const auto method = static_cast<Method>(i);
-    const std::string_view path = path_of(method);
-    // Our calls for members and settings are available only over gRPC.
-    if (!path.starts_with(kPackage) || served_by(method) == ServedBy::kCluster) continue;
-    std::string route;
-    for (const char c : path.substr(kPackage.size())) {
-      const bool is_upper = c >= 'A' && c <= 'Z';
-      if (c == '/' && route.ends_with('s')) route.pop_back();
-      if (is_upper && !route.empty() && !route.ends_with('/')) route += '_';
-      route += is_upper ? static_cast<char>(c - 'A' + 'a') : c;
+  std::string route;
+  for (const char c : method.path.substr(kPackage.size())) {
+    const bool is_upper = c >= 'A' && c <= 'Z';
+    if (c == '/' && route.ends_with('s')) route.pop_back();
+    if (is_upper && !route.empty() && !route.ends_with('/')) route += '_';
+    route += is_upper ? static_cast<char>(c - 'A' + 'a') : c;
+  }
+  return route;
+}
+
+std::unordered_map<std::string, const Method*> make_routes() {
+  std::unordered_map<std::string, const Method*> routes;
+  for (const Method& method : methods()) {
+    if (method.is_native() && !method.has(kGrpcOnly)) routes["/v1/" + native_route_of(method)] = &method;
+  }
+  for (const std::string prefix : {"/v3/", "/v3beta/"}) {
+    for (const Method& method : methods()) {
+      if (!method.etcd_route.empty()) routes[prefix + std::string(method.etcd_route)] = &method;
     }
-    routes.emplace(std::move(route), method);
+    // etcd also serves these under their older names.
+    for (const char* const route : {"lease/revoke", "lease/timetolive", "lease/leases"}) {
+      routes[prefix + "kv/" + route] = routes.at(prefix + route);
+    }
   }
   return routes;
 }
@@ -247,11 +197,11 @@ std::string_view trim(std::string_view text) {
 // Presents an HTTP request to a handler as if it were a gRPC call. When either side ends, it ends the other.
 class JsonCall final : public net::HttpHandler, public net::ServerCall, public TimerTarget {
  public:
-  JsonCall(Context& context, const net::HttpRequest& request, net::HttpResponder& answer, Method method)
+  JsonCall(Context& context, const net::HttpRequest& request, net::HttpResponder& answer, const Method& method)
       : context_(context),
         responder_(&answer),
-        descriptor_(*descriptor_of(method)),
-        path_(path_of(method)),
+        descriptor_(*method.descriptor()),
+        path_(method.path),
         header_fields_(request.fields) {}
   JsonCall(const JsonCall&) = delete;
   JsonCall& operator=(const JsonCall&) = delete;
@@ -411,23 +361,15 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
 
 }  // namespace
 
-std::optional<Method> json_method_of(std::string_view target) {
-  const std::string_view path = target.substr(0, target.find('?'));
-  for (const std::string_view prefix : {"/v3/", "/v3beta/"}) {
-    if (!path.starts_with(prefix)) continue;
-    const auto found = std::ranges::find(kEtcdRoutes, path.substr(prefix.size()), &Route::path);
-    return found == std::end(kEtcdRoutes) ? std::nullopt : std::optional(found->method);
-  }
-  constexpr std::string_view kOwnPrefix = "/v1/";
-  if (!path.starts_with(kOwnPrefix)) return std::nullopt;
-  static const auto* const kOwnRoutes = new std::unordered_map(native_routes());
-  const auto found = kOwnRoutes->find(std::string(path.substr(kOwnPrefix.size())));
-  return found == kOwnRoutes->end() ? std::nullopt : std::optional(found->second);
+const Method* json_method_of(std::string_view target) {
+  static const auto* const kRoutes = new std::unordered_map(make_routes());
+  const auto found = kRoutes->find(std::string(target.substr(0, target.find('?'))));
+  return found == kRoutes->end() ? nullptr : found->second;
 }
 
 std::unique_ptr<net::HttpHandler> make_json_call(Context& context, net::Service& service,
                                                  const net::HttpRequest& request, net::HttpResponder& answer,
-                                                 Method method) {
+                                                 const Method& method) {
   if (request.method != "POST") {
     answer.answer({.status = 405,
                    .content_type = std::string(kJsonContentType),

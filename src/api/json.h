@@ -3,7 +3,6 @@
 #pragma once
 
 #include <memory>
-#include <optional>
 #include <string_view>
 
 #include "api/call/context.h"
@@ -12,13 +11,13 @@
 
 namespace conclave::api {
 
-// Returns the method for an HTTP request target, ignoring any query string.
-[[nodiscard]] std::optional<Method> json_method_of(std::string_view target);
+// Returns the method for an HTTP request target, ignoring any query string, or null.
+[[nodiscard]] const Method* json_method_of(std::string_view target);
 
 // Returns null if the request has already been answered.
 [[nodiscard]] std::unique_ptr<net::HttpHandler> make_json_call(Context& context, net::Service& service,
                                                                const net::HttpRequest& request,
-                                                               net::HttpResponder& answer, Method method);
+                                                               net::HttpResponder& answer, const Method& method);
 
 // Maps a gRPC status code to an HTTP status code.
 [[nodiscard]] int http_status_of(uint32_t grpc_code);

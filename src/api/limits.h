@@ -70,8 +70,6 @@ inline constexpr size_t kUncountedBacklogBytesMax = size_t{64} << 10;
 inline constexpr size_t kTotalSessionStreamBytesMax = size_t{512} << 20;
 // The interval between heartbeats on a session's event stream.
 inline constexpr Duration kEventHeartbeatInterval = std::chrono::seconds(10);
-// ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
-inline constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
 
 // A streamed range is sent in parts of about this size; one key and its value may be larger.
 inline constexpr size_t kRangePartBytes = size_t{64} << 10;

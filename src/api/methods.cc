@@ -3,57 +3,261 @@
 #include <algorithm>
 #include <string>
 #include <unordered_map>
+#include <vector>
 
 #include <google/protobuf/descriptor.h>
+
+#include "api/auth/auth.h"
+#include "api/auth/auth_change.h"
+#include "api/auth/needs.h"
+#include "api/cluster/cluster.h"
+#include "api/cluster/server_calls.h"
+#include "api/etcd/election.h"
+#include "api/etcd/kv.h"
+#include "api/etcd/lease.h"
+#include "api/etcd/lock.h"
+#include "api/etcd/maintenance.h"
+#include "api/etcd/snapshot.h"
+#include "api/etcd/watch.h"
+#include "api/monitoring/grpc_services.h"
+#include "api/native/groups.h"
+#include "api/native/inspection.h"
+#include "api/native/session_stream_calls.h"
+#include "api/native/sessions.h"
+#include "conclave/v1/auth.pb.h"
+#include "conclave/v1/session.pb.h"
+#include "coordination/election/election_calls.h"
+#include "coordination/group/group_calls.h"
+#include "coordination/lock/lock_calls.h"
+#include "coordination/pool/pool_calls.h"
+#include "coordination/queue/queue_calls.h"
+#include "coordination/session/session_calls.h"
+#include "etcd/election.pb.h"
+#include "etcd/lock.pb.h"
+#include "etcd/rpc.pb.h"
 
 namespace conclave::api {
 namespace {
 
-struct MethodInfo {
-  std::string_view path;
-  ServedBy served_by;
-  Access access;
-};
-constexpr MethodInfo kMethodTable[] = {
-#define X(identifier, path, served_by, access) {path, ServedBy::served_by, Access::access},
-    CONCLAVE_API_METHODS(X)
-#undef X
-};
+namespace pb = etcdserverpb;
+using keyspace::CommandKind;
+
+// A session operation needs only a user here, or nothing. Its Operation checks the keys later, because the retry of an
+// operation that was already applied must succeed even if the permission is gone.
+std::vector<Method> make_methods() {
+  using enum QuotaClass;
+  return {
+      {"/etcdserverpb.KV/Range", kRangeHandler, needs::range, kExempt, kReadOnly | kOnLearners | kKeepsNoRequest,
+       "kv/range"},
+      {"/etcdserverpb.KV/RangeStream", kRangeStreamHandler, needs::range, kExempt,
+       kReadOnly | kOnLearners | kKeepsNoRequest},
+      {"/etcdserverpb.KV/Put", kPutHandler, needs::command<CommandKind::kPut>, kData, kKeepsNoRequest, "kv/put"},
+      {"/etcdserverpb.KV/DeleteRange", kDeleteRangeHandler, needs::command<CommandKind::kDeleteRange>, kData,
+       kKeepsNoRequest, "kv/deleterange"},
+      {"/etcdserverpb.KV/Txn", kTxnHandler, needs::command<CommandKind::kTxn>, kData, kKeepsNoRequest, "kv/txn"},
+      {"/etcdserverpb.KV/Compact", kCompactHandler, needs::root, kData, kKeepsNoRequest, "kv/compaction"},
+
+      {"/etcdserverpb.Watch/Watch", kWatchHandler, needs::watch, kExempt, kReadOnly, "watch"},
+
+      {"/etcdserverpb.Lease/LeaseGrant", kLeaseGrantHandler, needs::user, kData, 0, "lease/grant"},
+      {"/etcdserverpb.Lease/LeaseRevoke", kLeaseRevokeHandler, needs::command<CommandKind::kLeaseRevoke>, kData, 0,
+       "lease/revoke"},
+      {"/etcdserverpb.Lease/LeaseKeepAlive", kLeaseKeepAliveHandler, needs::write_lease<&pb::LeaseKeepAliveRequest::id>,
+       kExempt, 0, "lease/keepalive"},
+      {"/etcdserverpb.Lease/LeaseTimeToLive", kLeaseTimeToLiveHandler, needs::lease_time_to_live, kExempt, kReadOnly,
+       "lease/timetolive"},
+      {"/etcdserverpb.Lease/LeaseLeases", kLeaseLeasesHandler, needs::user, kExempt, kReadOnly, "lease/leases"},
+
+      {"/etcdserverpb.Cluster/MemberAdd", kMemberAddHandler, needs::root, kExempt, kAudited, "cluster/member/add"},
+      {"/etcdserverpb.Cluster/MemberRemove", kMemberRemoveHandler, needs::root, kExempt, kAudited,
+       "cluster/member/remove"},
+      {"/etcdserverpb.Cluster/MemberUpdate", kMemberUpdateHandler, needs::root, kExempt, kAudited,
+       "cluster/member/update"},
+      {"/etcdserverpb.Cluster/MemberList", kMemberListHandler, needs::user, kExempt, kReadOnly, "cluster/member/list"},
+      {"/etcdserverpb.Cluster/MemberPromote", kMemberPromoteHandler, needs::root, kExempt, kAudited,
+       "cluster/member/promote"},
+
+      {"/conclave.v1.Cluster/AddMember", kAddMemberHandler, needs::root, kExempt, kAudited | kGrpcOnly},
+      {"/conclave.v1.Cluster/ReplaceMember", kReplaceMemberHandler, needs::root, kExempt, kAudited | kGrpcOnly},
+      {"/conclave.v1.Cluster/GetSettings", kGetSettingsHandler, needs::user, kExempt, kReadOnly | kGrpcOnly},
+      {"/conclave.v1.Cluster/ChangeSettings", kChangeSettingsHandler, needs::root, kExempt, kAudited | kGrpcOnly},
+      {"/conclave.v1.Cluster/Status", kClusterStatusHandler, needs::user, kExempt, kReadOnly | kOnLearners},
+      {"/conclave.v1.Cluster/Log", kClusterLogHandler, needs::root, kExempt, kReadOnly | kOnLearners},
+
+      {"/etcdserverpb.Maintenance/Alarm", kAlarmHandler, needs::alarm, kExempt, 0, "maintenance/alarm"},
+      {"/etcdserverpb.Maintenance/Status", kStatusHandler, needs::user, kExempt, kReadOnly | kOnLearners,
+       "maintenance/status"},
+      {"/etcdserverpb.Maintenance/Defragment", kDefragmentHandler, needs::root, kExempt, 0, "maintenance/defragment"},
+      {"/etcdserverpb.Maintenance/Hash", kHashHandler, needs::root, kExempt, 0, "maintenance/hash"},
+      {"/etcdserverpb.Maintenance/HashKV", kHashKvHandler, needs::root, kExempt, 0, "maintenance/hashkv"},
+      {"/etcdserverpb.Maintenance/Snapshot", kSnapshotHandler, needs::root, kExempt, kOnLearners | kAudited,
+       "maintenance/snapshot"},
+      {"/etcdserverpb.Maintenance/MoveLeader", kMoveLeaderHandler, needs::root, kExempt, kAudited,
+       "maintenance/transfer-leadership"},
+      {"/etcdserverpb.Maintenance/Downgrade", kDowngradeHandler, needs::root, kExempt, kAudited,
+       "maintenance/downgrade"},
+
+      {"/etcdserverpb.Auth/AuthEnable", kAuthEnableHandler, needs::root, kExempt, kAudited, "auth/enable"},
+      {"/etcdserverpb.Auth/AuthDisable", kAuthDisableHandler, needs::root, kExempt, kAudited, "auth/disable"},
+      {"/etcdserverpb.Auth/AuthStatus", kAuthStatusHandler, needs::nothing, kExempt, kReadOnly, "auth/status"},
+      {"/etcdserverpb.Auth/Authenticate", kAuthenticateHandler, needs::nothing, kExempt, kReadOnly,
+       "auth/authenticate"},
+      {"/etcdserverpb.Auth/UserAdd", kUserAddHandler, needs::root, kExempt, kAudited, "auth/user/add"},
+      {"/etcdserverpb.Auth/UserGet", kUserGetHandler, needs::user_named<&pb::AuthUserGetRequest::name>, kExempt,
+       kReadOnly, "auth/user/get"},
+      {"/etcdserverpb.Auth/UserList", kUserListHandler, needs::root, kExempt, kReadOnly, "auth/user/list"},
+      {"/etcdserverpb.Auth/UserDelete", kUserDeleteHandler, needs::root, kExempt, kAudited, "auth/user/delete"},
+      {"/etcdserverpb.Auth/UserChangePassword", kUserChangePasswordHandler, needs::root, kExempt, kAudited,
+       "auth/user/changepw"},
+      {"/etcdserverpb.Auth/UserGrantRole", kUserGrantRoleHandler, needs::root, kExempt, kAudited, "auth/user/grant"},
+      {"/etcdserverpb.Auth/UserRevokeRole", kUserRevokeRoleHandler, needs::root, kExempt, kAudited, "auth/user/revoke"},
+      {"/etcdserverpb.Auth/RoleAdd", kRoleAddHandler, needs::root, kExempt, kAudited, "auth/role/add"},
+      {"/etcdserverpb.Auth/RoleGet", kRoleGetHandler, needs::role<&pb::AuthRoleGetRequest::role>, kExempt, kReadOnly,
+       "auth/role/get"},
+      {"/etcdserverpb.Auth/RoleList", kRoleListHandler, needs::root, kExempt, kReadOnly, "auth/role/list"},
+      {"/etcdserverpb.Auth/RoleDelete", kRoleDeleteHandler, needs::root, kExempt, kAudited, "auth/role/delete"},
+      {"/etcdserverpb.Auth/RoleGrantPermission", kRoleGrantPermissionHandler, needs::root, kExempt, kAudited,
+       "auth/role/grant"},
+      {"/etcdserverpb.Auth/RoleRevokePermission", kRoleRevokePermissionHandler, needs::root, kExempt, kAudited,
+       "auth/role/revoke"},
+
+      {"/conclave.v1.Auth/Init", kAuthInitHandler, needs::root, kExempt, kAudited},
+      {"/conclave.v1.Auth/SignOut", kAuthSignOutHandler, needs::root, kExempt, kAudited},
+      {"/conclave.v1.Auth/Explain", kAuthExplainHandler, needs::user_named<&v1::ExplainAccess::user>, kExempt,
+       kReadOnly},
+
+      {"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
+       kOnLearners},
+      {"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
+       kOnLearners},
+
+      {"/grpc.health.v1.Health/Watch", kHealthWatchHandler, needs::nothing, kExempt, kReadOnly | kOnLearners},
+      {"/grpc.health.v1.Health/Check", kHealthCheckHandler, needs::nothing, kExempt, kReadOnly | kOnLearners},
+
+      {"/v3lockpb.Lock/Lock", kLockHandler, needs::claim<v3lockpb::LockRequest>, kCoordination, kErrorsAreUnknown,
+       "lock/lock"},
+      {"/v3lockpb.Lock/Unlock", kUnlockHandler, needs::unlock, kData, kErrorsAreUnknown, "lock/unlock"},
+
+      {"/v3electionpb.Election/Campaign", kCampaignHandler, needs::claim<v3electionpb::CampaignRequest>, kCoordination,
+       kErrorsAreUnknown, "election/campaign"},
+      {"/v3electionpb.Election/Proclaim", kProclaimHandler, needs::proclaim, kCoordination, kErrorsAreUnknown,
+       "election/proclaim"},
+      {"/v3electionpb.Election/Leader", kLeaderHandler, needs::read_below<&v3electionpb::LeaderRequest::name>, kExempt,
+       kReadOnly | kErrorsAreUnknown, "election/leader"},
+      {"/v3electionpb.Election/Observe", kObserveHandler, needs::read_below<&v3electionpb::LeaderRequest::name>,
+       kExempt, kReadOnly | kErrorsAreUnknown, "election/observe"},
+      {"/v3electionpb.Election/Resign", kResignHandler, needs::resign, kCoordination, kErrorsAreUnknown,
+       "election/resign"},
+
+      {"/conclave.v1.Sessions/Session", kSessionsSessionHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Sessions/Open", kSessionsOpenHandler, needs::user, kCoordination},
+      {"/conclave.v1.Sessions/KeepAlive", kSessionsKeepAliveHandler, needs::keep_session, kCoordination},
+      {"/conclave.v1.Sessions/Close", kSessionsCloseHandler, needs::own_session<v1::SessionIdentity>, kCoordination},
+      {"/conclave.v1.Sessions/Events", kSessionsEventsHandler, needs::own_session<v1::SessionIdentity>, kCoordination},
+      {"/conclave.v1.Sessions/Attach", kSessionsAttachHandler, needs::own_session<v1::AttachRequest>, kCoordination},
+      {"/conclave.v1.Sessions/Cancel", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Sessions/Describe", inspection<coordination::kDescribeSession>,
+       needs::read_lease<&v1::DescribeSession::session>, kExempt, kReadOnly},
+      {"/conclave.v1.Sessions/List", inspection<coordination::kListSessions>, needs::user, kExempt, kReadOnly},
+      {"/conclave.v1.Sessions/Kill", inspection<coordination::kKillSession>,
+       needs::write_lease<&v1::KillSession::session>, kCoordination, kAudited},
+
+      {"/conclave.v1.Locks/Acquire", kLocksAcquireHandler, needs::user, kCoordination},
+      {"/conclave.v1.Locks/Release", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Locks/Validate", inspection<coordination::kValidateLock>,
+       needs::read_below<&v1::ValidateLock::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Locks/Describe", inspection<coordination::kDescribeLock>,
+       needs::read_below<&v1::DescribeLock::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Locks/List", inspection<coordination::kListLocks>, needs::read_prefix<&v1::ListLocks::prefix>,
+       kExempt, kReadOnly},
+      {"/conclave.v1.Locks/ForceRelease", inspection<coordination::kForceRelease>,
+       needs::write_below<&v1::ForceReleaseLock::name>, kCoordination, kAudited},
+      {"/conclave.v1.Locks/RequestRelease", inspection<coordination::kRequestRelease>,
+       needs::write_below<&v1::RequestReleaseOfLock::name>, kCoordination},
+
+      {"/conclave.v1.Elections/Campaign", kElectionsCampaignHandler, needs::user, kCoordination},
+      {"/conclave.v1.Elections/Proclaim", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Elections/Resign", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Elections/Transfer", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Elections/Leader", inspection<coordination::kLeaderOfElection>,
+       needs::read_below<&v1::GetLeader::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Elections/Observe", kElectionsObserveHandler, needs::read_below<&v1::ObserveElection::name>,
+       kExempt, kReadOnly},
+      {"/conclave.v1.Elections/Describe", inspection<coordination::kDescribeElection>,
+       needs::read_below<&v1::DescribeElection::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Elections/List", inspection<coordination::kListElections>,
+       needs::read_prefix<&v1::ListElections::prefix>, kExempt, kReadOnly},
+      {"/conclave.v1.Elections/HandOver", inspection<coordination::kHandOver>,
+       needs::read_write_below<&v1::HandOverElection::name>, kCoordination, kAudited},
+
+      {"/conclave.v1.Groups/Join", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Groups/Update", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Groups/Leave", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Groups/View", kGroupsViewHandler, needs::read_below<&v1::ViewGroup::group>, kExempt, kReadOnly},
+      {"/conclave.v1.Groups/Watch", kGroupsWatchHandler, needs::read_below<&v1::WatchGroup::group>, kExempt, kReadOnly},
+      {"/conclave.v1.Groups/List", inspection<coordination::kListGroups>, needs::read_prefix<&v1::ListGroups::prefix>,
+       kExempt, kReadOnly},
+
+      {"/conclave.v1.Pools/Serve", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Pools/StopServing", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Pools/GiveBack", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Pools/Create", inspection<coordination::kCreatePool>, needs::write_below<&v1::CreatePool::name>,
+       kCoordination},
+      {"/conclave.v1.Pools/Delete", inspection<coordination::kDeletePool>, needs::write_below<&v1::DeletePool::name>,
+       kCoordination},
+      {"/conclave.v1.Pools/Describe", inspection<coordination::kDescribePool>,
+       needs::read_below<&v1::DescribePool::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Pools/List", inspection<coordination::kListPools>, needs::user, kExempt, kReadOnly},
+      {"/conclave.v1.Pools/Items", inspection<coordination::kListItems>, needs::read_below<&v1::ListItems::pool>,
+       kExempt, kReadOnly},
+      {"/conclave.v1.Pools/Move", inspection<coordination::kMoveItem>, needs::write_below<&v1::MoveItem::pool>,
+       kCoordination},
+      {"/conclave.v1.Pools/Drain", inspection<coordination::kDrainWorker>, needs::write_below<&v1::DrainWorker::pool>,
+       kCoordination},
+
+      {"/conclave.v1.Queues/Consume", kOperationHandler, needs::consume, kCoordination},
+      {"/conclave.v1.Queues/Done", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Queues/Failed", kOperationHandler, needs::nothing, kCoordination},
+      {"/conclave.v1.Queues/Enqueue", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Queues/Take", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Queues/Describe", inspection<coordination::kDescribeQueue>,
+       needs::read_below<&v1::DescribeQueue::name>, kExempt, kReadOnly},
+      {"/conclave.v1.Queues/List", inspection<coordination::kListQueues>, needs::user, kExempt, kReadOnly},
+      {"/conclave.v1.Queues/Tasks", inspection<coordination::kListTasks>, needs::read_below<&v1::ListTasks::queue>,
+       kExempt, kReadOnly},
+      {"/conclave.v1.Queues/Retry", inspection<coordination::kRetryTasks>, needs::write_below<&v1::RetryTasks::queue>,
+       kCoordination},
+      {"/conclave.v1.Queues/Delete", inspection<coordination::kDeleteQueue>, needs::write_below<&v1::DeleteQueue::name>,
+       kCoordination},
+  };
+}
 
 }  // namespace
 
-std::optional<Method> method_of(std::string_view path) {
-  static const auto* const kMethods = [] {
-    auto* methods = new std::unordered_map<std::string_view, Method>();
-    for (size_t i = 0; i < kMethodCount; ++i) methods->emplace(kMethodTable[i].path, static_cast<Method>(i));
-    return methods;
-  }();
-  const auto found = kMethods->find(path);
-  if (found == kMethods->end()) return std::nullopt;
-  return found->second;
+std::span<const Method> methods() {
+  static const auto* const kMethods = new std::vector<Method>(make_methods());
+  return *kMethods;
 }
 
-std::string_view path_of(Method method) {
-  return kMethodTable[static_cast<size_t>(method)].path;
+const Method* method_of(std::string_view path) {
+  static const auto* const kMethodsByPath = [] {
+    auto* by_path = new std::unordered_map<std::string_view, const Method*>();
+    for (const Method& method : methods()) by_path->emplace(method.path, &method);
+    return by_path;
+  }();
+  const auto found = kMethodsByPath->find(path);
+  return found == kMethodsByPath->end() ? nullptr : found->second;
+}
+
+size_t Method::index() const {
+  return static_cast<size_t>(this - methods().data());
 }
 
 // The path "/etcdserverpb.KV/Range" corresponds to the descriptor name "etcdserverpb.KV.Range".
-const google::protobuf::MethodDescriptor* descriptor_of(Method method) {
-  std::string name(path_of(method).substr(1));
+const google::protobuf::MethodDescriptor* Method::descriptor() const {
+  std::string name(path.substr(1));
   std::ranges::replace(name, '/', '.');
   return google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(name);
-}
-
-Access access_of(Method method) {
-  return kMethodTable[static_cast<size_t>(method)].access;
-}
-
-bool is_native(Method method) {
-  return path_of(method).starts_with("/conclave.v1.");
-}
-
-ServedBy served_by(Method method) {
-  return kMethodTable[static_cast<size_t>(method)].served_by;
 }
 
 }  // namespace conclave::api

@@ -11,6 +11,8 @@
 #include "api/monitoring/metrics.h"
 #include "base/time.h"
 #include "base/types.h"
+#include "coordination/forced_action.h"
+#include "coordination/sessions_options.h"
 
 namespace conclave::api {
 
@@ -24,15 +26,7 @@ struct MemberAttributes {
 
 inline constexpr std::string_view kOwnerExpiredEvent = "owner_expired";
 
-// Describes, for the log, a lock, term or session that was taken from its client.
-struct ForcedAction {
-  std::string_view event;  // "lock_forced", "term_handed_over", "session_killed" or kOwnerExpiredEvent
-  std::string name;        // the name of the lock or election, or the session's id
-  int64_t token = 0;       // the fencing token; zero for a session
-  std::string reason;
-  std::string caller;       // the operator's address as HOST:PORT
-  std::string description;  // describes the client that held it
-};
+using coordination::ForcedAction;
 
 // One line of the audit trail. It never contains a value, password or token. Its strings come from the client and are
 // not escaped.
@@ -90,6 +84,7 @@ struct ServiceOptions {
   // The interval of watch progress notifications, with etcd's default. Zero disables them.
   Duration watch_progress_interval = std::chrono::minutes(10);
   AccessOptions access;
+  coordination::SessionsOptions sessions;
 };
 
 }  // namespace conclave::api

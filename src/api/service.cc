@@ -2,53 +2,16 @@
 
 #include <utility>
 
-#include "api/auth/auth.h"
 #include "api/call/status.h"
-#include "api/cluster/cluster.h"
-#include "api/cluster/server_calls.h"
-#include "api/etcd/election.h"
-#include "api/etcd/kv.h"
-#include "api/etcd/lease.h"
-#include "api/etcd/lock.h"
-#include "api/etcd/maintenance.h"
-#include "api/etcd/watch.h"
 #include "api/json.h"
 #include "api/methods.h"
-#include "api/monitoring/grpc_services.h"
-#include "api/native/group_list.h"
-#include "api/native/groups.h"
-#include "api/native/hand_over.h"
-#include "api/native/inspection.h"
-#include "api/native/pools.h"
-#include "api/native/queues.h"
-#include "api/native/sessions.h"
-#include "base/assert.h"
 
 namespace conclave::api {
 namespace {
 
-// A learner serves only calls about itself and serializable reads. The Range handler refuses linearizable ones.
-bool is_served_by_learners(Method method) {
-  switch (method) {
-    case Method::kRange:
-    case Method::kRangeStream:
-    case Method::kStatus:
-    case Method::kClusterStatus:
-    case Method::kClusterLog:
-    case Method::kSnapshot:
-    case Method::kHealthCheck:
-    case Method::kHealthWatch:
-    case Method::kReflection:
-    case Method::kReflectionAlpha:
-      return true;
-    default:
-      return false;
-  }
-}
-
 class RefusedCall final : public Call {
  public:
-  RefusedCall(Context& context, net::ServerCall& wire, Method method, net::GrpcStatus refusal)
+  RefusedCall(Context& context, net::ServerCall& wire, const Method& method, net::GrpcStatus refusal)
       : Call(context, wire, method), refusal_(std::move(refusal)) {}
   void on_admitted(ByteView) override { on_client_half_closed(); }
   void on_client_half_closed() override {
@@ -72,61 +35,25 @@ Service::Service(ServiceOptions options, node::Replica& replica, env::Clock& clo
       http_(context_, sessions_) {}
 
 std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
-  const std::optional<Method> method = method_of(call.path());
-  if (!method) return nullptr;
-  if (context_.is_learner() && !is_served_by_learners(*method)) {
+  const Method* const method = method_of(call.path());
+  if (method == nullptr) return nullptr;
+  if (context_.is_learner() && !method->has(kOnLearners)) {
     return std::make_unique<RefusedCall>(context_, call, *method, status_of(keyspace::ErrorId::kLearnerUnsupported));
   }
   if (!allows_changes(context_.options().page_access, is_access_control_enabled()) && !call.header("origin").empty() &&
-      !only_reads(*method)) {
+      !method->has(kReadOnly)) {
     return std::make_unique<RefusedCall>(
         context_, call, *method,
         status_of(native_error(keyspace::GrpcCode::kPermissionDenied, "READ_ONLY",
                                "web pages may change nothing on this server: use the command line, or start the server "
                                "with --console full")));
   }
-  switch (served_by(*method)) {
-    case ServedBy::kKv:
-      return make_kv_call(context_, call, *method);
-    case ServedBy::kWatch:
-      return make_watch_call(context_, call);
-    case ServedBy::kLease:
-      return make_lease_call(context_, call, *method);
-    case ServedBy::kCluster:
-      return make_cluster_call(context_, call, *method);
-    case ServedBy::kServerCalls:
-      return make_server_call(context_, call, *method);
-    case ServedBy::kMaintenance:
-      return make_maintenance_call(context_, call, *method);
-    case ServedBy::kAuth:
-      return make_auth_call(context_, call, *method);
-    case ServedBy::kGrpcServices:
-      return make_grpc_services_call(context_, call, *method);
-    case ServedBy::kLock:
-      return make_lock_call(context_, claims_, call, *method);
-    case ServedBy::kElection:
-      return make_election_call(context_, claims_, call, *method);
-    case ServedBy::kSessions:
-      return make_sessions_call(context_, sessions_, call, *method);
-    case ServedBy::kGroups:
-      return make_group_call(context_, group_feeds_, call, *method);
-    case ServedBy::kGroupList:
-      return make_group_list_call(context_, call);
-    case ServedBy::kHandOver:
-      return make_hand_over_call(context_, call);
-    case ServedBy::kInspection:
-      return make_inspection_call(context_, sessions_.streams(), call, *method);
-    case ServedBy::kPools:
-      return make_pools_call(context_, sessions_.sessions().pools(), call, *method);
-    case ServedBy::kQueues:
-      return make_queues_call(context_, sessions_.sessions().queues(), call, *method);
-  }
-  UNREACHABLE();
+  return method->handler({context_, claims_, sessions_, group_feeds_}, call, *method);
 }
 
 std::unique_ptr<net::HttpHandler> Service::open_http(const net::HttpRequest& request, net::HttpResponder& answer) {
-  const std::optional<Method> method = json_method_of(request.target);
-  if (!method) return nullptr;
+  const Method* const method = json_method_of(request.target);
+  if (method == nullptr) return nullptr;
   return make_json_call(context_, *this, request, answer, *method);
 }
 

@@ -1,4 +1,4 @@
-// The outcome of a command that the leader proposed for a pool or a queue.
+// The outcome of a command that the leader proposed for a primitive.
 #pragma once
 
 #include <cstdint>

@@ -46,4 +46,20 @@ Refusal retryable_refusal_of(ErrorId error) {
   return {kUnavailable, "NO_QUORUM", refusal.message};
 }
 
+v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message) {
+  v1::Error error;
+  error.set_code(static_cast<uint32_t>(code));
+  error.set_reason(std::string(reason));
+  error.set_message(std::string(message));
+  return error;
+}
+
+v1::Error native_error(const Refusal& refusal) {
+  return native_error(refusal.code, refusal.reason, refusal.message);
+}
+
+v1::Error native_error(keyspace::ErrorId error) {
+  return native_error(refusal_of(error));
+}
+
 }  // namespace conclave::coordination

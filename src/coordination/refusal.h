@@ -3,6 +3,8 @@
 #pragma once
 
 #include <string_view>
+
+#include "conclave/v1/session.pb.h"
 #include "keyspace/errors.h"
 
 namespace conclave::coordination {
@@ -26,5 +28,13 @@ inline constexpr Refusal kUnknownOutcome{
 [[nodiscard]] inline Refusal invalid_request(std::string_view message) {
   return {keyspace::GrpcCode::kInvalidArgument, "INVALID_REQUEST", message};
 }
+
+[[nodiscard]] v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
+[[nodiscard]] v1::Error native_error(const Refusal& refusal);
+[[nodiscard]] v1::Error native_error(keyspace::ErrorId error);
+
+inline constexpr std::string_view kInvalidRequestReason = "INVALID_REQUEST";
+inline constexpr std::string_view kInvalidNameReason = "INVALID_NAME";
+inline constexpr std::string_view kSessionExpiredReason = "SESSION_EXPIRED";
 
 }  // namespace conclave::coordination

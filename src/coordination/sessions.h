@@ -10,35 +10,19 @@
 #include <cstdint>
 #include <memory>
 #include <span>
+#include <string>
 
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
-#include "coordination/pool/pools.h"
-#include "coordination/queue/queues.h"
 #include "coordination/session/sessions_backend.h"
+#include "coordination/sessions_options.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
 
-struct SessionsOptions {
-  size_t sessions_per_stream_max = 16'384;
-  // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
-  size_t operations_per_session_max = 64;
-  size_t claims_per_session_max = 1024;
-  // Renewals beyond this limit wait here, so that the replica does not refuse them.
-  size_t keep_alives_in_flight_max = 16'384;
-  // Limits the keys scanned per turn of the event loop when loading a session's claims or a shared lock's queue.
-  size_t lease_keys_per_turn = 256;
-  // Limits the claims rechecked per turn after an entry with more than events_per_entry_max events.
-  size_t rechecks_per_turn = 256;
-  size_t events_per_entry_max = 4096;
-  // Pools and queues have a higher limit, because a single expired worker can release thousands of items.
-  size_t pool_events_per_entry_max = 65'536;
-  size_t pool_keys_per_turn = 256;
-  // A lagging server redirects sessions at this rate, because each one costs the receiving server an attachment.
-  size_t redirects_per_second = 2000;
-};
+class Pools;
+class Queues;
 
 class Sessions {
  public:
@@ -48,20 +32,20 @@ class Sessions {
   ~Sessions();
 
   // ---- Streams ----
-  [[nodiscard]] StreamId open_stream();
+  // The caller chooses the id, which must be new.
+  void open_stream(StreamId stream);
   // Operations of the stream that are in flight may still take effect.
   void close_stream(StreamId stream);
   // The response, including any error, goes to SessionsBackend::send(), possibly before this function returns.
   void request(Instant now, StreamId stream, const v1::SessionRequest& request);
-  // Attaches a session for the duration of one unary call. Unlike Attach, it lists no claims, and it needs no read
-  // round if this server already knows the session. Other streams of the same incarnation stay attached.
-  void attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity);
-  // Removes the waiting claims of an Acquire or Campaign whose client has disconnected. No response is sent.
+  // Opens the stream of a unary call, attaches the session to it and runs the request. Unlike Attach, it lists no
+  // claims, and it needs no read round if this server already knows the session. Other streams of the same incarnation
+  // stay attached.
+  void call(Instant now, StreamId stream, const v1::SessionIdentity& identity, v1::SessionRequest request);
+  // Ends the wait of an operation whose client has disconnected, and removes what it has queued. No response is sent.
   void withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence);
 
   // ---- Results from the replica ----
-  void on_written(Instant now, BackendRequestId request_id,
-                  const keyspace::Reply& reply);  // call right after applying the entry
   void on_write_refused(Instant now, BackendRequestId request_id, keyspace::ErrorId reason);
   void on_write_unknown(Instant now, BackendRequestId request_id);
   void on_read(Instant now, BackendRequestId request_id);
@@ -71,8 +55,8 @@ class Sessions {
   void on_keep_alive_refused(BackendRequestId request_id);
 
   // ---- State changes ----
-  // Call this for every applied entry, after on_written() if this server proposed the entry.
-  void on_applied(Instant now, const keyspace::Applied& applied);
+  // Call this for every applied entry. `request_id` is that of the write that proposed it, or zero.
+  void on_applied(Instant now, const keyspace::Applied& applied, BackendRequestId request_id);
   // Call this before on_applied() if the entry may have changed the results of SessionsBackend::may_work().
   void on_access_changed();
   // Call this when a snapshot has replaced the keyspace. All clients are asked to attach their sessions again.
@@ -97,6 +81,8 @@ class Sessions {
   [[nodiscard]] size_t waiters() const;                // the number of waiting claims of attached sessions
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
+  // Appends the metrics of all primitives.
+  void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const;
 
  private:
   class Impl;

@@ -31,7 +31,7 @@ TEST_F(SessionsTest, OpensOnceAndSaysWhyNot) {
 
 TEST_F(SessionsTest, OnlyWhoAttachedIsHeard) {
   open(7);
-  const StreamId other = backend_.sessions().open_stream();
+  const StreamId other = backend_.open_stream();
   send_on(other, acquire_of(7, 1, "orders"));
   EXPECT_EQ(responses_of(other), "7#1 error NOT_ATTACHED");
   v1::SessionRequest wrong = attach_of(7, 2);
@@ -146,7 +146,7 @@ TEST_F(SessionsTest, AWaitThatIsOverIsToldToWhoSpeaksForTheSessionThen) {
   request.mutable_acquire()->set_up_to_ms(500);
   send_request(request);
   backend_.settle();
-  const StreamId other = backend_.sessions().open_stream();
+  const StreamId other = backend_.open_stream();
   send_on(other, attach_of(2, 2));
   backend_.settle();
   EXPECT_EQ(responses_of(other), "2 attached orders@3");
@@ -184,7 +184,7 @@ TEST_F(SessionsTest, SeveralLocksAtOnce) {
 // A session attaches while claims are still being rechecked after a large entry. Its list of claims must be current.
 TEST_F(SessionsTest, WhatIsListedIsSoWhileClaimsAreLookedAtAgain) {
   FakeBackend backend({.events_per_entry_max = 1});
-  const StreamId stream = backend.sessions().open_stream();
+  const StreamId stream = backend.open_stream();
   const auto request = [&](const v1::SessionRequest& what) { backend.sessions().request(backend.now, stream, what); };
   for (const int64_t session : {1, 2}) request(open_of(session));
   backend.settle();
@@ -296,7 +296,7 @@ TEST_F(SessionsTest, AStreamThatEndsLeavesAllAsItIs) {
   EXPECT_EQ(backend_.sessions().attached(), 0U);
   EXPECT_EQ(backend_.sessions().waiters(), 0U);
   backend_.erase("orders/1");
-  stream_ = backend_.sessions().open_stream();
+  stream_ = backend_.open_stream();
   send_request(attach_of(2, 2));
   send_request(attach_of(1, 2));
   EXPECT_EQ(run_until_idle(), "2 attached orders@3+; 1 attached");
@@ -487,7 +487,7 @@ TEST_F(SessionsTest, WhatALaterIncarnationAskedForIsNotTakenBack) {
 // The limit on claims never blocks a release.
 TEST_F(SessionsTest, AtTheBoundOfClaimsWhatIsHeldCanBeReleased) {
   FakeBackend backend({.claims_per_session_max = 2});
-  const StreamId stream = backend.sessions().open_stream();
+  const StreamId stream = backend.open_stream();
   const auto round_trip = [&](const v1::SessionRequest& request) {
     backend.sessions().request(backend.now, stream, request);
     backend.settle();
@@ -511,7 +511,7 @@ TEST_F(SessionsTest, AllClaimsAreListedAmongManyKeys) {
   (void)responses();
   for (int i = 0; i < 3000; ++i) backend_.put(fmt::format("data/{:04}", i), LeaseId(1));
   backend_.sessions().close_stream(stream_);
-  stream_ = backend_.sessions().open_stream();
+  stream_ = backend_.open_stream();
   send_request(attach_of(1, 2));
   EXPECT_EQ(run_until_idle(), "1 attached orders@2+");
 }
@@ -560,7 +560,7 @@ TEST_F(SessionsTest, KeepAlivesOfAllInOneMessage) {
 
 TEST(SessionKeepAlives, NoMoreAreAskedAtOnceThanTheReplicaTakesAndAStreamHasSomeUnderWay) {
   FakeBackend backend({.keep_alives_in_flight_max = 10});
-  const StreamId stream = backend.sessions().open_stream();
+  const StreamId stream = backend.open_stream();
   v1::SessionRequest open;
   open.mutable_open()->set_secret(std::string(kSecret));
   open.mutable_open()->set_ttl_ms(10'000);

@@ -234,7 +234,7 @@ ROWS = [
     *operation(anybody, "v1.Queues/Done", "done", task),
     *operation(anybody, "v1.Queues/Failed", "failed", task),
     *operation(WRITE, "v1.Queues/Enqueue", "enqueue", lambda c: {"queue": queue(c), "task": "t"}),
-    unary_row(BOTH, "v1.Queues/Take", "take", take),
+    *operation(BOTH, "v1.Queues/Take", "take", take),
     row(READ, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
     list_row(READ, "v1.Queues/List", served_queue, "queues", "name"),
     row(READ, "v1.Queues/Tasks", lambda c: {"queue": served_queue(c)}),

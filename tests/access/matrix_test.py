@@ -21,11 +21,11 @@ BROKEN_ROW = re.compile(r"INVALID_ARGUMENT|UNIMPLEMENTED|DEADLINE_EXCEEDED|UNAVA
 
 
 def missing_rows():
-    served = set(re.findall(r'X\(\w+,[\s\\]*"(/[^"]+)"', (rpc.ROOT / "src/api/methods.h").read_text()))
+    served = set(re.findall(r'\{"(/[^"]+)",', (rpc.ROOT / "src/api/methods.cc").read_text()))
     served |= {"/conclave.v1.Cluster/Init", "/conclave.v1.Endpoint/Identify"}  # the server answers them without the API
     asked = {rpc.path_of(row.method) for row in etcd_rows.ROWS + conclave_rows.ROWS}
     yield from (f"{path} has no row" for path in sorted(served - asked))
-    yield from (f"{path} is not in methods.h" for path in sorted(asked - served))
+    yield from (f"{path} is not in methods.cc" for path in sorted(asked - served))
     in_stream = {row.variant.split()[0] for row in conclave_rows.ROWS if row.method == "v1.Sessions/Session"}
     for field in rpc.POOL.FindMessageTypeByName("conclave.v1.SessionRequest").oneofs_by_name["what"].fields:
         if field.name not in in_stream | conclave_rows.UNCHECKED_IN_STREAM:

@@ -17,8 +17,8 @@ class AccessTest : public testing::AccessFixture {
  protected:
   // Sends the request to a follower that has missed `change`, and then lets the follower catch up.
   template <class Change>
-  std::unique_ptr<testing::FakeCall> call_lagging_follower(Change change, const std::string& user, Method method,
-                                                           const std::string& request) {
+  std::unique_ptr<testing::FakeCall> call_lagging_follower(Change change, const std::string& user,
+                                                           std::string_view method, const std::string& request) {
     const uint64_t follower = cluster_.follower();
     cluster_.server(follower).is_partitioned = true;
     change();
@@ -39,7 +39,7 @@ class AccessTest : public testing::AccessFixture {
   std::string operation(int64_t session, const std::string& what) {
     return fmt::format("identity {{ {} sequence: {} }} {}", identity(session), ++sequence_, what);
   }
-  std::string reason(const std::string& user, Method method, const std::string& request) {
+  std::string reason(const std::string& user, std::string_view method, const std::string& request) {
     const auto asked = call(user, method, request);
     return asked->ended() && !asked->ok() ? asked->status->reason : asked->outcome();
   }
@@ -194,7 +194,7 @@ TEST_F(AccessTest, ASessionFromBeforeKeepsItsLockAndBecomesItsFirstUsers) {
 TEST_F(AccessTest, ARepeatOfWhatWasRefusedIsRefusedAgain) {
   enable();
   open_session("ann", 5);
-  const std::pair<Method, std::string> requests[] = {
+  const std::pair<std::string_view, std::string> requests[] = {
       {kQueuesEnqueue, operation(5, "enqueue { queue: 'forbidden' task: 't' }")},
       {kQueuesConsume, operation(5, "consume { queues: 'forbidden' capacity: 1 }")},
       {kElectionsProclaim, operation(5, "proclaim { name: 'forbidden' token: 2 }")},
@@ -295,7 +295,7 @@ TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
 TEST(AccessLevel, NoUserIsAddedWhileAServerWouldNotCheck) {
   testing::Cluster cluster({.replica = {.feature_level_max = access::kAccessFeatureLevel - 1}});
   cluster.elect();
-  const auto added = cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request(Method::kUserAdd, "name: 'u'"));
+  const auto added = cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request(kUserAdd, "name: 'u'"));
   cluster.advance(3s);
   EXPECT_EQ(added->outcome(), "9 etcdserver: not capable");
 }

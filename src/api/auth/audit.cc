@@ -15,28 +15,8 @@ constexpr size_t kDescriptionBytesMax = 1024;
 
 }  // namespace
 
-bool is_audited(Method method) {
-  switch (method) {
-    case Method::kSessionsKill:
-    case Method::kLocksForceRelease:
-    case Method::kElectionsHandOver:
-      return true;
-    // These methods need root but are not audited, because they only read or are routine maintenance.
-    case Method::kClusterLog:
-    case Method::kCompact:
-    case Method::kDefragment:
-    case Method::kHash:
-    case Method::kHashKv:
-    case Method::kUserList:
-    case Method::kRoleList:
-      return false;
-    default:
-      return access_of(method) == Access::kRoot;
-  }
-}
-
-std::string describe_request(Method method, ByteView request) {
-  const protobuf::Descriptor* const type = descriptor_of(method)->input_type();
+std::string describe_request(const Method& method, ByteView request) {
+  const protobuf::Descriptor* const type = method.descriptor()->input_type();
   const std::unique_ptr<protobuf::Message> message(
       protobuf::MessageFactory::generated_factory()->GetPrototype(type)->New());
   if (!message->ParseFromArray(request.data(), static_cast<int>(request.size()))) return {};

@@ -12,11 +12,8 @@
 
 namespace conclave::api {
 
-// Returns true for calls that change users, members or settings, download a snapshot, or end another client's session
-// or lock.
-[[nodiscard]] bool is_audited(Method method);
 // Formats a request on one line and omits its passwords.
-[[nodiscard]] std::string describe_request(Method method, ByteView request);
+[[nodiscard]] std::string describe_request(const Method& method, ByteView request);
 
 class Audit {
  public:

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "api/auth/auth_change.h"
 #include "api/auth/logins.h"
 #include "api/auth/token_keys.h"
+#include "api/call/call.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -81,31 +81,9 @@ class AuthenticateCall final : public UnaryCall {
 // Serves a linearizable query about users and roles.
 class AuthQueryCall final : public UnaryCall {
  public:
-  using UnaryCall::UnaryCall;
-
- protected:
-  void on_request(ByteView) override { read(); }
-  void on_state_readable() override {
-    switch (method()) {
-      case Method::kAuthStatus:
-        return respond_with_status();
-      case Method::kUserList:
-        return list_users();
-      case Method::kRoleList:
-        return list_roles();
-      case Method::kUserGet:
-        return respond_with_user();
-      case Method::kRoleGet:
-        return respond_with_role();
-      default:
-        return explain_access();
-    }
-  }
-
- private:
-  void respond(const google::protobuf::Message& response) {
-    answer(context().response() + response.SerializeAsString());
-  }
+  using Query = void (AuthQueryCall::*)();
+  AuthQueryCall(Context& context, net::ServerCall& wire, const Method& method, Query query)
+      : UnaryCall(context, wire, method), query_(query) {}
 
   void respond_with_status() {
     etcdserverpb::AuthStatusResponse response;
@@ -179,24 +157,25 @@ class AuthQueryCall final : public UnaryCall {
       permission_message.set_write(permission.writes());
     }
   }
+
+ private:
+  void on_request(ByteView) override { read(); }
+  void on_state_readable() override { (this->*query_)(); }
+  void respond(const google::protobuf::Message& response) {
+    answer(context().response() + response.SerializeAsString());
+  }
+
+  const Query query_;
 };
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kAuthenticate:
-      return std::make_unique<AuthenticateCall>(context, wire, method);
-    case Method::kAuthStatus:
-    case Method::kUserList:
-    case Method::kRoleList:
-    case Method::kUserGet:
-    case Method::kRoleGet:
-    case Method::kAuthExplain:
-      return std::make_unique<AuthQueryCall>(context, wire, method);
-    default:
-      return make_auth_change_call(context, wire, method);
-  }
-}
+constinit const Handler kAuthenticateHandler = make_call<AuthenticateCall>;
+constinit const Handler kAuthStatusHandler = make_call<AuthQueryCall, &AuthQueryCall::respond_with_status>;
+constinit const Handler kUserListHandler = make_call<AuthQueryCall, &AuthQueryCall::list_users>;
+constinit const Handler kRoleListHandler = make_call<AuthQueryCall, &AuthQueryCall::list_roles>;
+constinit const Handler kUserGetHandler = make_call<AuthQueryCall, &AuthQueryCall::respond_with_user>;
+constinit const Handler kRoleGetHandler = make_call<AuthQueryCall, &AuthQueryCall::respond_with_role>;
+constinit const Handler kAuthExplainHandler = make_call<AuthQueryCall, &AuthQueryCall::explain_access>;
 
 }  // namespace conclave::api

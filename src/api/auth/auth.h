@@ -1,12 +1,16 @@
 // Serves logins and queries about users and roles. Changes to them are in auth_change.h.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_auth_call(Context& context, net::ServerCall& wire, Method method);
+extern const Handler kAuthenticateHandler;
+extern const Handler kAuthStatusHandler;
+extern const Handler kUserListHandler;
+extern const Handler kRoleListHandler;
+extern const Handler kUserGetHandler;
+extern const Handler kRoleGetHandler;
+extern const Handler kAuthExplainHandler;
 
 }  // namespace conclave::api

@@ -8,6 +8,7 @@
 #include "access/change.h"
 #include "access/passwords.h"
 #include "api/auth/logins.h"
+#include "api/call/call.h"
 #include "base/assert.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
@@ -36,7 +37,7 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
   // Hashes the password in the background and then continues with the change.
   void hash_password(const std::string& password) {
     if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
-    if (password.empty()) return method() == Method::kAuthInit ? fail(ErrorId::kPasswordEmpty) : read();
+    if (password.empty()) return method().is_native() ? fail(ErrorId::kPasswordEmpty) : read();
     hash_wait_id_ = context().logins().hash(password, [this](const std::string& hash) {
       password_hash_ = hash;
       read();
@@ -94,7 +95,7 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
     } else if (change.is_no_op()) {
       succeed();
     } else if (context().replica().feature_level() >= access::kAccessFeatureLevel) {
-      write_as_root(change.command());
+      write(change.command());
     } else if (feature_level_polls_++ < kFeatureLevelTimeout / kFeatureLevelPollInterval) {
       context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
     } else {
@@ -112,7 +113,7 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
     context().timers().stop(*this);
     UnaryCall::on_closed();
   }
-  void succeed() { answer(is_native(method()) ? std::string() : context().response()); }
+  void succeed() { answer(method().is_native() ? std::string() : context().response()); }
 
   [[nodiscard]] access::User new_user(bool no_password) {
     const auto random = load_le<access::UserId>(context().secure_random_bytes(sizeof(access::UserId)).data());
@@ -151,37 +152,20 @@ class TypedAuthChangeCall final : public AuthChangeCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_auth_change_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kAuthEnable:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthEnableRequest>>(context, wire, method);
-    case Method::kAuthDisable:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthDisableRequest>>(context, wire, method);
-    case Method::kAuthInit:
-      return std::make_unique<TypedAuthChangeCall<v1::InitAuth>>(context, wire, method);
-    case Method::kAuthSignOut:
-      return std::make_unique<TypedAuthChangeCall<v1::SignOutUser>>(context, wire, method);
-    case Method::kUserAdd:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthUserAddRequest>>(context, wire, method);
-    case Method::kUserDelete:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthUserDeleteRequest>>(context, wire, method);
-    case Method::kUserChangePassword:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthUserChangePasswordRequest>>(context, wire, method);
-    case Method::kUserGrantRole:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthUserGrantRoleRequest>>(context, wire, method);
-    case Method::kUserRevokeRole:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthUserRevokeRoleRequest>>(context, wire, method);
-    case Method::kRoleAdd:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleAddRequest>>(context, wire, method);
-    case Method::kRoleDelete:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleDeleteRequest>>(context, wire, method);
-    case Method::kRoleGrantPermission:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleGrantPermissionRequest>>(context, wire, method);
-    case Method::kRoleRevokePermission:
-      return std::make_unique<TypedAuthChangeCall<pb::AuthRoleRevokePermissionRequest>>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kAuthEnableHandler = make_call<TypedAuthChangeCall<pb::AuthEnableRequest>>;
+constinit const Handler kAuthDisableHandler = make_call<TypedAuthChangeCall<pb::AuthDisableRequest>>;
+constinit const Handler kAuthInitHandler = make_call<TypedAuthChangeCall<v1::InitAuth>>;
+constinit const Handler kAuthSignOutHandler = make_call<TypedAuthChangeCall<v1::SignOutUser>>;
+constinit const Handler kUserAddHandler = make_call<TypedAuthChangeCall<pb::AuthUserAddRequest>>;
+constinit const Handler kUserDeleteHandler = make_call<TypedAuthChangeCall<pb::AuthUserDeleteRequest>>;
+constinit const Handler kUserChangePasswordHandler = make_call<TypedAuthChangeCall<pb::AuthUserChangePasswordRequest>>;
+constinit const Handler kUserGrantRoleHandler = make_call<TypedAuthChangeCall<pb::AuthUserGrantRoleRequest>>;
+constinit const Handler kUserRevokeRoleHandler = make_call<TypedAuthChangeCall<pb::AuthUserRevokeRoleRequest>>;
+constinit const Handler kRoleAddHandler = make_call<TypedAuthChangeCall<pb::AuthRoleAddRequest>>;
+constinit const Handler kRoleDeleteHandler = make_call<TypedAuthChangeCall<pb::AuthRoleDeleteRequest>>;
+constinit const Handler kRoleGrantPermissionHandler =
+    make_call<TypedAuthChangeCall<pb::AuthRoleGrantPermissionRequest>>;
+constinit const Handler kRoleRevokePermissionHandler =
+    make_call<TypedAuthChangeCall<pb::AuthRoleRevokePermissionRequest>>;
 
 }  // namespace conclave::api

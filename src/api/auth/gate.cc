@@ -115,14 +115,12 @@ Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retrie
 }
 
 Gate::Admission Gate::admit_unchecked(const keyspace::Keyspace& keyspace, const Proposal& proposal) {
-  QuotaClass quota_class = proposal.quota_class;
-  // Internal and session-open commands are built by our own services, so they may write reserved keys.
-  if (proposal.kind == CommandKind::kInternal || proposal.kind == CommandKind::kSessionOpen) {
-    quota_class = QuotaClass::kCoordination;
-  } else if (writes_reserved_keys(keyspace, proposal.kind, proposal.canonical)) {
+  // Internal commands are built by our own services, so they may write reserved keys.
+  if (proposal.kind != CommandKind::kInternal && proposal.kind != CommandKind::kSessionOpen &&
+      writes_reserved_keys(keyspace, proposal.kind, proposal.canonical)) {
     return std::unexpected(ErrorId::kReservedKeys);
   }
-  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, quota_class);
+  const ErrorId refusal = alarms_.refusal_of(keyspace, proposal.kind, proposal.canonical, proposal.quota_class);
   if (refusal != ErrorId::kNone) return std::unexpected(refusal);
   return Permit();
 }

@@ -46,7 +46,6 @@ class Permit {
 struct Proposal {
   keyspace::CommandKind kind = keyspace::CommandKind::kInternal;
   ByteView canonical;  // the command's body, normalised by keyspace/validate.h
-  // Only etcd's lock and election services need to set this. The gate classifies native commands itself.
   QuotaClass quota_class = QuotaClass::kData;
   // Counts how often the command has failed with kAuthOldRevision.
   uint32_t retries = 0;

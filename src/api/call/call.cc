@@ -1,30 +1,160 @@
 #include "api/call/call.h"
 
 #include <charconv>
+#include <deque>
 #include <utility>
 
+#include "api/auth/logins.h"
 #include "api/auth/needs.h"
-#include "api/call/held_requests.h"
 #include "base/assert.h"
 #include "base/mark.h"
 
 namespace conclave::api {
 namespace {
 
+using keyspace::ErrorId;
+
 constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
 // A change whose client hung up, or that timed out, may still take effect.
 constexpr std::string_view kUnknownVerdict = "unknown";
 
+size_t memory_bytes_of(ByteView message) {
+  return sizeof(std::string) + message.size();
+}
+
 }  // namespace
 
-Call::Call(Context& context, net::ServerCall& wire, Method method)
+// Holds the requests of a call that cannot pass the access check yet. A denied request is checked again after a read
+// round, because the permission may have just been granted through another server. A request with a password waits
+// until the password is verified. Later requests of the same call wait behind it, in order.
+class Call::HeldRequests final : public Waiter {
+ public:
+  explicit HeldRequests(Call& call) : call_(call) {}
+
+  [[nodiscard]] bool empty() const { return requests_.empty(); }
+  void add(ByteView message);
+  // The half-close is delivered after the last held request.
+  void half_close() { is_half_closed_ = true; }
+  // Drops the held requests because the call has ended.
+  void close();
+
+  void on_ready(node::RequestId request_id) override;
+  void on_refused(node::RequestId request_id, keyspace::ErrorId error) override;
+
+ private:
+  void run();
+  void start_read_round();
+  void verify_password();
+  void on_password_checked(const std::string& hash);
+
+  Call& call_;
+  std::deque<std::string> requests_;
+  size_t bytes_ = 0;
+  size_t requests_before_read_round_ = 0;  // the number of requests that arrived before the last read round began
+  node::RequestId read_request_id_ = 0;
+  Logins::WaitId password_wait_id_ = 0;
+  bool is_half_closed_ = false;
+};
+
+// The queue limits are checked after run(), so that an unauthenticated flood cannot block a client with a cached login.
+void Call::HeldRequests::add(ByteView message) {
+  size_t& bytes_of_all = call_.context().held_request_bytes();
+  bytes_ += memory_bytes_of(message);
+  bytes_of_all += memory_bytes_of(message);
+  requests_.emplace_back(message);
+  run();
+  if (requests_.size() > kHeldRequestsMax || (!requests_.empty() && bytes_of_all > kHeldRequestBytesMax)) {
+    call_.fail_before_handling(ErrorId::kTooManyRequests);
+  }
+}
+
+void Call::HeldRequests::close() {
+  Context& context = call_.context();
+  context.requests().forget(std::exchange(read_request_id_, 0));
+  context.logins().cancel(std::exchange(password_wait_id_, 0));
+  context.held_request_bytes() -= std::exchange(bytes_, 0);
+  requests_.clear();
+}
+
+void Call::HeldRequests::run() {
+  while (!requests_.empty() && read_request_id_ == 0 && password_wait_id_ == 0) {
+    if (call_.has_unverified_password()) {
+      verify_password();
+      continue;
+    }
+    const access::Check check = call_.check_access(requests_.front());
+    if (!check.allows() && requests_before_read_round_ == 0) return start_read_round();
+    const std::string message = std::move(requests_.front());
+    requests_.pop_front();
+    bytes_ -= memory_bytes_of(message);
+    call_.context().held_request_bytes() -= memory_bytes_of(message);
+    if (requests_before_read_round_ > 0) --requests_before_read_round_;
+    if (check.allows()) {
+      call_.admit(message, check);
+    } else {
+      call_.deny(check);
+    }
+  }
+  if (call_.is_open() && requests_.empty() && std::exchange(is_half_closed_, false)) call_.on_client_half_closed();
+}
+
+void Call::HeldRequests::start_read_round() {
+  REACHED(access_refusal_waits_for_round);
+  Context& context = call_.context();
+  if (!context.role().has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
+  requests_before_read_round_ = requests_.size();
+  read_request_id_ = context.requests().register_waiter(*this);
+  context.requests().read(read_request_id_);
+}
+
+void Call::HeldRequests::on_ready(node::RequestId) {
+  read_request_id_ = 0;
+  run();
+}
+
+void Call::HeldRequests::on_refused(node::RequestId, ErrorId error) {
+  read_request_id_ = 0;
+  call_.fail_before_handling(error);
+}
+
+// Without a leader, the password is checked against the local state, so that operators can still get the cluster's
+// status.
+void Call::HeldRequests::verify_password() {
+  Context& context = call_.context();
+  const Login login{.user = call_.caller_.name, .password = call_.caller_.secret, .client = call_.wire().client()};
+  if (context.logins().is_login_cached(login)) {
+    on_password_checked(context.gate().rules().user(login.user)->password_hash);
+  } else if (context.logins().throttle_if_overloaded(login)) {
+    call_.fail_before_handling(ErrorId::kTooManyRequests);
+  } else if (requests_before_read_round_ == 0 && context.role().has_leader()) {
+    start_read_round();
+  } else {
+    password_wait_id_ = context.logins().verify(login, [this](const std::string& hash) {
+      password_wait_id_ = 0;
+      on_password_checked(hash);
+      run();
+    });
+  }
+}
+
+void Call::HeldRequests::on_password_checked(const std::string& hash) {
+  const access::User* const user = call_.record_login_result(call_.caller_.name, hash);
+  call_.caller_ = user == nullptr ? Caller{.kind = Caller::Kind::kInvalid}
+                                  : Caller{.kind = Caller::Kind::kVerifiedLogin,
+                                           .user = user->id,
+                                           .credentials_revision = user->credentials_revision};
+}
+
+// ---- Call ----
+
+Call::Call(Context& context, net::ServerCall& wire, const Method& method)
     : context_(context),
       server_call_(&wire),
       method_(method),
       started_at_(context.now()),
       caller_(context.gate().identify(wire)) {
   ++context_.metrics().calls_open;
-  ++context_.metrics().started[static_cast<size_t>(method)];
+  ++context_.metrics().of(method).started;
 }
 
 Call::~Call() {
@@ -97,14 +227,14 @@ void Call::on_half_close() {
 
 access::Check Call::check_access(ByteView message) {
   access::Check check = check_caller();
-  add_access_requirements(check, method_, message);
+  if (!check.allows_everything()) method_.permission(check, message);
   return check;
 }
 
 void Call::admit(ByteView message, const access::Check& check) {
-  if (!saved_request_ && served_by(method_) != ServedBy::kKv) {
+  if (!saved_request_ && !method_.has(kKeepsNoRequest)) {
     save_request(message);
-    if (is_audited(method_)) {
+    if (method_.has(kAudited)) {
       audit_event_ = std::make_unique<AuditEvent>(audit_event(check.rights(), describe_request(method_, message), {}));
     }
   }
@@ -119,7 +249,7 @@ void Call::deny(const access::Check& check) {
 
 void Call::record_denial(const access::Check& check) {
   audit_event_.reset();
-  ++context_.metrics().denials[static_cast<size_t>(method_)];
+  ++context_.metrics().of(method_).denials;
   if (!is_open()) return;
   const bool is_known = check.error() == keyspace::ErrorId::kPermissionDenied;
   context_.audit().record_refusal(
@@ -127,8 +257,7 @@ void Call::record_denial(const access::Check& check) {
 }
 
 void Call::on_denied(keyspace::ErrorId error) {
-  // etcd's lock and election services report every error as UNKNOWN, and their clients match the text.
-  if (served_by(method_) == ServedBy::kLock || served_by(method_) == ServedBy::kElection) {
+  if (method_.has(kErrorsAreUnknown)) {
     fail(keyspace::GrpcCode::kUnknown, keyspace::error_text(error));
   } else {
     fail_before_handling(error);
@@ -136,7 +265,7 @@ void Call::on_denied(keyspace::ErrorId error) {
 }
 
 void Call::fail_before_handling(keyspace::ErrorId error) {
-  if (!is_native(method_)) return fail(error);
+  if (!method_.is_native()) return fail(error);
   finish(status_of(native_error(error)));
 }
 
@@ -155,7 +284,7 @@ const access::User* Call::record_login_result(const std::string& name, const std
 AuditEvent Call::audit_event(const access::Rights* rights, std::string range, std::string_view verdict) {
   return {.user = rights == nullptr ? "" : rights->name,
           .address = server_call_->client(),
-          .call = path_of(method_),
+          .call = method_.path,
           .range = std::move(range),
           .verdict = verdict};
 }
@@ -195,7 +324,8 @@ void UnaryCall::on_ready(node::RequestId) {
   request_id_ = 0;
   if (std::exchange(is_state_current_, is_state_current_ || has_started_read_round_)) return on_state_readable();
   // Permission to read a range depends only on the access rules, so no second check is needed if they are unchanged.
-  if (method() == Method::kRange && rules().version() == rules_version_at_admission_) return on_state_readable();
+  if (method().permission == needs::range && rules().version() == rules_version_at_admission_)
+    return on_state_readable();
   // Permissions may have changed during the read round, so check them again.
   if (const access::Check check = recheck_access(); check.allows()) {
     on_state_readable();
@@ -232,7 +362,7 @@ void UnaryCall::on_member_change_done() {
   UNREACHABLE();
 }
 
-UnaryCall::UnaryCall(Context& context, net::ServerCall& wire, Method method) : Call(context, wire, method) {
+UnaryCall::UnaryCall(Context& context, net::ServerCall& wire, const Method& method) : Call(context, wire, method) {
   ++context.metrics().unary_calls_open;
 }
 
@@ -241,18 +371,15 @@ void UnaryCall::on_closed() {
   context().requests().forget(std::exchange(request_id_, 0));
 }
 
-void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body, QuotaClass quota_class) {
-  quota_class_ = quota_class;
+void UnaryCall::write(const keyspace::CommandHeader& header, ByteView body) {
   retries_ = 0;
   check_and_propose(header, body);
 }
 
-void UnaryCall::write_as_root(const keyspace::InternalCommand& command) {
-  quota_class_.reset();
-  retries_ = 0;
+void UnaryCall::write(const keyspace::InternalCommand& command) {
   std::string body;
   keyspace::encode(command, body);
-  check_and_propose({.kind = keyspace::CommandKind::kInternal}, body);
+  write({.kind = keyspace::CommandKind::kInternal}, body);
 }
 
 // A denial here is final without a read round, because the state has just admitted the request or is known to be fresh.
@@ -260,15 +387,12 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
   Gate& gate = context().gate();
   access::Check check = recheck_access();
   const Gate::Admission admission =
-      quota_class_
-          ? gate.admit(context().keyspace(), check,
-                       {.kind = header.kind, .canonical = body, .quota_class = *quota_class_, .retries = retries_})
+      method().quota_class != QuotaClass::kExempt
+          ? gate.admit(
+                context().keyspace(), check,
+                {.kind = header.kind, .canonical = body, .quota_class = method().quota_class, .retries = retries_})
           : gate.admit_administration(check, retries_);
   if (!check.allows()) return deny(check);
-  propose(admission, header, body);
-}
-
-void UnaryCall::propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body) {
   ASSERT(request_id_ == 0);
   if (!admission) return refused(admission.error());
   request_id_ = context().requests().register_waiter(*this);

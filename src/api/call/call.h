@@ -2,7 +2,8 @@
 // client cancels, and the network layer destroys it later. A closed handler must have no pending request, job, timer or
 // listener registration.
 //
-// Every request passes an access check (needs.h) before its handler sees it, so no handler can forget one.
+// Every request passes the access check of its method (methods.cc) before its handler sees it, so no handler can forget
+// one.
 #pragma once
 
 #include <memory>
@@ -19,7 +20,7 @@ namespace conclave::api {
 
 class Call : public net::CallHandler, public Waiter {
  public:
-  Call(Context& context, net::ServerCall& wire, Method method);
+  Call(Context& context, net::ServerCall& wire, const Method& method);
   Call(const Call&) = delete;
   Call& operator=(const Call&) = delete;
   ~Call() override;
@@ -27,6 +28,7 @@ class Call : public net::CallHandler, public Waiter {
   void on_half_close() final;
   void on_cancel() final;
 
+  [[nodiscard]] const Method& method() const { return method_; }
   // Returns the client's address as HOST:PORT, or an empty string if the call has ended.
   [[nodiscard]] std::string client_address() const { return is_open() ? server_call_->client() : ""; }
 
@@ -52,7 +54,6 @@ class Call : public net::CallHandler, public Waiter {
 
   [[nodiscard]] Context& context() { return context_; }
   [[nodiscard]] bool is_open() const { return server_call_ != nullptr; }
-  [[nodiscard]] Method method() const { return method_; }
   // The call must still be open.
   [[nodiscard]] net::ServerCall& wire() { return *server_call_; }
   // Returns whether the client prefers an immediate error to waiting for a leader.
@@ -93,7 +94,7 @@ class Call : public net::CallHandler, public Waiter {
 
   Context& context_;
   net::ServerCall* server_call_;
-  Method method_;
+  const Method& method_;
   Instant started_at_;
   Caller caller_;
   std::optional<std::string> saved_request_;
@@ -104,7 +105,7 @@ class Call : public net::CallHandler, public Waiter {
 // A call with one request and one response. It has at most one request to the replica pending at a time.
 class UnaryCall : public Call {
  public:
-  UnaryCall(Context& context, net::ServerCall& wire, Method method);
+  UnaryCall(Context& context, net::ServerCall& wire, const Method& method);
   void on_admitted(ByteView message) final;
   void on_client_half_closed() final;
   void on_applied(node::RequestId request_id, const keyspace::Reply& reply) final;
@@ -122,12 +123,9 @@ class UnaryCall : public Call {
   virtual void refused(keyspace::ErrorId error) { fail(error); }
   void on_closed() override;
 
-  // Proposes a client's command, or calls refused() if the gate rejects it.
-  void write(const keyspace::CommandHeader& header, ByteView body, QuotaClass quota_class = QuotaClass::kData);
-  // Proposes a change of users, members, settings or alarms, which requires the root role.
-  void write_as_root(const keyspace::InternalCommand& command);
-  // Proposes a command that the handler has already submitted to the gate.
-  void propose(const Gate::Admission& admission, const keyspace::CommandHeader& header, ByteView body);
+  // Proposes a command under the method's quota class, or calls refused() if the gate rejects it.
+  void write(const keyspace::CommandHeader& header, ByteView body);
+  void write(const keyspace::InternalCommand& command);
   void read();
   // Starts a read of the local state without contacting the leader. on_state_readable() may be called immediately.
   void read_local();
@@ -152,8 +150,6 @@ class UnaryCall : public Call {
       false;  // a read round or an applied entry has shown that the state is no older than the call
   bool has_started_read_round_ = false;
   uint64_t rules_version_at_admission_ = 0;
-  // The quota class of the pending write. It is unset for administrative writes, which bypass the quota.
-  std::optional<QuotaClass> quota_class_;
   uint32_t retries_ = 0;
   node::RequestId request_id_ = 0;
 };

@@ -26,10 +26,10 @@
 #include "api/call/timers.h"
 #include "api/cluster/alarms.h"
 #include "api/limits.h"
-#include "api/monitoring/ages.h"
 #include "api/monitoring/metrics.h"
 #include "api/options.h"
 #include "base/random.h"
+#include "coordination/ages.h"
 #include "env/clock.h"
 #include "keyspace/internal_command.h"
 #include "keyspace/keyspace.h"
@@ -63,7 +63,7 @@ class Context {
   }
   [[nodiscard]] Metrics& metrics() { return metrics_; }
   [[nodiscard]] StreamPump& streams() { return stream_pump_; }
-  [[nodiscard]] Ages& ages() { return ages_; }
+  [[nodiscard]] coordination::Ages& ages() { return ages_; }
   [[nodiscard]] Alarms& alarms() { return alarms_; }
 
   // ---- Access control ----
@@ -121,7 +121,7 @@ class Context {
   Jobs jobs_;
   Timers timers_;
   StreamPump stream_pump_;
-  Ages ages_;
+  coordination::Ages ages_;
   Alarms alarms_;
   Gate gate_{alarms_};
   ReplicaRequests requests_{replica_, clock_, gate_};

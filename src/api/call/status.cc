@@ -62,20 +62,4 @@ net::GrpcStatus status_of(const v1::Error& error) {
   return {.code = error.code(), .message = error.reason() + ": " + error.message(), .reason = error.reason()};
 }
 
-v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message) {
-  v1::Error error;
-  error.set_code(static_cast<uint32_t>(code));
-  error.set_reason(std::string(reason));
-  error.set_message(std::string(message));
-  return error;
-}
-
-v1::Error native_error(const coordination::Refusal& refusal) {
-  return native_error(refusal.code, refusal.reason, refusal.message);
-}
-
-v1::Error native_error(keyspace::ErrorId error) {
-  return native_error(coordination::refusal_of(error));
-}
-
 }  // namespace conclave::api

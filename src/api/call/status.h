@@ -19,16 +19,11 @@ namespace conclave::api {
 
 // The status of a native call has the text "REASON: message" and repeats the reason in its details.
 [[nodiscard]] net::GrpcStatus status_of(const v1::Error& error);
-[[nodiscard]] v1::Error native_error(keyspace::GrpcCode code, std::string_view reason, std::string_view message);
-[[nodiscard]] v1::Error native_error(const coordination::Refusal& refusal);
-[[nodiscard]] v1::Error native_error(keyspace::ErrorId error);
+using coordination::native_error;
 
 inline constexpr std::string_view kNoQuorumReason = "NO_QUORUM";
 inline constexpr std::string_view kOverloadedReason = "OVERLOADED";
 inline constexpr std::string_view kUnknownOutcomeReason = "UNKNOWN_OUTCOME";
-inline constexpr std::string_view kInvalidRequestReason = "INVALID_REQUEST";
-inline constexpr std::string_view kInvalidNameReason = "INVALID_NAME";
-inline constexpr std::string_view kSessionExpiredReason = "SESSION_EXPIRED";
 inline constexpr std::string_view kTakenOverReason = "TAKEN_OVER";
 
 // etcd's lock and election services send these texts with the code UNKNOWN, and clients match them exactly.

@@ -10,7 +10,7 @@ constexpr int kElectionTimeoutsWithoutLeader = 3;
 
 }  // namespace
 
-StreamCall::StreamCall(Context& context, net::ServerCall& wire, Method method) : Call(context, wire, method) {
+StreamCall::StreamCall(Context& context, net::ServerCall& wire, const Method& method) : Call(context, wire, method) {
   context.rules_listeners().add(*this);
   requires_leader_ = requires_leader();
   if (!requires_leader_) return;

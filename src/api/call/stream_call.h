@@ -18,7 +18,7 @@ namespace conclave::api {
 
 class StreamCall : public Call, public RoleListener, public RulesListener, public TimerTarget {
  public:
-  StreamCall(Context& context, net::ServerCall& wire, Method method);
+  StreamCall(Context& context, net::ServerCall& wire, const Method& method);
   void on_role_changed() final;
   void on_rules_changed() final;
   void on_timer(Instant now) final;

@@ -14,6 +14,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/methods.h"
 #include "base/types.h"
 #include "keyspace/keyspace.h"
 
@@ -29,12 +30,6 @@ inline constexpr uint64_t kCoordinationReserveBytes = uint64_t{64} << 20;
 // The value of an alarm's record says who raised the alarm.
 inline constexpr std::string_view kRaisedByServer = "server";
 inline constexpr std::string_view kRaisedByClient = "client";
-
-// Determines whether a write may use the reserve beyond the quota.
-enum class QuotaClass : uint8_t {
-  kData,          // ordinary keys, which must fit into the quota
-  kCoordination,  // sessions, locks and elections, which may use the reserve
-};
 
 enum class AlarmKind : uint8_t { kNoSpace, kCorrupt };
 [[nodiscard]] std::string_view to_string(AlarmKind kind);  // returns "NOSPACE" or "CORRUPT"

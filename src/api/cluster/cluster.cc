@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "api/call/call.h"
 #include "api/cluster/members.h"
 #include "base/assert.h"
 #include "base/node_id.h"
@@ -52,13 +53,14 @@ void set_record(std::string_view key, std::string_view value, keyspace::Internal
 }
 
 // Returns the cluster's settings, after changing them if the request says so.
+template <class Request>
 class SettingsCall final : public UnaryCall {
  public:
   using UnaryCall::UnaryCall;
 
  protected:
   void on_request(ByteView message) override {
-    if (method() == Method::kGetSettings) {
+    if (std::is_same_v<Request, v1::GetSettingsRequest>) {
       v1::GetSettingsRequest request;
       if (parse(message, request)) read();
       return;
@@ -87,7 +89,7 @@ class SettingsCall final : public UnaryCall {
       fail(GrpcCode::kInvalidArgument, "no setting is given that this server knows");
       return;
     }
-    write_as_root(command);
+    write(command);
   }
   void on_state_readable() override { respond(); }
   void applied(const keyspace::Reply& reply) override {
@@ -144,7 +146,7 @@ class MembershipCall : public UnaryCall {
       command.operations.push_back(
           {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = moved, .value = published_url});
     }
-    write_as_root(command);
+    write(command);
   }
   void erase_record(NodeId id, Step step) {
     step_ = step;
@@ -155,7 +157,7 @@ class MembershipCall : public UnaryCall {
     if (context().keyspace().system_record(moved) != nullptr) {
       command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved});
     }
-    write_as_root(command);
+    write(command);
   }
   void begin_change(const node::MemberChange& member_change) {
     step_ = Step::kChangeMembership;
@@ -344,13 +346,14 @@ class MemberAddCall final : public MemberAdditionCall {
 };
 
 // Serves AddMember and ReplaceMember of conclave.v1, which identify members by name.
+template <class Request>
 class AddOrReplaceMemberCall final : public MemberAdditionCall {
  public:
   using MemberAdditionCall::MemberAdditionCall;
 
  protected:
   void on_request(ByteView message) override {
-    if (method() == Method::kReplaceMember) {
+    if (std::is_same_v<Request, v1::ReplaceMemberRequest>) {
       v1::ReplaceMemberRequest request;
       if (!parse(message, request)) return;
       const NodeId old_id(request.old_id());
@@ -397,13 +400,14 @@ class AddOrReplaceMemberCall final : public MemberAdditionCall {
 };
 
 // Removes a member or promotes a learner.
+template <node::MemberChangeKind kKind>
 class MemberChangeCall final : public MembershipCall {
  public:
   using MembershipCall::MembershipCall;
 
  protected:
   void on_request(ByteView message) override {
-    if (method() == Method::kMemberRemove) {
+    if (kKind == node::MemberChangeKind::kRemove) {
       etcdserverpb::MemberRemoveRequest request;
       if (!parse(message, request)) return;
       change_ = {.kind = node::MemberChangeKind::kRemove, .id = NodeId(request.id())};
@@ -483,26 +487,14 @@ class MemberUpdateCall final : public MembershipCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_cluster_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kMemberList:
-      return std::make_unique<MemberListCall>(context, wire, method);
-    case Method::kMemberAdd:
-      return std::make_unique<MemberAddCall>(context, wire, method);
-    case Method::kMemberRemove:
-    case Method::kMemberPromote:
-      return std::make_unique<MemberChangeCall>(context, wire, method);
-    case Method::kMemberUpdate:
-      return std::make_unique<MemberUpdateCall>(context, wire, method);
-    case Method::kAddMember:
-    case Method::kReplaceMember:
-      return std::make_unique<AddOrReplaceMemberCall>(context, wire, method);
-    case Method::kGetSettings:
-    case Method::kChangeSettings:
-      return std::make_unique<SettingsCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kMemberAddHandler = make_call<MemberAddCall>;
+constinit const Handler kMemberRemoveHandler = make_call<MemberChangeCall<node::MemberChangeKind::kRemove>>;
+constinit const Handler kMemberUpdateHandler = make_call<MemberUpdateCall>;
+constinit const Handler kMemberListHandler = make_call<MemberListCall>;
+constinit const Handler kMemberPromoteHandler = make_call<MemberChangeCall<node::MemberChangeKind::kPromote>>;
+constinit const Handler kAddMemberHandler = make_call<AddOrReplaceMemberCall<v1::AddMemberRequest>>;
+constinit const Handler kReplaceMemberHandler = make_call<AddOrReplaceMemberCall<v1::ReplaceMemberRequest>>;
+constinit const Handler kGetSettingsHandler = make_call<SettingsCall<v1::GetSettingsRequest>>;
+constinit const Handler kChangeSettingsHandler = make_call<SettingsCall<v1::ChangeSettingsRequest>>;
 
 }  // namespace conclave::api

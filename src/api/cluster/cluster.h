@@ -2,13 +2,18 @@
 // determines the members, and their records (members.h) provide names and addresses.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_cluster_call(Context& context, net::ServerCall& wire,
-                                                                  Method method);
+extern const Handler kMemberAddHandler;
+extern const Handler kMemberRemoveHandler;
+extern const Handler kMemberUpdateHandler;
+extern const Handler kMemberListHandler;
+extern const Handler kMemberPromoteHandler;
+extern const Handler kAddMemberHandler;
+extern const Handler kReplaceMemberHandler;
+extern const Handler kGetSettingsHandler;
+extern const Handler kChangeSettingsHandler;
 
 }  // namespace conclave::api

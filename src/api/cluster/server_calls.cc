@@ -1,5 +1,7 @@
 #include "api/cluster/server_calls.h"
 
+#include "api/call/call.h"
+
 namespace conclave::api {
 namespace {
 
@@ -48,11 +50,13 @@ class LogCall final : public UnaryCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_server_call(Context& context, net::ServerCall& wire, Method method) {
-  if (method == Method::kClusterLog) {
-    return context.options().recent_log ? std::make_unique<LogCall>(context, wire, method) : nullptr;
-  }
-  return context.options().status ? std::make_unique<ClusterStatusCall>(context, wire, method) : nullptr;
-}
+constinit const Handler kClusterStatusHandler = [](const ServiceParts& parts, net::ServerCall& wire,
+                                                   const Method& method) -> std::unique_ptr<net::CallHandler> {
+  return parts.context.options().status ? std::make_unique<ClusterStatusCall>(parts.context, wire, method) : nullptr;
+};
+constinit const Handler kClusterLogHandler = [](const ServiceParts& parts, net::ServerCall& wire,
+                                                const Method& method) -> std::unique_ptr<net::CallHandler> {
+  return parts.context.options().recent_log ? std::make_unique<LogCall>(parts.context, wire, method) : nullptr;
+};
 
 }  // namespace conclave::api

@@ -2,14 +2,12 @@
 // is initialised, cluster_status.h serves the status.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
 // Returns null if the service's options lack the callback for the method.
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_server_call(Context& context, net::ServerCall& wire,
-                                                                 Method method);
+extern const Handler kClusterStatusHandler;
+extern const Handler kClusterLogHandler;
 
 }  // namespace conclave::api

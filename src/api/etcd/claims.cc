@@ -100,10 +100,12 @@ std::optional<Permit> Claims::Claim::admit() {
     return std::nullopt;
   }
   access::Check check = owner_->check_caller();
-  check.require_read_below(name_).require_write_below(name_);
-  const Gate::Admission admission = context().gate().admit(
-      context().keyspace(), check,
-      {.kind = CommandKind::kTxn, .canonical = claim, .quota_class = QuotaClass::kCoordination, .retries = retries_});
+  check.require_read_write_below(name_);
+  const Gate::Admission admission = context().gate().admit(context().keyspace(), check,
+                                                           {.kind = CommandKind::kTxn,
+                                                            .canonical = claim,
+                                                            .quota_class = owner_->method().quota_class,
+                                                            .retries = retries_});
   if (admission) return *admission;
   if (!check.allows()) std::exchange(owner_, nullptr)->deny(check);
   refuse(admission.error());

@@ -3,7 +3,9 @@
 #include <optional>
 #include <utility>
 
+#include "api/call/call.h"
 #include "api/call/stream_call.h"
+#include "api/etcd/claims.h"
 #include "api/etcd/kv.h"
 #include "base/assert.h"
 #include "base/mark.h"
@@ -32,8 +34,8 @@ std::optional<std::string> extract_leader_key(const std::vector<std::string>& pi
 
 class CampaignCall final : public Claims::Owner {
  public:
-  CampaignCall(Context& context, Claims& claims, net::ServerCall& wire)
-      : Owner(context, wire, Method::kCampaign), claims_(claims) {}
+  CampaignCall(Context& context, Claims& claims, net::ServerCall& wire, const Method& method)
+      : Owner(context, wire, method), claims_(claims) {}
 
   void on_claim_granted(const Claims::Grant& grant) override {
     v3electionpb::CampaignResponse response;
@@ -87,7 +89,7 @@ class LeaderTxnCall : public UnaryCall {
     } else if (canonical.size() > kRequestBytesMax) {
       fail(ErrorId::kRequestTooLarge);
     } else {
-      write({.kind = CommandKind::kTxn}, canonical, QuotaClass::kCoordination);
+      write({.kind = CommandKind::kTxn}, canonical);
     }
   }
 };
@@ -146,8 +148,8 @@ class ResignCall final : public LeaderTxnCall {
 
 class LeaderCall final : public UnaryCall, public RangeReadJob::Owner {
  public:
-  LeaderCall(Context& context, net::ServerCall& wire)
-      : UnaryCall(context, wire, Method::kLeader), range_job_(context, *this) {}
+  LeaderCall(Context& context, net::ServerCall& wire, const Method& method)
+      : UnaryCall(context, wire, method), range_job_(context, *this) {}
 
   void on_range(std::vector<std::string> pieces, Revision revision) override {
     const std::optional<std::string> key = extract_leader_key(pieces);
@@ -185,8 +187,8 @@ class LeaderCall final : public UnaryCall, public RangeReadJob::Owner {
 // deleted, and repeats. As in etcd, a slow client may miss short-lived leaders.
 class ObserveCall final : public StreamCall, public StreamOwner, public KeyspaceListener, public RangeReadJob::Owner {
  public:
-  ObserveCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kObserve), range_job_(context, *this) {
+  ObserveCall(Context& context, net::ServerCall& wire, const Method& method)
+      : StreamCall(context, wire, method), range_job_(context, *this) {
     context.keyspace_listeners().add(*this);
   }
 
@@ -319,22 +321,10 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_election_call(Context& context, Claims& claims, net::ServerCall& wire,
-                                                     Method method) {
-  switch (method) {
-    case Method::kCampaign:
-      return std::make_unique<CampaignCall>(context, claims, wire);
-    case Method::kProclaim:
-      return std::make_unique<ProclaimCall>(context, wire, method);
-    case Method::kLeader:
-      return std::make_unique<LeaderCall>(context, wire);
-    case Method::kObserve:
-      return std::make_unique<ObserveCall>(context, wire);
-    case Method::kResign:
-      return std::make_unique<ResignCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kCampaignHandler = make_call_with<CampaignCall, Claims>;
+constinit const Handler kProclaimHandler = make_call<ProclaimCall>;
+constinit const Handler kLeaderHandler = make_call<LeaderCall>;
+constinit const Handler kObserveHandler = make_call<ObserveCall>;
+constinit const Handler kResignHandler = make_call<ResignCall>;
 
 }  // namespace conclave::api

@@ -1,14 +1,14 @@
 // Serves v3electionpb.Election, using the same keys as the election recipe of etcd's clients (coordination/recipe.h).
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
-#include "api/etcd/claims.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_election_call(Context& context, Claims& claims,
-                                                                   net::ServerCall& wire, Method method);
+extern const Handler kCampaignHandler;
+extern const Handler kProclaimHandler;
+extern const Handler kLeaderHandler;
+extern const Handler kObserveHandler;
+extern const Handler kResignHandler;
 
 }  // namespace conclave::api

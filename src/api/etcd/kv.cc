@@ -21,7 +21,7 @@ using keyspace::GrpcCode;
 // The base of Put, DeleteRange and Txn.
 class WriteCall : public UnaryCall {
  public:
-  WriteCall(Context& context, net::ServerCall& wire, Method method, CommandKind kind)
+  WriteCall(Context& context, net::ServerCall& wire, const Method& method, CommandKind kind)
       : UnaryCall(context, wire, method), kind_(kind) {}
 
  protected:
@@ -58,7 +58,7 @@ class WriteCall : public UnaryCall {
 // A transaction with only serializable ranges is served from the local state and needs no leader.
 class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
  public:
-  TxnCall(Context& context, net::ServerCall& wire, Method method)
+  TxnCall(Context& context, net::ServerCall& wire, const Method& method)
       : WriteCall(context, wire, method, CommandKind::kTxn) {}
 
   bool run(uint32_t& units) override {
@@ -111,7 +111,7 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
 // If `physical` is set, the call waits until this server has freed the compacted history.
 class CompactCall final : public WriteCall, public Job {
  public:
-  CompactCall(Context& context, net::ServerCall& wire, Method method)
+  CompactCall(Context& context, net::ServerCall& wire, const Method& method)
       : WriteCall(context, wire, method, CommandKind::kCompact) {}
   bool run(uint32_t&) override {
     if (context().keyspace().store().has_garbage()) return false;
@@ -182,7 +182,7 @@ class RangeRequestCall : public UnaryCall {
 
 class RangeCall final : public RangeRequestCall, public RangeReadJob::Owner {
  public:
-  RangeCall(Context& context, net::ServerCall& wire, Method method)
+  RangeCall(Context& context, net::ServerCall& wire, const Method& method)
       : RangeRequestCall(context, wire, method), range_job_(context, *this) {}
   void on_range(std::vector<std::string> pieces, Revision) override { answer(std::move(pieces)); }
   void on_range_refused(ErrorId error) override { fail(error); }
@@ -202,7 +202,7 @@ class RangeCall final : public RangeRequestCall, public RangeReadJob::Owner {
 // revision, so a client that stops reading is disconnected.
 class RangeStreamCall final : public RangeRequestCall, public Job, public KeyspaceListener {
  public:
-  RangeStreamCall(Context& context, net::ServerCall& wire, Method method)
+  RangeStreamCall(Context& context, net::ServerCall& wire, const Method& method)
       : RangeRequestCall(context, wire, method), slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_drained() override {
@@ -350,23 +350,11 @@ void RangeReadJob::before_state_replaced() {
   owner_.on_range_refused(ErrorId::kLeaderChanged);
 }
 
-std::unique_ptr<net::CallHandler> make_kv_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kRange:
-      return std::make_unique<RangeCall>(context, wire, method);
-    case Method::kRangeStream:
-      return std::make_unique<RangeStreamCall>(context, wire, method);
-    case Method::kPut:
-      return std::make_unique<WriteCall>(context, wire, method, CommandKind::kPut);
-    case Method::kDeleteRange:
-      return std::make_unique<WriteCall>(context, wire, method, CommandKind::kDeleteRange);
-    case Method::kTxn:
-      return std::make_unique<TxnCall>(context, wire, method);
-    case Method::kCompact:
-      return std::make_unique<CompactCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kRangeHandler = make_call<RangeCall>;
+constinit const Handler kRangeStreamHandler = make_call<RangeStreamCall>;
+constinit const Handler kPutHandler = make_call<WriteCall, CommandKind::kPut>;
+constinit const Handler kDeleteRangeHandler = make_call<WriteCall, CommandKind::kDeleteRange>;
+constinit const Handler kTxnHandler = make_call<TxnCall>;
+constinit const Handler kCompactHandler = make_call<CompactCall>;
 
 }  // namespace conclave::api

@@ -8,7 +8,12 @@
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_kv_call(Context& context, net::ServerCall& wire, Method method);
+extern const Handler kRangeHandler;
+extern const Handler kRangeStreamHandler;
+extern const Handler kPutHandler;
+extern const Handler kDeleteRangeHandler;
+extern const Handler kTxnHandler;
+extern const Handler kCompactHandler;
 
 // Reads a range at a pinned revision, in slices if it is large, and encodes the RangeResponse.
 class RangeReadJob final : public Job, public KeyspaceListener {

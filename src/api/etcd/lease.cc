@@ -6,6 +6,7 @@
 #include <queue>
 #include <utility>
 
+#include "api/call/call.h"
 #include "api/call/stream_call.h"
 #include "base/assert.h"
 #include "base/mark.h"
@@ -306,21 +307,10 @@ class LeasesCall final : public UnaryCall, public Job {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_lease_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kLeaseGrant:
-      return std::make_unique<GrantCall>(context, wire, method);
-    case Method::kLeaseRevoke:
-      return std::make_unique<RevokeCall>(context, wire, method);
-    case Method::kLeaseKeepAlive:
-      return std::make_unique<KeepAliveCall>(context, wire, method);
-    case Method::kLeaseTimeToLive:
-      return std::make_unique<TimeToLiveCall>(context, wire, method);
-    case Method::kLeaseLeases:
-      return std::make_unique<LeasesCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kLeaseGrantHandler = make_call<GrantCall>;
+constinit const Handler kLeaseRevokeHandler = make_call<RevokeCall>;
+constinit const Handler kLeaseKeepAliveHandler = make_call<KeepAliveCall>;
+constinit const Handler kLeaseTimeToLiveHandler = make_call<TimeToLiveCall>;
+constinit const Handler kLeaseLeasesHandler = make_call<LeasesCall>;
 
 }  // namespace conclave::api

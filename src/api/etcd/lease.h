@@ -2,12 +2,14 @@
 // lease's remaining time, so a follower forwards that part of LeaseTimeToLive.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_lease_call(Context& context, net::ServerCall& wire, Method method);
+extern const Handler kLeaseGrantHandler;
+extern const Handler kLeaseRevokeHandler;
+extern const Handler kLeaseKeepAliveHandler;
+extern const Handler kLeaseTimeToLiveHandler;
+extern const Handler kLeaseLeasesHandler;
 
 }  // namespace conclave::api

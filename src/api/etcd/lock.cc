@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "api/call/call.h"
+#include "api/etcd/claims.h"
 #include "base/assert.h"
 #include "etcd/lock.pb.h"
 #include "keyspace/wire.h"
@@ -13,8 +15,8 @@ using keyspace::ErrorId;
 
 class LockCall final : public Claims::Owner {
  public:
-  LockCall(Context& context, Claims& claims, net::ServerCall& wire)
-      : Owner(context, wire, Method::kLock), claims_(claims) {}
+  LockCall(Context& context, Claims& claims, net::ServerCall& wire, const Method& method)
+      : Owner(context, wire, method), claims_(claims) {}
 
   void on_claim_granted(const Claims::Grant& grant) override {
     std::string response = context().response(grant.revision);
@@ -65,16 +67,7 @@ class UnlockCall final : public UnaryCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_lock_call(Context& context, Claims& claims, net::ServerCall& wire,
-                                                 Method method) {
-  switch (method) {
-    case Method::kLock:
-      return std::make_unique<LockCall>(context, claims, wire);
-    case Method::kUnlock:
-      return std::make_unique<UnlockCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kLockHandler = make_call_with<LockCall, Claims>;
+constinit const Handler kUnlockHandler = make_call<UnlockCall>;
 
 }  // namespace conclave::api

@@ -1,14 +1,11 @@
 // Serves v3lockpb.Lock, using the same keys as the lock recipe of etcd's clients (coordination/recipe.h).
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
-#include "api/etcd/claims.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_lock_call(Context& context, Claims& claims, net::ServerCall& wire,
-                                                               Method method);
+extern const Handler kLockHandler;
+extern const Handler kUnlockHandler;
 
 }  // namespace conclave::api

@@ -8,7 +8,7 @@
 
 #include <fmt/format.h>
 
-#include "api/etcd/snapshot.h"
+#include "api/call/call.h"
 #include "base/assert.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/digest.h"
@@ -99,7 +99,7 @@ class AlarmCall final : public UnaryCall {
       command.operations.push_back(
           {.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = alarm_record_key_});
     }
-    write_as_root(command);
+    write(command);
   }
   void applied(const keyspace::Reply& reply) override {
     if (reply.error != ErrorId::kNone) {
@@ -370,27 +370,12 @@ class DowngradeCall final : public UnaryCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_maintenance_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kStatus:
-      return std::make_unique<StatusCall>(context, wire, method);
-    case Method::kAlarm:
-      return std::make_unique<AlarmCall>(context, wire, method);
-    case Method::kDefragment:
-      return std::make_unique<DefragmentCall>(context, wire, method);
-    case Method::kHash:
-      return std::make_unique<HashCall>(context, wire, method);
-    case Method::kHashKv:
-      return std::make_unique<HashKvCall>(context, wire, method);
-    case Method::kMoveLeader:
-      return std::make_unique<MoveLeaderCall>(context, wire, method);
-    case Method::kSnapshot:
-      return make_snapshot_call(context, wire);
-    case Method::kDowngrade:
-      return std::make_unique<DowngradeCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kAlarmHandler = make_call<AlarmCall>;
+constinit const Handler kStatusHandler = make_call<StatusCall>;
+constinit const Handler kDefragmentHandler = make_call<DefragmentCall>;
+constinit const Handler kHashHandler = make_call<HashCall>;
+constinit const Handler kHashKvHandler = make_call<HashKvCall>;
+constinit const Handler kMoveLeaderHandler = make_call<MoveLeaderCall>;
+constinit const Handler kDowngradeHandler = make_call<DowngradeCall>;
 
 }  // namespace conclave::api

@@ -1,13 +1,16 @@
 // Serves etcdserverpb.Maintenance.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_maintenance_call(Context& context, net::ServerCall& wire,
-                                                                      Method method);
+extern const Handler kAlarmHandler;
+extern const Handler kStatusHandler;
+extern const Handler kDefragmentHandler;
+extern const Handler kHashHandler;
+extern const Handler kHashKvHandler;
+extern const Handler kMoveLeaderHandler;
+extern const Handler kDowngradeHandler;
 
 }  // namespace conclave::api

@@ -3,6 +3,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/call/call.h"
 #include "api/call/stream_call.h"
 #include "api/etcd/snapshot_frame.h"
 #include "base/assert.h"
@@ -22,9 +23,8 @@ constexpr size_t kChunkBytes = size_t{32} << 10;
 // memory, so downloads are limited and a stalled client is disconnected.
 class SnapshotCall final : public StreamCall, public Job, public KeyspaceListener {
  public:
-  SnapshotCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kSnapshot),
-        slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
+  SnapshotCall(Context& context, net::ServerCall& wire, const Method& method)
+      : StreamCall(context, wire, method), slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_admitted(ByteView) override {
     if (!is_open() || std::exchange(has_request_, true)) return;
@@ -125,8 +125,6 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_snapshot_call(Context& context, net::ServerCall& wire) {
-  return std::make_unique<SnapshotCall>(context, wire);
-}
+constinit const Handler kSnapshotHandler = make_call<SnapshotCall>;
 
 }  // namespace conclave::api

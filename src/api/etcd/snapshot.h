@@ -2,12 +2,10 @@
 // (docs/internals/formats/keyspace-snapshot.md) inside etcd's framing (snapshot_frame.h).
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_snapshot_call(Context& context, net::ServerCall& wire);
+extern const Handler kSnapshotHandler;
 
 }  // namespace conclave::api

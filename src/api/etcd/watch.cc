@@ -6,7 +6,7 @@
 
 #include <fmt/format.h>
 
-#include "api/auth/needs.h"
+#include "api/call/call.h"
 #include "api/call/stream_call.h"
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
@@ -38,8 +38,8 @@ std::string cancel_reason_of(ErrorId denial) {
 
 class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceListener {
  public:
-  WatchCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kWatch),
+  WatchCall(Context& context, net::ServerCall& wire, const Method& method)
+      : StreamCall(context, wire, method),
         stream_(context.keyspace().watch_hub()),
         progress_timer_(*this),
         slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {
@@ -78,7 +78,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     access::Check check = check_caller();
     if (check.allows_everything()) return true;
     stream_->for_each_watched_range([&check](const keyspace::KeyRange& range) { check.require_read(range); });
-    for (const Request& request : queued_requests_) add_access_requirements(check, Method::kWatch, request.message);
+    for (const Request& request : queued_requests_) method().permission(check, request.message);
     return check.allows();
   }
   void on_closed() override {
@@ -221,7 +221,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
 // Refuses a stream that exceeds kWatchStreamsMax.
 class RefusedWatchCall final : public StreamCall {
  public:
-  RefusedWatchCall(Context& context, net::ServerCall& wire) : StreamCall(context, wire, Method::kWatch) {}
+  RefusedWatchCall(Context& context, net::ServerCall& wire, const Method& method) : StreamCall(context, wire, method) {}
   void on_admitted(ByteView) override {
     if (is_open()) fail(ErrorId::kTooManyRequests);
   }
@@ -233,9 +233,11 @@ class RefusedWatchCall final : public StreamCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_watch_call(Context& context, net::ServerCall& wire) {
-  if (context.streams().size() >= kWatchStreamsMax) return std::make_unique<RefusedWatchCall>(context, wire);
-  return std::make_unique<WatchCall>(context, wire);
-}
+constinit const Handler kWatchHandler = [](const ServiceParts& parts, net::ServerCall& wire,
+                                           const Method& method) -> std::unique_ptr<net::CallHandler> {
+  if (parts.context.streams().size() >= kWatchStreamsMax)
+    return std::make_unique<RefusedWatchCall>(parts.context, wire, method);
+  return std::make_unique<WatchCall>(parts.context, wire, method);
+};
 
 }  // namespace conclave::api

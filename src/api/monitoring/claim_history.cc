@@ -77,7 +77,7 @@ void ClaimHistory::before_state_replaced() {
 }
 
 void ClaimHistory::turn_end(Instant now) {
-  Ages& ages = context_.ages();
+  coordination::Ages& ages = context_.ages();
   const node::Replica& replica = context_.replica();
   const bool was_paused =
       last_turn_at_ != kNever && now - last_turn_at_ > kPauseMin && replica.raft().membership().members().size() > 1;

@@ -6,6 +6,7 @@
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/descriptor.pb.h>
 
+#include "api/call/call.h"
 #include "api/call/stream_call.h"
 #include "base/assert.h"
 #include "conclave/v1/endpoint.pb.h"
@@ -47,8 +48,8 @@ class HealthCheckCall final : public UnaryCall {
 // Sends the health status immediately and on every change. An unknown service gets a single SERVICE_UNKNOWN.
 class HealthWatchCall final : public StreamCall {
  public:
-  HealthWatchCall(Context& context, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kHealthWatch), role_listener_(*this) {}
+  HealthWatchCall(Context& context, net::ServerCall& wire, const Method& method)
+      : StreamCall(context, wire, method), role_listener_(*this) {}
 
   void on_admitted(ByteView message) override {
     if (!is_open() || std::exchange(has_request_, true)) return;
@@ -168,8 +169,8 @@ class ReflectionCall final : public StreamCall {
       case Request::kListServices: {
         // The server answers this service without the API.
         std::set<std::string_view> names = {v1::IdentifyRequest::descriptor()->file()->service(0)->full_name()};
-        for (size_t i = 0; i < kMethodCount; ++i) {
-          const std::string_view path = path_of(static_cast<Method>(i)).substr(1);
+        for (const Method& served : methods()) {
+          const std::string_view path = served.path.substr(1);
           names.insert(path.substr(0, path.find('/')));
         }
         for (const std::string_view name : names) {
@@ -185,20 +186,13 @@ class ReflectionCall final : public StreamCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_grpc_services_call(Context& context, net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kHealthCheck:
-      return std::make_unique<HealthCheckCall>(context, wire, method);
-    case Method::kHealthWatch:
-      return std::make_unique<HealthWatchCall>(context, wire);
-    case Method::kReflection:
-    case Method::kReflectionAlpha:
-      // Referring to the descriptor forces the linker to include it.
-      (void)grpc::reflection::v1alpha::ErrorResponse::descriptor();
-      return std::make_unique<ReflectionCall>(context, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const Handler kHealthCheckHandler = make_call<HealthCheckCall>;
+constinit const Handler kHealthWatchHandler = make_call<HealthWatchCall>;
+constinit const Handler kReflectionHandler = [](const ServiceParts& parts, net::ServerCall& wire,
+                                                const Method& method) -> std::unique_ptr<net::CallHandler> {
+  // Referring to the descriptor forces the linker to include it.
+  (void)grpc::reflection::v1alpha::ErrorResponse::descriptor();
+  return std::make_unique<ReflectionCall>(parts.context, wire, method);
+};
 
 }  // namespace conclave::api

@@ -1,13 +1,12 @@
 // Serves gRPC's standard health and reflection services.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_grpc_services_call(Context& context, net::ServerCall& wire,
-                                                                        Method method);
+extern const Handler kHealthCheckHandler;
+extern const Handler kHealthWatchHandler;
+extern const Handler kReflectionHandler;
 
 }  // namespace conclave::api

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "api/call/context.h"
-#include "api/monitoring/leased_key_scan.h"
+#include "coordination/leased_key_scan.h"
 
 namespace conclave::api {
 
@@ -32,7 +32,7 @@ class LongestWait final : private Job {
   [[nodiscard]] bool is_waiting(const keyspace::KeyValue& key, uint32_t& units);
 
   Context& context_;
-  std::optional<LeasedKeyScan> scan_;
+  std::optional<coordination::LeasedKeyScan> scan_;
   Instant next_scan_at_{};
   std::optional<Waiter> oldest_in_scan_;
   std::optional<Waiter> oldest_;  // the result of the last complete scan

@@ -30,9 +30,13 @@ struct Metrics {
     std::array<uint64_t, std::size(kLatencyBounds) + 1> calls{};
     Duration sum{};
   };
-  std::array<std::array<uint64_t, kGrpcCodeCount>, kMethodCount> requests{};
-  std::array<uint64_t, kMethodCount> started{};
-  std::array<LatencyHistogram, kMethodCount> latencies{};  // excludes calls that the client cancelled
+  struct OfMethod {
+    uint64_t started = 0;
+    std::array<uint64_t, kGrpcCodeCount> requests{};
+    LatencyHistogram latencies;  // excludes calls that the client cancelled
+    uint64_t denials = 0;
+  };
+  std::vector<OfMethod> by_method = std::vector<OfMethod>(methods().size());
   uint64_t leader_changes = 0;
   uint64_t writes_failed = 0;  // writes that were refused or have an unknown outcome
   uint64_t health_successes = 0;
@@ -44,15 +48,17 @@ struct Metrics {
   uint64_t logins_accepted = 0;
   uint64_t logins_wrong_password = 0;
   uint64_t logins_throttled = 0;
-  std::array<uint64_t, kMethodCount> denials{};
   // These count the successful and refused learner promotions that this server handled as the leader.
   uint64_t learner_promotions = 0;
   std::map<keyspace::ErrorId, uint64_t> learner_promotions_refused;
 
-  void count(Method method, uint32_t code, Duration took) {
+  [[nodiscard]] OfMethod& of(const Method& method) { return by_method[method.index()]; }
+  [[nodiscard]] const OfMethod& of(const Method& method) const { return by_method[method.index()]; }
+  void count(const Method& method, uint32_t code, Duration took) {
     if (code >= kGrpcCodeCount) code = 2;  // count invalid codes as UNKNOWN
-    ++requests[static_cast<size_t>(method)][code];
-    LatencyHistogram& handled = latencies[static_cast<size_t>(method)];
+    OfMethod& counts = of(method);
+    ++counts.requests[code];
+    LatencyHistogram& handled = counts.latencies;
     size_t bucket = 0;
     while (bucket < std::size(kLatencyBounds) && took > kLatencyBounds[bucket]) ++bucket;
     ++handled.calls[bucket];

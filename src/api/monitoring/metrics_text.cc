@@ -11,9 +11,7 @@
 #include <google/protobuf/descriptor.h>
 
 #include "api/methods.h"
-#include "coordination/pool/pool_records.h"
-#include "coordination/queue/queue_records.h"
-#include "coordination/recipe.h"
+#include "base/metric_label.h"
 
 namespace conclave::api {
 namespace {
@@ -30,10 +28,10 @@ double seconds(Duration duration) {
   return std::chrono::duration<double>(duration).count();
 }
 
-std::string method_labels(Method method) {
-  const std::string_view path = path_of(method).substr(1);
+std::string method_labels(const Method& method) {
+  const std::string_view path = method.path.substr(1);
   const size_t slash = path.find('/');
-  const auto* descriptor = descriptor_of(method);
+  const auto* descriptor = method.descriptor();
   std::string_view type = "unary";
   if (descriptor != nullptr && descriptor->server_streaming()) {
     type = descriptor->client_streaming() ? "bidi_stream" : "server_stream";
@@ -45,23 +43,23 @@ std::string method_labels(Method method) {
 void add_calls(const Metrics& metrics, std::string& out) {
   std::string started = "# TYPE grpc_server_started_total counter\n";
   std::string handled = "# TYPE grpc_server_handled_total counter\n";
-  for (size_t method = 0; method < kMethodCount; ++method) {
-    if (metrics.started[method] == 0) continue;
-    const std::string labels = method_labels(static_cast<Method>(method));
-    started += fmt::format("grpc_server_started_total{{{}}} {}\n", labels, metrics.started[method]);
+  for (const Method& method : methods()) {
+    if (metrics.of(method).started == 0) continue;
+    const std::string labels = method_labels(method);
+    started += fmt::format("grpc_server_started_total{{{}}} {}\n", labels, metrics.of(method).started);
     for (size_t code = 0; code < Metrics::kGrpcCodeCount; ++code) {
-      const uint64_t count = metrics.requests[method][code];
+      const uint64_t count = metrics.of(method).requests[code];
       if (count == 0) continue;
       handled += fmt::format("grpc_server_handled_total{{grpc_code=\"{}\",{}}} {}\n", kCodeNames[code], labels, count);
     }
   }
   out += started + handled;
   out += "# TYPE grpc_server_handling_seconds histogram\n";
-  for (size_t method = 0; method < kMethodCount; ++method) {
-    const Metrics::LatencyHistogram& latencies = metrics.latencies[method];
+  for (const Method& method : methods()) {
+    const Metrics::LatencyHistogram& latencies = metrics.of(method).latencies;
     const uint64_t all = std::accumulate(latencies.calls.begin(), latencies.calls.end(), uint64_t{0});
     if (all == 0) continue;
-    const std::string labels = method_labels(static_cast<Method>(method));
+    const std::string labels = method_labels(method);
     uint64_t calls = 0;
     for (size_t i = 0; i < std::size(Metrics::kLatencyBounds); ++i) {
       calls += latencies.calls[i];
@@ -167,15 +165,6 @@ void add_round_trips(const std::vector<RoundTripMetrics>& peers, std::string& ou
   }
 }
 
-std::string escape_label(std::string_view text) {
-  std::string escaped;
-  for (const char c : text) {
-    if (c == '\\' || c == '"') escaped += '\\';
-    escaped += c == '\n' ? std::string_view("\\n") : std::string_view(&c, 1);
-  }
-  return escaped;
-}
-
 void add_certificates(const std::vector<CertificateMetrics>& certificates, std::string& out) {
   if (certificates.empty()) return;
   constexpr std::string_view kName = "conclave_certificate_end_seconds";
@@ -225,8 +214,6 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   add("sessions_attached", "Sessions attached to this server.", host.sessions().attached());
   add("elections_without_leader", "Elections that are observed here and have no leader.",
       host.streams().vacant_election_count());
-  add("claims_waiting", "Waiting claims and candidacies of the sessions attached to this server.",
-      host.sessions().waiters());
   out += "# HELP conclave_sessions_handed_over_total Sessions redirected because this server was lagging.\n";
   out += fmt::format("# TYPE {0} counter\n{0} {1}\n", "conclave_sessions_handed_over_total",
                      host.sessions().redirected_sessions());
@@ -242,77 +229,6 @@ void add_sessions(const SessionsHost& host, std::string& out) {
   }
 }
 
-// Only the leader reports pool metrics, so that summing over all servers gives the right value.
-void add_pools(const coordination::Pools& pools, std::string& out) {
-  if (pools.term() == Term()) return;
-  const auto add = [&](std::string_view name, std::string_view help, auto lines) {
-    out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
-    pools.for_each(
-        [&](const std::string& pool, const coordination::Planner& planner) { lines(escape_label(pool), planner); });
-  };
-  add("items", "Items of a pool.", [&](const std::string& pool, const coordination::Planner& planner) {
-    out += fmt::format("conclave_pool_items{{pool=\"{}\"}} {}\n", pool, planner.items());
-  });
-  add("items_asked_back", "Items that are being recalled from their worker.",
-      [&](const std::string& pool, const coordination::Planner& planner) {
-        out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.recalled_count());
-      });
-  add("items_unserved", "Items that have no worker, by reason.",
-      [&](const std::string& pool, const coordination::Planner& planner) {
-        coordination::Planner::UnservedCounts counts = planner.unserved();
-        counts[v1::NOT_SERVABLE] += planner.ignored_items();
-        for (size_t why = 0; why < counts.size(); ++why) {
-          if (counts[why] == 0) continue;
-          std::string reason = v1::Unserved_Name(static_cast<v1::Unserved>(why));
-          std::ranges::transform(reason, reason.begin(), [](unsigned char c) { return std::tolower(c); });
-          out +=
-              fmt::format("conclave_pool_items_unserved{{pool=\"{}\",reason=\"{}\"}} {}\n", pool, reason, counts[why]);
-        }
-      });
-}
-
-// Only the leader reports queue metrics, so that summing over all servers gives the right value.
-void add_queues(const coordination::Queues& queues, const keyspace::Store& store, Instant now, std::string& out) {
-  if (queues.term() == Term()) return;
-  using Summary = coordination::Queues::Summary;
-  std::vector<std::pair<std::string, Summary>> all;
-  queues.for_each(
-      [&](const std::string& queue, const Summary& standing) { all.emplace_back(escape_label(queue), standing); });
-  const auto add = [&](std::string_view name, std::string_view help, auto lines) {
-    out += fmt::format("# HELP conclave_queue_{0} {1}\n# TYPE conclave_queue_{0} gauge\n", name, help);
-    for (const auto& [queue, standing] : all) lines(queue, standing);
-  };
-  const auto seconds_since = [&](Revision revision) {
-    return revision == Revision() ? 0 : std::chrono::duration<double>(queues.age_of(now, revision)).count();
-  };
-  add("tasks", "Tasks of a queue, by state.", [&](const std::string& queue, const Summary& standing) {
-    out += fmt::format(
-        "conclave_queue_tasks{{queue=\"{0}\",state=\"waiting\"}} {1}\n"
-        "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
-        "conclave_queue_tasks{{queue=\"{0}\",state=\"later\"}} {3}\n",
-        queue, standing.waiting, standing.running, standing.delayed);
-  });
-  // Dead tasks are counted from their keys, because a dead-letter queue is not loaded until it has a worker. The tree
-  // is read directly, because a View must not be used while a large entry is being applied.
-  queues.for_each([&](const std::string& queue, const Summary&) {
-    const std::string dead = coordination::item_key(coordination::dead_letter_queue_name(queue), {});
-    const std::string end = coordination::claim_prefix_end(dead);
-    out += fmt::format("conclave_queue_tasks{{queue=\"{}\",state=\"dead\"}} {}\n", escape_label(queue),
-                       store.tree().totals(keyspace::KeyRange::of(dead, end)).live_keys);
-  });
-  add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
-    out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
-  });
-  add("oldest_seconds", "How long the oldest task has waited.", [&](const std::string& queue, const Summary& standing) {
-    out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));
-  });
-  add("longest_run_seconds", "How long the longest-running task has run.",
-      [&](const std::string& queue, const Summary& standing) {
-        out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
-                           seconds_since(standing.longest_running_token));
-      });
-}
-
 void add_access(Context& context, std::string& out) {
   const Metrics& metrics = context.metrics();
   out += fmt::format("# HELP {0} 1 if access control is enabled.\n# TYPE {0} gauge\n{0} {1}\n", "conclave_auth_enabled",
@@ -323,10 +239,9 @@ void add_access(Context& context, std::string& out) {
       "conclave_auth_logins_total", metrics.logins_accepted, metrics.logins_wrong_password, metrics.logins_throttled);
   constexpr std::string_view kRefusals = "conclave_auth_refusals_total";
   out += fmt::format("# HELP {0} Requests that access control refused, by method.\n# TYPE {0} counter\n", kRefusals);
-  for (size_t method = 0; method < kMethodCount; ++method) {
-    if (metrics.denials[method] == 0) continue;
-    out += fmt::format("{}{{method=\"{}\"}} {}\n", kRefusals, path_of(static_cast<Method>(method)).substr(1),
-                       metrics.denials[method]);
+  for (const Method& method : methods()) {
+    if (metrics.of(method).denials == 0) continue;
+    out += fmt::format("{}{{method=\"{}\"}} {}\n", kRefusals, method.path.substr(1), metrics.of(method).denials);
   }
 }
 
@@ -466,12 +381,12 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add("calls_cancelled_total", "counter", "Calls that their client cancelled.", context.metrics().calls_cancelled);
   out += "# HELP conclave_requests_total Completed calls, by method and gRPC code.\n";
   out += "# TYPE conclave_requests_total counter\n";
-  for (size_t method = 0; method < kMethodCount; ++method) {
+  for (const Method& method : methods()) {
     for (size_t code = 0; code < Metrics::kGrpcCodeCount; ++code) {
-      const uint64_t count = context.metrics().requests[method][code];
+      const uint64_t count = context.metrics().of(method).requests[code];
       if (count == 0) continue;
-      out += fmt::format("conclave_requests_total{{method=\"{}\",code=\"{}\"}} {}\n",
-                         path_of(static_cast<Method>(method)).substr(1), code, count);
+      out +=
+          fmt::format("conclave_requests_total{{method=\"{}\",code=\"{}\"}} {}\n", method.path.substr(1), code, count);
     }
   }
   add("quota_used_bytes", "gauge", "Memory that counts against the quota.", live_bytes(keyspace));
@@ -480,8 +395,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   if (context.role().is_leader() && context.options().own_view) add_leaders_view(context.options().own_view(), out);
   add_access(context, out);
   add_sessions(sessions, out);
-  add_pools(sessions.sessions().pools(), out);
-  add_queues(sessions.sessions().queues(), keyspace.store(), context.now(), out);
+  sessions.sessions().add_metrics(keyspace.store(), context.now(), out);
   if (context.options().disk) add_disk(context.options().disk(), out);
   if (context.options().network) add_network(context.options().self, context.options().network(), out);
   if (context.options().process) add_process(context.options().process(), out);

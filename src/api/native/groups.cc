@@ -6,14 +6,17 @@
 #include <string>
 #include <utility>
 
+#include "api/call/context.h"
 #include "api/call/stream_call.h"
 #include "api/limits.h"
+#include "api/native/group_feed.h"
 #include "base/assert.h"
 #include "base/mark.h"
 #include "coordination/lock/claim_record.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/recipe.h"
 #include "keyspace/range_read.h"
+#include "net/server.h"
 
 namespace conclave::api {
 namespace {
@@ -111,9 +114,9 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
     if (!request_.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request_.group())) {
-      fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidNameReason, *why));
     } else if (request_.count() > kViewMembersMax || request_.number() < 0) {
-      fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
                         "at most 10,000 members fit into one page, and the number must not be negative"));
     } else {
       page_size_ = static_cast<int>(request_.count() == 0 ? kDefaultPageSize : request_.count());
@@ -154,8 +157,8 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
 // unsubscribed and resumes from its last revision when it reads again.
 class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job, public StreamOwner {
  public:
-  WatchGroupCall(Context& context, GroupFeeds& feeds, net::ServerCall& wire)
-      : StreamCall(context, wire, Method::kGroupsWatch),
+  WatchGroupCall(Context& context, GroupFeeds& feeds, net::ServerCall& wire, const Method& method)
+      : StreamCall(context, wire, method),
         feeds_(feeds),
         slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
@@ -165,9 +168,10 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     if (!request.ParseFromArray(message.data(), static_cast<int>(message.size()))) {
       fail(native_error(ErrorId::kMalformed));
     } else if (const auto why = validate_group_name(request.group())) {
-      fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidNameReason, *why));
     } else if (request.number() < 0) {
-      fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason, "the number must not be negative"));
+      fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
+                        "the number must not be negative"));
     } else if (feeds_.watchers() >= kWatchStreamsMax) {
       fail(native_error(ErrorId::kTooManyRequests));
     } else {
@@ -392,11 +396,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_group_call(Context& context, GroupFeeds& feeds, net::ServerCall& wire,
-                                                  Method method) {
-  if (method == Method::kGroupsView) return std::make_unique<ViewGroupCall>(context, wire, method);
-  ASSERT(method == Method::kGroupsWatch);
-  return std::make_unique<WatchGroupCall>(context, feeds, wire);
-}
+constinit const Handler kGroupsViewHandler = make_call<ViewGroupCall>;
+constinit const Handler kGroupsWatchHandler = make_call_with<WatchGroupCall, GroupFeeds>;
 
 }  // namespace conclave::api

@@ -1,8 +1,7 @@
 #include "api/native/session_adoptions.h"
 
 #include "base/mark.h"
-#include "coordination/command_builder.h"
-#include "coordination/recipe.h"
+#include "coordination/session/session_lifecycle.h"
 #include "keyspace/clearance.h"
 
 namespace conclave::api {
@@ -15,13 +14,10 @@ void SessionAdoptions::adopt_if_unowned(SessionId session, access::UserId user) 
   const std::string key = keyspace::session_user_key(session);
   if (context_.keyspace().system_record(key) != nullptr || !sessions_being_adopted_.insert(session).second) return;
   REACHED(access_session_adopted);
-  coordination::CommandBuilder command;
-  command.if_record_written_at(key, LogIndex())
-      .put_record(key, keyspace::encode_number_record(user), coordination::lease_of(session));
   const node::RequestId request_id = context_.requests().register_waiter(*this);
   sessions_by_request_.emplace(request_id, session);
   context_.requests().write(request_id, context_.gate().admit_server_decision(),
-                            {.kind = keyspace::CommandKind::kInternal}, command.build());
+                            {.kind = keyspace::CommandKind::kInternal}, coordination::encode_adoption(session, user));
 }
 
 }  // namespace conclave::api

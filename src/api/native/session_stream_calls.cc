@@ -19,7 +19,7 @@ constexpr std::string_view kSlowReaderMessage = "the client does not read its re
 // The base of calls that stream session responses to the client, with a limit on their backlog.
 class SessionPushCall : public StreamCall, public SessionsHost::Listener {
  public:
-  SessionPushCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
+  SessionPushCall(Context& context, SessionsHost& host, net::ServerCall& wire, const Method& method)
       : StreamCall(context, wire, method), host_(host) {}
 
   void on_drained() override {
@@ -32,7 +32,8 @@ class SessionPushCall : public StreamCall, public SessionsHost::Listener {
   [[nodiscard]] std::optional<SessionsHost::StreamId> stream() const { return stream_; }
   // Ends the call and returns false if there are too many streams.
   [[nodiscard]] bool open_stream() {
-    stream_ = host_.open(*this, this);
+    stream_ = host_.add_stream(*this, *this);
+    if (stream_) host_.open(*stream_);
     if (!stream_) fail(overloaded_error("this server has too many session streams"));
     return stream_.has_value();
   }
@@ -72,8 +73,7 @@ class SessionPushCall : public StreamCall, public SessionsHost::Listener {
 // Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
 class SessionStreamCall final : public SessionPushCall {
  public:
-  SessionStreamCall(Context& context, SessionsHost& host, net::ServerCall& wire)
-      : SessionPushCall(context, host, wire, Method::kSessionsSession) {}
+  using SessionPushCall::SessionPushCall;
 
   void on_admitted(ByteView message) override {
     if (!is_open() || (!stream() && !open_stream())) return;
@@ -192,13 +192,14 @@ class SessionSubscriptionCall : public SessionPushCall {
 };
 
 // Serves Sessions.Events and Sessions.Attach, which differ only in their request.
+template <class Request>
 class SessionEventsCall final : public SessionSubscriptionCall {
  public:
   using SessionSubscriptionCall::SessionSubscriptionCall;
 
  protected:
   bool to_request(ByteView message, v1::SessionRequest& request) override {
-    if (method() == Method::kSessionsAttach) {
+    if (std::is_same_v<Request, v1::AttachRequest>) {
       v1::AttachRequest from;
       if (!from.ParseFromArray(message.data(), static_cast<int>(message.size()))) return false;
       request.set_session(from.session());
@@ -266,12 +267,10 @@ class ObserveElectionCall final : public SessionSubscriptionCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_session_stream_call(Context& context, SessionsHost& host, net::ServerCall& wire,
-                                                           Method method) {
-  if (method == Method::kSessionsSession) return std::make_unique<SessionStreamCall>(context, host, wire);
-  if (method == Method::kElectionsObserve) return std::make_unique<ObserveElectionCall>(context, host, wire, method);
-  return std::make_unique<SessionEventsCall>(context, host, wire, method);
-}
+constinit const Handler kSessionsSessionHandler = make_call_with<SessionStreamCall, SessionsHost>;
+constinit const Handler kSessionsEventsHandler = make_call_with<SessionEventsCall<v1::SessionIdentity>, SessionsHost>;
+constinit const Handler kSessionsAttachHandler = make_call_with<SessionEventsCall<v1::AttachRequest>, SessionsHost>;
+constinit const Handler kElectionsObserveHandler = make_call_with<ObserveElectionCall, SessionsHost>;
 
 net::GrpcStatus status_with_retry_delay(Context& context, const v1::Error& error) {
   net::GrpcStatus status = status_of(error);

@@ -10,8 +10,10 @@
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_session_stream_call(Context& context, SessionsHost& host,
-                                                                         net::ServerCall& wire, Method method);
+extern const Handler kSessionsSessionHandler;
+extern const Handler kSessionsEventsHandler;
+extern const Handler kSessionsAttachHandler;
+extern const Handler kElectionsObserveHandler;
 
 // Converts an error to a status, and adds a retry delay if the server is overloaded.
 [[nodiscard]] net::GrpcStatus status_with_retry_delay(Context& context, const v1::Error& error);

@@ -33,6 +33,11 @@ void SessionStreams::remove(StreamId stream) {
   streams_.erase(found);
 }
 
+void SessionStreams::add_session(StreamId stream, int64_t session) {
+  streams_.at(stream).sessions.insert(session);
+  streams_by_session_.emplace(session, stream);
+}
+
 std::string SessionStreams::address_of(int64_t session) const {
   const auto found = streams_by_session_.lower_bound({session, 0});
   const Call* const call =
@@ -122,8 +127,7 @@ void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& r
 
 void SessionStreams::track_attachment(StreamId id, Stream& stream, const v1::SessionResponse& response) {
   if (response.has_opened() || response.has_attached()) {
-    stream.sessions.insert(response.session());
-    streams_by_session_.emplace(response.session(), id);
+    add_session(id, response.session());
   } else if (response.has_ended() || response.has_closed()) {
     forget_session(id, stream, response.session());
   } else if (response.has_leadership() && response.leadership().token() == 0) {

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <optional>
 #include <set>
 #include <string>
 #include <utility>
@@ -23,15 +24,19 @@ class SessionStreams {
     virtual ~Listener() = default;
     // Responses arrive in order. The listener may close the stream or send further requests from this callback.
     virtual void on_response(v1::SessionResponse&& response) = 0;
+    // Called once the session of a unary call is attached. It may refuse the request, but must not end the call.
+    [[nodiscard]] virtual std::optional<coordination::Refusal> check_attached_call() { return std::nullopt; }
   };
 
-  void add(StreamId stream, Listener& listener, Call* call) {
-    streams_.emplace(stream, Stream{.listener = &listener, .call = call});
+  void add(StreamId stream, Listener& listener, Call& call) {
+    streams_.emplace(stream, Stream{.listener = &listener, .call = &call});
   }
   void remove(StreamId stream);
   [[nodiscard]] size_t size() const { return streams_.size(); }
-  // Returns null if the stream is closed or was opened without a call.
+  // Returns null if the stream is closed.
   [[nodiscard]] Call* call_of(StreamId stream) const;
+  [[nodiscard]] Listener& listener_of(StreamId stream) const { return *streams_.at(stream).listener; }
+  void add_session(StreamId stream, int64_t session);
 
   // Returns the address of the session's client, or an empty string if the session is not attached here.
   [[nodiscard]] std::string address_of(int64_t session) const;

@@ -4,20 +4,19 @@
 #include <map>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <utility>
 
 #include <google/protobuf/descriptor.h>
 #include <google/protobuf/message.h>
 
+#include "api/call/call.h"
 #include "api/native/session_stream_calls.h"
+#include "api/native/sessions_host.h"
 #include "base/mark.h"
 #include "conclave/v1/election.pb.h"
 #include "conclave/v1/lock.pb.h"
 #include "conclave/v1/session.pb.h"
-#include "coordination/command_builder.h"
-#include "coordination/queue/queue_records.h"
 
 namespace conclave::api {
 namespace {
@@ -40,7 +39,7 @@ v1::Error error_of(const v1::SessionEnded& ended) {
       return native_error(GrpcCode::kUnavailable, kUnknownOutcomeReason,
                           "retry on another server with the same sequence number");
     default:
-      return native_error(GrpcCode::kNotFound, kSessionExpiredReason,
+      return native_error(GrpcCode::kNotFound, coordination::kSessionExpiredReason,
                           "the session has ended, and with it all it owned");
   }
 }
@@ -48,7 +47,7 @@ v1::Error error_of(const v1::SessionEnded& ended) {
 // Runs one request on a short-lived internal stream. Except for Open, the session is attached to it first.
 class SessionCall : public UnaryCall, public SessionsHost::Listener {
  public:
-  SessionCall(Context& context, SessionsHost& host, net::ServerCall& wire, Method method)
+  SessionCall(Context& context, SessionsHost& host, net::ServerCall& wire, const Method& method)
       : UnaryCall(context, wire, method), host_(host) {}
 
   void on_response(v1::SessionResponse&& response) final {
@@ -58,18 +57,21 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
       fail(response.error());
     } else if (response.has_ended()) {
       ended(response);
-    } else if (!is_attached_ && response.has_attached()) {
-      // Check access again, because the session and its user may have been unknown here when the call was admitted.
-      if (const access::Check check = recheck_access(); !check.allows()) return deny(check);
-      if (required_event_stream_ && !host_.streams().has_event_stream(*required_event_stream_)) {
-        return fail(native_error(GrpcCode::kFailedPrecondition, kNotAttachedReason,
-                                 "the session's event stream is not on this server"));
-      }
-      is_attached_ = true;
-      host_.request(*stream_, request_);
     } else {
       handle_response(response);
     }
+  }
+  std::optional<coordination::Refusal> check_attached_call() final {
+    // Check access again, because the session and its user may have been unknown here when the call was admitted.
+    if (const access::Check check = recheck_access(); !check.allows()) {
+      record_denial(check);
+      return coordination::refusal_of(check.error());
+    }
+    if (required_event_stream_ && !host_.streams().has_event_stream(*required_event_stream_)) {
+      return coordination::Refusal{GrpcCode::kFailedPrecondition, kNotAttachedReason,
+                                   "the session's event stream is not on this server"};
+    }
+    return std::nullopt;
   }
 
  protected:
@@ -90,24 +92,23 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
     return false;
   }
   [[nodiscard]] v1::SessionRequest& request() { return request_; }
-  // Returns whether the session's secret has been verified.
-  [[nodiscard]] bool is_attached() const { return is_attached_; }
   void attach_and_submit(const v1::SessionIdentity& identity) {
     request_.set_session(identity.session());
     request_.set_sequence(identity.sequence());
     // We cannot know whether a unary call is a retry, so we assume that an earlier attempt may be in flight.
     request_.set_again(true);
     if (identity.requires_event_stream()) required_event_stream_.emplace(identity.session(), identity.incarnation());
-    if (open_stream()) host_.attach_for_call(*stream_, identity);
+    if (add_stream()) host_.call(*stream_, identity, request_);
   }
   void submit() {
-    is_attached_ = true;
-    if (open_stream()) host_.request(*stream_, request_);
+    if (!add_stream()) return;
+    host_.open(*stream_);
+    host_.request(*stream_, request_);
   }
-  // Removes the operation's waiting claims, even if its command is still in flight.
+  // Ends the operation's wait, even if its command is still in flight.
   void withdraw() {
     is_withdrawn_ = true;
-    if (!stream_ || !is_attached_) return;
+    if (!stream_) return;
     host_.withdraw(*stream_, SessionId(static_cast<uint64_t>(request_.session())), request_.sequence());
   }
   void on_closed() override {
@@ -116,8 +117,8 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   }
 
  private:
-  [[nodiscard]] bool open_stream() {
-    stream_ = host_.open(*this, this);
+  [[nodiscard]] bool add_stream() {
+    stream_ = host_.add_stream(*this, *this);
     if (!stream_) fail(overloaded_error("this server has too many session streams"));
     return stream_.has_value();
   }
@@ -126,7 +127,6 @@ class SessionCall : public UnaryCall, public SessionsHost::Listener {
   std::optional<SessionsHost::StreamId> stream_;
   std::optional<SessionStreams::Attachment> required_event_stream_;
   v1::SessionRequest request_;
-  bool is_attached_ = false;
   bool is_withdrawn_ = false;
 };
 
@@ -207,7 +207,7 @@ class OperationCall final : public SessionCall {
 
  protected:
   void on_request(ByteView message) override {
-    const protobuf::Descriptor& form = *descriptor_of(method())->input_type();
+    const protobuf::Descriptor& form = *method().descriptor()->input_type();
     const std::unique_ptr<protobuf::Message> from(
         protobuf::MessageFactory::generated_factory()->GetPrototype(&form)->New());
     if (!parse_request(message, *from)) return;
@@ -229,9 +229,7 @@ class OperationCall final : public SessionCall {
         reflection.GetOneofFieldDescriptor(response, response.GetDescriptor()->FindOneofByName("what"));
     answer(reflection.GetMessage(response, what).SerializeAsString());
   }
-  void on_cancelled() override {
-    if (request().has_join() || request().has_serve()) withdraw();
-  }
+  void on_cancelled() override { withdraw(); }
 
  private:
   static constexpr int kOperationField = 2;
@@ -319,7 +317,7 @@ class AcquireCall final : public AwaitGrantCall {
     answers_when_claimed_ = from.answer_when_claimed();
     // With answer_when_claimed the call ends before the wait does, so it could not report a timeout.
     if (answers_when_claimed_ && request().acquire().up_to_ms() > 0) {
-      return fail(native_error(GrpcCode::kInvalidArgument, kInvalidRequestReason,
+      return fail(native_error(GrpcCode::kInvalidArgument, coordination::kInvalidRequestReason,
                                "up_to_ms cannot be combined with answer_when_claimed: cancel the operation instead"));
     }
     attach_and_submit(from.identity());
@@ -355,115 +353,13 @@ class CampaignSessionCall final : public AwaitGrantCall {
   }
 };
 
-// Serves Queues.Take. It registers a consumer until the session receives a task, and then unregisters it.
-class TakeTaskCall final : public SessionCall, public TimerTarget {
- public:
-  using SessionCall::SessionCall;
-
-  void on_timer(Instant) override {
-    has_timed_out_ = true;
-    stop_if_done();
-  }
-
- protected:
-  void on_request(ByteView message) override {
-    v1::TakeRequest from;
-    if (!parse_request(message, from)) return;
-    v1::Consume& consume = *request().mutable_consume();
-    *consume.mutable_queues() = from.take().queues();
-    consume.set_capacity(std::max<uint32_t>(from.take().count(), 1));
-    consume.set_worker(from.take().worker());
-    consume.set_once(true);
-    if (from.take().up_to_ms() > 0) {
-      const auto up_to =
-          std::chrono::milliseconds(std::min<uint64_t>(from.take().up_to_ms(), coordination::kTaskDelayMsMax));
-      context().timers().set(*this, context().now() + up_to);
-    }
-    attach_and_submit(from.identity());
-  }
-  void handle_response(const v1::SessionResponse& response) override {
-    const v1::Items& items = response.items();
-    if (std::ranges::count(request().consume().queues(), items.pool()) == 0) return;
-    for (const v1::OwnedItem& task : items.yours()) {
-      v1::TakenTask& taken = *taken_tasks_.add_tasks();
-      taken.set_queue(items.pool());
-      *taken.mutable_task() = task;
-    }
-    if (items.whole() && !items.more()) listed_queues_.insert(items.pool());
-    stop_if_done();
-  }
-  void applied(const keyspace::Reply&) override { answer(taken_tasks_.SerializeAsString()); }
-  void refused(ErrorId error) override {
-    if (is_cancelled_by_client_) return;
-    // The session already owns these tasks, so return them despite the error.
-    if (taken_tasks_.tasks_size() > 0) {
-      answer(taken_tasks_.SerializeAsString());
-    } else {
-      fail(native_error(error));
-    }
-  }
-  void on_cancelled() override {
-    is_cancelled_by_client_ = true;
-    if (is_attached()) stop_consuming();
-  }
-  void on_closed() override {
-    context().timers().stop(*this);
-    SessionCall::on_closed();
-  }
-
- private:
-  // Stops consuming after a task or a timeout, but only once every queue's task list has arrived. Until then, the
-  // Consume could still be refused, or take effect after our response.
-  void stop_if_done() {
-    const bool is_known =
-        !listed_queues_.empty() && listed_queues_.size() == static_cast<size_t>(request().consume().queues_size());
-    if (is_known && (has_timed_out_ || taken_tasks_.tasks_size() > 0)) stop_consuming();
-  }
-  // If a task was assigned, the same command has already deleted the consumer's record.
-  void stop_consuming() {
-    if (std::exchange(is_stopping_, true)) return;
-    const std::string record = coordination::consumer_record_key(LeaseId(request().session()));
-    if (context().keyspace().system_record(record) == nullptr && !is_cancelled_by_client_) {
-      answer(taken_tasks_.SerializeAsString());
-      return;
-    }
-    const std::string command = coordination::CommandBuilder().erase_record(record).build();
-    propose(context().gate().admit_unchecked(context().keyspace(), {.canonical = command}),
-            {.kind = keyspace::CommandKind::kInternal}, command);
-  }
-
-  v1::TasksTaken taken_tasks_;
-  std::set<std::string> listed_queues_;  // the queues whose task lists have arrived
-  bool has_timed_out_ = false;
-  bool is_stopping_ = false;
-  bool is_cancelled_by_client_ = false;
-};
-
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsHost& host, net::ServerCall& wire,
-                                                     Method method) {
-  switch (method) {
-    case Method::kSessionsSession:
-    case Method::kSessionsEvents:
-    case Method::kSessionsAttach:
-    case Method::kElectionsObserve:
-      return make_session_stream_call(context, host, wire, method);
-    case Method::kSessionsOpen:
-      return std::make_unique<OpenSessionCall>(context, host, wire, method);
-    case Method::kSessionsKeepAlive:
-      return std::make_unique<SessionKeepAliveCall>(context, host, wire, method);
-    case Method::kSessionsClose:
-      return std::make_unique<CloseSessionCall>(context, host, wire, method);
-    case Method::kLocksAcquire:
-      return std::make_unique<AcquireCall>(context, host, wire, method);
-    case Method::kElectionsCampaign:
-      return std::make_unique<CampaignSessionCall>(context, host, wire, method);
-    case Method::kQueuesTake:
-      return std::make_unique<TakeTaskCall>(context, host, wire, method);
-    default:
-      return std::make_unique<OperationCall>(context, host, wire, method);
-  }
-}
+constinit const Handler kSessionsOpenHandler = make_call_with<OpenSessionCall, SessionsHost>;
+constinit const Handler kSessionsKeepAliveHandler = make_call_with<SessionKeepAliveCall, SessionsHost>;
+constinit const Handler kSessionsCloseHandler = make_call_with<CloseSessionCall, SessionsHost>;
+constinit const Handler kLocksAcquireHandler = make_call_with<AcquireCall, SessionsHost>;
+constinit const Handler kElectionsCampaignHandler = make_call_with<CampaignSessionCall, SessionsHost>;
+constinit const Handler kOperationHandler = make_call_with<OperationCall, SessionsHost>;
 
 }  // namespace conclave::api

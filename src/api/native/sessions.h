@@ -2,14 +2,16 @@
 // the streaming calls are in session_stream_calls.h.
 #pragma once
 
-#include <memory>
-
-#include "api/call/call.h"
-#include "api/native/sessions_host.h"
+#include "api/methods.h"
 
 namespace conclave::api {
 
-[[nodiscard]] std::unique_ptr<net::CallHandler> make_sessions_call(Context& context, SessionsHost& host,
-                                                                   net::ServerCall& wire, Method method);
+extern const Handler kSessionsOpenHandler;
+extern const Handler kSessionsKeepAliveHandler;
+extern const Handler kSessionsCloseHandler;
+extern const Handler kLocksAcquireHandler;
+extern const Handler kElectionsCampaignHandler;
+// Serves any operation that has a single response.
+extern const Handler kOperationHandler;
 
 }  // namespace conclave::api

@@ -2,7 +2,6 @@
 
 #include <openssl/evp.h>
 
-#include "api/auth/needs.h"
 #include "api/call/status.h"
 #include "api/limits.h"
 #include "base/assert.h"
@@ -14,8 +13,7 @@ namespace conclave::api {
 
 using keyspace::ErrorId;
 
-SessionsHost::SessionsHost(Context& context, const coordination::SessionsOptions& options)
-    : context_(context), sessions_(options, *this) {
+SessionsHost::SessionsHost(Context& context) : context_(context), sessions_(context.options().sessions, *this) {
   context_.role().listeners().add(*this);
 }
 
@@ -38,14 +36,13 @@ void SessionsHost::call_into_sessions(Step step) {
   if (call_depth_ == 0) streams_.deliver();
 }
 
-std::optional<SessionsHost::StreamId> SessionsHost::open(Listener& listener, Call* call) {
+std::optional<SessionsHost::StreamId> SessionsHost::add_stream(Listener& listener, Call& call) {
   if (streams_.size() >= kSessionStreamsMax) {
     REACHED(session_streams_refused);
     return std::nullopt;
   }
-  const StreamId stream = sessions_.open_stream();
-  streams_.add(stream, listener, call);
-  return stream;
+  streams_.add(++last_stream_id_, listener, call);
+  return last_stream_id_;
 }
 
 void SessionsHost::close(StreamId stream) {
@@ -70,8 +67,16 @@ void SessionsHost::request(StreamId stream, const v1::SessionRequest& request) {
   });
 }
 
-void SessionsHost::attach_for_call(StreamId stream, const v1::SessionIdentity& identity) {
-  call_into_sessions([this, stream, &identity](Instant now) { sessions_.attach_for_call(now, stream, identity); });
+void SessionsHost::call(StreamId stream, const v1::SessionIdentity& identity, v1::SessionRequest request) {
+  call_into_sessions([&](Instant now) { sessions_.call(now, stream, identity, std::move(request)); });
+}
+
+std::optional<coordination::Refusal> SessionsHost::admit_call(StreamId stream, const v1::SessionRequest& request) {
+  streams_.add_session(stream, request.session());
+  std::optional<coordination::Refusal> refusal = streams_.listener_of(stream).check_attached_call();
+  // The stream has only this request, so it cannot have too many.
+  if (!refusal) (void)streams_.track_request(stream, request);
+  return refusal;
 }
 
 void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequence) {
@@ -83,8 +88,9 @@ void SessionsHost::withdraw(StreamId stream, SessionId session, uint64_t sequenc
 
 void SessionsHost::on_entry_applied() {
   update_leader_term();
-  call_into_sessions(
-      [this](Instant now) { sessions_.on_applied(now, keyspace::last_applied_changes(context_.keyspace())); });
+  call_into_sessions([this](Instant now) {
+    sessions_.on_applied(now, keyspace::last_applied_changes(context_.keyspace()), std::exchange(applied_request_, 0));
+  });
 }
 
 // The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
@@ -130,18 +136,25 @@ void SessionsHost::write(coordination::BackendRequestId request_id, const keyspa
                          ByteView body) {
   // Only commands that the leader issues itself carry a term. They act on requests that passed access control earlier.
   const bool is_decision = header.term.value() != 0;
-  // All other commands here close a session or withdraw a claim, which needs no permission.
+  // All other commands here close a session or withdraw an operation, which needs no permission.
   Gate& gate = context_.gate();
   propose(request_id,
           is_decision ? gate.admit_server_decision()
-                      : gate.admit_unchecked(context_.keyspace(), {.kind = header.kind, .canonical = body}),
+                      : gate.admit_unchecked(
+                            context_.keyspace(),
+                            {.kind = header.kind, .canonical = body, .quota_class = QuotaClass::kCoordination}),
           header, body);
 }
 
 void SessionsHost::write_checked(StreamId stream, coordination::BackendRequestId request_id,
                                  const keyspace::CommandHeader& header, ByteView body) {
   access::Check check = check_caller(stream);
-  propose(request_id, context_.gate().admit(context_.keyspace(), check, {.kind = header.kind, .canonical = body}),
+  // The stream may have closed while its operation was in progress.
+  const Call* const call = streams_.call_of(stream);
+  const QuotaClass quota_class = call == nullptr ? QuotaClass::kCoordination : call->method().quota_class;
+  propose(request_id,
+          context_.gate().admit(context_.keyspace(), check,
+                                {.kind = header.kind, .canonical = body, .quota_class = quota_class}),
           header, body);
 }
 
@@ -163,9 +176,10 @@ void SessionsHost::keep_alive(coordination::BackendRequestId request_id, std::ve
   context_.requests().keep_alive(track_request(request_id, PendingRequest::Kind::kKeepAlive), std::move(leases));
 }
 
-void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply& reply) {
-  const coordination::BackendRequestId asked = complete_request(request_id);
-  call_into_sessions([this, asked, &reply](Instant now) { sessions_.on_written(now, asked, reply); });
+// on_entry_applied() follows, and passes the entry on together with its request.
+void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply&) {
+  ASSERT(applied_request_ == 0);
+  applied_request_ = complete_request(request_id);
 }
 
 void SessionsHost::on_ready(node::RequestId request_id) {
@@ -203,18 +217,17 @@ access::Check SessionsHost::check_caller(StreamId stream) {
   return context_.gate().check(context_.keyspace(), nobody);
 }
 
-std::optional<coordination::Refusal> SessionsHost::check_access(StreamId stream, const v1::SessionRequest& request,
+std::optional<coordination::Refusal> SessionsHost::check_access(StreamId stream, SessionId session,
+                                                                const Requirements& requirements,
                                                                 bool is_state_current) {
   access::Check check = check_caller(stream);
-  add_access_requirements(check, request);
+  if (!check.allows_everything()) requirements(check);
   if (!check.allows()) {
     if (Call* const call = streams_.call_of(stream); call != nullptr && is_state_current) call->record_denial(check);
     return coordination::refusal_of(check.error());
   }
   // The caller may become the session's user, because a request gets here only after the session's secret was verified.
-  if (check.rights() != nullptr && request.session() != 0) {
-    adoptions_.adopt_if_unowned(SessionId(static_cast<uint64_t>(request.session())), check.rights()->user);
-  }
+  if (check.rights() != nullptr && session != SessionId()) adoptions_.adopt_if_unowned(session, check.rights()->user);
   return std::nullopt;
 }
 
@@ -233,7 +246,7 @@ bool SessionsHost::may_work(SessionId session, ByteView name) {
   if (!rules.enabled()) return true;
   const keyspace::Tables& tables = context_.keyspace().tables();
   access::Check check(tables, rules.rights(keyspace::user_of_session(tables, session)));
-  return check.require_read_below(name).require_write_below(name).allows();
+  return check.require_read_write_below(name).allows();
 }
 
 // ---- The remaining functions of SessionsBackend ----
@@ -252,10 +265,16 @@ std::string SessionsHost::hash_of(ByteView secret) const {
 
 void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
   // A worker that lost its read permission still learns which items it must give back, but not their values.
-  if (response.has_items() && !check_caller(stream).require_read_below(response.items().pool()).allows()) {
-    for (v1::OwnedItem& item : *response.mutable_items()->mutable_yours()) {
-      item.clear_value();
-      item.set_large(true);
+  const auto may_read = [&](const std::string& name) { return check_caller(stream).require_read_below(name).allows(); };
+  const auto hide_value = [](v1::OwnedItem& item) {
+    item.clear_value();
+    item.set_large(true);
+  };
+  if (response.has_items() && !may_read(response.items().pool())) {
+    std::ranges::for_each(*response.mutable_items()->mutable_yours(), hide_value);
+  } else if (response.has_tasks_taken()) {
+    for (v1::TakenTask& taken : *response.mutable_tasks_taken()->mutable_tasks()) {
+      if (!may_read(taken.queue())) hide_value(*taken.mutable_task());
     }
   }
   streams_.queue_response(stream, std::move(response));

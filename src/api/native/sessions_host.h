@@ -25,23 +25,25 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   using StreamId = coordination::StreamId;
   using Listener = SessionStreams::Listener;
 
-  explicit SessionsHost(Context& context, const coordination::SessionsOptions& options = {});
+  explicit SessionsHost(Context& context);
   SessionsHost(const SessionsHost&) = delete;
   SessionsHost& operator=(const SessionsHost&) = delete;
   ~SessionsHost() override;
 
   // ---- Streams (see coordination/sessions.h). Responses may be delivered before these functions return. ----
-  // Returns nullopt if there are too many streams. Access checks use the caller of `call`, or no user if it is null.
-  [[nodiscard]] std::optional<StreamId> open(Listener& listener, Call* call = nullptr);
+  // Returns nullopt if there are too many streams. Access checks use the caller of `call`. Follow with open() or
+  // call().
+  [[nodiscard]] std::optional<StreamId> add_stream(Listener& listener, Call& call);
+  void open(StreamId stream) { sessions_.open_stream(stream); }
+  void call(StreamId stream, const v1::SessionIdentity& identity, v1::SessionRequest request);
   void close(StreamId stream);
   void request(StreamId stream, const v1::SessionRequest& request);
-  void attach_for_call(StreamId stream, const v1::SessionIdentity& identity);
   void withdraw(StreamId stream, SessionId session, uint64_t sequence);
   [[nodiscard]] SessionStreams& streams() { return streams_; }
   [[nodiscard]] const SessionStreams& streams() const { return streams_; }
 
   // ---- Called by Service ----
-  void on_entry_applied();  // called for each applied entry, after the proposer has received its result
+  void on_entry_applied();  // called for each applied entry, after on_applied() if the entry is one of ours
   void on_access_changed() { sessions_.on_access_changed(); }
   void before_state_replaced() { was_state_replaced_ = true; }
   void on_role_changed() override { update_leader_term(); }
@@ -64,8 +66,11 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
   [[nodiscard]] std::string hash_of(ByteView secret) const override;
   void send(StreamId stream, v1::SessionResponse&& response) override;
-  [[nodiscard]] std::optional<coordination::Refusal> check_access(StreamId stream, const v1::SessionRequest& request,
+  [[nodiscard]] std::optional<coordination::Refusal> check_access(StreamId stream, SessionId session,
+                                                                  const Requirements& requirements,
                                                                   bool is_state_current) override;
+  [[nodiscard]] std::optional<coordination::Refusal> admit_call(StreamId stream,
+                                                                const v1::SessionRequest& request) override;
   void write_checked(StreamId stream, coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
                      ByteView body) override;
   [[nodiscard]] bool may_renew(StreamId stream, SessionId session) override;
@@ -95,7 +100,9 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   // recreated on each use, because a snapshot can replace the keyspace
   mutable std::optional<keyspace::KeyspaceView> view_;
   std::unordered_map<node::RequestId, PendingRequest> pending_;
+  coordination::BackendRequestId applied_request_ = 0;  // the write that proposed the entry being applied, or zero
   SessionStreams streams_;
+  StreamId last_stream_id_ = 0;
   uint32_t call_depth_ = 0;          // the nesting depth of calls into sessions_
   bool was_state_replaced_ = false;  // a snapshot replaced the keyspace, and sessions_ has not been notified yet
   Term leader_term_;

@@ -18,7 +18,46 @@ inline const std::string kInvalidToken = "16 etcdserver: invalid auth token";
 
 class AccessFixture : public ::testing::Test {
  protected:
-  using enum Method;
+  static constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
+  static constexpr std::string_view kPut = "/etcdserverpb.KV/Put";
+  static constexpr std::string_view kWatch = "/etcdserverpb.Watch/Watch";
+  static constexpr std::string_view kLeaseGrant = "/etcdserverpb.Lease/LeaseGrant";
+  static constexpr std::string_view kLeaseRevoke = "/etcdserverpb.Lease/LeaseRevoke";
+  static constexpr std::string_view kLeaseLeases = "/etcdserverpb.Lease/LeaseLeases";
+  static constexpr std::string_view kStatus = "/etcdserverpb.Maintenance/Status";
+  static constexpr std::string_view kAuthenticate = "/etcdserverpb.Auth/Authenticate";
+  static constexpr std::string_view kUserAdd = "/etcdserverpb.Auth/UserAdd";
+  static constexpr std::string_view kUserGet = "/etcdserverpb.Auth/UserGet";
+  static constexpr std::string_view kUserDelete = "/etcdserverpb.Auth/UserDelete";
+  static constexpr std::string_view kUserChangePassword = "/etcdserverpb.Auth/UserChangePassword";
+  static constexpr std::string_view kUserGrantRole = "/etcdserverpb.Auth/UserGrantRole";
+  static constexpr std::string_view kRoleAdd = "/etcdserverpb.Auth/RoleAdd";
+  static constexpr std::string_view kRoleList = "/etcdserverpb.Auth/RoleList";
+  static constexpr std::string_view kRoleDelete = "/etcdserverpb.Auth/RoleDelete";
+  static constexpr std::string_view kRoleGrantPermission = "/etcdserverpb.Auth/RoleGrantPermission";
+  static constexpr std::string_view kRoleRevokePermission = "/etcdserverpb.Auth/RoleRevokePermission";
+  static constexpr std::string_view kAuthInit = "/conclave.v1.Auth/Init";
+  static constexpr std::string_view kAuthSignOut = "/conclave.v1.Auth/SignOut";
+  static constexpr std::string_view kLock = "/v3lockpb.Lock/Lock";
+  static constexpr std::string_view kCampaign = "/v3electionpb.Election/Campaign";
+  static constexpr std::string_view kObserve = "/v3electionpb.Election/Observe";
+  static constexpr std::string_view kSessionsSession = "/conclave.v1.Sessions/Session";
+  static constexpr std::string_view kSessionsOpen = "/conclave.v1.Sessions/Open";
+  static constexpr std::string_view kSessionsKeepAlive = "/conclave.v1.Sessions/KeepAlive";
+  static constexpr std::string_view kSessionsClose = "/conclave.v1.Sessions/Close";
+  static constexpr std::string_view kSessionsEvents = "/conclave.v1.Sessions/Events";
+  static constexpr std::string_view kLocksAcquire = "/conclave.v1.Locks/Acquire";
+  static constexpr std::string_view kLocksRelease = "/conclave.v1.Locks/Release";
+  static constexpr std::string_view kElectionsProclaim = "/conclave.v1.Elections/Proclaim";
+  static constexpr std::string_view kElectionsTransfer = "/conclave.v1.Elections/Transfer";
+  static constexpr std::string_view kElectionsObserve = "/conclave.v1.Elections/Observe";
+  static constexpr std::string_view kGroupsUpdate = "/conclave.v1.Groups/Update";
+  static constexpr std::string_view kGroupsWatch = "/conclave.v1.Groups/Watch";
+  static constexpr std::string_view kPoolsServe = "/conclave.v1.Pools/Serve";
+  static constexpr std::string_view kPoolsCreate = "/conclave.v1.Pools/Create";
+  static constexpr std::string_view kQueuesConsume = "/conclave.v1.Queues/Consume";
+  static constexpr std::string_view kQueuesEnqueue = "/conclave.v1.Queues/Enqueue";
+  static constexpr std::string_view kQueuesTake = "/conclave.v1.Queues/Take";
 
   explicit AccessFixture(const Cluster::Options& options = {.servers = 3})
       : cluster_(options), server_id_(cluster_.elect()) {
@@ -51,22 +90,22 @@ class AccessFixture : public ::testing::Test {
   }
 
   // Sends the request to server server_id_ without running the event loop.
-  std::unique_ptr<FakeCall> send(const std::string& user, Method method, const std::string& request) {
-    auto sent = cluster_.open(std::string(path_of(method)), server_id_, {{"token", tokens_[user]}});
+  std::unique_ptr<FakeCall> send(const std::string& user, std::string_view method, const std::string& request) {
+    auto sent = cluster_.open(std::string(method), server_id_, {{"token", tokens_[user]}});
     sent->address = address_;
     sent->send_request(encode_request(method, request));
     return sent;
   }
-  std::unique_ptr<FakeCall> call(const std::string& user, Method method, const std::string& request) {
+  std::unique_ptr<FakeCall> call(const std::string& user, std::string_view method, const std::string& request) {
     auto sent = send(user, method, request);
     cluster_.advance(milliseconds(1));
     return sent;
   }
-  std::string outcome(const std::string& user, Method method, const std::string& request) {
+  std::string outcome(const std::string& user, std::string_view method, const std::string& request) {
     return call(user, method, request)->outcome();
   }
-  void call_expecting_ok(const std::string& user, Method method, const std::string& request) {
-    EXPECT_EQ(outcome(user, method, request), "OK") << path_of(method) << " " << request;
+  void call_expecting_ok(const std::string& user, std::string_view method, const std::string& request) {
+    EXPECT_EQ(outcome(user, method, request), "OK") << method << " " << request;
   }
   bool exists(const std::string& key) {
     return keyspace::KeyspaceView(cluster_.keyspace(cluster_.leader())).get(key).has_value();

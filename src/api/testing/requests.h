@@ -11,9 +11,11 @@
 
 namespace conclave::api::testing {
 
-inline std::string encode_request(Method method, const std::string& text) {
+inline std::string encode_request(std::string_view path, const std::string& text) {
   const std::unique_ptr<google::protobuf::Message> message(
-      google::protobuf::MessageFactory::generated_factory()->GetPrototype(descriptor_of(method)->input_type())->New());
+      google::protobuf::MessageFactory::generated_factory()
+          ->GetPrototype(method_of(path)->descriptor()->input_type())
+          ->New());
   EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, message.get())) << text;
   return message->SerializeAsString();
 }

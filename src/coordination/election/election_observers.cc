@@ -58,9 +58,8 @@ void ElectionObservers::start_observing(const Request& request) {
   StreamRegistry::Stream* const stream = registry_.find(request.stream);
   if (stream == nullptr) return;
   --stream->requests_in_flight;
-  v1::SessionRequest asked;
-  asked.mutable_observe()->set_name(request.name);
-  if (const std::optional<Refusal> denial = backend_.check_access(request.stream, asked, true)) {
+  const auto requirements = [&request](access::Check& check) { check.require_read_below(request.name); };
+  if (const std::optional<Refusal> denial = backend_.check_access(request.stream, SessionId(), requirements, true)) {
     v1::SessionResponse refused = registry_.response(request.session, 0);
     set_error(refused, *denial);
     refused.mutable_leadership()->set_name(request.name);

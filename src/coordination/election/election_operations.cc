@@ -29,6 +29,10 @@ std::string_view CampaignOperation::validate(const v1::SessionRequest& request) 
   return fits ? std::string_view() : "a candidate's value has at most 64 KiB";
 }
 
+void CampaignOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_read_write_below(context.names.front());
+}
+
 Plan CampaignOperation::plan(const OperationContext& context) {
   const std::string& name = context.names.front();
   const LeaseId lease = lease_of(context.session);
@@ -54,6 +58,10 @@ Outcome CampaignOperation::on_guard_failed(const OperationContext&, uint64_t) {
 std::string_view ProclaimOperation::validate(const v1::SessionRequest& request) const {
   const bool fits = request.proclaim().value().size() <= kElectionValueBytesMax;
   return fits ? std::string_view() : "a leader's value has at most 64 KiB";
+}
+
+void ProclaimOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_read_write_below(context.names.front());
 }
 
 Plan ProclaimOperation::plan(const OperationContext& context) {
@@ -83,6 +91,11 @@ std::string_view ResignOrTransferOperation::validate(const v1::SessionRequest& r
   const int64_t to = request.transfer().to();
   return to > 0 && to != request.session() ? std::string_view()
                                            : "leadership can only be transferred to another session";
+}
+
+void ResignOrTransferOperation::require_access(access::Check& check, const OperationContext& context) const {
+  if (context.request.has_transfer())
+    check.require_session(context.session).require_read_write_below(context.names.front());
 }
 
 Plan ResignOrTransferOperation::plan(const OperationContext& context) {

@@ -17,6 +17,7 @@ class CampaignOperation final : public Operation {
     return {request.campaign().name()};
   }
   [[nodiscard]] bool queues_claim() const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -34,6 +35,7 @@ class ProclaimOperation final : public Operation {
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
     return {request.proclaim().name()};
   }
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -54,6 +56,7 @@ class ResignOrTransferOperation final : public Operation {
     return {request.has_transfer() ? request.transfer().name() : request.resign().name()};
   }
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;

@@ -253,7 +253,7 @@ TEST_F(SessionElectionsTest, ObserversSeeLeadersInOrderAndVacancies) {
   for (const int64_t session : {1, 2}) open(session);
   v1::SessionRequest observe;
   observe.mutable_observe()->set_name("boss");
-  const StreamId watcher = backend_.sessions().open_stream();
+  const StreamId watcher = backend_.open_stream();
   send_on(watcher, observe);
   backend_.settle();
   EXPECT_EQ(responses_of(watcher), "0 leads boss@0 ");
@@ -268,7 +268,7 @@ TEST_F(SessionElectionsTest, ObserversSeeLeadersInOrderAndVacancies) {
   (void)run_until_idle();
   EXPECT_EQ(responses_of(watcher), "0 leads boss@5 v2");
   // Resume observing, first from the current leader and then from an outdated one.
-  const StreamId again = backend_.sessions().open_stream();
+  const StreamId again = backend_.open_stream();
   observe.mutable_observe()->set_token(5);
   observe.mutable_observe()->set_mod_revision(5);
   send_on(again, observe);
@@ -283,9 +283,9 @@ TEST_F(SessionElectionsTest, ObserversSeeCandidatesOnRequest) {
   for (const int64_t session : {1, 2, 3}) open(session);
   v1::SessionRequest observe;
   observe.mutable_observe()->set_name("boss");
-  const StreamId without = backend_.sessions().open_stream();
+  const StreamId without = backend_.open_stream();
   send_on(without, observe);
-  const StreamId watcher = backend_.sessions().open_stream();
+  const StreamId watcher = backend_.open_stream();
   observe.mutable_observe()->set_candidates(true);
   send_on(watcher, observe);
   backend_.settle();
@@ -338,7 +338,7 @@ TEST_F(SessionElectionsTest, ObserversSeeTheBestCandidates) {
   v1::SessionRequest observe;
   observe.mutable_observe()->set_name("boss");
   observe.mutable_observe()->set_candidates(true);
-  const StreamId watcher = backend_.sessions().open_stream();
+  const StreamId watcher = backend_.open_stream();
   send_on(watcher, observe);
   backend_.settle();
   const std::string responses = responses_of(watcher);

@@ -63,6 +63,10 @@ Outcome MemberOperation::on_guard_failed(const OperationContext& context, uint64
 
 // ---- Join ----
 
+void JoinOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_write_below(context.request.join().group());
+}
+
 Plan JoinOperation::plan(const OperationContext& context) {
   const v1::Join& join = context.request.join();
   const keyspace::View& view = backend().view();
@@ -113,6 +117,10 @@ Outcome JoinOperation::on_guard_failed(const OperationContext&, uint64_t) {
 }
 
 // ---- Update and Leave ----
+
+void UpdateMemberOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_write_below(context.request.update().group());
+}
 
 Plan UpdateMemberOperation::plan(const OperationContext& context) {
   const std::string key = key_of(context.request);

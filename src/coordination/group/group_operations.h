@@ -34,6 +34,9 @@ class JoinOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
+  [[nodiscard]] bool may_wait() const override { return true; }
+  [[nodiscard]] bool may_be_given_up() const override { return true; }
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -42,6 +45,7 @@ class JoinOperation final : public MemberOperation {
 class UpdateMemberOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
 };
@@ -49,6 +53,7 @@ class UpdateMemberOperation final : public MemberOperation {
 class LeaveOperation final : public MemberOperation {
  public:
   using MemberOperation::MemberOperation;
+  void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
 };

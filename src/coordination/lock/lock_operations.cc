@@ -94,6 +94,11 @@ std::optional<bool> AcquireOperation::is_free(const std::string& name, uint32_t 
   return line->claims() < std::min(line->lowest_holder_limit(), at_once);
 }
 
+void AcquireOperation::require_access(access::Check& check, const OperationContext& context) const {
+  for (const std::string& name : context.names) check.require_read_write_below(name);
+  check.require_session(context.session);
+}
+
 Plan AcquireOperation::plan(const OperationContext& context) {
   const v1::Acquire& acquire = context.request.acquire();
   const keyspace::View& view = backend_.view();

@@ -15,6 +15,7 @@ class AcquireOperation final : public Operation {
   [[nodiscard]] bool reads_keys(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool queues_claim() const override { return true; }
   [[nodiscard]] std::optional<Duration> wait_timeout(const v1::SessionRequest& request) const override;
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -33,6 +34,7 @@ class ReleaseOperation final : public Operation {
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override {
     return {request.release().name()};
   }
+  void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;

@@ -60,6 +60,11 @@ std::vector<std::string> ServeOperation::names_of(const v1::SessionRequest& requ
   return {request.serve().pool()};
 }
 
+void ServeOperation::require_access(access::Check& check, const OperationContext& context) const {
+  const std::string& pool = context.request.serve().pool();
+  check.require_session(context.session).require_read_write_below(pool).require_write_below(worker_group_name(pool));
+}
+
 Plan ServeOperation::plan(const OperationContext& context) {
   const v1::Serve& serve = context.request.serve();
   const keyspace::View& view = backend_.view();

@@ -15,6 +15,8 @@ class ServeOperation final : public Operation {
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
+  [[nodiscard]] bool may_wait() const override { return true; }
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -30,6 +32,7 @@ class StopServingOperation final : public Operation {
   StopServingOperation(SessionsBackend& backend, SessionMembers& members) : backend_(backend), members_(members) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -44,6 +47,7 @@ class GiveBackOperation final : public Operation {
   GiveBackOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;

@@ -36,6 +36,24 @@ PoolItemName parse_ownership_key(ByteView owner_key) {
 
 }  // namespace
 
+std::vector<v1::OwnedItem> items_owned_by(const keyspace::View& view, SessionId session, ByteView name) {
+  std::vector<v1::OwnedItem> items;
+  const std::string prefix = ownership_key(name, {});
+  for (std::string from = prefix;;) {
+    const std::vector<std::string> keys = view.lease_keys(lease_of(session), from, kKeysPerBatch);
+    for (const std::string& key : keys) {
+      if (!key.starts_with(prefix)) return items;
+      const std::optional<keyspace::KeyValue> owned = view.get(key);
+      const PoolItemName parsed = parse_ownership_key(key);
+      if (!owned || parsed.pool != name) continue;
+      set_item(items.emplace_back(), parsed.item, owned->create.value());
+      set_value(items.back(), view, name);
+    }
+    if (keys.size() < kKeysPerBatch) return items;
+    from = keys.back() + '\0';
+  }
+}
+
 // Splits the updates for one pool or queue into messages of limited size.
 class SessionItems::ItemMessages {
  public:

@@ -18,6 +18,9 @@
 
 namespace conclave::coordination {
 
+// Returns the items or tasks of the pool or queue `name` that the session owns, with their values.
+[[nodiscard]] std::vector<v1::OwnedItem> items_owned_by(const keyspace::View& view, SessionId session, ByteView name);
+
 class SessionItems {
  public:
   SessionItems(SessionsBackend& backend, StreamRegistry& registry) : backend_(backend), registry_(registry) {}
@@ -30,6 +33,7 @@ class SessionItems {
 
   // Call on_event() for each event of an entry and then finish_entry(). For a very large entry, call
   // on_too_many_events() instead, which resends all lists.
+  [[nodiscard]] bool needs_events() const { return !ownerships_.empty(); }
   void on_event(const keyspace::Version& event);
   void finish_entry();
   void on_too_many_events();

@@ -2,40 +2,37 @@
 
 #include <utility>
 
-#include "coordination/pool/pool_records.h"
-#include "coordination/queue/queue_records.h"
+#include "coordination/recipe.h"
+#include "keyspace/clearance.h"
 
 namespace conclave::coordination {
 
-void WorkerReview::begin() {
-  next_record_key_ = kConsumerRecordPrefix;
+WorkerPermissionCheck permission_check_of(SessionsBackend& backend) {
+  return [&backend](LeaseId lease, ByteView name) { return backend.may_work(session_of(lease), name); };
 }
 
 void WorkerReview::work(Instant now, const keyspace::View& view, size_t records_max) {
-  const bool are_consumers = next_record_key_.starts_with(kConsumerRecordPrefix);
-  const std::string from = std::exchange(next_record_key_, are_consumers ? kWorkerRecordPrefix : std::string_view());
+  const std::string from = std::exchange(next_record_key_, {});
   size_t count = 0;
-  view.scan_records(are_consumers ? kConsumerRecordPrefix : kWorkerRecordPrefix, from, records_max + 1,
-                    [&](ByteView key, const keyspace::Record&) {
-                      if (++count > records_max) {
-                        next_record_key_ = key;
-                        return false;
-                      }
-                      review_record(now, view, key);
-                      return true;
-                    });
-}
-
-void WorkerReview::review_session(Instant now, const keyspace::View& view, LeaseId lease) {
-  view.scan_lease_records(lease, kConsumerRecordPrefix, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
-    review_record(now, view, key);
+  view.scan_records(prefix_, from, records_max + 1, [&](ByteView key, const keyspace::Record&) {
+    if (++count > records_max) {
+      next_record_key_ = key;
+      return false;
+    }
+    reread_(now, view, key);
     return true;
   });
 }
 
-void WorkerReview::review_record(Instant now, const keyspace::View& view, ByteView key) {
-  if (key.starts_with(kWorkerRecordPrefix)) pools_.on_record(now, view, key);
-  if (key.starts_with(kConsumerRecordPrefix)) queues_.on_record(view, key);
+void WorkerReview::on_record(Instant now, const keyspace::View& view, ByteView key) {
+  if (!key.starts_with(keyspace::kSessionUserRecordPrefix)) return;
+  const keyspace::Record* const user = view.system_record(key);
+  if (user == nullptr) return;
+  view.scan_lease_records(user->lease, prefix_, SIZE_MAX, [&](ByteView worker, const keyspace::Record&) {
+    if (!worker.starts_with(prefix_)) return false;
+    reread_(now, view, worker);
+    return true;
+  });
 }
 
 }  // namespace conclave::coordination

@@ -3,31 +3,36 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <string>
+#include <string_view>
+#include <utility>
 
 #include "base/time.h"
-#include "coordination/pool/pools.h"
-#include "coordination/queue/queues.h"
+#include "coordination/pool/may_work.h"
+#include "coordination/session/sessions_backend.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
 
+[[nodiscard]] WorkerPermissionCheck permission_check_of(SessionsBackend& backend);
+
 class WorkerReview {
  public:
-  WorkerReview(Pools& pools, Queues& queues) : pools_(pools), queues_(queues) {}
+  using Reread = std::function<void(Instant now, const keyspace::View& view, ByteView key)>;
+  // `prefix` is that of the workers' records, and must be a constant.
+  WorkerReview(std::string_view prefix, Reread reread) : prefix_(prefix), reread_(std::move(reread)) {}
 
-  void begin();
+  void begin() { next_record_key_ = prefix_; }
   [[nodiscard]] bool is_running() const { return !next_record_key_.empty(); }
   void work(Instant now, const keyspace::View& view, size_t records_max);
-  // Reviews one session immediately. Call this when a session that had no user has been assigned one.
-  void review_session(Instant now, const keyspace::View& view, LeaseId lease);
+  // Call this for each changed record. It reviews a session at once if that has just been given a user.
+  void on_record(Instant now, const keyspace::View& view, ByteView key);
 
  private:
-  void review_record(Instant now, const keyspace::View& view, ByteView key);
-
-  Pools& pools_;
-  Queues& queues_;
-  std::string next_record_key_;  // the next record to review; consumer records come before worker records
+  const std::string_view prefix_;
+  const Reread reread_;
+  std::string next_record_key_;  // the next record to review
 };
 
 }  // namespace conclave::coordination

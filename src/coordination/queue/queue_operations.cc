@@ -36,6 +36,17 @@ void add_task_delay(CommandBuilder& command, const keyspace::View& view, Session
       .put_record(delay_record_key(queue, task), encode_delay_record(created), lease);
 }
 
+// A Take is a Consume that the first assignment ends.
+v1::Consume consume_of(const v1::SessionRequest& request) {
+  if (!request.has_take()) return request.consume();
+  v1::Consume consume;
+  *consume.mutable_queues() = request.take().queues();
+  consume.set_capacity(std::max<uint32_t>(request.take().count(), 1));
+  consume.set_worker(request.take().worker());
+  consume.set_once(true);
+  return consume;
+}
+
 // The task that a Done or Failed request refers to.
 struct TaskReference {
   const std::string& queue;
@@ -52,7 +63,7 @@ TaskReference task_reference_of(const v1::SessionRequest& request) {
 // ---- Consume ----
 
 std::string_view ConsumeOperation::validate(const v1::SessionRequest& request) const {
-  const v1::Consume& consume = request.consume();
+  const v1::Consume consume = consume_of(request);
   for (const std::string& queue : consume.queues()) {
     if (const auto why = validate_pool_name(queue)) return *why;
   }
@@ -63,11 +74,18 @@ std::string_view ConsumeOperation::validate(const v1::SessionRequest& request) c
 }
 
 std::vector<std::string> ConsumeOperation::names_of(const v1::SessionRequest& request) const {
-  return {request.consume().queues().begin(), request.consume().queues().end()};
+  const v1::Consume consume = consume_of(request);
+  return {consume.queues().begin(), consume.queues().end()};
+}
+
+void ConsumeOperation::require_access(access::Check& check, const OperationContext& context) const {
+  if (consume_of(context.request).capacity() == 0) return;
+  for (const std::string& queue : context.names) check.require_read_write_below(queue);
+  check.require_session(context.session);
 }
 
 Plan ConsumeOperation::plan(const OperationContext& context) {
-  const v1::Consume& consume = context.request.consume();
+  const v1::Consume consume = consume_of(context.request);
   const keyspace::View& view = backend_.view();
   const LeaseId lease = lease_of(context.session);
   const std::string record_key = consumer_record_key(lease);
@@ -96,7 +114,7 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
 }
 
 Outcome ConsumeOperation::on_applied(const OperationContext& context, bool) {
-  if (context.request.consume().capacity() > 0) {
+  if (consume_of(context.request).capacity() > 0) {
     for (const std::string& queue : context.names) items_.list(context.session, queue);
   }
   v1::SessionResponse out;
@@ -106,6 +124,38 @@ Outcome ConsumeOperation::on_applied(const OperationContext& context, bool) {
 
 Outcome ConsumeOperation::on_guard_failed(const OperationContext&, uint64_t) {
   return Replan{};
+}
+
+// ---- Take ----
+
+std::optional<Duration> TakeOperation::wait_timeout(const v1::SessionRequest& request) const {
+  if (request.take().up_to_ms() == 0) return std::nullopt;
+  return std::chrono::milliseconds(std::min<uint64_t>(request.take().up_to_ms(), kTaskDelayMsMax));
+}
+
+Outcome TakeOperation::on_applied(const OperationContext& context, bool repeated) {
+  (void)ConsumeOperation::on_applied(context, repeated);
+  return Waiting{};
+}
+
+WaitState TakeOperation::wait_state(const OperationContext& context) const {
+  WaitState state;
+  v1::TasksTaken& taken = *state.response.mutable_tasks_taken();
+  for (const std::string& queue : context.names) {
+    for (v1::OwnedItem& owned : items_owned_by(view(), context.session, queue)) {
+      v1::TakenTask& task = *taken.add_tasks();
+      task.set_queue(queue);
+      *task.mutable_task() = std::move(owned);
+    }
+  }
+  state.is_satisfied = taken.tasks_size() > 0;
+  // The command that assigns a task also deletes this record.
+  state.is_registered = view().system_record(consumer_record_key(lease_of(context.session))) != nullptr;
+  return state;
+}
+
+std::optional<CommandBuilder> TakeOperation::stop_waiting(SessionId session) const {
+  return CommandBuilder().erase_record(consumer_record_key(lease_of(session)));
 }
 
 // ---- Done, Failed ----
@@ -188,6 +238,10 @@ std::string_view EnqueueOperation::validate(const v1::SessionRequest& request) c
 
 std::vector<std::string> EnqueueOperation::names_of(const v1::SessionRequest& request) const {
   return {request.enqueue().queue()};
+}
+
+void EnqueueOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_write_below(context.names.front());
 }
 
 Plan EnqueueOperation::plan(const OperationContext& context) {

@@ -1,4 +1,4 @@
-// Implements Consume, Done, Failed and Enqueue (conclave/v1/queue.proto).
+// Implements Consume, Take, Done, Failed and Enqueue (conclave/v1/queue.proto).
 #pragma once
 
 #include "coordination/pool/session_items.h"
@@ -7,19 +7,34 @@
 namespace conclave::coordination {
 
 // Registers the session as a consumer, or unregisters it if the requested capacity is zero.
-class ConsumeOperation final : public Operation {
+class ConsumeOperation : public Operation {
  public:
   ConsumeOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
+ protected:
+  [[nodiscard]] const keyspace::View& view() const { return backend_.view(); }
+
  private:
   SessionsBackend& backend_;
   SessionItems& items_;
+};
+
+// Consumes until the session has a task or the time is up, and then answers with the session's tasks.
+class TakeOperation final : public ConsumeOperation {
+ public:
+  using ConsumeOperation::ConsumeOperation;
+  [[nodiscard]] bool may_wait() const override { return true; }
+  [[nodiscard]] std::optional<Duration> wait_timeout(const v1::SessionRequest& request) const override;
+  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
+  [[nodiscard]] WaitState wait_state(const OperationContext& context) const override;
+  [[nodiscard]] std::optional<CommandBuilder> stop_waiting(SessionId session) const override;
 };
 
 // Implements Done and Failed. Both release the task. Done also deletes it, and Failed counts an attempt.
@@ -29,6 +44,7 @@ class EndTaskOperation final : public Operation {
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
@@ -44,6 +60,8 @@ class EnqueueOperation final : public Operation {
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
+  void require_access(access::Check& check, const OperationContext& context) const override;
+  [[nodiscard]] bool may_be_given_up() const override { return true; }
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;

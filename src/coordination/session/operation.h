@@ -1,8 +1,7 @@
 // The interface for one kind of session operation, such as Acquire or Campaign. An implementation plans the command and
 // builds the response. Operations (operations.h) handles retries and cancellation for all kinds.
 //
-// Implementations are stateless, so one object serves all sessions. Register new ones in the constructor of
-// Sessions::Impl.
+// Implementations are stateless, so one object serves all sessions. Each primitive registers its own.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +11,8 @@
 #include <variant>
 #include <vector>
 
+#include "access/check.h"
+#include "base/assert.h"
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
@@ -50,9 +51,17 @@ using Plan = std::variant<CommandBuilder, Refusal, NeedsReadRound, NeedsClaimsLo
 struct Queued {
   v1::SessionResponse response;
 };
+// The command has registered the session for something. The response follows when Operation::wait_state() allows it.
+struct Waiting {};
 struct Replan {};
 // The result of an applied command. The Operations class adds the session and sequence number to a response.
-using Outcome = std::variant<v1::SessionResponse, Queued, Refusal, Replan>;
+using Outcome = std::variant<v1::SessionResponse, Queued, Waiting, Refusal, Replan>;
+
+struct WaitState {
+  v1::SessionResponse response;  // what the client gets if the wait ends now
+  bool is_satisfied = false;
+  bool is_registered = false;  // the registration still exists, so it has to be removed before the response
+};
 
 class Operation {
  public:
@@ -60,10 +69,17 @@ class Operation {
   // Returns why the request is invalid, or an empty string if it is valid. The caller validates the names.
   [[nodiscard]] virtual std::string_view validate(const v1::SessionRequest& request) const = 0;
   [[nodiscard]] virtual std::vector<std::string> names_of(const v1::SessionRequest& request) const = 0;
+  // Adds the permissions that the request needs. An operation that gives something up needs none: access was checked
+  // when its session attached, and releasing must work even after a permission is revoked.
+  virtual void require_access(access::Check& check, const OperationContext& context) const = 0;
   // Returns whether plan() reads keys. If so, planning is deferred while a large entry is being applied.
   [[nodiscard]] virtual bool reads_keys(const v1::SessionRequest&) const { return false; }
   // Returns whether the operation queues a claim, which can be withdrawn while it waits.
   [[nodiscard]] virtual bool queues_claim() const { return false; }
+  // Returns whether the operation can wait for other sessions. It is then withdrawn if its unary call is cancelled.
+  [[nodiscard]] virtual bool may_wait() const { return queues_claim(); }
+  // Returns whether the operation only obtains something new, so that a client can give up its first attempt.
+  [[nodiscard]] virtual bool may_be_given_up() const { return queues_claim(); }
   [[nodiscard]] virtual std::optional<Duration> wait_timeout(const v1::SessionRequest&) const { return std::nullopt; }
 
   [[nodiscard]] virtual Plan plan(const OperationContext& context) = 0;
@@ -72,6 +88,12 @@ class Operation {
   [[nodiscard]] virtual Outcome on_applied(const OperationContext& context, bool repeated) = 0;
   // Called when the guard at position `guard` failed and the command had no effect.
   [[nodiscard]] virtual Outcome on_guard_failed(const OperationContext& context, uint64_t guard) = 0;
+
+  // ---- Only for an operation whose outcome can be Waiting ----
+  // Called at once, whenever Operations::resume() is called for the session, and when wait_timeout() has passed.
+  [[nodiscard]] virtual WaitState wait_state(const OperationContext& /*context*/) const { UNREACHABLE(); }
+  // Returns the command that removes the registration.
+  [[nodiscard]] virtual std::optional<CommandBuilder> stop_waiting(SessionId /*session*/) const { return std::nullopt; }
 };
 
 }  // namespace conclave::coordination

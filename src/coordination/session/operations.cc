@@ -50,10 +50,9 @@ std::optional<Refusal> validate_request(const Operation* kind, const v1::Session
 
 // Returns whether the client may get a non-retryable error, which makes its library abandon the operation. That is safe
 // only for the first attempt to obtain something new, or for a unary call, whose caller decides about retries itself.
-bool may_give_up(const StreamRegistry::Stream* stream, const v1::SessionRequest& request) {
+bool may_give_up(const StreamRegistry::Stream* stream, const Operation* kind, const v1::SessionRequest& request) {
   if (stream != nullptr && stream->is_unary_call) return true;
-  return !request.again() &&
-         (request.has_acquire() || request.has_campaign() || request.has_join() || request.has_enqueue());
+  return !request.again() && kind != nullptr && kind->may_be_given_up();
 }
 
 }  // namespace
@@ -154,8 +153,10 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     deferred_operations_.emplace_back(session, sequence);
     return;
   }
+  const OperationContext context = context_of(session, sequence, *entry);
+  const auto requirements = [&](access::Check& check) { entry->kind->require_access(check, context); };
   if (const std::optional<Refusal> denial =
-          backend_.check_access(entry->stream, *entry->request, entry->is_state_current)) {
+          backend_.check_access(entry->stream, session, requirements, entry->is_state_current)) {
     if (entry->is_state_current) {
       refuse_without_proposing(now, session, sequence, *entry, *denial);
     } else {
@@ -163,7 +164,7 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
     }
     return;
   }
-  const Plan plan = entry->kind->plan(context_of(session, sequence, *entry));
+  const Plan plan = entry->kind->plan(context);
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
     propose_command(session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
@@ -221,8 +222,13 @@ void Operations::run_deferred(Instant now) {
   for (size_t count = deferred_operations_.size(); count > 0; --count) {
     const auto [session, sequence] = deferred_operations_.front();
     deferred_operations_.pop_front();
-    const Entry* const entry = find(session, sequence);
-    if (entry != nullptr && entry->stage == Stage::kDeferred) run(now, session, sequence);
+    Entry* const entry = find(session, sequence);
+    if (entry == nullptr) continue;
+    if (entry->stage == Stage::kDeferred) {
+      run(now, session, sequence);
+    } else if (entry->stage == Stage::kWaiting) {
+      continue_wait(now, session, sequence, *entry);
+    }
   }
 }
 
@@ -277,6 +283,9 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
         fail_cancelled(now, session, target);
         propose_claim_deletion(session, sequence, entry);
         return;
+      case Stage::kWaiting:
+        abandon_wait(session, *cancelled);
+        [[fallthrough]];
       default:
         fail_cancelled(now, session, target);
         break;
@@ -316,6 +325,14 @@ void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ba
   Entry* const entry = find(session, sequence);
   if (entry == nullptr || entry->request_id != request_id) return;
   entry->request_id = 0;
+  if (entry->stage == Stage::kStoppingWait) {
+    if (answer.kind == RequestResult::Kind::kRefused) entry->refusal = refusal_of(answer.reason);
+    if (answer.kind == RequestResult::Kind::kUnknown) entry->refusal = kUnknownOutcome;
+    entry->has_stopped_waiting = true;
+    entry->stage = Stage::kWaiting;
+    continue_wait(now, session, sequence, *entry);
+    return;
+  }
   switch (answer.kind) {
     case RequestResult::Kind::kApplied:
       on_written(now, session, sequence, *entry, *answer.reply);
@@ -395,6 +412,7 @@ void Operations::on_entry_rejected(Instant now, SessionId session, uint64_t sequ
 
 void Operations::on_write_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry,
                                  std::optional<keyspace::ErrorId> reason) {
+  if (entry.is_cancelled || entry.is_withdrawn) abandon_wait(session, entry);
   if (entry.is_cancelled) {
     fail_cancelled(now, session, sequence);
   } else if (entry.is_withdrawn && entry.kind->queues_claim()) {
@@ -403,7 +421,7 @@ void Operations::on_write_failed(Instant now, SessionId session, uint64_t sequen
   } else if (!reason) {
     fail(now, session, sequence, kUnknownOutcome);
   } else {
-    const bool is_final = may_give_up(registry_.find(entry.stream), *entry.request);
+    const bool is_final = may_give_up(registry_.find(entry.stream), entry.kind, *entry.request);
     fail(now, session, sequence, is_final ? refusal_of(*reason) : retryable_refusal_of(*reason));
   }
 }
@@ -425,6 +443,18 @@ void Operations::on_applied(Instant now, SessionId session, uint64_t sequence, E
       start_withdrawal(now, session, sequence, false);
       return;
     }
+  }
+  if (std::holds_alternative<Waiting>(outcome)) {
+    if (entry.is_cancelled || entry.is_withdrawn) {
+      abandon_wait(session, entry);
+      fail_cancelled(now, session, sequence);
+      return;
+    }
+    entry.stage = Stage::kWaiting;
+    entry.refusal = {};
+    if (entry.deadline != kNever) wait_deadlines_.insert({entry.deadline, {session, sequence}});
+    continue_wait(now, session, sequence, entry);
+    return;
   }
   if (auto* waits = std::get_if<Queued>(&outcome)) {
     entry.stage = Stage::kQueued;
@@ -510,6 +540,55 @@ void Operations::end_wait(SessionId session, uint64_t sequence) {
   erase(session, sequence);
 }
 
+// ---- Waiting operations ----
+
+void Operations::resume(Instant now, SessionId session) {
+  const auto found = entries_.find(session);
+  if (found == entries_.end()) return;
+  std::vector<uint64_t> waiting;
+  for (const auto& [sequence, entry] : found->second) {
+    if (entry.stage == Stage::kWaiting) waiting.push_back(sequence);
+  }
+  for (const uint64_t sequence : waiting) continue_wait(now, session, sequence, *find(session, sequence));
+}
+
+void Operations::continue_wait(Instant now, SessionId session, uint64_t sequence, Entry& entry) {
+  if (!registry_.is_attached_to(entry.stream, session)) {
+    // The client was sent elsewhere or has a new incarnation. Its retry may rely on the registration, which stays.
+    erase(session, sequence);
+    return;
+  }
+  if (!backend_.is_readable()) {
+    deferred_operations_.emplace_back(session, sequence);
+    return;
+  }
+  WaitState state = entry.kind->wait_state(context_of(session, sequence, entry));
+  if (!entry.has_stopped_waiting) {
+    if (!state.is_satisfied && now < entry.deadline) return;
+    const std::optional<CommandBuilder> stop = entry.kind->stop_waiting(session);
+    if (state.is_registered && stop) {
+      entry.stage = Stage::kStoppingWait;
+      const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
+      // The operation's first command has used up its sequence number. This one does no harm if it is repeated.
+      backend_.write(request_id, {.kind = CommandKind::kInternal}, stop->build());
+      return;
+    }
+  }
+  // The session already has what it waited for, so it must learn of that even if the registration has stayed.
+  if (state.is_satisfied || entry.refusal.reason.empty()) {
+    finish(now, session, sequence, std::move(state.response));
+  } else {
+    fail(now, session, sequence, entry.refusal);
+  }
+}
+
+void Operations::abandon_wait(SessionId session, const Entry& entry) {
+  const std::optional<CommandBuilder> stop = entry.kind->stop_waiting(session);
+  if (!stop) return;
+  backend_.write(pending_.add([](Instant, BackendRequestId, const RequestResult&) {}), {.kind = CommandKind::kInternal},
+                 stop->build());
+}
+
 // ---- Detached and ended sessions ----
 
 void Operations::drop_parked(SessionId session) {
@@ -548,8 +627,13 @@ void Operations::tick(Instant now) {
   while (!wait_deadlines_.empty() && wait_deadlines_.begin()->first <= now) {
     const auto [session, sequence] = wait_deadlines_.begin()->second;
     wait_deadlines_.erase(wait_deadlines_.begin());
-    REACHED(session_wait_over);
-    start_withdrawal(now, session, sequence, false);
+    Entry& entry = *find(session, sequence);
+    if (entry.stage == Stage::kQueued) {
+      REACHED(session_wait_over);
+      start_withdrawal(now, session, sequence, false);
+    } else if (entry.stage == Stage::kWaiting) {
+      continue_wait(now, session, sequence, entry);
+    }
   }
   withdrawals_.tick(now);
 }
@@ -561,11 +645,15 @@ Instant Operations::next_deadline() const {
 
 void Operations::withdraw(Instant now, StreamId stream, SessionId session, uint64_t sequence) {
   Entry* const entry = find(session, sequence);
-  if (entry == nullptr || entry->stream != stream) return;
+  if (entry == nullptr || entry->stream != stream || entry->kind == nullptr || !entry->kind->may_wait()) return;
   entry->is_withdrawn = true;
   switch (entry->stage) {
     case Stage::kQueued:
       start_withdrawal(now, session, sequence, false);
+      return;
+    case Stage::kWaiting:
+      abandon_wait(session, *entry);
+      erase(session, sequence);
       return;
     case Stage::kDeferred:
     case Stage::kLoadingClaims:

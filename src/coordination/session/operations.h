@@ -74,6 +74,9 @@ class Operations {
   // Forgets a queued operation after its client has been notified of the grant or loss.
   void end_wait(SessionId session, uint64_t sequence);
 
+  // Makes the session's operations that are Waiting look at the state again.
+  void resume(Instant now, SessionId session);
+
   // Forgets the operations of a session that has left this server, except those that still have to be withdrawn.
   void forget_detached(SessionId session);
   // Drops the session's parked operations after a new incarnation attached. The client resends the ones it still wants.
@@ -99,6 +102,8 @@ class Operations {
     kFencingBeforeRefusal,  // waits for an empty command to fence earlier attempts, and is then refused
     kParked,                // waits for a key to be deleted
     kQueued,                // waits for its claims to be granted
+    kWaiting,               // waits until Operation::wait_state() is satisfied, or its time is up
+    kStoppingWait,          // waits for the command that removes its registration
     // Only a Cancel goes through the remaining stages.
     kAwaitingCancelledOperation,  // waits for the result of the cancelled operation's command
     kFencingCancelledOperation,   // waits for an empty command to use up the cancelled operation's sequence number
@@ -117,6 +122,7 @@ class Operations {
     Instant deadline = kNever;
     bool is_cancelled = false;  // a Cancel is waiting for this operation's result
     bool is_withdrawn = false;  // the client has disconnected
+    bool has_stopped_waiting = false;
     uint64_t incarnation = 0;   // the incarnation in the proposed command
     Refusal refusal;
     std::string awaited_key;  // the key whose deletion the operation waits for; empty if it was never parked
@@ -147,6 +153,10 @@ class Operations {
   void on_applied(Instant now, SessionId session, uint64_t sequence, Entry& entry, bool repeated);
   void on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard);
 
+  void continue_wait(Instant now, SessionId session, uint64_t sequence, Entry& entry);
+  // Removes the registration of an operation whose client no longer waits. Nobody needs the result.
+  void abandon_wait(SessionId session, const Entry& entry);
+
   // The next four functions destroy the operation's Entry, so references to it become invalid.
   void finish(Instant now, SessionId session, uint64_t sequence, v1::SessionResponse&& response);
   void fail(Instant now, SessionId session, uint64_t sequence, const Refusal& refusal);
@@ -166,7 +176,7 @@ class Operations {
   std::map<RequestKind, std::unique_ptr<Operation>> handlers_;
   std::unordered_map<SessionId, std::map<uint64_t, Entry>> entries_;  // by session and sequence number
   std::deque<std::pair<SessionId, uint64_t>> deferred_operations_;
-  std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> wait_deadlines_;  // the deadlines of queued operations
+  std::set<std::pair<Instant, std::pair<SessionId, uint64_t>>> wait_deadlines_;  // of queued and waiting operations
   ParkedOperations parked_;
   Withdrawals withdrawals_{backend_, pending_, registry_};
 };

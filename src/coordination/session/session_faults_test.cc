@@ -57,9 +57,9 @@ TEST_F(SessionsTest, AWaiterThatBecameOwnerIsNotEndedAsOne) {
 
 TEST_F(SessionsTest, ALaggingServerHandsItsSessionsOverStreamByStream) {
   for (const int64_t session : {1, 2, 3}) open(session);
-  const StreamId second = backend_.sessions().open_stream();
-  const StreamId third = backend_.sessions().open_stream();
-  (void)backend_.sessions().open_stream();  // a stream without sessions
+  const StreamId second = backend_.open_stream();
+  const StreamId third = backend_.open_stream();
+  (void)backend_.open_stream();  // a stream without sessions
   for (const int64_t session : {4, 5}) send_on(second, open_of(session));
   send_on(third, open_of(6));
   backend_.settle();

@@ -5,6 +5,7 @@
 #include "base/mark.h"
 #include "coordination/lock/claim_record.h"
 #include "coordination/recipe.h"
+#include "keyspace/clearance.h"
 #include "keyspace/wire.h"
 
 namespace conclave::coordination {
@@ -24,6 +25,14 @@ SessionId session_of(int64_t number) {
 }
 
 }  // namespace
+
+std::string encode_adoption(SessionId session, access::UserId user) {
+  const std::string key = keyspace::session_user_key(session);
+  CommandBuilder command;
+  command.if_record_written_at(key, LogIndex())
+      .put_record(key, keyspace::encode_number_record(user), lease_of(session));
+  return command.build();
+}
 
 // ---- Opening and attaching ----
 
@@ -59,9 +68,8 @@ void SessionLifecycle::open(StreamId id, const v1::SessionRequest& request) {
 
 // Checks access and proposes the Open. The check is repeated after a read round if it fails, or if the rules change.
 void SessionLifecycle::propose_open(StreamId id, SessionId session, const std::string& body, bool is_state_current) {
-  v1::SessionRequest request;
-  request.mutable_open();
-  const std::optional<Refusal> denial = backend_.check_access(id, request, is_state_current);
+  const auto requirements = [](access::Check& check) { check.require_user(); };
+  const std::optional<Refusal> denial = backend_.check_access(id, SessionId(), requirements, is_state_current);
   if (denial && is_state_current) {
     registry_.refuse(id, session, 0, *denial);
     return;
@@ -131,7 +139,8 @@ void SessionLifecycle::attach(StreamId id, SessionId session, const v1::AttachSe
   attach_after_read(std::move(attachment));
 }
 
-void SessionLifecycle::attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity) {
+void SessionLifecycle::attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity,
+                                       std::function<void(Instant now)> on_attached) {
   const SessionId session = session_of(identity.session());
   if (identity.session() <= 0 || identity.incarnation() == 0 || identity.incarnation() > kProtocolNumberMax ||
       identity.secret().size() > kSecretBytesMax) {
@@ -143,7 +152,7 @@ void SessionLifecycle::attach_for_call(Instant now, StreamId stream, const v1::S
                         .session = session,
                         .secret_hash = backend_.hash_of(identity.secret()),
                         .incarnation = identity.incarnation(),
-                        .lists_claims = false};
+                        .start_call = std::move(on_attached)};
   if (StreamRegistry::Stream* const call = registry_.find(stream)) call->is_unary_call = true;
   // A session that is unknown here may have just been opened elsewhere, so that case needs a read round.
   if (backend_.view().session(session) != nullptr) {
@@ -188,7 +197,7 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
     return;
   }
   // Skip the user check for a unary call. Its operation is checked instead, because a release needs only the secret.
-  if (attachment.lists_claims && !check_user(stream, session)) return;
+  if (!attachment.start_call && !check_user(stream, session)) return;
   const v1::Place& place = attachment.request.place();
   if (place.index() > view.index().value() || place.revision() > view.revision().value()) {
     REACHED(session_place_unknown);
@@ -204,10 +213,10 @@ void SessionLifecycle::begin_attachment(Instant now, const Attachment& attachmen
   const bool is_later = attachment.incarnation > registry_.incarnation_of(session);
   if (!add_attachment(stream, session, attachment.incarnation)) return;
   if (is_later) operations_.drop_parked(session);
-  if (attachment.lists_claims) {
-    claims_.list(now, session, [this, attachment](Instant) { finish_attachment(attachment); });
+  if (attachment.start_call) {
+    attachment.start_call(now);
   } else {
-    finish_attachment(attachment);
+    claims_.list(now, session, [this, attachment](Instant) { finish_attachment(attachment); });
   }
 }
 
@@ -220,24 +229,16 @@ void SessionLifecycle::finish_attachment(const Attachment& attachment) {
   if (const std::optional<keyspace::LeaseInfo> lease = backend_.view().lease(lease_of(session))) {
     attached.set_ttl_ms(lease->ttl_ms);
   }
-  if (attachment.lists_claims) {
-    claims_.describe(session, attached);
-    members_.describe(session, attachment.request, attached);
-    // Report forced releases first. Otherwise the client would see a claim missing from the list without the reason.
-    claims_.send_forced_releases(attachment.stream, session);
-  }
+  for (Primitive* primitive : primitives_)
+    primitive->describe(attachment.stream, session, attachment.request, attached);
   registry_.send(attachment.stream, std::move(out));
-  if (!attachment.lists_claims) return;
-  claims_.send_release_requests(session);
-  items_.list(session);
+  for (Primitive* primitive : primitives_) primitive->on_attached(session);
 }
 
 // Sends an error and returns false if the session belongs to another user.
 bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
-  v1::SessionRequest request;
-  request.set_session(lease_of(session).value());
-  request.mutable_attach();
-  const std::optional<Refusal> denial = backend_.check_access(stream, request, true);
+  const auto requirements = [session](access::Check& check) { check.require_session(session); };
+  const std::optional<Refusal> denial = backend_.check_access(stream, session, requirements, true);
   if (denial) registry_.refuse(stream, session, 0, *denial);
   return !denial;
 }
@@ -246,7 +247,7 @@ bool SessionLifecycle::check_user(StreamId stream, SessionId session) {
 bool SessionLifecycle::add_attachment(StreamId stream, SessionId session, uint64_t incarnation) {
   const std::optional<std::vector<StreamId>> before = registry_.add(stream, session, incarnation);
   if (!before) return false;
-  for (const StreamId other : *before) observers_.stop(other, session);
+  for (const StreamId other : *before) notify_detached(other, session);
   return true;
 }
 
@@ -272,28 +273,29 @@ void SessionLifecycle::close(StreamId stream, SessionId session) {
 // ---- Detaching and ending ----
 
 void SessionLifecycle::detach(StreamId stream, SessionId session) {
-  observers_.stop(stream, session);
+  notify_detached(stream, session);
   registry_.remove(stream, session);
   forget_if_detached(session);
+}
+
+void SessionLifecycle::notify_detached(StreamId stream, SessionId session) {
+  for (Primitive* primitive : primitives_) primitive->on_detached(stream, session);
 }
 
 // Forgets a session that has no stream left on this server. Pending withdrawals continue.
 void SessionLifecycle::forget_if_detached(SessionId session) {
   if (registry_.is_attached(session)) return;
   operations_.forget_detached(session);
-  members_.forget(session);
-  items_.forget(session);
+  for (Primitive* primitive : primitives_) primitive->forget(session);
 }
 
 void SessionLifecycle::end_session(SessionId session, v1::SessionEnded::Reason reason) {
   v1::SessionResponse out = registry_.response(session, 0);
   out.mutable_ended()->set_reason(reason);
   registry_.push(session, out);
-  for (const StreamId stream : registry_.end(session)) observers_.stop(stream, session);
+  for (const StreamId stream : registry_.end(session)) notify_detached(stream, session);
   operations_.end(session);
-  claims_.forget(session);
-  members_.forget(session);
-  items_.forget(session);
+  for (Primitive* primitive : primitives_) primitive->forget(session);
 }
 
 void SessionLifecycle::set_lagging(Instant now, bool lagging) {
@@ -328,7 +330,7 @@ void SessionLifecycle::redirect_due_sessions(Instant now) {
 }
 
 void SessionLifecycle::close_stream(StreamId stream) {
-  observers_.stop(stream);
+  for (Primitive* primitive : primitives_) primitive->on_stream_closed(stream);
   for (const SessionId session : registry_.close(stream)) forget_if_detached(session);
 }
 

@@ -1,36 +1,37 @@
 // Opens and closes sessions, and attaches them to the streams of this server. When a session ends or leaves this
-// server, it removes the session from every component that tracks it.
+// server, it removes the session from every primitive that tracks it.
 #pragma once
 
 #include <cstdint>
 #include <deque>
+#include <functional>
+#include <span>
 #include <string>
-#include "coordination/election/election_observers.h"
-#include "coordination/group/session_members.h"
-#include "coordination/lock/session_claims.h"
-#include "coordination/pool/session_items.h"
-#include "coordination/session/operations.h"
+
+#include "coordination/primitive.h"
 
 namespace conclave::coordination {
 
+// Builds the command that makes `user` the user of a session that has none.
+[[nodiscard]] std::string encode_adoption(SessionId session, access::UserId user);
+
 class SessionLifecycle {
  public:
-  SessionLifecycle(size_t redirects_per_second, SessionsBackend& backend, PendingRequests& pending,
-                   StreamRegistry& registry, Operations& operations, SessionClaims& claims, SessionMembers& members,
-                   SessionItems& items, ElectionObservers& observers)
-      : redirects_per_second_(redirects_per_second),
-        backend_(backend),
-        pending_(pending),
-        registry_(registry),
-        operations_(operations),
+  // `primitives` must outlive this object.
+  SessionLifecycle(const SessionParts& parts, ClaimTracker& claims, std::span<Primitive* const> primitives)
+      : redirects_per_second_(parts.options.redirects_per_second),
+        backend_(parts.backend),
+        pending_(parts.pending),
+        registry_(parts.registry),
+        operations_(parts.operations),
         claims_(claims),
-        members_(members),
-        items_(items),
-        observers_(observers) {}
+        primitives_(primitives) {}
 
   void open(StreamId stream, const v1::SessionRequest& request);
   void attach(StreamId stream, SessionId session, const v1::AttachSession& request);
-  void attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity);
+  // Sends only errors. On success it calls `on_attached` instead.
+  void attach_for_call(Instant now, StreamId stream, const v1::SessionIdentity& identity,
+                       std::function<void(Instant now)> on_attached);
   void close(StreamId stream, SessionId session);
   void detach(StreamId stream, SessionId session);
   void close_stream(StreamId stream);
@@ -55,7 +56,8 @@ class SessionLifecycle {
     std::string secret_hash;
     uint64_t incarnation = 0;
     v1::AttachSession request;  // the secret has been removed
-    bool lists_claims = true;   // the response lists everything that the session owns; false for a unary call
+    // Set for a unary call. Otherwise the response lists everything that the session owns.
+    std::function<void(Instant now)> start_call{};
   };
 
   void propose_open(StreamId stream, SessionId session, const std::string& body, bool is_state_current);
@@ -65,6 +67,7 @@ class SessionLifecycle {
   void finish_attachment(const Attachment& attachment);
   [[nodiscard]] bool check_user(StreamId stream, SessionId session);
   [[nodiscard]] bool add_attachment(StreamId stream, SessionId session, uint64_t incarnation);
+  void notify_detached(StreamId stream, SessionId session);
   void forget_if_detached(SessionId session);
 
   const size_t redirects_per_second_;
@@ -72,10 +75,8 @@ class SessionLifecycle {
   PendingRequests& pending_;
   StreamRegistry& registry_;
   Operations& operations_;
-  SessionClaims& claims_;
-  SessionMembers& members_;
-  SessionItems& items_;
-  ElectionObservers& observers_;
+  ClaimTracker& claims_;
+  const std::span<Primitive* const> primitives_;
 
   std::deque<Attachment> deferred_attachments_;
   bool is_lagging_ = false;

@@ -2,11 +2,13 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "access/check.h"
 #include "base/bytes.h"
 #include "base/types.h"
 #include "conclave/v1/session.pb.h"
@@ -39,12 +41,16 @@ class SessionsBackend {
   virtual void send(StreamId stream, v1::SessionResponse&& response) = 0;
 
   // ---- Access control. The defaults allow everything. ----
-  // Returns a refusal if the stream's caller may not make this request. A refusal is audited and sent to the client
-  // only if `is_state_current` is set, which means that the state is no older than the request.
-  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, const v1::SessionRequest&,
+  // Returns a refusal if the stream's caller does not meet the requirements. A refusal is audited and sent to the
+  // client only if `is_state_current` is set, which means that the state is no older than the request. Pass the session
+  // if its secret has been verified, and zero otherwise.
+  using Requirements = std::function<void(access::Check& check)>;
+  [[nodiscard]] virtual std::optional<Refusal> check_access(StreamId, SessionId, const Requirements&,
                                                             bool /*is_state_current*/) {
     return std::nullopt;
   }
+  // Called once the session of a unary call is attached. Returns a refusal if its request must not run.
+  [[nodiscard]] virtual std::optional<Refusal> admit_call(StreamId, const v1::SessionRequest&) { return std::nullopt; }
   // Like write(), but the command fails with kAuthOldRevision if a permission is revoked before it is applied.
   virtual void write_checked(StreamId, BackendRequestId request_id, const keyspace::CommandHeader& header,
                              ByteView body) {

@@ -18,11 +18,6 @@ void set_error(v1::SessionResponse& response, const Refusal& refusal) {
 
 // ---- Streams ----
 
-StreamId StreamRegistry::open() {
-  streams_.emplace(++last_stream_id_, Stream());
-  return last_stream_id_;
-}
-
 std::set<SessionId> StreamRegistry::close(StreamId stream) {
   const auto found = streams_.extract(stream);
   if (found.empty()) return {};

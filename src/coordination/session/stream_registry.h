@@ -33,7 +33,7 @@ class StreamRegistry {
       : sessions_per_stream_max_(sessions_per_stream_max), backend_(backend) {}
 
   // ---- Streams ----
-  [[nodiscard]] StreamId open();
+  void open(StreamId stream) { streams_.emplace(stream, Stream()); }
   // Returns the sessions that were attached to the stream.
   [[nodiscard]] std::set<SessionId> close(StreamId stream);
   [[nodiscard]] Stream* find(StreamId stream);
@@ -74,7 +74,6 @@ class StreamRegistry {
   const size_t sessions_per_stream_max_;
   SessionsBackend& backend_;
   std::map<StreamId, Stream> streams_;
-  StreamId last_stream_id_ = 0;
   std::unordered_map<SessionId, Session> sessions_;  // sort before iterating, to stay deterministic
 };
 

@@ -10,6 +10,8 @@
 
 #include <fmt/format.h>
 
+#include "coordination/pool/pools.h"
+#include "coordination/queue/queues.h"
 #include "coordination/sessions.h"
 #include "keyspace/interface.h"
 #include "keyspace/keyspace.h"
@@ -106,8 +108,7 @@ class FakeBackend final : public SessionsBackend {
   void apply(const keyspace::CommandHeader& header, const std::string& body, BackendRequestId request_id = 0) {
     bool done = keyspace_.apply(LogIndex(++index_), Term(term), encode_command(header, body));
     while (!done) done = keyspace_.run_slice();
-    if (request_id != 0) sessions_.on_written(now, request_id, keyspace_.reply());
-    sessions_.on_applied(now, keyspace::last_applied_changes(keyspace_));
+    sessions_.on_applied(now, keyspace::last_applied_changes(keyspace_), request_id);
   }
   // Writes a key as an etcd client would. The default lease never expires.
   void put(const std::string& key, LeaseId lease = {}, const std::string& value = {}) {
@@ -134,6 +135,11 @@ class FakeBackend final : public SessionsBackend {
   }
 
   Sessions& sessions() { return sessions_; }
+  StreamId new_stream_id() { return ++last_stream_id_; }
+  StreamId open_stream() {
+    sessions_.open_stream(new_stream_id());
+    return last_stream_id_;
+  }
   keyspace::Keyspace& keyspace() { return keyspace_; }
   size_t writes_waiting() const { return writes_.size(); }
   size_t reads_waiting() const { return reads_.size(); }
@@ -166,6 +172,7 @@ class FakeBackend final : public SessionsBackend {
   std::deque<BackendRequestId> reads_;
   std::deque<std::pair<BackendRequestId, std::vector<LeaseId>>> keep_alives_;
   Sessions sessions_;
+  StreamId last_stream_id_ = 0;
 };
 
 // Formats a response on one line, such as "7 granted orders@12" or "7#3 error WOULD_BLOCK".
@@ -259,7 +266,7 @@ inline std::string describe(const v1::SessionResponse& response) {
 // A client stream that a test controls.
 class TestStream {
  public:
-  explicit TestStream(FakeBackend& backend) : backend_(backend), id_(backend.sessions().open_stream()) {}
+  explicit TestStream(FakeBackend& backend) : backend_(backend), id_(backend.open_stream()) {}
 
   void send_request(const v1::SessionRequest& request) { backend_.sessions().request(backend_.now, id_, request); }
   void open(int64_t session) {

@@ -19,7 +19,7 @@ inline constexpr std::string_view kSecret = "0123456789abcdef";
 
 class SessionsTest : public testing::Test {
  protected:
-  SessionsTest() { stream_ = backend_.sessions().open_stream(); }
+  SessionsTest() { stream_ = backend_.open_stream(); }
 
   void send_request(const v1::SessionRequest& request) { send_on(stream_, request); }
   void send_on(StreamId stream, const v1::SessionRequest& request) {
@@ -96,17 +96,19 @@ class SessionsTest : public testing::Test {
   }
   // Opens a stream that is attached to the session the way a unary call is.
   StreamId open_unary_stream(int64_t session) {
-    const StreamId call = backend_.sessions().open_stream();
+    const StreamId call = backend_.new_stream_id();
     v1::SessionIdentity identity;
     identity.set_session(session);
     identity.set_secret(std::string(kSecret));
     identity.set_incarnation(1);
-    backend_.sessions().attach_for_call(backend_.now, call, identity);
+    v1::SessionRequest unanswered = operation_of(session, 0);
+    unanswered.mutable_stop_observing();
+    backend_.sessions().call(backend_.now, call, identity, unanswered);
     return call;
   }
   // Attaches the session to a new stream with a higher incarnation.
   StreamId attach_on_new_stream(int64_t session) {
-    const StreamId other = backend_.sessions().open_stream();
+    const StreamId other = backend_.open_stream();
     send_on(other, attach_of(session, 2));
     backend_.settle();
     return other;

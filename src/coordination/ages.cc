@@ -1,11 +1,11 @@
-#include "api/monitoring/ages.h"
+#include "coordination/ages.h"
 
 #include <algorithm>
 #include <utility>
 
 #include "coordination/lock/shared_lock_queue.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 
 void Ages::turn_end(Instant now, Revision revision, bool is_current) {
   if (revision != last_recorded_) {
@@ -29,7 +29,7 @@ void Ages::begin_catching_up() {
 
 void Ages::on_holder_left(const keyspace::View& view, ByteView name, const std::optional<keyspace::KeyValue>& successor,
                           Revision deleted) {
-  if (successor && coordination::holder_limit_of(view, *successor) == 1) {
+  if (successor && holder_limit_of(view, *successor) == 1) {
     grants_by_name_.insert_or_assign(
         std::string(name), Grant{.key = std::string(successor->key), .token = successor->create, .granted = deleted});
   } else if (const auto grant = grants_by_name_.find(name); grant != grants_by_name_.end()) {
@@ -56,4 +56,4 @@ Ages::Age Ages::of_claim(Instant now, ByteView name, Revision token) const {
   return of_revision(now, has_waited ? grant->second.granted : token);
 }
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

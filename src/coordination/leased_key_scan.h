@@ -10,7 +10,7 @@
 
 #include "keyspace/interface.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 
 class LeasedKeyScan {
  public:
@@ -44,4 +44,4 @@ class LeasedKeyScan {
   std::string next_key_;
 };
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

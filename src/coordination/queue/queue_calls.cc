@@ -1,20 +1,19 @@
-#include "api/native/queues.h"
+#include "coordination/queue/queue_calls.h"
 
 #include <optional>
 #include <utility>
 
 #include <fmt/format.h>
 
-#include "api/native/inspection_call.h"
-#include "base/assert.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_commands.h"
+#include "coordination/queue/queues.h"
 #include "coordination/recipe.h"
+#include "coordination/sessions.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 namespace {
 
-using coordination::Queues;
 using keyspace::GrpcCode;
 
 constexpr uint32_t kPageEntriesMax = 1000;
@@ -28,8 +27,8 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
                               const std::string& name) {
   v1::QueueDescription out;
   out.set_name(name);
-  const std::string dead = coordination::item_key(coordination::dead_letter_queue_name(name), {});
-  const std::string end = coordination::claim_prefix_end(dead);
+  const std::string dead = item_key(dead_letter_queue_name(name), {});
+  const std::string end = claim_prefix_end(dead);
   out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
   const std::optional<Queues::Summary> summary = queues.summary(name);
   if (!summary) return out;
@@ -38,7 +37,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
-  const std::string owned = coordination::ownership_key(name, summary->longest_running_task);
+  const std::string owned = ownership_key(name, summary->longest_running_task);
   const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);
   if (!owner) return out;
   v1::TaskDescription& longest_running_task = *out.mutable_longest();
@@ -55,13 +54,12 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
 template <class Request>
 class QueueCall : public ReadModifyWriteCall {
  public:
-  QueueCall(Context& context, const Queues& queues, net::ServerCall& wire, Method method)
-      : ReadModifyWriteCall(context, wire, method), queues_(queues) {}
+  using ReadModifyWriteCall::ReadModifyWriteCall;
 
  protected:
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = coordination::validate_pool_name(queue());
+    const std::optional<std::string_view> why = validate_pool_name(queue());
     if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if constexpr (requires { request_.count(); }) {
       if (!check(request_.count() <= kPageEntriesMax, "at most 1,000 tasks fit into one page")) return;
@@ -76,17 +74,16 @@ class QueueCall : public ReadModifyWriteCall {
       return request_.name();
     }
   }
-  [[nodiscard]] const Queues& queues() const { return queues_; }
+  [[nodiscard]] const Queues& queues() const { return host().sessions().queues(); }
   // Ends the call with NO_QUEUE and returns false if the queue does not exist.
   [[nodiscard]] bool check_queue() {
-    if (coordination::is_queue(view(), queue())) return true;
+    if (is_queue(view(), queue())) return true;
     fail(native_error(GrpcCode::kNotFound, "NO_QUEUE",
                       fmt::format("nobody has ever taken a task from a queue {}", queue())));
     return false;
   }
 
  private:
-  const Queues& queues_;
   Request request_;
 };
 
@@ -101,7 +98,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
       spend_budget(units, units);
       return false;  // the queue is still loading, so try again in the next turn
     }
-    answer(describe(queues(), view(), context().now(), queue()).SerializeAsString());
+    answer(describe(queues(), view(), host().now(), queue()).SerializeAsString());
     return true;
   }
 };
@@ -112,15 +109,15 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
 
  protected:
   bool run_step(uint32_t& units) override {
-    const std::string prefix = coordination::item_key(queue(), {});
+    const std::string prefix = item_key(queue(), {});
     if (scan_from_.empty())
       scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
-      const std::optional<std::string> next = coordination::scan_direct_children(
+      const std::optional<std::string> next = scan_direct_children(
           state, prefix, scan_from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
-            return key.lease.is_set() || !coordination::is_item_name(name) || add_to_page(state, name, key);
+            return key.lease.is_set() || !is_item_name(name) || add_to_page(state, name, key);
           });
       if (!next) {
         answer(list_.SerializeAsString());
@@ -141,16 +138,16 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
     }
     v1::TaskDescription& task = *list_.add_tasks();
     task.set_task(std::string(name));
-    const coordination::TaskRecord record = coordination::task_record(state, queue(), key);
+    const TaskRecord record = task_record(state, queue(), key);
     task.set_attempts(record.attempts);
     task.set_error(record.error);
-    if (const auto owner = state.get(coordination::ownership_key(queue(), name))) {
+    if (const auto owner = state.get(ownership_key(queue(), name))) {
       task.set_state(v1::RUNNING);
       task.set_worker(std::string(owner->value));
       task.set_token(owner->create.value());
       task.set_session(owner->lease.value());
-      task.set_for_ms(to_milliseconds(queues().age_of(context().now(), owner->create)));
-    } else if (coordination::is_delayed(state, queue(), key)) {
+      task.set_for_ms(to_milliseconds(queues().age_of(host().now(), owner->create)));
+    } else if (is_delayed(state, queue(), key)) {
       task.set_state(v1::LATER);
     }
     return true;
@@ -171,10 +168,10 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
       next_scan_key_.reset();
-      coordination::CommandBuilder command;
+      CommandBuilder command;
       retries_in_flight_ = 0;
       for (const std::string& name : next_retry_batch(state)) {
-        if (coordination::add_task_retry(state, queue(), name, command)) ++retries_in_flight_;
+        if (add_task_retry(state, queue(), name, command)) ++retries_in_flight_;
       }
       if (retries_in_flight_ > 0) {
         write_command(command.build());
@@ -195,7 +192,7 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     if (!request().task().empty()) return {request().task()};
     std::vector<std::string> out;
     if (is_scanning_failures_) {
-      const std::string prefix = coordination::task_record_key(queue(), {});
+      const std::string prefix = task_record_key(queue(), {});
       state.scan_records(prefix, scan_from_, kRetryBatchTasksMax, [&](ByteView key, const keyspace::Record&) {
         out.emplace_back(key.substr(prefix.size()));
         return true;
@@ -203,16 +200,15 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
       if (out.size() == kRetryBatchTasksMax) next_scan_key_ = prefix + out.back() + '\0';
       return out;
     }
-    const std::string prefix = coordination::item_key(coordination::dead_letter_queue_name(queue()), {});
+    const std::string prefix = item_key(dead_letter_queue_name(queue()), {});
     size_t bytes = 0;
-    next_scan_key_ =
-        coordination::scan_direct_children(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
-                                           [&](ByteView name, const keyspace::KeyValue& key) {
-                                             if (bytes > kRetryBatchBytes) return false;
-                                             bytes += key.value.size();
-                                             out.emplace_back(name);
-                                             return true;
-                                           });
+    next_scan_key_ = scan_direct_children(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
+                                          [&](ByteView name, const keyspace::KeyValue& key) {
+                                            if (bytes > kRetryBatchBytes) return false;
+                                            bytes += key.value.size();
+                                            out.emplace_back(name);
+                                            return true;
+                                          });
     if (bytes > kRetryBatchBytes) next_scan_key_ = prefix + out.back() + '\0';
     return out;
   }
@@ -259,7 +255,7 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
                         fmt::format("{} sessions take tasks from {}, and {} tasks run", summary->workers, queue(),
                                     summary->running)));
     } else {
-      write_command(coordination::encode_delete_queue(view(), queue()));
+      write_command(encode_delete_queue(view(), queue()));
     }
     return true;
   }
@@ -268,8 +264,7 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
 
 class ListQueuesCall final : public InspectionCall {
  public:
-  ListQueuesCall(Context& context, const Queues& queues, net::ServerCall& wire, Method method)
-      : InspectionCall(context, wire, method), queues_(queues) {}
+  using InspectionCall::InspectionCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -278,18 +273,17 @@ class ListQueuesCall final : public InspectionCall {
   }
   bool run_step(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
-    const std::string from =
-        coordination::queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
-    const std::string end = coordination::claim_prefix_end(coordination::kQueueKeyPrefix);
+    const std::string from = queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
+    const std::string end = claim_prefix_end(kQueueKeyPrefix);
     v1::QueueList list;
     (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
-      const std::string name(key.key.substr(coordination::kQueueKeyPrefix.size()));
-      if (!check_caller().require_read_below(name).allows()) return true;
+      const std::string name(key.key.substr(kQueueKeyPrefix.size()));
+      if (!host().check_caller().require_read_below(name).allows()) return true;
       if (list.queues_size() == most) {
         list.set_more(true);
         return false;
       }
-      *list.add_queues() = describe(queues_, view(), context().now(), name);
+      *list.add_queues() = describe(host().sessions().queues(), view(), host().now(), name);
       return true;
     });
     answer(list.SerializeAsString());
@@ -297,28 +291,15 @@ class ListQueuesCall final : public InspectionCall {
   }
 
  private:
-  const Queues& queues_;
   v1::ListQueues request_;
 };
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_queues_call(Context& context, const Queues& queues, net::ServerCall& wire,
-                                                   Method method) {
-  switch (method) {
-    case Method::kQueuesDescribe:
-      return std::make_unique<DescribeQueueCall>(context, queues, wire, method);
-    case Method::kQueuesList:
-      return std::make_unique<ListQueuesCall>(context, queues, wire, method);
-    case Method::kQueuesTasks:
-      return std::make_unique<ListTasksCall>(context, queues, wire, method);
-    case Method::kQueuesRetry:
-      return std::make_unique<RetryTasksCall>(context, queues, wire, method);
-    case Method::kQueuesDelete:
-      return std::make_unique<DeleteQueueCall>(context, queues, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const InspectionFactory kDescribeQueue = make_inspection<DescribeQueueCall>;
+constinit const InspectionFactory kListQueues = make_inspection<ListQueuesCall>;
+constinit const InspectionFactory kListTasks = make_inspection<ListTasksCall>;
+constinit const InspectionFactory kRetryTasks = make_inspection<RetryTasksCall>;
+constinit const InspectionFactory kDeleteQueue = make_inspection<DeleteQueueCall>;
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

@@ -1,16 +1,15 @@
-#include "api/native/group_list.h"
+#include "coordination/group/group_calls.h"
 
 #include <map>
 #include <string>
 
-#include "api/monitoring/leased_key_scan.h"
-#include "api/native/inspection_call.h"
+#include "coordination/leased_key_scan.h"
 #include "coordination/lock/listing.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_records.h"
 #include "coordination/recipe.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 namespace {
 
 class ListGroupsCall final : public InspectionCall {
@@ -22,7 +21,7 @@ class ListGroupsCall final : public InspectionCall {
     if (parse_request(message, request_) && check_page(request_)) read();
   }
   bool run_step(uint32_t& units) override {
-    if (!scan_.step(context().keyspace(), units, [this](const keyspace::KeyValue& key) { count(key); })) return false;
+    if (!scan_.step(host().keyspace(), units, [this](const keyspace::KeyValue& key) { count(key); })) return false;
     v1::GroupList list;
     list.set_more(member_counts_.size() > page_size_of(request_));
     if (list.more()) member_counts_.erase(std::prev(member_counts_.end()));
@@ -37,18 +36,16 @@ class ListGroupsCall final : public InspectionCall {
 
  private:
   void count(const keyspace::KeyValue& key) {
-    const ByteView name = coordination::name_of(key.key);
+    const ByteView name = name_of(key.key);
     if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_member(name, key)) return;
     ++member_counts_[std::string(name)];
     // One name beyond the page shows that another page follows.
     if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));
   }
   [[nodiscard]] bool is_member(ByteView name, const keyspace::KeyValue& key) {
-    if (coordination::validate_name(name) || name.ends_with('/') || name.ends_with(coordination::kWorkerGroupSuffix))
-      return false;
-    return !coordination::is_on_original_lease(key) &&
-           view().system_record(coordination::claim_record_key(key.key)) == nullptr &&
-           !view().get(coordination::queue_key(name));
+    if (validate_name(name) || name.ends_with('/') || name.ends_with(kWorkerGroupSuffix)) return false;
+    return !is_on_original_lease(key) && view().system_record(claim_record_key(key.key)) == nullptr &&
+           !view().get(queue_key(name));
   }
 
   v1::ListGroups request_;
@@ -58,8 +55,6 @@ class ListGroupsCall final : public InspectionCall {
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_group_list_call(Context& context, net::ServerCall& wire) {
-  return std::make_unique<ListGroupsCall>(context, wire, Method::kGroupsList);
-}
+constinit const InspectionFactory kListGroups = make_inspection<ListGroupsCall>;
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

@@ -11,7 +11,7 @@
 #include "coordination/revision_times.h"
 #include "keyspace/interface.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 
 class Ages {
  public:
@@ -54,7 +54,7 @@ class Ages {
   };
   static constexpr size_t kCatchUpsMax = 64;
 
-  coordination::RevisionTimes times_;
+  RevisionTimes times_;
   Revision last_recorded_;
   bool is_catching_up_ = true;
   // The revisions that were applied while catching up, oldest first.
@@ -63,4 +63,4 @@ class Ages {
   std::map<std::string, Grant, std::less<>> grants_by_name_;
 };
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

@@ -1,4 +1,4 @@
-#include "api/native/pools.h"
+#include "coordination/pool/pool_calls.h"
 
 #include <algorithm>
 #include <optional>
@@ -7,17 +7,16 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
-#include "api/native/inspection_call.h"
-#include "base/assert.h"
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_records.h"
+#include "coordination/pool/pools.h"
 #include "coordination/queue/queue_records.h"
 #include "coordination/recipe.h"
+#include "coordination/sessions.h"
 
-namespace conclave::api {
+namespace conclave::coordination {
 namespace {
 
-using coordination::Planner;
 using keyspace::GrpcCode;
 
 constexpr uint32_t kPageEntriesMax = 1000;
@@ -49,20 +48,19 @@ void add_counts(const Planner& planner, v1::PoolDescription& out) {
 template <class Request>
 class PoolCall : public ReadModifyWriteCall {
  public:
-  PoolCall(Context& context, const coordination::Pools& pools, net::ServerCall& wire, Method method)
-      : ReadModifyWriteCall(context, wire, method), pools_(pools) {}
+  using ReadModifyWriteCall::ReadModifyWriteCall;
 
  protected:
   void on_request(ByteView message) final {
     if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = coordination::validate_pool_name(pool());
+    const std::optional<std::string_view> why = validate_pool_name(pool());
     if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
     if (validate_request()) read();
   }
   // Validates the rest of the request. If it returns false, it must have ended the call.
   [[nodiscard]] virtual bool validate_request() { return true; }
   bool run_step(uint32_t& units) final {
-    const std::optional<v1::PoolSettings> settings = coordination::pool_settings(view(), pool());
+    const std::optional<v1::PoolSettings> settings = pool_settings(view(), pool());
     if (!settings && needs_pool()) {
       fail(pool_not_found_error(pool()));
       return true;
@@ -81,46 +79,40 @@ class PoolCall : public ReadModifyWriteCall {
     }
   }
   // Returns null while this server is still loading the pool.
-  [[nodiscard]] const Planner* planner() const { return pools_.find(pool()); }
-  [[nodiscard]] const coordination::Pools& pools() const { return pools_; }
+  [[nodiscard]] const Planner* planner() const { return host().sessions().pools().find(pool()); }
+  [[nodiscard]] const Pools& pools() const { return host().sessions().pools(); }
 
  private:
-  const coordination::Pools& pools_;
   Request request_;
 };
 
-class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget {
+class CreatePoolCall final : public PoolCall<v1::CreatePool> {
  public:
   using PoolCall::PoolCall;
   void on_timer(Instant) override { begin(); }
 
  protected:
-  void on_closed() override {
-    context().timers().stop(*this);
-    PoolCall::on_closed();
-  }
   bool validate_request() override {
-    return check(request().settings().delay_ms() <= coordination::kPoolDelayMsMax, "a delay is at most a minute") &&
-           check(request().settings().rejoin_ms() <= coordination::kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
+    return check(request().settings().delay_ms() <= kPoolDelayMsMax, "a delay is at most a minute") &&
+           check(request().settings().rejoin_ms() <= kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
            check(!request().settings().ends(), "use Delete instead of setting `ends`");
   }
   bool needs_pool() const override { return false; }
   bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
-    if (context().replica().feature_level() < coordination::kPoolsFeatureLevel &&
-        ++feature_level_polls_ <= kFeatureLevelPollsMax) {
+    if (host().feature_level() < kPoolsFeatureLevel && ++feature_level_polls_ <= kFeatureLevelPollsMax) {
       // A new cluster reaches the feature level within moments, so wait for it.
-      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
-    } else if (context().replica().feature_level() < coordination::kPoolsFeatureLevel) {
+      host().set_timer(host().now() + kFeatureLevelPollInterval);
+    } else if (host().feature_level() < kPoolsFeatureLevel) {
       fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
-    } else if (coordination::is_queue(view(), pool())) {
+    } else if (is_queue(view(), pool())) {
       fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
-    } else if (!view().get(coordination::pool_key(pool()))) {
+    } else if (!view().get(pool_key(pool()))) {
       size_t count = 0;
       pools().for_each([&](const std::string&, const Planner&) { ++count; });
-      if (count >= coordination::kPoolsMax) {
+      if (count >= kPoolsMax) {
         fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
       } else {
-        write_command(coordination::encode_create_pool(pool(), request().settings()));
+        write_command(encode_create_pool(pool(), request().settings()));
       }
     } else if (google::protobuf::util::MessageDifferencer::Equals(settings, request().settings())) {
       v1::PoolCreated created;
@@ -128,9 +120,9 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool>, public TimerTarget
       answer(created.SerializeAsString());
     } else {
       fail(native_error(GrpcCode::kFailedPrecondition, "POOL_DIFFERS",
-                        settings.ends() ? fmt::format("the pool {} is being deleted", pool())
-                                        : fmt::format("there is a pool {} with other settings: {}", pool(),
-                                                      coordination::encode(settings))));
+                        settings.ends()
+                            ? fmt::format("the pool {} is being deleted", pool())
+                            : fmt::format("there is a pool {} with other settings: {}", pool(), encode(settings))));
     }
     return true;
   }
@@ -149,7 +141,7 @@ class DeletePoolCall final : public PoolCall<v1::DeletePool> {
     if (settings.ends()) {
       done();
     } else {
-      write_command(coordination::encode_delete_pool(view(), pool()));
+      write_command(encode_delete_pool(view(), pool()));
     }
     return true;
   }
@@ -189,10 +181,10 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     out.set_weight(worker.weight);
     out.set_has_left(!worker.is_registered);
     if (!worker.is_registered) return out;
-    coordination::WorkerRecord record;
+    WorkerRecord record;
     const keyspace::KeyspaceView state = view();
-    const keyspace::Record* const found = state.system_record(coordination::worker_record_key(pool(), worker.name));
-    if (found == nullptr || !coordination::decode(found->value, record)) return out;
+    const keyspace::Record* const found = state.system_record(worker_record_key(pool(), worker.name));
+    if (found == nullptr || !decode(found->value, record)) return out;
     out.set_capacity(record.capacity);
     out.set_is_drained(record.is_drained);
     return out;
@@ -208,13 +200,13 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
     return check(request().count() <= kPageEntriesMax, "at most 1,000 items fit into one page");
   }
   bool run_pool_step(uint32_t& units, const v1::PoolSettings&) override {
-    const std::string prefix = coordination::item_key(pool(), {});
+    const std::string prefix = item_key(pool(), {});
     if (scan_from_.empty())
       scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
     const keyspace::KeyspaceView state = view();
     while (units > 0) {
       spend_budget(units, kKeysPerStep * kWorkUnitsPerItem);
-      const std::optional<std::string> next = coordination::scan_direct_children(
+      const std::optional<std::string> next = scan_direct_children(
           state, prefix, scan_from_, kKeysPerStep,
           [&](ByteView item, const keyspace::KeyValue& key) { return key.lease.is_set() || add_to_page(state, item); });
       if (!next) {
@@ -231,14 +223,14 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
   [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView item) {
     v1::PoolItem out;
     out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
-    const std::optional<coordination::OwnedItem> owner = coordination::owner_of_item(state, pool(), item);
+    const std::optional<OwnedItem> owner = owner_of_item(state, pool(), item);
     const Planner* const known = planner();
     const std::optional<Planner::Summary> summary = known == nullptr ? std::nullopt : known->summary(item);
     if (owner) {
       if (request().unsettled() && owner->next.empty()) return true;
       out.set_worker(owner->worker);
       out.set_token(owner->token.value());
-      context().ages().of_revision(context().now(), owner->token).write_to(out);
+      host().ages().of_revision(host().now(), owner->token).write_to(out);
       out.set_next(owner->next);
       out.set_late(summary && summary->is_recall_overdue);
     } else if (known == nullptr) {
@@ -247,7 +239,7 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       out.set_why(v1::NOT_SERVABLE);
     } else {
       // If the planner gives no current reason, the item has only just become free.
-      const Instant now = context().now();
+      const Instant now = host().now();
       const bool is_over = summary->why == v1::SERVED || summary->until <= now;
       out.set_why(is_over ? v1::BEING_PLACED : summary->why);
       if (!is_over && summary->until != kNever) out.set_for_ms(to_milliseconds(summary->until - now));
@@ -272,8 +264,8 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
  protected:
   bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& item = request().item();
-    const std::optional<coordination::OwnedItem> owner = coordination::owner_of_item(view(), pool(), item);
-    if (!coordination::is_worker(view(), pool(), request().to())) {
+    const std::optional<OwnedItem> owner = owner_of_item(view(), pool(), item);
+    if (!is_worker(view(), pool(), request().to())) {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
                         fmt::format("nobody serves {} as {}", pool(), request().to())));
     } else if (!owner) {
@@ -283,7 +275,7 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
                owner->worker == request().to() || owner->next == request().to()) {
       done();
     } else {
-      write_command(coordination::encode_move(*owner, request().to()));
+      write_command(encode_move(*owner, request().to()));
     }
     return true;
   }
@@ -300,7 +292,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
  protected:
   bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& worker = request().worker();
-    if (const auto command = coordination::encode_drain(view(), pool(), worker, request().undo())) {
+    if (const auto command = encode_drain(view(), pool(), worker, request().undo())) {
       write_command(*command);
     } else {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
@@ -320,8 +312,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
 
 class ListPoolsCall final : public InspectionCall {
  public:
-  ListPoolsCall(Context& context, const coordination::Pools& pools, net::ServerCall& wire, Method method)
-      : InspectionCall(context, wire, method), pools_(pools) {}
+  using InspectionCall::InspectionCall;
 
  protected:
   void on_request(ByteView message) override {
@@ -330,22 +321,21 @@ class ListPoolsCall final : public InspectionCall {
   }
   bool run_step(uint32_t&) override {
     const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
-    const std::string from =
-        coordination::pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
+    const std::string from = pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
     v1::PoolList list;
-    (void)view().scan(keyspace::KeyRange::of(from, coordination::claim_prefix_end(coordination::kPoolKeyPrefix)),
-                      2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
-                        const std::string name(key.key.substr(coordination::kPoolKeyPrefix.size()));
-                        if (!check_caller().require_read_below(name).allows()) return true;
+    (void)view().scan(keyspace::KeyRange::of(from, claim_prefix_end(kPoolKeyPrefix)), 2 * kPageEntriesMax,
+                      [&](const keyspace::KeyValue& key) {
+                        const std::string name(key.key.substr(kPoolKeyPrefix.size()));
+                        if (!host().check_caller().require_read_below(name).allows()) return true;
                         if (list.pools_size() == most) {
                           list.set_more(true);
                           return false;
                         }
                         v1::PoolDescription& pool = *list.add_pools();
                         pool.set_name(name);
-                        *pool.mutable_settings() =
-                            coordination::pool_settings(view(), name).value_or(v1::PoolSettings());
-                        if (const Planner* const planner = pools_.find(name)) add_counts(*planner, pool);
+                        *pool.mutable_settings() = pool_settings(view(), name).value_or(v1::PoolSettings());
+                        if (const Planner* const planner = host().sessions().pools().find(name))
+                          add_counts(*planner, pool);
                         return true;
                       });
     answer(list.SerializeAsString());
@@ -353,32 +343,17 @@ class ListPoolsCall final : public InspectionCall {
   }
 
  private:
-  const coordination::Pools& pools_;
   v1::ListPools request_;
 };
 
 }  // namespace
 
-std::unique_ptr<net::CallHandler> make_pools_call(Context& context, const coordination::Pools& pools,
-                                                  net::ServerCall& wire, Method method) {
-  switch (method) {
-    case Method::kPoolsCreate:
-      return std::make_unique<CreatePoolCall>(context, pools, wire, method);
-    case Method::kPoolsDelete:
-      return std::make_unique<DeletePoolCall>(context, pools, wire, method);
-    case Method::kPoolsDescribe:
-      return std::make_unique<DescribePoolCall>(context, pools, wire, method);
-    case Method::kPoolsList:
-      return std::make_unique<ListPoolsCall>(context, pools, wire, method);
-    case Method::kPoolsItems:
-      return std::make_unique<ListItemsCall>(context, pools, wire, method);
-    case Method::kPoolsMove:
-      return std::make_unique<MoveItemCall>(context, pools, wire, method);
-    case Method::kPoolsDrain:
-      return std::make_unique<DrainWorkerCall>(context, pools, wire, method);
-    default:
-      UNREACHABLE();
-  }
-}
+constinit const InspectionFactory kCreatePool = make_inspection<CreatePoolCall>;
+constinit const InspectionFactory kDeletePool = make_inspection<DeletePoolCall>;
+constinit const InspectionFactory kDescribePool = make_inspection<DescribePoolCall>;
+constinit const InspectionFactory kListPools = make_inspection<ListPoolsCall>;
+constinit const InspectionFactory kListItems = make_inspection<ListItemsCall>;
+constinit const InspectionFactory kMoveItem = make_inspection<MoveItemCall>;
+constinit const InspectionFactory kDrainWorker = make_inspection<DrainWorkerCall>;
 
-}  // namespace conclave::api
+}  // namespace conclave::coordination

@@ -1,0 +1,242 @@
+#include "coordination/lock/lock_calls.h"
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/mark.h"
+#include "coordination/lock/claim_record.h"
+#include "coordination/lock/listing.h"
+#include "coordination/lock/owned_claim.h"
+#include "coordination/recipe.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+namespace {
+
+using keyspace::ErrorId;
+using keyspace::GrpcCode;
+
+// ForceRelease polls at this interval to see whether the holder has released the lock voluntarily.
+constexpr Duration kReleasePollInterval = std::chrono::milliseconds(100);
+
+constexpr std::string_view kNotHeldReason = "NOT_HELD";
+constexpr std::string_view kNotASessionReason = "NOT_A_SESSION";
+
+void add_age(InspectionHost& host, const std::string& name, v1::LockClaim& claim) {
+  host.ages().of_claim(host.now(), name, Revision(claim.token())).write_to(claim);
+  // A claim is in its lock delay if it has been moved away from the lease whose id is in its key.
+  const std::optional<keyspace::KeyValue> key = keyspace::KeyspaceView(host.keyspace()).get(claim.key());
+  claim.set_is_delayed(key && key->version > 1 && !is_on_original_lease(*key) &&
+                       parse_hex(key->key.substr(name_of(key->key).size() + 1)));
+}
+
+v1::LockDescription with_ages(InspectionHost& host, v1::LockDescription lock) {
+  if (lock.has_owner()) add_age(host, lock.name(), *lock.mutable_owner());
+  for (v1::LockClaim& claim : *lock.mutable_holders()) add_age(host, lock.name(), claim);
+  for (v1::LockClaim& claim : *lock.mutable_waiters()) add_age(host, lock.name(), claim);
+  return lock;
+}
+
+class ValidateLockCall final : public NamedResourceCall<v1::ValidateLock> {
+ public:
+  using NamedResourceCall::NamedResourceCall;
+
+ protected:
+  bool run_step(uint32_t&) override {
+    answer(validity_of(view(), request().name(), request().token()).SerializeAsString());
+    return true;
+  }
+};
+
+class DescribeLockCall final : public NamedResourceCall<v1::DescribeLock> {
+ public:
+  using NamedResourceCall::NamedResourceCall;
+
+ protected:
+  bool run_step(uint32_t& units) override {
+    if (!scan_) scan_.emplace(request().name());
+    while (units > 0) {
+      spend_budget(units, kClaimKeysPerStep);
+      if (!scan_->step(view(), kClaimKeysPerStep)) continue;
+      answer(with_ages(host(), scan_->lock(view())).SerializeAsString());
+      return true;
+    }
+    return false;
+  }
+
+ private:
+  std::optional<ClaimScan> scan_;
+};
+
+class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
+ public:
+  using ListNamesCall::ListNamesCall;
+
+ protected:
+  NameScan::NameKind name_kind() const override { return NameScan::NameKind::kLocks; }
+  bool has_filter() const override { return request().only_waited_for(); }
+  AddResult add(const FoundName& name, v1::LockList& list) override {
+    if (has_filter() && name.claims < 2) return AddResult::kLeftOut;
+    if (claim_scan_ && !claim_scan_->step(view(), kClaimKeysPerStep)) return AddResult::kNeedsAnotherStep;
+    v1::LockDescription lock = describe_lock(view(), name);
+    if (claim_scan_) {
+      lock.set_waiting(claim_scan_->lock(view()).waiting());
+      claim_scan_.reset();
+    } else if (static_cast<size_t>(lock.holding()) == kListedWaitersMax && lock.waiting() > 0) {
+      // The count of holders has reached its cap, so some of the other claims may be holders too.
+      claim_scan_.emplace(name.name);
+      return AddResult::kNeedsAnotherStep;
+    }
+    if (has_filter() && lock.waiting() == 0) return AddResult::kLeftOut;
+    *list.add_locks() = with_ages(host(), std::move(lock));
+    return AddResult::kAdded;
+  }
+
+ private:
+  std::optional<ClaimScan> claim_scan_;
+};
+
+// ---- Requested and forced releases ----
+
+class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLock> {
+ public:
+  using NamedResourceCall::NamedResourceCall;
+
+ protected:
+  bool validate_request() override {
+    return check(request().note().size() <= kNoteBytesMax, "a note has at most 256 bytes") &&
+           check(request().token() >= 0, "a token must be positive");
+  }
+  bool run_step(uint32_t&) override {
+    claim_ = owned_claim_of(view(), request().name(), request().token());
+    if (!claim_) {
+      fail_as_not_held();
+    } else if (!claim_->is_session) {
+      fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
+                        fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
+    } else {
+      write_command(encode_release_request(*claim_, request().note()));
+    }
+    return true;
+  }
+  void applied(const keyspace::Reply& reply) override {
+    if (reply.error == ErrorId::kNone) {
+      v1::ReleaseWasRequested asked;
+      asked.set_token(claim_->create.value());
+      answer(asked.SerializeAsString());
+    } else if (reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound) {
+      fail_as_not_held();
+    } else {
+      fail(native_error(reply.error));
+    }
+  }
+
+ private:
+  void fail_as_not_held() {
+    fail(native_error(GrpcCode::kNotFound, kNotHeldReason, fmt::format("nobody holds {}", request().name())));
+  }
+  std::optional<OwnedClaim> claim_;
+};
+
+// Asks the holder to release the lock, waits for a grace period, and then deletes the claim. If the operator cancels
+// the call first, the claim stays.
+class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock> {
+ public:
+  using NamedResourceCall::NamedResourceCall;
+
+  void on_timer(Instant now) override {
+    if (host().keyspace().is_busy()) {
+      host().set_timer(now + kReleasePollInterval);
+      return;
+    }
+    const std::optional<keyspace::KeyValue> claim = view().get(claim_->key);
+    if (!claim || claim->create != claim_->create) {
+      end(true);
+    } else if (now >= force_at_) {
+      force_release();
+    } else {
+      host().set_timer(std::min(now + kReleasePollInterval, force_at_));
+    }
+  }
+
+ protected:
+  bool validate_request() override {
+    return check(request().token() > 0, "a token must be positive") &&
+           check(request().reason().size() <= kNoteBytesMax, "a reason has at most 256 bytes");
+  }
+  bool run_step(uint32_t&) override {
+    claim_ = owned_claim_of(view(), request().name(), request().token());
+    if (!claim_) {
+      end(false);
+      return true;
+    }
+    const std::optional<keyspace::LeaseInfo> lease = view().lease(claim_->lease);
+    if (request().now() || !lease) {
+      force_release();
+      return true;
+    }
+    grace_period_ = std::chrono::milliseconds(lease->ttl_ms);
+    if (claim_->is_session) {
+      write_command(encode_release_request(*claim_, request().reason()));
+    } else {
+      start_grace_period();
+    }
+    return true;
+  }
+  void applied(const keyspace::Reply& reply) override {
+    const bool is_gone = reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound;
+    if (is_gone) {
+      // The claim was released or lost after we read it.
+      end(was_release_requested_);
+    } else if (reply.error != ErrorId::kNone) {
+      fail(native_error(reply.error));
+    } else if (is_forced_) {
+      host().log_forced_action({.event = "lock_forced",
+                                .name = request().name(),
+                                .token = request().token(),
+                                .reason = request().reason(),
+                                .description = holder_description_});
+      end(true);
+    } else {
+      start_grace_period();
+    }
+  }
+
+ private:
+  void start_grace_period() {
+    was_release_requested_ = true;
+    force_at_ = host().now() + grace_period_;
+    host().set_timer(host().now() + kReleasePollInterval);
+  }
+  void force_release() {
+    REACHED(claim_forced);
+    is_forced_ = true;
+    if (const auto claim = view().get(claim_->key)) holder_description_ = lock_claim_of(view(), *claim).description();
+    write_command(encode_forced_release(*claim_, request().reason()));
+  }
+  void end(bool held) {
+    v1::Released released;
+    released.set_held(held);
+    answer(released.SerializeAsString());
+  }
+
+  std::optional<OwnedClaim> claim_;
+  std::string holder_description_;
+  Duration grace_period_{};
+  Instant force_at_ = kNever;
+  bool was_release_requested_ = false;  // the holder has been asked to release the lock
+  bool is_forced_ = false;
+};
+
+}  // namespace
+
+constinit const InspectionFactory kValidateLock = make_inspection<ValidateLockCall>;
+constinit const InspectionFactory kDescribeLock = make_inspection<DescribeLockCall>;
+constinit const InspectionFactory kListLocks = make_inspection<ListLocksCall>;
+constinit const InspectionFactory kRequestRelease = make_inspection<RequestReleaseCall>;
+constinit const InspectionFactory kForceRelease = make_inspection<ForceReleaseCall>;
+
+}  // namespace conclave::coordination

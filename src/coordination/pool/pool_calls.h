@@ -1,0 +1,16 @@
+// The operators' calls for pools (conclave/v1/pool.proto).
+#pragma once
+
+#include "coordination/inspection_call.h"
+
+namespace conclave::coordination {
+
+extern const InspectionFactory kCreatePool;
+extern const InspectionFactory kDeletePool;
+extern const InspectionFactory kDescribePool;
+extern const InspectionFactory kListPools;
+extern const InspectionFactory kListItems;
+extern const InspectionFactory kMoveItem;
+extern const InspectionFactory kDrainWorker;
+
+}  // namespace conclave::coordination

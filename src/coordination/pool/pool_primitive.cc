@@ -1,0 +1,102 @@
+#include "coordination/pool/pool_primitive.h"
+
+#include <memory>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/mark.h"
+#include "base/metric_label.h"
+#include "coordination/pool/pool_operations.h"
+
+namespace conclave::coordination {
+
+PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members)
+    : options_(parts.options),
+      backend_(parts.backend),
+      items_(backend_, parts.registry),
+      pools_(permission_check_of(backend_)),
+      review_(kWorkerRecordPrefix,
+              [this](Instant now, const keyspace::View& view, ByteView key) { pools_.on_record(now, view, key); }) {
+  parts.operations.add(v1::SessionRequest::kServe, std::make_unique<ServeOperation>(parts.backend, members, items_));
+  parts.operations.add(v1::SessionRequest::kStopServing,
+                       std::make_unique<StopServingOperation>(parts.backend, members));
+  parts.operations.add(v1::SessionRequest::kGiveBack, std::make_unique<GiveBackOperation>(parts.backend, items_));
+}
+
+void PoolPrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
+  const keyspace::View& view = backend_.view();
+  for (const keyspace::RecordChange& change : applied.effects.records) {
+    if (change.key.starts_with(kWorkerRecordPrefix)) pools_.on_record(now, view, change.key);
+    review_.on_record(now, view, change.key);
+  }
+  follow_events(applied);
+  pools_.after_entry(now, view, options_.pool_keys_per_turn);
+}
+
+void PoolPrimitive::follow_events(const keyspace::Applied& applied) {
+  // Only an internal command can create a pool or assign an item.
+  const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
+  if (applied.event_count == 0 || !(is_internal || pools_.needs_events() || items_.needs_events())) return;
+  if (applied.event_count > options_.pool_events_per_entry_max) {
+    REACHED(pools_read_again);
+    pools_.begin_rebuild();
+    items_.on_too_many_events();
+    return;
+  }
+  const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
+  applied.events([this, has_expired_sessions](const keyspace::Version& event) {
+    pools_.on_event(event, has_expired_sessions);
+    items_.on_event(event);
+  });
+  items_.finish_entry();
+}
+
+std::optional<Proposal> PoolPrimitive::next_proposal(Instant now) {
+  if (review_.is_running()) return std::nullopt;
+  std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view());
+  if (!decision) return std::nullopt;
+  return Proposal{
+      .command = std::move(decision->command),
+      .on_finished = [this, pool = decision->pool, number = decision->number](Instant at, ProposalOutcome outcome) {
+        pools_.on_proposal_finished(at, pool, number, outcome);
+      }};
+}
+
+bool PoolPrimitive::has_work() const {
+  return items_.has_work() || review_.is_running() || pools_.has_work() || pools_.has_decisions();
+}
+
+void PoolPrimitive::work(Instant now) {
+  items_.work();
+  if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
+  if (pools_.has_work()) pools_.work(now, backend_.view(), options_.pool_keys_per_turn);
+}
+
+// Only the leader reports pool metrics, so that summing over all servers gives the right value.
+void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant /*now*/, std::string& out) const {
+  if (pools_.term() == Term()) return;
+  const auto add = [&](std::string_view name, std::string_view help, auto lines) {
+    out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
+    pools_.for_each([&](const std::string& pool, const Planner& planner) { lines(escape_label(pool), planner); });
+  };
+  add("items", "Items of a pool.", [&](const std::string& pool, const Planner& planner) {
+    out += fmt::format("conclave_pool_items{{pool=\"{}\"}} {}\n", pool, planner.items());
+  });
+  add("items_asked_back", "Items that are being recalled from their worker.",
+      [&](const std::string& pool, const Planner& planner) {
+        out += fmt::format("conclave_pool_items_asked_back{{pool=\"{}\"}} {}\n", pool, planner.recalled_count());
+      });
+  add("items_unserved", "Items that have no worker, by reason.", [&](const std::string& pool, const Planner& planner) {
+    Planner::UnservedCounts counts = planner.unserved();
+    counts[v1::NOT_SERVABLE] += planner.ignored_items();
+    for (size_t why = 0; why < counts.size(); ++why) {
+      if (counts[why] == 0) continue;
+      std::string reason = v1::Unserved_Name(static_cast<v1::Unserved>(why));
+      std::ranges::transform(reason, reason.begin(), [](unsigned char c) { return std::tolower(c); });
+      out += fmt::format("conclave_pool_items_unserved{{pool=\"{}\",reason=\"{}\"}} {}\n", pool, reason, counts[why]);
+    }
+  });
+}
+
+}  // namespace conclave::coordination

@@ -1,0 +1,42 @@
+// Pools. Workers are the members of a group, and the leader spreads the items over them.
+#pragma once
+
+#include "coordination/group/session_members.h"
+#include "coordination/pool/pools.h"
+#include "coordination/pool/session_items.h"
+#include "coordination/pool/worker_review.h"
+#include "coordination/primitive.h"
+
+namespace conclave::coordination {
+
+class PoolPrimitive final : public Primitive {
+ public:
+  PoolPrimitive(const SessionParts& parts, SessionMembers& members);
+  [[nodiscard]] const Pools& pools() const { return pools_; }
+  // A running task has the same ownership key as an item, so queues use this too.
+  [[nodiscard]] SessionItems& items() { return items_; }
+
+  void on_applied(Instant now, const keyspace::Applied& applied) override;
+  void rebuild() override { pools_.begin_rebuild(); }
+  void on_access_changed() override { review_.begin(); }
+  void set_leader_term(Term term) override { pools_.set_leader_term(term); }
+  [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
+  [[nodiscard]] Instant next_deadline() const override { return pools_.next_deadline(); }
+  [[nodiscard]] bool has_work() const override;
+  void work(Instant now) override;
+
+  void on_attached(SessionId session) override { items_.list(session); }
+  void forget(SessionId session) override { items_.forget(session); }
+  void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;
+
+ private:
+  void follow_events(const keyspace::Applied& applied);
+
+  const SessionsOptions& options_;
+  SessionsBackend& backend_;
+  SessionItems items_;
+  Pools pools_;
+  WorkerReview review_;
+};
+
+}  // namespace conclave::coordination

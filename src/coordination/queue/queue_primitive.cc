@@ -1,0 +1,123 @@
+#include "coordination/queue/queue_primitive.h"
+
+#include <memory>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/metric_label.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_operations.h"
+#include "coordination/recipe.h"
+
+namespace conclave::coordination {
+
+QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
+    : options_(parts.options),
+      backend_(parts.backend),
+      registry_(parts.registry),
+      operations_(parts.operations),
+      queues_(permission_check_of(backend_)),
+      review_(kConsumerRecordPrefix,
+              [this](Instant, const keyspace::View& view, ByteView key) { queues_.on_record(view, key); }) {
+  parts.operations.add(v1::SessionRequest::kConsume, std::make_unique<ConsumeOperation>(parts.backend, items));
+  parts.operations.add(v1::SessionRequest::kTake, std::make_unique<TakeOperation>(parts.backend, items));
+  parts.operations.add(v1::SessionRequest::kDone, std::make_unique<EndTaskOperation>(parts.backend, items));
+  parts.operations.add(v1::SessionRequest::kFailed, std::make_unique<EndTaskOperation>(parts.backend, items));
+  parts.operations.add(v1::SessionRequest::kEnqueue, std::make_unique<EnqueueOperation>(parts.backend));
+}
+
+void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
+  const keyspace::View& view = backend_.view();
+  for (const keyspace::RecordChange& change : applied.effects.records) {
+    queues_.on_record(view, change.key);
+    review_.on_record(now, view, change.key);
+  }
+  queues_.record_revision_time(now, view.revision());
+  follow_events(now, applied);
+  queues_.after_entry(backend_.view(), options_.pool_keys_per_turn);
+}
+
+// Also resumes the Take of each session that has been given a task.
+void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied) {
+  // Only an internal command can declare a queue.
+  const bool is_internal = applied.reply.header.kind == keyspace::CommandKind::kInternal;
+  if (applied.event_count == 0 || !(is_internal || queues_.needs_events())) return;
+  std::vector<SessionId> owners;
+  if (applied.event_count > options_.pool_events_per_entry_max) {
+    queues_.begin_rebuild();
+    owners = registry_.all_sessions();
+  } else {
+    const bool has_ended_leases = !applied.effects.leases_ended.empty();
+    applied.events([&](const keyspace::Version& event) {
+      queues_.on_event(event, has_ended_leases);
+      if (event.lease() == 0 || !event.key->bytes().starts_with(kOwnershipKeyPrefix)) return;
+      const SessionId owner = session_of(LeaseId(event.lease()));
+      if (owners.empty() || owners.back() != owner) owners.push_back(owner);
+    });
+  }
+  for (const SessionId owner : owners) operations_.resume(now, owner);
+}
+
+std::optional<Proposal> QueuePrimitive::next_proposal(Instant now) {
+  if (review_.is_running()) return std::nullopt;
+  std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view());
+  if (!decision) return std::nullopt;
+  return Proposal{.command = std::move(decision->command),
+                  .on_finished = [this, number = decision->number](Instant at, ProposalOutcome outcome) {
+                    queues_.on_proposal_finished(at, number, outcome);
+                  }};
+}
+
+bool QueuePrimitive::has_work() const {
+  return review_.is_running() || queues_.has_work() || queues_.has_decisions();
+}
+
+void QueuePrimitive::work(Instant now) {
+  if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
+  if (queues_.has_work()) queues_.work(backend_.view(), options_.pool_keys_per_turn);
+}
+
+// Only the leader reports queue metrics, so that summing over all servers gives the right value.
+void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std::string& out) const {
+  if (queues_.term() == Term()) return;
+  using Summary = Queues::Summary;
+  std::vector<std::pair<std::string, Summary>> all;
+  queues_.for_each(
+      [&](const std::string& queue, const Summary& standing) { all.emplace_back(escape_label(queue), standing); });
+  const auto add = [&](std::string_view name, std::string_view help, auto lines) {
+    out += fmt::format("# HELP conclave_queue_{0} {1}\n# TYPE conclave_queue_{0} gauge\n", name, help);
+    for (const auto& [queue, standing] : all) lines(queue, standing);
+  };
+  const auto seconds_since = [&](Revision revision) {
+    return revision == Revision() ? 0 : std::chrono::duration<double>(queues_.age_of(now, revision)).count();
+  };
+  add("tasks", "Tasks of a queue, by state.", [&](const std::string& queue, const Summary& standing) {
+    out += fmt::format(
+        "conclave_queue_tasks{{queue=\"{0}\",state=\"waiting\"}} {1}\n"
+        "conclave_queue_tasks{{queue=\"{0}\",state=\"running\"}} {2}\n"
+        "conclave_queue_tasks{{queue=\"{0}\",state=\"later\"}} {3}\n",
+        queue, standing.waiting, standing.running, standing.delayed);
+  });
+  // Dead tasks are counted from their keys, because a dead-letter queue is not loaded until it has a worker. The tree
+  // is read directly, because a View must not be used while a large entry is being applied.
+  queues_.for_each([&](const std::string& queue, const Summary&) {
+    const std::string dead = item_key(dead_letter_queue_name(queue), {});
+    const std::string end = claim_prefix_end(dead);
+    out += fmt::format("conclave_queue_tasks{{queue=\"{}\",state=\"dead\"}} {}\n", escape_label(queue),
+                       store.tree().totals(keyspace::KeyRange::of(dead, end)).live_keys);
+  });
+  add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
+    out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
+  });
+  add("oldest_seconds", "How long the oldest task has waited.", [&](const std::string& queue, const Summary& standing) {
+    out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));
+  });
+  add("longest_run_seconds", "How long the longest-running task has run.",
+      [&](const std::string& queue, const Summary& standing) {
+        out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
+                           seconds_since(standing.longest_running_token));
+      });
+}
+
+}  // namespace conclave::coordination

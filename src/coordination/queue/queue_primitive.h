@@ -1,0 +1,37 @@
+// Queues. A task is a key, and the leader assigns the oldest one to the consumer with the fewest tasks.
+#pragma once
+
+#include "coordination/pool/session_items.h"
+#include "coordination/pool/worker_review.h"
+#include "coordination/primitive.h"
+#include "coordination/queue/queues.h"
+
+namespace conclave::coordination {
+
+class QueuePrimitive final : public Primitive {
+ public:
+  QueuePrimitive(const SessionParts& parts, SessionItems& items);
+  [[nodiscard]] const Queues& queues() const { return queues_; }
+
+  void on_applied(Instant now, const keyspace::Applied& applied) override;
+  void rebuild() override { queues_.begin_rebuild(); }
+  void on_access_changed() override { review_.begin(); }
+  void set_leader_term(Term term) override { queues_.set_leader_term(term); }
+  [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
+  [[nodiscard]] Instant next_deadline() const override { return queues_.next_deadline(); }
+  [[nodiscard]] bool has_work() const override;
+  void work(Instant now) override;
+  void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;
+
+ private:
+  void follow_events(Instant now, const keyspace::Applied& applied);
+
+  const SessionsOptions& options_;
+  SessionsBackend& backend_;
+  StreamRegistry& registry_;
+  Operations& operations_;
+  Queues queues_;
+  WorkerReview review_;
+};
+
+}  // namespace conclave::coordination
