@@ -36,7 +36,7 @@ inline constexpr size_t kStreamBytesQueuedMax = size_t{256} << 10;
 inline constexpr size_t kWatchRequestsWaitingMax = 1024;
 inline constexpr size_t kWatchRequestBytesWaitingMax = size_t{4} << 20;
 
-// These limit the requests that wait for a second access check (held_requests.h). The count is per call. The size is
+// These limit the requests that wait for a second access check (call/call.cc). The count is per call. The size is
 // for all calls together, because unauthenticated clients can send such requests.
 inline constexpr size_t kHeldRequestsMax = 65'536;
 inline constexpr size_t kHeldRequestBytesMax = size_t{64} << 20;

@@ -295,7 +295,8 @@ TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
 TEST(AccessLevel, NoUserIsAddedWhileAServerWouldNotCheck) {
   testing::Cluster cluster({.replica = {.feature_level_max = access::kAccessFeatureLevel - 1}});
   cluster.elect();
-  const auto added = cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request(kUserAdd, "name: 'u'"));
+  const auto added =
+      cluster.call("/etcdserverpb.Auth/UserAdd", testing::encode_request("/etcdserverpb.Auth/UserAdd", "name: 'u'"));
   cluster.advance(3s);
   EXPECT_EQ(added->outcome(), "9 etcdserver: not capable");
 }

@@ -84,7 +84,7 @@ TEST_F(OperatorsTest, AHoldersAgeCountsFromTheGrantAndAWaitersFromItsRequest) {
 }
 
 TEST(Ages, WhatAServerAppliesWhileCatchingUpHasOnlyALowerBound) {
-  Ages ages;
+  coordination::Ages ages;
   const Instant start{1000s};
   ages.turn_end(start, Revision(50), false);
   ages.turn_end(start + 1s, Revision(60), true);

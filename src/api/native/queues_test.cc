@@ -92,6 +92,68 @@ TEST_F(QueuesTest, WhoWaitsInVainIsGivenNothingAfterwards) {
   EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1);
 }
 
+TEST_F(QueuesTest, ATakeThatIsCancelledOnItsWayToTheLogLeavesNoConsumer) {
+  v1::TakeRequest request;
+  *request.mutable_identity() = calls_.identity();
+  request.mutable_identity()->set_sequence(1);
+  request.mutable_take()->add_queues("emails");
+  const auto leaves = cluster_.open("/conclave.v1.Queues/Take", 1);
+  leaves->send_request(request);
+  leaves->cancel();
+  cluster_.settle();
+  cluster_.put("emails/a", "");
+  cluster_.settle();
+  const auto queue = call_method<v1::QueueDescription>("Describe", v1::DescribeQueue());
+  EXPECT_EQ(queue.waiting(), 1);
+  EXPECT_EQ(queue.workers(), 0);
+}
+
+TEST_F(QueuesTest, ARetryOfAWaitingTakeGetsTheTaskAlthoughTheFirstCallIsCancelledLater) {
+  const auto first = take(calls_);
+  calls_.set_sequence(0);
+  const auto retry = take(calls_);
+  first->cancel();
+  cluster_.settle();
+  cluster_.put("emails/a", "");
+  cluster_.settle();
+  ASSERT_EQ(retry->outcome(), "OK");
+  EXPECT_EQ(retry->answer<v1::TasksTaken>().tasks_size(), 1);
+}
+
+TEST_F(QueuesTest, CancelEndsAWaitingTake) {
+  const auto waits = take(calls_);
+  v1::CancelRequest request;
+  request.mutable_cancel()->set_operation(1);
+  request.mutable_cancel()->add_names("emails");
+  EXPECT_EQ(calls_.send_operation("Sessions/Cancel", request)->outcome(), "OK");
+  EXPECT_NE(waits->outcome().find("CANCELLED"), std::string::npos);
+  cluster_.put("emails/a", "");
+  cluster_.settle();
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).waiting(), 1);
+}
+
+TEST_F(QueuesTest, TakeWorksOnTheStreamAndReturnsOnlyTasksOfItsQueues) {
+  testing::SessionStream stream(cluster_);
+  ASSERT_TRUE(stream.ask(testing::SessionStream::open_request(9)).has_opened());
+  const auto take_from = [&](uint64_t sequence, const std::string& queue) {
+    cluster_.put(queue + "/a", queue);
+    v1::SessionRequest request;
+    request.set_session(9);
+    request.set_sequence(sequence);
+    request.mutable_take()->add_queues(queue);
+    request.mutable_take()->set_count(2);
+    stream.send_request(request);
+    std::string values;
+    for (const v1::SessionResponse& response : stream.take_responses()) {
+      if (response.sequence() != sequence) continue;
+      for (const v1::TakenTask& taken : response.tasks_taken().tasks()) values += taken.task().value() + ";";
+    }
+    return values;
+  };
+  EXPECT_EQ(take_from(1, "emails/eu"), "emails/eu;");
+  EXPECT_EQ(take_from(2, "emails"), "emails;");
+}
+
 TEST_F(QueuesTest, OperatorsSeeWhatFailedAndHaveItTriedAgain) {
   cluster_.put("emails/a", "");
   cluster_.put("emails/b", "");

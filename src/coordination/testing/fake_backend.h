@@ -257,6 +257,8 @@ inline std::string describe(const v1::SessionResponse& response) {
       return out + (response.task_ended().again() ? " ended, again" : " ended");
     case ResponseKind::kEnqueued:
       return out + " enqueued";
+    case ResponseKind::kTasksTaken:
+      return out + fmt::format(" taken {}", response.tasks_taken().tasks_size());
     case ResponseKind::WHAT_NOT_SET:
       return out + " nothing";
   }
