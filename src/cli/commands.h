@@ -1,6 +1,5 @@
-// Each function here registers subcommands through Command (command_line.h). `after_dashes` has the unparsed words
-// after
-// "--".
+// The list of all commands. Each function declares its subcommands through Command (framework/command_line.h), and
+// main.cc calls them. `after_dashes` has the unparsed words after "--".
 #pragma once
 
 #include <string>

@@ -18,9 +18,9 @@
 
 #include "cli/commands.h"
 #include "cli/framework/closest_match.h"
+#include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/password.h"
-#include "cli/verbs.h"
 #include "server/build.h"
 
 namespace {

@@ -36,7 +36,7 @@ class Help(Shell):
 
     def test_exit_codes_are_in_help_and_man_page(self):
         for text in self.conclave("help"), self.conclave("--help"), self.conclave("help", "--man"):
-            for code in re.findall(r"= (\d+),", (ROOT / "src/cli/verbs.h").read_text()):
+            for code in re.findall(r"= (\d+),", (ROOT / "src/cli/framework/exit_code.h").read_text()):
                 self.assertRegex(text, rf"(\n  |\\fB){code}\b")
 
     def test_mistakes(self):

@@ -8,8 +8,8 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/verbs.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::cli {

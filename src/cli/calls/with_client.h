@@ -6,7 +6,7 @@
 #include <string_view>
 
 #include "cli/framework/common.h"
-#include "cli/verbs.h"
+#include "cli/framework/exit_code.h"
 #include "conclave/client.h"
 
 namespace conclave::cli {

@@ -15,9 +15,9 @@
 #include "cli/coordinate/group_join.h"
 #include "cli/framework/common.h"
 #include "cli/framework/event_waiter.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 #include "conclave/client.h"
 
 namespace conclave::cli {

@@ -8,7 +8,7 @@
 
 #include "cli/commands.h"
 #include "cli/coordinate/claim_command.h"
-#include "cli/verbs.h"
+#include "cli/framework/exit_code.h"
 #include "server/ports/client_urls.h"
 
 namespace conclave::cli {

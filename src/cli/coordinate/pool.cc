@@ -14,9 +14,9 @@
 #include "cli/coordinate/pool_serve.h"
 #include "cli/framework/common.h"
 #include "cli/framework/durations.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 
 namespace conclave::cli {
 namespace {

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "base/error.h"
-#include "cli/verbs.h"
+#include "cli/framework/exit_code.h"
 
 namespace conclave::cli {
 

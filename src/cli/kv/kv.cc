@@ -16,10 +16,10 @@
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/event_waiter.h"
+#include "cli/framework/exit_code.h"
 #include "cli/framework/files.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::cli {

@@ -9,10 +9,10 @@
 #include "cli/calls/prefix.h"
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/framework/password.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 

@@ -11,8 +11,8 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/framework/files.h"
-#include "cli/verbs.h"
 #include "net/tcp/address.h"
 #include "net/tls/certificates.h"
 

@@ -8,8 +8,8 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/verbs.h"
 #include "conclave/v1/cluster.pb.h"
 #include "net/tcp/tcp.h"
 

@@ -6,8 +6,8 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/verbs.h"
 #include "env/posix/disk.h"
 #include "wal/inspect.h"
 #include "wal/snapshot.h"

@@ -8,10 +8,10 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 #include "server/recovery/recover.h"
 
 namespace conclave::cli {

@@ -7,9 +7,9 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
-#include "cli/verbs.h"
 #include "conclave/v1/cluster.pb.h"
 
 namespace conclave::cli {

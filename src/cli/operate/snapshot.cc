@@ -19,8 +19,8 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/verbs.h"
 #include "etcd/rpc.pb.h"
 #include "server/recovery/restore.h"
 
