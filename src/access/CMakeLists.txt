@@ -2,7 +2,7 @@ find_package(OpenSSL REQUIRED COMPONENTS Crypto)
 find_library(CRYPT_LIBRARY crypt REQUIRED)
 
 conclave_library(conclave_access
-  SOURCES base64.cc change.cc check.cc passwords.cc records.cc rules.cc tokens.cc
+  SOURCES change.cc check.cc passwords.cc records.cc rules.cc tokens.cc
   DEPENDS conclave_base conclave_keyspace)
 target_link_libraries(conclave_access PRIVATE OpenSSL::Crypto ${CRYPT_LIBRARY})
 

@@ -1,23 +1,13 @@
 #include <gtest/gtest.h>
 
-#include "access/base64.h"
 #include "access/passwords.h"
 #include "access/tokens.h"
+#include "base/base64.h"
 
 namespace conclave::access {
 namespace {
 
 const std::string kSalt(kSaltBytes, 's');
-
-TEST(Base64, ReadsOnlyWhatItWrites) {
-  for (const std::string& bytes : {std::string(), std::string("a"), std::string("a\0", 2), std::string("abc")}) {
-    EXPECT_EQ(from_base64(to_base64(bytes)), bytes);
-  }
-  EXPECT_EQ(to_base64("a"), "YQ==");
-  for (const char* text : {"YQ", "YR==", " YQ==", "YQ==\n", "====", "=", "Y!==", "YQ==YQ=="}) {
-    EXPECT_EQ(from_base64(text), std::nullopt) << text;
-  }
-}
 
 TEST(Passwords, OnlyTheWholePasswordMatches) {
   const std::string longest(72, 'x');

@@ -7,9 +7,9 @@
 
 #include <fmt/format.h>
 
-#include "access/base64.h"
 #include "access/unsigned_bytes.h"
 #include "base/assert.h"
+#include "base/base64.h"
 #include "keyspace/clearance.h"
 
 namespace conclave::access {

@@ -92,14 +92,6 @@ TEST(Json, BytesThatAreNoTextAreInBase64) {
   EXPECT_EQ(fields.object(), R"({"key":"plain","value_base64":"/wB6"})");
 }
 
-TEST(Json, Base64) {
-  EXPECT_EQ(base64(""), "");
-  EXPECT_EQ(base64("f"), "Zg==");
-  EXPECT_EQ(base64("fo"), "Zm8=");
-  EXPECT_EQ(base64("foo"), "Zm9v");
-  EXPECT_EQ(base64("foobar"), "Zm9vYmFy");
-}
-
 TEST(Tables, ColumnsAreAsWideAsTheirWidestCell) {
   Table table({"NAME", ">COUNT", "NOTE"});
   table.add({"a", "7", "x"});

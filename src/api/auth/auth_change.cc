@@ -4,12 +4,12 @@
 #include <optional>
 #include <string>
 
-#include "access/base64.h"
 #include "access/change.h"
 #include "access/passwords.h"
 #include "api/auth/logins.h"
 #include "api/call/call.h"
 #include "base/assert.h"
+#include "base/base64.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -45,7 +45,7 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
     if (!hash_wait_id_) fail(ErrorId::kTooManyRequests);
   }
   void accept_password_hash(const std::string& base64) {
-    password_hash_ = access::from_base64(base64).value_or("");
+    password_hash_ = from_base64(base64).value_or("");
     if (!access::is_password_hash(password_hash_)) return fail(ErrorId::kPasswordHashInvalid);
     read();
   }

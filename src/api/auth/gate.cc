@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cctype>
 
-#include "access/base64.h"
 #include "api/auth/reserved.h"
+#include "base/base64.h"
 #include "keyspace/clearance.h"
 
 namespace conclave::api {
@@ -25,7 +25,7 @@ bool strip_auth_scheme(std::string_view& credentials, std::string_view scheme) {
 }
 
 Caller caller_by_password(std::string_view encoded) {
-  const std::string pair = access::from_base64(encoded).value_or("");
+  const std::string pair = from_base64(encoded).value_or("");
   const size_t colon = pair.find(':');
   if (colon == std::string::npos) return {.kind = Caller::Kind::kInvalid};
   return {.kind = Caller::Kind::kPassword, .name = pair.substr(0, colon), .secret = pair.substr(colon + 1)};

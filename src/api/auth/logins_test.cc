@@ -1,9 +1,9 @@
 #include <algorithm>
 
-#include "access/base64.h"
 #include "access/passwords.h"
 #include "access/tokens.h"
 #include "api/testing/access.h"
+#include "base/base64.h"
 
 namespace conclave::api {
 namespace {
@@ -20,7 +20,7 @@ class LoginsTest : public testing::AccessFixture {
 
   std::string put_with_basic_auth(const std::string& credentials) {
     const auto put = cluster_.call("/etcdserverpb.KV/Put", testing::encode_request(kPut, "key: 'a/1'"), server_id_,
-                                   {{"authorization", "Basic " + access::to_base64(credentials)}});
+                                   {{"authorization", "Basic " + to_base64(credentials)}});
     cluster_.advance(5s);
     return put->outcome();
   }
@@ -102,7 +102,7 @@ TEST_F(LoginsTest, PasswordsThatCannotWorkAreRefused) {
 
 TEST_F(LoginsTest, AHashFromElsewhereLogsIn) {
   const std::string hash = access::hash_password("moved", access::make_bcrypt_setting(5, std::string(16, 's')));
-  call_expecting_ok("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", access::to_base64(hash)));
+  call_expecting_ok("root", kUserAdd, fmt::format("name: 'u' hashedPassword: '{}'", to_base64(hash)));
   EXPECT_EQ(authenticate("u", "moved")->outcome(), "OK");
 }
 

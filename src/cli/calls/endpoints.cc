@@ -6,7 +6,7 @@
 
 #include <fmt/format.h>
 
-#include "cli/output/json.h"
+#include "base/base64.h"
 #include "conclave/reasons.h"
 
 namespace conclave::cli {
@@ -54,7 +54,7 @@ Endpoints::Endpoints(std::vector<Endpoint> endpoints)
   // Send the password with each call. A login needs a quorum, and operators need these commands most when there is
   // none.
   const net::Credentials& credentials = *endpoints_.front().credentials;
-  run_on_loop([&] { calls().authorize_with("Basic " + base64(credentials.user + ":" + credentials.password)); });
+  run_on_loop([&] { calls().authorize_with("Basic " + to_base64(credentials.user + ":" + credentials.password)); });
 }
 
 Endpoints::~Endpoints() {

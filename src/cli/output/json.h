@@ -12,7 +12,6 @@ namespace conclave::cli {
 
 // Returns `text`, which must be UTF-8, as a JSON string.
 [[nodiscard]] std::string json_string(std::string_view text);
-[[nodiscard]] std::string base64(std::string_view bytes);
 // Formats a message as the servers' JSON API does.
 [[nodiscard]] std::string json_message(const google::protobuf::Message& message);
 

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
@@ -32,7 +33,7 @@ void add_fields(JsonBuilder& object, const Row& row) {
 Field text_field(std::string name, std::string_view bytes) {
   if (is_utf8(bytes)) return {.name = std::move(name), .text = std::string(bytes), .json = json_string(bytes)};
   return {
-      .name = name + "_base64", .text = fmt::format("({} bytes)", bytes.size()), .json = json_string(base64(bytes))};
+      .name = name + "_base64", .text = fmt::format("({} bytes)", bytes.size()), .json = json_string(to_base64(bytes))};
 }
 
 Field number_field(std::string name, int64_t number) {

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "base/assert.h"
+#include "base/base64.h"
 
 namespace conclave::net {
 namespace {
@@ -241,21 +242,6 @@ void add_bytes_field(uint64_t field, std::string_view bytes, std::string& out) {
   writer.sized(bytes);
 }
 
-// Encodes without padding, as gRPC does.
-std::string base64(std::string_view bytes) {
-  static constexpr std::string_view kDigits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string out;
-  out.reserve((bytes.size() * 4 + 2) / 3);
-  uint32_t bits = 0;
-  size_t count = 0;
-  for (const char byte : bytes) {
-    bits = (bits << 8) | static_cast<unsigned char>(byte);
-    for (count += 8; count >= 6; count -= 6) out.push_back(kDigits[(bits >> (count - 6)) & 63]);
-  }
-  if (count > 0) out.push_back(kDigits[(bits << (6 - count)) & 63]);
-  return out;
-}
-
 }  // namespace
 
 std::string format_pushback(Duration retry_after) {
@@ -301,7 +287,10 @@ std::string format_status_details(const GrpcStatus& status) {
     add_bytes_field(1, delay, retry_info);
     add_detail("type.googleapis.com/google.rpc.RetryInfo", retry_info, all);
   }
-  return base64(all);
+  // gRPC sends binary headers without padding.
+  std::string text = to_base64(all);
+  while (text.ends_with('=')) text.pop_back();
+  return text;
 }
 
 }  // namespace conclave::net

@@ -7,10 +7,10 @@
 
 #include "base/bytes.h"
 
-namespace conclave::access {
+namespace conclave {
 
 [[nodiscard]] std::string to_base64(ByteView bytes);
 // Accepts only what to_base64() writes, so that a token has one spelling.
 [[nodiscard]] std::optional<std::string> from_base64(std::string_view text);
 
-}  // namespace conclave::access
+}  // namespace conclave
