@@ -19,6 +19,7 @@
 
 #include "base/assert.h"
 #include "bench/loopback.h"
+#include "env/testing/temporary_directory.h"
 #include "etcd/rpc.pb.h"
 #include "net/tls/certificates.h"
 
@@ -41,38 +42,12 @@ constexpr Duration kSettling = 2s;
   std::_Exit(1);
 }
 
-// A temporary directory that the destructor removes with its contents.
-class Directory {
- public:
-  Directory() {
-    std::string name = (fs::temp_directory_path() / "conclave_connections_XXXXXX").string();
-    ASSERT(::mkdtemp(name.data()) != nullptr);
-    path_ = name;
-  }
-  Directory(const Directory&) = delete;
-  Directory& operator=(const Directory&) = delete;
-  ~Directory() {
-    std::error_code ignored;
-    fs::remove_all(path_, ignored);
-  }
-  std::string write(const std::string& name, const std::string& text) {
-    const std::string path = (path_ / name).string();
-    std::ofstream(path) << text;
-    ASSERT(::chmod(path.c_str(), 0600) == 0);
-    return path;
-  }
-  [[nodiscard]] std::string path(const std::string& name) const { return (path_ / name).string(); }
-
- private:
-  fs::path path_;
-};
-
 struct Certificates {
   net::TlsFiles server;
   net::TlsFiles client;
 };
 
-Certificates issue(Directory& directory) {
+Certificates issue(env::TemporaryDirectory& directory) {
   const int64_t now = std::time(nullptr);
   const net::Validity validity{.from = now - 3600, .until = now + 3600};
   const auto authority = net::make_certificate_authority("bench", validity);
@@ -95,7 +70,7 @@ Certificates issue(Directory& directory) {
 // A single `conclave start` process, which the destructor stops.
 class Conclave {
  public:
-  Conclave(const std::string& binary, const Directory& directory, const net::TlsFiles* tls)
+  Conclave(const std::string& binary, const env::TemporaryDirectory& directory, const net::TlsFiles* tls)
       : process_([&](int to_parent) { execute(binary, directory, tls, to_parent); }) {
     read_port(process_.from());
   }
@@ -109,17 +84,17 @@ class Conclave {
   }
 
  private:
-  [[noreturn]] static void execute(const std::string& binary, const Directory& directory, const net::TlsFiles* tls,
-                                   int to_parent) {
+  [[noreturn]] static void execute(const std::string& binary, const env::TemporaryDirectory& directory,
+                                   const net::TlsFiles* tls, int to_parent) {
     std::vector<std::string> words = {
-        binary,        "start",         "--data",     directory.path("data"), "--client-listen",
+        binary,        "start",         "--data",     directory.path() + "/data", "--client-listen",
         "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"};
     if (tls != nullptr) {
       words.insert(words.end(), {"--client-cert", tls->certificate, "--client-key", tls->key});
       if (!tls->ca.empty()) words.insert(words.end(), {"--client-ca", tls->ca});
     }
     ::dup2(to_parent, STDOUT_FILENO);
-    const int log = ::open(directory.path("log").c_str(), O_WRONLY | O_CREAT, 0600);
+    const int log = ::open((directory.path() + "/log").c_str(), O_WRONLY | O_CREAT, 0600);
     ::dup2(log, STDERR_FILENO);
     std::vector<char*> arguments;
     arguments.reserve(words.size() + 1);
@@ -247,7 +222,7 @@ class Watchers {
 enum class Security : uint8_t { kPlain, kTls, kMutual };
 
 double measure(const std::string& binary, size_t connections, Security security) {
-  Directory directory;
+  env::TemporaryDirectory directory;
   Certificates certificates = issue(directory);
   if (security == Security::kTls) {
     certificates.server.ca.clear();

@@ -59,7 +59,7 @@ class ClientIdentityTest : public LoopTest {
   }
   std::string ask_locally() { return ask(*Channel::make(loop, "unix:" + path, 0)); }
 
-  TestDirectory directory;
+  env::TemporaryDirectory directory;
   TestAuthority authority{directory, "ca"};
   TlsFiles server_files = authority.issue(CertificateUse::kServer, "n1", {"127.0.0.1"});
   std::string path = fs::path(authority.ca()).replace_filename("admin");

@@ -1,7 +1,6 @@
 #include "node/storage.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <optional>
@@ -11,6 +10,7 @@
 #include "base/random.h"
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 #include "keyspace/command.h"
 #include "node/testing/watched_disk.h"
 
@@ -31,16 +31,12 @@ Entry command(uint64_t index, uint64_t term, size_t bytes = 20) {
 class Server {
  public:
   explicit Server(uint64_t id) : id_(id) {
-    std::string pattern = ::testing::TempDir() + "conclave-storage-XXXXXX";
-    EXPECT_NE(mkdtemp(pattern.data()), nullptr);
-    path_ = pattern;
     posix_ = env::PosixDisk::open_directory(path_).value();
     disk.emplace(*posix_);
     start();
   }
   ~Server() {
     storage.reset();
-    std::filesystem::remove_all(path_);
   }
   Server(const Server&) = delete;
   Server& operator=(const Server&) = delete;
@@ -132,7 +128,8 @@ class Server {
 
  private:
   uint64_t id_;
-  std::string path_;
+  env::TemporaryDirectory directory_;
+  const std::string path_ = directory_.path();
   env::PosixClock clock_;
   std::unique_ptr<env::PosixDisk> posix_;
 };

@@ -1,12 +1,12 @@
 #include "wal/log.h"
 
-#include <cstdlib>
 #include <filesystem>
 
 #include <gtest/gtest.h>
 
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 
 namespace conclave::wal {
 namespace {
@@ -22,18 +22,15 @@ Entry command(uint64_t index, uint64_t term, std::string_view text) {
 class LogTest : public testing::Test {
  protected:
   void SetUp() override {
-    std::string pattern = testing::TempDir() + "conclave-wal-XXXXXX";
-    ASSERT_NE(mkdtemp(pattern.data()), nullptr);
-    path_ = pattern;
     disk_ = env::PosixDisk::open_directory(path_).value();
   }
-  void TearDown() override { std::filesystem::remove_all(path_); }
   Result<Log::Opened> open(LogOptions options = {}) {
     if (!options.owner.cluster.is_set()) options.owner = kOwner;
     options.segment_bytes = uint64_t{64} << 10;
     return Log::open(*disk_, options);
   }
-  std::string path_;
+  env::TemporaryDirectory directory_;
+  const std::string path_ = directory_.path();
   std::unique_ptr<env::PosixDisk> disk_;
 };
 

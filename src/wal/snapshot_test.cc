@@ -1,7 +1,6 @@
 #include "wal/snapshot.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
@@ -9,6 +8,7 @@
 
 #include "base/random.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 
 namespace conclave::wal {
 namespace {
@@ -16,14 +16,10 @@ namespace {
 class SnapshotTest : public testing::Test {
  protected:
   void SetUp() override {
-    std::string pattern = testing::TempDir() + "conclave-snapshot-XXXXXX";
-    ASSERT_NE(mkdtemp(pattern.data()), nullptr);
-    path_ = pattern;
     disk_ = env::PosixDisk::open_directory(path_).value();
     Random random(5);
     while (content_.size() < 300'000) content_ += "key " + std::to_string(random.below(1000)) + " ";
   }
-  void TearDown() override { std::filesystem::remove_all(path_); }
 
   static SnapshotHeader header(uint64_t index) {
     const std::array ids = {NodeId(1), NodeId(2)};
@@ -75,7 +71,8 @@ class SnapshotTest : public testing::Test {
     }
     return receiver.finish();
   }
-  std::string path_;
+  env::TemporaryDirectory directory_;
+  const std::string path_ = directory_.path();
   std::unique_ptr<env::PosixDisk> disk_;
   std::string content_;
 };

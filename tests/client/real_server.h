@@ -1,8 +1,6 @@
 // A real server within a test's process.
 #pragma once
 
-#include <cstdlib>
-#include <filesystem>
 #include <memory>
 #include <stdexcept>
 #include <string>
@@ -10,6 +8,7 @@
 
 #include <gtest/gtest.h>
 
+#include "env/testing/temporary_directory.h"
 #include "server/server.h"
 
 namespace conclave::client {
@@ -19,10 +18,8 @@ class RealServer {
  public:
   explicit RealServer(const std::string& join = {}) {
     server::configure_log(server::LogFormat::kText, server::LogLevel::kError);
-    directory_ = testing::TempDir() + "conclave-administration-XXXXXX";
-    EXPECT_NE(mkdtemp(directory_.data()), nullptr);
     auto started = server::Server::start({.name = "n1",
-                                          .data = directory_ + "/data",
+                                          .data = directory_.path() + "/data",
                                           .client_listen = {.port = 0},
                                           .peer_listen = server::Address{.port = 0},
                                           .join = join});
@@ -37,12 +34,11 @@ class RealServer {
     server_->stop();
     thread_.join();
     server_.reset();
-    std::filesystem::remove_all(directory_);
   }
   [[nodiscard]] const std::string& endpoint() const { return endpoint_; }
 
  private:
-  std::string directory_;
+  env::TemporaryDirectory directory_;
   std::string endpoint_;
   std::unique_ptr<server::Server> server_;
   std::thread thread_;

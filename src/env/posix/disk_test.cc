@@ -4,14 +4,13 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdlib>
-#include <filesystem>
 #include <utility>
 
 #include <gtest/gtest.h>
 
 #include "env/posix/clock.h"
 #include "env/posix/random.h"
+#include "env/testing/temporary_directory.h"
 
 namespace {
 int next_sync_fails_with = 0;
@@ -32,15 +31,12 @@ namespace {
 class PosixDiskTest : public testing::Test {
  protected:
   void SetUp() override {
-    std::string pattern = testing::TempDir() + "conclave-disk-XXXXXX";
-    ASSERT_NE(mkdtemp(pattern.data()), nullptr);
-    path_ = pattern;
     auto disk = PosixDisk::open_directory(path_);
     ASSERT_TRUE(disk) << disk.error().message;
     disk_ = std::move(*disk);
   }
-  void TearDown() override { std::filesystem::remove_all(path_); }
-  std::string path_;
+  TemporaryDirectory directory_;
+  const std::string path_ = directory_.path();
   std::unique_ptr<PosixDisk> disk_;
 };
 

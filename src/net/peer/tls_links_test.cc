@@ -56,7 +56,7 @@ class TlsServerTest : public LoopTest {
     return answer;
   }
 
-  TestDirectory directory;
+  env::TemporaryDirectory directory;
   TestAuthority authority{directory, "ours"};
   TlsFiles certificate = authority.issue(CertificateUse::kServer, "one", {"127.0.0.1"});
   EchoService service;
@@ -295,7 +295,7 @@ class TlsPeersTest : public LoopTest {
   [[nodiscard]] TlsFiles issue(uint64_t id) { return authority.issue(CertificateUse::kPeer, name_of(id)); }
   [[nodiscard]] PeerLinkState state(uint64_t of) { return machines[of].links->states().at(0); }
 
-  TestDirectory directory;
+  env::TemporaryDirectory directory;
   TestAuthority authority{directory, "peers"};
   std::map<uint64_t, Machine> machines;
 };

@@ -2,48 +2,20 @@
 #pragma once
 
 #include <gtest/gtest.h>
-#include <sys/stat.h>
 
-#include <cstdlib>
 #include <ctime>
-#include <filesystem>
-#include <fstream>
 #include <string>
 #include <vector>
 
+#include "env/testing/temporary_directory.h"
 #include "net/tls/certificates.h"
 #include "net/tls/tls.h"
 
 namespace conclave::net {
 
-class TestDirectory {
- public:
-  TestDirectory() {
-    std::string name = (std::filesystem::temp_directory_path() / "conclave_tls_XXXXXX").string();
-    EXPECT_NE(::mkdtemp(name.data()), nullptr);
-    path_ = name;
-  }
-  TestDirectory(const TestDirectory&) = delete;
-  TestDirectory& operator=(const TestDirectory&) = delete;
-  ~TestDirectory() {
-    std::error_code ignored;
-    std::filesystem::remove_all(path_, ignored);
-  }
-  // Writes a file with mode 0600, as key files require, and returns its path.
-  std::string write(const std::string& name, const std::string& text) {
-    const std::string path = (path_ / name).string();
-    std::ofstream(path) << text;
-    EXPECT_EQ(::chmod(path.c_str(), 0600), 0);
-    return path;
-  }
-
- private:
-  std::filesystem::path path_;
-};
-
 class TestAuthority {
  public:
-  TestAuthority(TestDirectory& directory, std::string name) : directory_(directory), name_(std::move(name)) {
+  TestAuthority(env::TemporaryDirectory& directory, std::string name) : directory_(directory), name_(std::move(name)) {
     const int64_t now = std::time(nullptr);
     auto made = make_certificate_authority(name_, {.from = now - 3600, .until = now + 3600});
     EXPECT_TRUE(made.has_value());
@@ -70,7 +42,7 @@ class TestAuthority {
   }
 
  private:
-  TestDirectory& directory_;
+  env::TemporaryDirectory& directory_;
   const std::string name_;
   CertificateAndKey ca_certificate_and_key_;
   std::string ca_path_;

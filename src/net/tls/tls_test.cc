@@ -56,7 +56,7 @@ class TlsTest : public testing::Test {
     return files;
   }
 
-  TestDirectory directory;
+  env::TemporaryDirectory directory;
   TestAuthority authority{directory, "ours"};
   Side server;
   Side client;

@@ -1,13 +1,13 @@
 // Tests opening a data directory, especially one left behind by a failed start.
 #include "server/data/data_directory.h"
 
-#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
 #include <gtest/gtest.h>
 
 #include "env/posix/clock.h"
+#include "env/testing/temporary_directory.h"
 
 namespace conclave::server {
 namespace {
@@ -16,12 +16,6 @@ constexpr GroupId kGroup{1};
 
 class DataDirectoryTest : public testing::Test {
  protected:
-  DataDirectoryTest() {
-    std::string pattern = testing::TempDir() + "conclave-data-XXXXXX";
-    path_ = std::string(::mkdtemp(pattern.data())) + "/data";
-  }
-  ~DataDirectoryTest() override { std::filesystem::remove_all(std::filesystem::path(path_).parent_path()); }
-
   static RequestedIdentity claim(const std::string& name, uint64_t cluster) {
     return {.identity = {.cluster = ClusterId(cluster), .node = node_id_of(name), .name = name}};
   }
@@ -45,7 +39,8 @@ class DataDirectoryTest : public testing::Test {
   }
   std::string path(const std::string& file) const { return path_ + "/" + file; }
 
-  std::string path_;
+  env::TemporaryDirectory directory_;
+  const std::string path_ = directory_.path() + "/data";
   env::PosixClock clock_;
 };
 

@@ -1,20 +1,19 @@
 #include "server/data/formation_files.h"
 
-#include <cstdlib>
-#include <filesystem>
 #include <fstream>
 
 #include <gtest/gtest.h>
 
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 #include "server/data/small_file.h"
 
 namespace conclave::server {
 namespace {
 
 TEST(GenerationTest, TheFileIsReadBackAndDamageIsNoNumber) {
-  std::string path = testing::TempDir() + "conclave-generation-XXXXXX";
-  ASSERT_NE(::mkdtemp(path.data()), nullptr);
+  const env::TemporaryDirectory directory;
+  const std::string& path = directory.path();
   const auto disk = env::PosixDisk::open_directory(path).value();
   EXPECT_EQ(read_generation(*disk).value(), GenerationRecord());
   // Each write replaces the previous file by using its spare.
@@ -30,12 +29,11 @@ TEST(GenerationTest, TheFileIsReadBackAndDamageIsNoNumber) {
     file.put('f');
   }
   EXPECT_EQ(read_generation(*disk).value(), GenerationRecord());
-  std::filesystem::remove_all(path);
 }
 
 TEST(OriginTest, TheFileKeepsItsFormAndDamageIsAnError) {
-  std::string path = testing::TempDir() + "conclave-origin-XXXXXX";
-  ASSERT_NE(::mkdtemp(path.data()), nullptr);
+  const env::TemporaryDirectory directory;
+  const std::string& path = directory.path();
   const auto disk = env::PosixDisk::open_directory(path).value();
   EXPECT_EQ(read_origin(*disk).value(), Origin());
   const Origin origin{.kind = Origin::Kind::kContinuing, .cluster = ClusterId(1), .generation = 0xab, .revision = 16};
@@ -53,7 +51,6 @@ TEST(OriginTest, TheFileKeepsItsFormAndDamageIsAnError) {
       EXPECT_FALSE(read_origin(*disk)) << damaged;
     }
   }
-  std::filesystem::remove_all(path);
 }
 
 }  // namespace

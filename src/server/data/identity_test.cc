@@ -1,12 +1,11 @@
 #include "server/data/identity.h"
 
-#include <cstdlib>
-#include <filesystem>
 #include <fstream>
 
 #include <gtest/gtest.h>
 
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 
 namespace conclave::server {
 namespace {
@@ -14,15 +13,13 @@ namespace {
 class IdentityTest : public testing::Test {
  protected:
   IdentityTest() {
-    std::string pattern = testing::TempDir() + "conclave-identity-XXXXXX";
-    path_ = ::mkdtemp(pattern.data());
     disk_ = std::move(*env::PosixDisk::open_directory(path_));
   }
-  ~IdentityTest() override { std::filesystem::remove_all(path_); }
   static Identity expected(const std::string& name) {
     return {.cluster = ClusterId(7), .node = node_id_of(name), .name = name};
   }
-  std::string path_;
+  env::TemporaryDirectory directory_;
+  const std::string path_ = directory_.path();
   std::unique_ptr<env::PosixDisk> disk_;
 };
 

@@ -2,8 +2,6 @@
 
 #include <array>
 #include <chrono>
-#include <cstdlib>
-#include <filesystem>
 #include <future>
 #include <memory>
 #include <string>
@@ -16,6 +14,7 @@
 
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 #include "node/testing/watched_disk.h"
 
 namespace conclave::server {
@@ -49,8 +48,8 @@ class StuckDisk final : public env::Disk {
 
 // Syncing a snapshot or a 64 MiB segment takes 100 ms or more, which must not delay log writes.
 TEST(StorageThreads, NoWriteWaitsForASnapshot) {
-  std::string path = ::testing::TempDir() + "conclave-storage-threads-XXXXXX";
-  ASSERT_NE(mkdtemp(path.data()), nullptr);
+  const env::TemporaryDirectory directory;
+  const std::string& path = directory.path();
   {
     constexpr GroupId kGroup{1};
     env::PosixClock clock;
@@ -90,13 +89,12 @@ TEST(StorageThreads, NoWriteWaitsForASnapshot) {
     loop.run();
     EXPECT_EQ(done, (std::vector<std::string>{"written", "snapshot"}));
   }
-  std::filesystem::remove_all(path);
 }
 
 // A leader with a full disk refuses all writes, so it must detect free space without receiving a job.
 TEST(StorageThreads, SeesThatThereIsSpaceAgainWithNothingToWrite) {
-  std::string path = ::testing::TempDir() + "conclave-storage-threads-XXXXXX";
-  ASSERT_NE(mkdtemp(path.data()), nullptr);
+  const env::TemporaryDirectory directory;
+  const std::string& path = directory.path();
   {
     env::PosixClock clock;
     net::Loop loop(clock);
@@ -124,7 +122,6 @@ TEST(StorageThreads, SeesThatThereIsSpaceAgainWithNothingToWrite) {
     loop.run();
     EXPECT_EQ(told, (std::vector<bool>{true, false}));
   }
-  std::filesystem::remove_all(path);
 }
 
 }  // namespace

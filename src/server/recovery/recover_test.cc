@@ -1,7 +1,6 @@
 #include "server/recovery/recover.h"
 
 #include <algorithm>
-#include <cstdlib>
 #include <filesystem>
 #include <set>
 
@@ -9,6 +8,7 @@
 
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/command.h"
 #include "keyspace/interface.h"
@@ -26,12 +26,9 @@ constexpr ClusterId kOldCluster{77};
 class RecoverTest : public testing::Test {
  protected:
   RecoverTest() {
-    std::string pattern = testing::TempDir() + "conclave-recover-XXXXXX";
-    root_ = ::mkdtemp(pattern.data());
     for (const char* name : {"n1", "n2", "n3"}) voters_.push_back(node_id_of(name));
     std::ranges::sort(voters_);
   }
-  ~RecoverTest() override { std::filesystem::remove_all(root_); }
 
   static SharedBytes put(const std::string& key, const std::string& value) {
     etcdserverpb::PutRequest request;
@@ -69,7 +66,8 @@ class RecoverTest : public testing::Test {
     return {.from = from, .data = root_ + "/new-" + name, .name = name, .join = "a=10.0.0.1:2380,b=10.0.0.2:2380"};
   }
 
-  std::string root_;
+  env::TemporaryDirectory directory_;
+  const std::string root_ = directory_.path();
   std::vector<NodeId> voters_;
 };
 

@@ -1,6 +1,5 @@
 #include "server/recovery/restore.h"
 
-#include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
@@ -9,6 +8,7 @@
 #include "api/etcd/snapshot_frame.h"
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
+#include "env/testing/temporary_directory.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/command.h"
 #include "keyspace/interface.h"
@@ -22,12 +22,6 @@ namespace {
 
 class RestoreTest : public testing::Test {
  protected:
-  RestoreTest() {
-    std::string pattern = testing::TempDir() + "conclave-restore-XXXXXX";
-    root_ = ::mkdtemp(pattern.data());
-  }
-  ~RestoreTest() override { std::filesystem::remove_all(root_); }
-
   // Returns a snapshot with `keys` keys, in the format that a server sends.
   static std::string snapshot(uint64_t keys) {
     keyspace::Keyspace keyspace;
@@ -57,7 +51,8 @@ class RestoreTest : public testing::Test {
     return path;
   }
 
-  std::string root_;
+  env::TemporaryDirectory directory_;
+  const std::string root_ = directory_.path();
 };
 
 TEST_F(RestoreTest, SnapshotsOfAnySizeAreRead) {
