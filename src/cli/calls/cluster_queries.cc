@@ -21,7 +21,7 @@ constexpr uint32_t kPageSize = 1000;
 // `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
 // include that entry in the result.
 template <class Entry, class Page, class Request, class EntriesOf, class ContinueAfter>
-Outcome<ListResult<Entry>> read_pages(ClusterCalls& cluster, std::string_view path, Request request, const Query& query,
+Outcome<ListResult<Entry>> read_pages(Endpoints& cluster, std::string_view path, Request request, const Query& query,
                                       EntriesOf entries_of, ContinueAfter continue_after) {
   ListResult<Entry> found;
   while (true) {
@@ -66,7 +66,7 @@ Listing listing_of(Section section, const Query& query) {
 // field.
 class RemainingTtls {
  public:
-  RemainingTtls(ClusterCalls& cluster, std::vector<int64_t> leases) {
+  RemainingTtls(Endpoints& cluster, std::vector<int64_t> leases) {
     std::ranges::sort(leases);
     leases.erase(std::unique(leases.begin(), leases.end()), leases.end());
     std::vector<std::string> requests;
@@ -75,8 +75,7 @@ class RemainingTtls {
       request.set_id(lease);
       requests.push_back(request.SerializeAsString());
     }
-    for (const Answer& answer :
-         call_many(cluster.endpoints(), "/etcdserverpb.Lease/LeaseTimeToLive", requests, cluster.timeout())) {
+    for (const Answer& answer : cluster.call_many("/etcdserverpb.Lease/LeaseTimeToLive", requests, cluster.timeout())) {
       etcdserverpb::LeaseTimeToLiveResponse response;
       if (answer.status.ok() && response.ParseFromString(answer.message) && response.ttl() >= 0) {
         milliseconds_[response.id()] = response.ttl() * 1000;
@@ -122,7 +121,7 @@ Row claim_row(const v1::LockClaim& claim, bool holds, const RemainingTtls& times
           only_in_json(text_field("key", claim.key()))};
 }
 
-Outcome<Listing> query_lock(ClusterCalls& cluster, const std::string& name) {
+Outcome<Listing> query_lock(Endpoints& cluster, const std::string& name) {
   ASSIGN_OR_RETURN(v1::LockDescription lock, describe_lock(cluster, name));
   std::vector<int64_t> leases;
   for (const v1::LockClaim& claim : lock.holders()) leases.push_back(claim.lease());
@@ -161,7 +160,7 @@ Row election_row(const v1::ElectionDescription& election, const RemainingTtls& t
           text_field("leader", election.leader_description())};
 }
 
-Outcome<Listing> query_election(ClusterCalls& cluster, const std::string& name) {
+Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
   ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
   Section candidates{.name = "candidates", .has_more = election.waiting() > election.candidates_size()};
   for (const v1::Candidate& each : election.candidates()) {
@@ -184,7 +183,7 @@ Outcome<Listing> query_election(ClusterCalls& cluster, const std::string& name) 
 
 // ---- Groups, pools and queues ----
 
-Outcome<Listing> query_group(ClusterCalls& cluster, const std::string& name, const Query& query) {
+Outcome<Listing> query_group(Endpoints& cluster, const std::string& name, const Query& query) {
   v1::ViewGroup request;
   request.set_group(name);
   request.set_ages(true);
@@ -232,7 +231,7 @@ Row item_row(const v1::PoolItem& item) {
           age_field(item.age_ms(), item.age_at_least()), text_field("state", state)};
 }
 
-Outcome<Listing> query_pool(ClusterCalls& cluster, const std::string& name, const Query& query) {
+Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
   v1::DescribePool describe;
   describe.set_name(name);
   ASSIGN_OR_RETURN(const auto pool, cluster.read<v1::PoolDescription>("/conclave.v1.Pools/Describe", describe));
@@ -283,7 +282,7 @@ Row task_row(const v1::TaskDescription& task) {
           only_in_json(id_field("session", task.session()))};
 }
 
-Outcome<Listing> query_queue(ClusterCalls& cluster, const std::string& name, const Query& query) {
+Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const Query& query) {
   v1::DescribeQueue describe;
   describe.set_name(name);
   ASSIGN_OR_RETURN(const auto queue, cluster.read<v1::QueueDescription>("/conclave.v1.Queues/Describe", describe));
@@ -317,7 +316,7 @@ Row session_row(const v1::SessionDescription& session) {
           text_field("client", session.description())};
 }
 
-Outcome<Listing> query_session(ClusterCalls& cluster, const std::string& id) {
+Outcome<Listing> query_session(Endpoints& cluster, const std::string& id) {
   ASSIGN_OR_RETURN(const int64_t number, parse_session_id(id));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, number));
   Section claims{.name = "claims"};
@@ -331,7 +330,7 @@ Outcome<Listing> query_session(ClusterCalls& cluster, const std::string& id) {
 
 }  // namespace
 
-Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query) {
   v1::ListLocks request;
   request.set_prefix(query.prefix);
   request.set_count(kPageSize);
@@ -344,19 +343,19 @@ Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const
       });
 }
 
-Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query) {
   return read_pages<v1::PoolDescription, v1::PoolList>(
       cluster, "/conclave.v1.Pools/List", v1::ListPools(), query,
       [](const auto& page) -> auto& { return page.pools(); }, continue_after_name(query));
 }
 
-Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query) {
+Outcome<ListResult<v1::QueueDescription>> list_queues(Endpoints& cluster, const Query& query) {
   return read_pages<v1::QueueDescription, v1::QueueList>(
       cluster, "/conclave.v1.Queues/List", v1::ListQueues(), query,
       [](const auto& page) -> auto& { return page.queues(); }, continue_after_name(query));
 }
 
-Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name) {
+Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name) {
   v1::DescribeLock request;
   request.set_name(name);
   ASSIGN_OR_RETURN(auto lock, cluster.read<v1::LockDescription>("/conclave.v1.Locks/Describe", request));
@@ -365,13 +364,13 @@ Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::str
   return lock;
 }
 
-Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name) {
+Outcome<v1::ElectionDescription> describe_election(Endpoints& cluster, const std::string& name) {
   v1::DescribeElection request;
   request.set_name(name);
   return cluster.read<v1::ElectionDescription>("/conclave.v1.Elections/Describe", request);
 }
 
-Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t session) {
+Outcome<v1::SessionDescription> describe_session(Endpoints& cluster, int64_t session) {
   v1::DescribeSession request;
   request.set_session(session);
   auto found = cluster.read<v1::SessionDescription>("/conclave.v1.Sessions/Describe", request);
@@ -380,13 +379,13 @@ Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t 
                 "It may have ended. If it is the lease of an etcd client, `etcdctl lease` manages it.");
 }
 
-Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster) {
-  if (auto view = cluster.endpoints().view(cluster.timeout())) return std::move(*view);
+Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster) {
+  if (auto view = cluster.view(cluster.timeout())) return std::move(*view);
   // No server returned a view. Make an ordinary call, whose error explains why.
   return cluster.read<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest());
 }
 
-Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
   if (query.name) return query_lock(cluster, *query.name);
   ASSIGN_OR_RETURN(const auto locks, list_locks(cluster, query));
   std::vector<int64_t> leases;
@@ -416,7 +415,7 @@ Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query) {
   return listing_of(section_of("locks", locks, to_row), query);
 }
 
-Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
   if (query.name) return query_election(cluster, *query.name);
   v1::ListElections request;
   request.set_prefix(query.prefix);
@@ -432,7 +431,7 @@ Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
     describe.set_name(election.name());
     requests.push_back(describe.SerializeAsString());
   }
-  const auto answers = call_many(cluster.endpoints(), "/conclave.v1.Elections/Describe", requests, cluster.timeout());
+  const auto answers = cluster.call_many("/conclave.v1.Elections/Describe", requests, cluster.timeout());
   std::vector<int64_t> leases;
   for (size_t i = 0; i < answers.size(); ++i) {
     v1::ElectionDescription described;
@@ -444,7 +443,7 @@ Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query) {
                     query);
 }
 
-Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
   if (query.name) return query_group(cluster, strip_trailing_slashes(*query.name), query);
   v1::ListGroups request;
   request.set_prefix(query.prefix);
@@ -459,13 +458,13 @@ Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query) {
   return listing_of(section_of("groups", groups, to_row), query);
 }
 
-Outcome<Listing> query_pools(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
   if (query.name) return query_pool(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
   return listing_of(section_of("pools", pools, pool_row), query);
 }
 
-Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {
   if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
   Listing listing = listing_of(section_of("queues", queues, queue_row), query);
@@ -473,7 +472,7 @@ Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query) {
   return listing;
 }
 
-Outcome<Listing> query_sessions(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query) {
   if (query.name) return query_session(cluster, *query.name);
   v1::ListSessions request;
   request.set_details(true);
@@ -487,7 +486,7 @@ Outcome<Listing> query_sessions(ClusterCalls& cluster, const Query& query) {
   return listing_of(section_of("sessions", sessions, session_row), query);
 }
 
-Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query) {
+Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
   ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster));
   Section members{.name = "members"};
   for (const v1::ServerStatus& server : view.servers()) {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/calls/cluster_calls.h"
+#include "cli/framework/common.h"
 #include "cli/output/listing_format.h"
 #include "conclave/v1/session.pb.h"
 
@@ -20,28 +20,28 @@ struct Query {
   bool only_contended = false;  // list only locks that have waiters
 };
 
-[[nodiscard]] Outcome<Listing> query_locks(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_elections(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_groups(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_pools(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_queues(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_sessions(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<Listing> query_members(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_locks(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_elections(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_groups(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_pools(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_queues(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<Listing> query_members(Endpoints& cluster, const Query& query);
 
 template <class Entry>
 struct ListResult {
   std::vector<Entry> entries;
   bool has_more = false;  // Query::limit truncated the list
 };
-[[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(ClusterCalls& cluster, const Query& query);
-[[nodiscard]] Outcome<ListResult<v1::QueueDescription>> list_queues(ClusterCalls& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::QueueDescription>> list_queues(Endpoints& cluster, const Query& query);
 
-[[nodiscard]] Outcome<v1::LockDescription> describe_lock(ClusterCalls& cluster, const std::string& name);
-[[nodiscard]] Outcome<v1::ElectionDescription> describe_election(ClusterCalls& cluster, const std::string& name);
-[[nodiscard]] Outcome<v1::SessionDescription> describe_session(ClusterCalls& cluster, int64_t session);
+[[nodiscard]] Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name);
+[[nodiscard]] Outcome<v1::ElectionDescription> describe_election(Endpoints& cluster, const std::string& name);
+[[nodiscard]] Outcome<v1::SessionDescription> describe_session(Endpoints& cluster, int64_t session);
 // Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
-[[nodiscard]] Outcome<v1::StatusResponse> cluster_view(ClusterCalls& cluster);
+[[nodiscard]] Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster);
 
 // Parses a session's id, which is hexadecimal.
 [[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);

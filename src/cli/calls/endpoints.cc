@@ -1,6 +1,7 @@
 #include "cli/calls/endpoints.h"
 
 #include <algorithm>
+#include <future>
 #include <thread>
 #include <utility>
 
@@ -21,6 +22,7 @@ constexpr Duration kClusterViewTimeout = 1500ms;
 // The timeout for fetching the cluster's status to explain an error.
 constexpr Duration kDiagnosisTimeout = 1s;
 constexpr Duration kElectionPause = 200ms;
+constexpr size_t kConcurrentCallsMax = 256;
 
 Failure unknown_outcome_failure(const std::string& why) {
   return {kOutcomeUnknown, fmt::format("the outcome is unknown: {}", why),
@@ -48,8 +50,8 @@ Failure access_failure(std::string_view reason, std::string message) {
           : "`conclave user get USER` shows a user's roles, and `conclave auth why USER ACTION KEY` what they allow."};
 }
 
-Endpoints::Endpoints(std::vector<Endpoint> endpoints)
-    : endpoints_(std::move(endpoints)), io_(client::Io::start(endpoints_, Duration::zero())) {
+Endpoints::Endpoints(std::vector<Endpoint> endpoints, Duration timeout)
+    : endpoints_(std::move(endpoints)), timeout_(timeout), io_(client::Io::start(endpoints_, Duration::zero())) {
   if (endpoints_.empty() || !endpoints_.front().credentials) return;
   // Send the password with each call. A login needs a quorum, and operators need these commands most when there is
   // none.
@@ -58,7 +60,7 @@ Endpoints::Endpoints(std::vector<Endpoint> endpoints)
 }
 
 Endpoints::~Endpoints() {
-  io_->close();
+  if (io_) io_->close();
 }
 
 void Endpoints::run_on_loop(std::move_only_function<void()> work) {
@@ -101,6 +103,42 @@ Answer Endpoints::call(std::string_view path, std::string_view request, RetryPol
   return std::move(*answer);
 }
 
+std::vector<Answer> Endpoints::call_at_each(std::string_view path) {
+  std::vector<std::future<Answer>> calls;
+  calls.reserve(size());
+  for (size_t i = 0; i < size(); ++i) {
+    calls.push_back(std::async(std::launch::async, [this, i, path] { return call_at(i, path, {}, timeout_); }));
+  }
+  std::vector<Answer> answers;
+  answers.reserve(size());
+  for (std::future<Answer>& each : calls) answers.push_back(each.get());
+  return answers;
+}
+
+std::vector<Answer> Endpoints::call_many(std::string_view path, const std::vector<std::string>& requests,
+                                         Duration timeout) {
+  std::vector<Answer> answers(requests.size());
+  for (size_t first = 0; first < requests.size(); first += kConcurrentCallsMax) {
+    const size_t end = std::min(requests.size(), first + kConcurrentCallsMax);
+    size_t unanswered = end - first;
+    // The event-loop thread co-owns the promise, because it may still be inside set_value() when this thread stops
+    // waiting.
+    const auto done = std::make_shared<std::promise<void>>();
+    const std::future<void> all_answered = done->get_future();
+    run_on_loop([&] {
+      for (size_t i = first; i < end; ++i) {
+        calls().call_fail_fast(path, requests[i], RetryPolicy::kIdempotent, timeout,
+                               [&answers, &unanswered, done, i](Answer answer) {
+                                 answers[i] = std::move(answer);
+                                 if (--unanswered == 0) done->set_value();
+                               });
+      }
+    });
+    all_answered.wait();
+  }
+  return answers;
+}
+
 std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
   const Instant end = clock_.now() + timeout;
   view_access_failure_.reset();
@@ -135,6 +173,12 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
     before = std::exchange(best, std::nullopt);
     std::this_thread::sleep_for(kElectionPause);
   }
+}
+
+Failure Endpoints::failure_of_call(std::string_view path, const Answer& answer) {
+  if (answer.status.code != net::grpc_code::kUnimplemented) return failure_of(answer);
+  return {kUnavailable, fmt::format("{} does not know the call {}", at(answer.endpoint).text(), path.substr(1)),
+          "It runs an older version of Conclave, or it is an etcd. `conclave status` shows the versions."};
 }
 
 Failure Endpoints::failure_of(const Answer& answer) {

@@ -1,5 +1,8 @@
 // Endpoints makes blocking calls to the cluster for a command, and turns errors into messages and exit codes. It never
 // reports a write as failed if it may have been applied.
+//
+// It runs on the client library's transport, but suits a person who waits: it fails at once if no server is reachable,
+// and needs no quorum to authenticate. Commands that hold a session use the library itself (with_client.h).
 #pragma once
 
 #include <expected>
@@ -31,6 +34,8 @@ using net::parse_endpoints;
 using RetryPolicy = client::UnaryCaller::RetryPolicy;
 using Answer = client::UnaryCaller::Answer;
 
+inline constexpr Duration kDefaultCallTimeout = std::chrono::seconds(5);
+
 // Describes a critical problem of the whole cluster in one line, or returns an empty string.
 [[nodiscard]] std::string describe_critical_finding(const std::optional<v1::StatusResponse>& view);
 
@@ -41,10 +46,24 @@ using Answer = client::UnaryCaller::Answer;
 // One thread creates and uses this object. The calls themselves run on an internal loop thread.
 class Endpoints {
  public:
-  explicit Endpoints(std::vector<Endpoint> endpoints);
+  // `timeout` is that of read() and write(). Most commands get their object from open_endpoints() (common.h).
+  explicit Endpoints(std::vector<Endpoint> endpoints, Duration timeout = kDefaultCallTimeout);
+  Endpoints(Endpoints&&) = default;
   Endpoints(const Endpoints&) = delete;
   Endpoints& operator=(const Endpoints&) = delete;
   ~Endpoints();
+
+  template <class Response>
+  [[nodiscard]] Outcome<Response> read(std::string_view path, const google::protobuf::MessageLite& request) {
+    return ask<Response>(path, request, RetryPolicy::kIdempotent, timeout_);
+  }
+  // Makes a call that is not idempotent. `extra_time` extends the timeout, for calls that the server answers only after
+  // a deliberate wait.
+  template <class Response>
+  [[nodiscard]] Outcome<Response> write(std::string_view path, const google::protobuf::MessageLite& request,
+                                        Duration extra_time = {}) {
+    return ask<Response>(path, request, RetryPolicy::kNonIdempotent, timeout_ + extra_time);
+  }
 
   // Blocks for at most `timeout`, including all retries.
   [[nodiscard]] Answer call(std::string_view path, std::string_view request, RetryPolicy retry_policy,
@@ -54,18 +73,24 @@ class Endpoints {
   [[nodiscard]] Outcome<> choose_cluster(Duration timeout);
   // Makes a single attempt at one endpoint.
   [[nodiscard]] Answer call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout);
+  // Sends an empty request to every endpoint at once, so that a dead server does not delay the others.
+  [[nodiscard]] std::vector<Answer> call_at_each(std::string_view path);
+  // Makes the calls concurrently, and returns their answers in the order of the requests. The calls must be idempotent.
+  [[nodiscard]] std::vector<Answer> call_many(std::string_view path, const std::vector<std::string>& requests,
+                                              Duration timeout);
 
   // Like call(), but serializes the request, parses the response, and converts an error to a Failure.
   template <class Response>
   std::expected<Response, Failure> ask(std::string_view path, const google::protobuf::MessageLite& request,
                                        RetryPolicy retry_policy, Duration timeout) {
     const Answer answer = call(path, request.SerializeAsString(), retry_policy, timeout);
-    if (!answer.status.ok()) return std::unexpected(failure_of(answer));
+    if (!answer.status.ok()) return std::unexpected(failure_of_call(path, answer));
     Response response;
     if (!response.ParseFromString(answer.message)) return std::unexpected(unparsable_response_failure(answer.endpoint));
     return response;
   }
 
+  [[nodiscard]] Duration timeout() const { return timeout_; }
   [[nodiscard]] size_t size() const { return endpoints_.size(); }
   [[nodiscard]] const Endpoint& at(size_t index) const { return endpoints_[index]; }
   // Converts an error to a Failure, fetching the cluster's status if that may explain it.
@@ -87,9 +112,12 @@ class Endpoints {
   [[nodiscard]] client::UnaryCaller& calls() { return io_->calls(); }
 
  private:
-  const std::vector<Endpoint> endpoints_;
+  [[nodiscard]] Failure failure_of_call(std::string_view path, const Answer& answer);
+
+  std::vector<Endpoint> endpoints_;
+  Duration timeout_;
   env::PosixClock clock_;
-  const std::shared_ptr<client::Io> io_;
+  std::shared_ptr<client::Io> io_;  // null after a move
   std::optional<Failure> view_access_failure_;
 };
 

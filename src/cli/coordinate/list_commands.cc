@@ -18,7 +18,7 @@ namespace {
 
 struct ListCommand {
   const char* name;
-  Outcome<Listing> (*query)(ClusterCalls& cluster, const Query& query);
+  Outcome<Listing> (*query)(Endpoints& cluster, const Query& query);
   const char* text;
   const char* argument;
   const char* argument_help;
@@ -48,7 +48,7 @@ std::string notice_for(const Listing& listing, const Query& query) {
   return fmt::format("only the first {} are shown; --limit 0 shows all", query.limit);
 }
 
-int watch(const ListCommand& list_command, ClusterCalls& cluster, const ListCommandArguments& arguments) {
+int watch(const ListCommand& list_command, Endpoints& cluster, const ListCommandArguments& arguments) {
   const bool is_machine_readable = arguments.output != "table";
   return watch_frames(
       [&]() -> Outcome<Frame> {
@@ -67,7 +67,7 @@ int watch(const ListCommand& list_command, ClusterCalls& cluster, const ListComm
 int run(const ListCommand& list_command, const ListCommandArguments& arguments) {
   const Query& query = arguments.query;
   if (!is_utf8(query.name.value_or(query.prefix))) return report({kUsage, "a name must be text in UTF-8", ""});
-  Outcome<ClusterCalls> cluster = ClusterCalls::open(arguments.common);
+  Outcome<Endpoints> cluster = open_endpoints(arguments.common);
   if (!cluster) return report(cluster.error());
   if (arguments.watches) return watch(list_command, *cluster, arguments);
   const Outcome<Listing> listing = list_command.query(*cluster, query);

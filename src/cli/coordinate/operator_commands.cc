@@ -45,7 +45,7 @@ void print_result(const std::string& text) {
 
 // Finds the lock holder to act on. Later requests identify it by its fencing token, so that they cannot affect a new
 // holder that acquires the lock during the confirmation prompt.
-Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<v1::LockClaim> find_holder(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster, name));
   if (!lock.has_owner()) return failed(kNegativeResult, fmt::format("nobody holds '{}'", name));
@@ -62,7 +62,7 @@ Outcome<v1::LockClaim> find_holder(ClusterCalls& cluster, const Arguments& argum
 
 // Tells a holder that it is about to lose the lock, so that `conclave lock` can end its command first. Returns whether
 // the cluster accepted the notice.
-bool give_notice(ClusterCalls& cluster, const Arguments& arguments, int64_t token) {
+bool give_notice(Endpoints& cluster, const Arguments& arguments, int64_t token) {
   v1::RequestReleaseOfLock notice;
   notice.set_name(*arguments.name);
   notice.set_token(token);
@@ -72,7 +72,7 @@ bool give_notice(ClusterCalls& cluster, const Arguments& arguments, int64_t toke
   return cluster.write<v1::ReleaseWasRequested>("/conclave.v1.Locks/RequestRelease", notice).has_value();
 }
 
-Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
@@ -102,7 +102,7 @@ Outcome<> break_lock(ClusterCalls& cluster, const Arguments& arguments) {
   return {};
 }
 
-Outcome<> request_release(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<> request_release(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Ask {} to release '{}'?", describe_claim_client(holder), name)));
@@ -115,7 +115,7 @@ Outcome<> request_release(ClusterCalls& cluster, const Arguments& arguments) {
   return {};
 }
 
-Outcome<> kill_session(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<> kill_session(Endpoints& cluster, const Arguments& arguments) {
   ASSIGN_OR_RETURN(const int64_t id, parse_session_id(*arguments.name));
   ASSIGN_OR_RETURN(const v1::SessionDescription session, describe_session(cluster, id));
   const std::string client = session.description().empty() ? "" : " of " + session.description();
@@ -129,7 +129,7 @@ Outcome<> kill_session(ClusterCalls& cluster, const Arguments& arguments) {
   return {};
 }
 
-Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments) {
+Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const int64_t successor, parse_session_id(arguments.successor));
   ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
@@ -161,7 +161,7 @@ Outcome<> transfer_leadership(ClusterCalls& cluster, const Arguments& arguments)
 struct OperatorCommand {
   const char* noun;
   const char* verb;
-  Outcome<> (*execute)(ClusterCalls& cluster, const Arguments& arguments);
+  Outcome<> (*execute)(Endpoints& cluster, const Arguments& arguments);
 };
 
 Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun, const Arguments& arguments) {
@@ -183,7 +183,7 @@ Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun
   if (arguments.reason.size() > kReasonBytesMax || !is_utf8(arguments.reason)) {
     return failed(kUsage, "--reason must be text of at most 256 bytes");
   }
-  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(noun.common));
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(noun.common));
   return operation.execute(cluster, arguments);
 }
 

@@ -127,13 +127,18 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
   return identity;
 }
 
+// A failure does not matter, because the session also expires.
+void close_session(Endpoints& endpoints, const TaskReceipt& receipt) {
+  (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
+                                           RetryPolicy::kIdempotent, endpoints.timeout());
+}
+
 // The response to a Take omits a large value, which must then be read from the task's key.
-std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoints& endpoints, Duration timeout) {
+std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoints& endpoints) {
   if (!taken.task().large()) return taken.task().value();
   etcdserverpb::RangeRequest request;
   request.set_key(fmt::format("{}/{}", taken.queue(), taken.task().item()));
-  const auto read =
-      endpoints.ask<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request, RetryPolicy::kIdempotent, timeout);
+  const auto read = endpoints.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request);
   if (!read) return std::unexpected(read.error());
   if (read->kvs().empty()) return std::unexpected(Failure{kNegativeResult, "the task was deleted meanwhile", ""});
   return read->kvs(0).value();
@@ -142,9 +147,8 @@ std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoin
 int run_take(const Arguments& arguments) {
   if (arguments.hold < kTtlMin || arguments.hold > kHoldTimeMax)
     return report({kUsage, "--for must be between 2s and 30 days", ""});
-  auto found = load_endpoints(arguments.common);
-  if (!found) return report(usage_failure(found.error()));
-  Endpoints endpoints(std::move(*found));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   env::PosixRandom random;
   TaskReceipt receipt{.session = static_cast<int64_t>(random.next() >> 1 | 1),
                       .secret = fmt::format("{:016x}{:016x}", random.next(), random.next())};
@@ -153,8 +157,7 @@ int run_take(const Arguments& arguments) {
   open.set_secret(receipt.secret);
   open.set_ttl_ms(milliseconds_of(arguments.hold).count());
   open.set_description(fmt::format("conclave queue take, pid {}", ::getpid()));
-  const auto opened = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Open", open,
-                                                         RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  const auto opened = endpoints->write<v1::SessionResponse>("/conclave.v1.Sessions/Open", open);
   if (!opened) return report(opened.error());
   v1::TakeRequest request;
   *request.mutable_identity() = identity_of(receipt, 1);
@@ -162,22 +165,20 @@ int run_take(const Arguments& arguments) {
   request.mutable_take()->set_worker(arguments.worker);
   const Duration wait = arguments.wait < Duration() ? arguments.hold / 2 : arguments.wait;
   request.mutable_take()->set_up_to_ms(static_cast<uint64_t>(std::max<int64_t>(milliseconds_of(wait).count(), 1)));
-  const auto taken = endpoints.ask<v1::TasksTaken>("/conclave.v1.Queues/Take", request, RetryPolicy::kNonIdempotent,
-                                                   wait + arguments.common.timeout);
+  const auto taken = endpoints->write<v1::TasksTaken>("/conclave.v1.Queues/Take", request, wait);
   const auto close_and_report = [&](const Failure& failure) {
-    (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
-                                             RetryPolicy::kIdempotent, arguments.common.timeout);
+    close_session(*endpoints, receipt);
     return report(failure);
   };
   if (!taken) return close_and_report(taken.error());
   if (taken->tasks().empty()) return close_and_report({kNegativeResult, "there was no task", ""});
-  const auto value = value_of(taken->tasks(0), endpoints, arguments.common.timeout);
+  const auto value = value_of(taken->tasks(0), *endpoints);
   if (!value) return close_and_report(value.error());
   // Renew the session, so that --for counts from now and not from the start of the wait.
   v1::KeepSession keep;
   *keep.mutable_identity() = identity_of(receipt, 0);
-  const auto kept = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep,
-                                                       RetryPolicy::kIdempotent, arguments.common.timeout);
+  const auto kept = endpoints->ask<v1::SessionResponse>("/conclave.v1.Sessions/KeepAlive", keep,
+                                                        RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!kept) return report(kept.error());
   const v1::OwnedItem& task = taken->tasks(0).task();
   receipt.token = task.token();
@@ -204,9 +205,8 @@ template <class Request, class Fill>
 int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_t sequence, Fill fill) {
   const std::optional<TaskReceipt> receipt = decode(arguments.task);
   if (!receipt) return report({kUsage, "invalid ticket: use one that `conclave queue take` printed", ""});
-  auto found = load_endpoints(arguments.common);
-  if (!found) return report(usage_failure(found.error()));
-  Endpoints endpoints(std::move(*found));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   Request request;
   *request.mutable_identity() = identity_of(*receipt, sequence);
   auto& ends = fill(request);
@@ -214,15 +214,14 @@ int finish_taken_task(const Arguments& arguments, std::string_view path, uint64_
   ends.set_task(receipt->task);
   ends.set_token(receipt->token);
   const Answer ended =
-      endpoints.call(path, request.SerializeAsString(), RetryPolicy::kIdempotent, arguments.common.timeout);
+      endpoints->call(path, request.SerializeAsString(), RetryPolicy::kIdempotent, arguments.common.timeout);
   const std::string_view why = ended.status.message;
   if (why.starts_with(client::reason::kSessionExpired) || why.starts_with(client::reason::kNotOwner)) {
     return report({kNegativeResult,
                    "the ticket is no longer valid: the task has ended, or was reassigned after --for expired", ""});
   }
-  if (!ended.status.ok()) return report(endpoints.failure_of(ended));
-  (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(*receipt, 0),
-                                           RetryPolicy::kIdempotent, arguments.common.timeout);
+  if (!ended.status.ok()) return report(endpoints->failure_of(ended));
+  close_session(*endpoints, *receipt);
   return kOk;
 }
 

@@ -15,7 +15,7 @@ namespace conclave::cli {
 // The connection flags as typed. A flag that was not given is empty.
 struct ConnectionFlags {
   std::string endpoints{};
-  Duration timeout = std::chrono::seconds(5);
+  Duration timeout = kDefaultCallTimeout;
   net::TlsFiles tls{};
   std::string user{};
   std::string password_file{};
@@ -28,6 +28,8 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common);
 [[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
+// Fails with kUsage if the flags are wrong. It connects only at the first call.
+[[nodiscard]] Outcome<Endpoints> open_endpoints(const ConnectionFlags& common);
 // Adds -o and --output, which choose between a table and JSON.
 void add_output_flag(const Command& verb, bool& json);
 // Adds a flag that takes a duration. The current value of `target` is its default.

@@ -11,8 +11,6 @@
 
 #include <fmt/format.h>
 
-#include "cli/calls/cluster_calls.h"
-
 namespace conclave::cli {
 namespace {
 
@@ -107,7 +105,7 @@ Outcome<std::vector<Answer>> ImportConnection::call_all(std::string_view path, c
     std::vector<std::string> attempt;
     attempt.reserve(open.size());
     for (const size_t i : open) attempt.push_back(requests[i]);
-    std::vector<Answer> got = call_many(endpoints_, path, attempt, timeout_);
+    std::vector<Answer> got = endpoints_.call_many(path, attempt, timeout_);
     for (size_t i = 0; i < open.size(); ++i) answers[open[i]] = std::move(got[i]);
     const size_t done =
         std::erase_if(open, [&](size_t i) { return answers[i].status.ok() || answers[i].status.code == acceptable; });

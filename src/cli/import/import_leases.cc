@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "cli/calls/cluster_calls.h"
-
 namespace conclave::cli {
 namespace {
 
@@ -185,7 +183,7 @@ void ImportLeases::keep_alive(std::vector<Endpoint> endpoints) {
     const Instant now = destination.clock().now();
     const std::vector<int64_t> ids = leases_due_by(now);
     const auto requests = requests_for<etcdserverpb::LeaseKeepAliveRequest>(ids);
-    record_renewals(ids, call_many(destination, kKeepAlivePath, requests, kRenewalTimeout), now);
+    record_renewals(ids, destination.call_many(kKeepAlivePath, requests, kRenewalTimeout), now);
     std::unique_lock lock(mutex_);
     if (stopping_.wait_for(lock, kRenewalPollInterval, [this] { return is_stopping_; })) return;
   }

@@ -7,8 +7,6 @@
 
 #include <fmt/format.h>
 
-#include "cli/calls/cluster_calls.h"
-
 namespace conclave::cli {
 namespace {
 
@@ -154,7 +152,7 @@ Outcome<> ImportWriter::flush() {
     requests.reserve(pending_.size());
     for (const TxnRequest& changes : pending_)
       requests.push_back(serialize_with_marker_check(changes, position_ + requests.size()));
-    const std::vector<Answer> answers = call_many(destination_.endpoints(), kTxnPath, requests, destination_.timeout());
+    const std::vector<Answer> answers = destination_.endpoints().call_many(kTxnPath, requests, destination_.timeout());
     size_t applied = answers.size();
     if (!std::ranges::all_of(answers, has_succeeded)) {
       ASSIGN_OR_RETURN(const auto marker, read_marker());

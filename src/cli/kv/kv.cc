@@ -69,15 +69,9 @@ void set_range(const Arguments& arguments, Request& request) {
   request.set_range_end(end_of_prefix(arguments.key));
 }
 
-Result<Endpoints*> open(const Arguments& arguments, std::unique_ptr<Endpoints>& endpoints) {
-  ASSIGN_OR_RETURN(auto parsed, load_endpoints(arguments.common));
-  endpoints = std::make_unique<Endpoints>(std::move(parsed));
-  return endpoints.get();
-}
-
 int put(const Arguments& arguments) {
-  std::unique_ptr<Endpoints> endpoints;
-  if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   etcdserverpb::PutRequest request;
   request.set_key(arguments.key);
   request.set_value(arguments.value);
@@ -93,8 +87,7 @@ int put(const Arguments& arguments) {
     if (error != std::errc() || at != end) return report({kUsage, "--lease is not a number in hexadecimal", ""});
     request.set_lease(static_cast<int64_t>(lease));
   }
-  const auto answer = endpoints->ask<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request,
-                                                                RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  const auto answer = endpoints->write<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request);
   if (!answer) return report(answer.error());
   const int64_t revision = answer->header().revision();
   if (arguments.json()) {
@@ -129,16 +122,15 @@ void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& 
 }
 
 int get(const Arguments& arguments) {
-  std::unique_ptr<Endpoints> endpoints;
-  if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   etcdserverpb::RangeRequest request;
   set_range(arguments, request);
   request.set_revision(arguments.revision);
   request.set_limit(arguments.limit);
   request.set_serializable(arguments.serializable);
   request.set_keys_only(arguments.keys_only);
-  const auto answer = endpoints->ask<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request,
-                                                                  RetryPolicy::kIdempotent, arguments.common.timeout);
+  const auto answer = endpoints->read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request);
   if (!answer) return report(answer.error());
   if (answer->kvs_size() == 0 && !arguments.json()) {
     print_progress(arguments.prefix ? fmt::format("no key begins with '{}'", arguments.key)
@@ -150,12 +142,11 @@ int get(const Arguments& arguments) {
 }
 
 int del(const Arguments& arguments) {
-  std::unique_ptr<Endpoints> endpoints;
-  if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
-  const auto answer = endpoints->ask<etcdserverpb::DeleteRangeResponse>(
-      "/etcdserverpb.KV/DeleteRange", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  const auto answer = endpoints->write<etcdserverpb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", request);
   if (!answer) return report(answer.error());
   if (arguments.json()) {
     print(fmt::format("{{\"revision\":{},\"deleted\":{}}}\n", json_number(answer->header().revision()),
@@ -185,8 +176,8 @@ void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse&
 
 int watch(const Arguments& arguments) {
   const EventWaiter waiter;
-  std::unique_ptr<Endpoints> endpoints;
-  if (const auto opened = open(arguments, endpoints); !opened) return report(usage_failure(opened.error()));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   etcdserverpb::WatchCreateRequest request;
   set_range(arguments, request);
   request.set_start_revision(arguments.revision);

@@ -7,8 +7,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/calls/cluster_calls.h"
 #include "cli/commands.h"
+#include "cli/framework/common.h"
 #include "cli/output/json.h"
 #include "etcd/rpc.pb.h"
 
@@ -89,7 +89,7 @@ Outcome<etcdserverpb::TxnRequest> make_request(const Arguments& arguments) {
 
 Outcome<> run(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto request, make_request(arguments));
-  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(arguments.common));
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
   ASSIGN_OR_RETURN(const auto response, cluster.write<etcdserverpb::TxnResponse>("/etcdserverpb.KV/Txn", request));
   const int64_t revision = response.header().revision();
   if (arguments.output == "json") {

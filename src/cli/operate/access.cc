@@ -74,8 +74,7 @@ std::string etcd_path(std::string_view method) {
 // Each public method implements a subcommand and returns its exit code.
 class AccessCommands {
  public:
-  AccessCommands(const Arguments& arguments, std::vector<Endpoint> endpoints)
-      : arguments_(arguments), endpoints_(std::move(endpoints)) {}
+  AccessCommands(const Arguments& arguments, Endpoints& endpoints) : arguments_(arguments), endpoints_(endpoints) {}
 
   int init() {
     const auto password = new_password("root");
@@ -94,7 +93,7 @@ class AccessCommands {
   }
 
   int status() {
-    const auto answer = read<pb::AuthStatusResponse>(etcd_path("AuthStatus"), pb::AuthStatusRequest());
+    const auto answer = endpoints_.read<pb::AuthStatusResponse>(etcd_path("AuthStatus"), pb::AuthStatusRequest());
     if (!answer) return report(answer.error());
     if (arguments_.json) {
       fmt::print("{{\"enabled\":{},\"revision\":{}}}\n", answer->enabled(), json_number(answer->authrevision()));
@@ -117,7 +116,7 @@ class AccessCommands {
     request.set_range_end(keys.end);
     request.set_read(action != "put" && action != "del" && action != "write");
     request.set_write(action != "get" && action != "watch" && action != "read");
-    const auto answer = read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
+    const auto answer = endpoints_.read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
     if (!answer) return report(answer.error());
     std::vector<std::string> grants;
     JsonBuilder permissions;
@@ -170,12 +169,12 @@ class AccessCommands {
   int get_user() {
     pb::AuthUserGetRequest request;
     request.set_name(arguments_.user);
-    const auto answer = read<pb::AuthUserGetResponse>(etcd_path("UserGet"), request);
+    const auto answer = endpoints_.read<pb::AuthUserGetResponse>(etcd_path("UserGet"), request);
     return answer ? print_names("roles", answer->roles()) : report(answer.error());
   }
 
   int list_users() {
-    const auto answer = read<pb::AuthUserListResponse>(etcd_path("UserList"), pb::AuthUserListRequest());
+    const auto answer = endpoints_.read<pb::AuthUserListResponse>(etcd_path("UserList"), pb::AuthUserListRequest());
     return answer ? print_names("users", answer->users()) : report(answer.error());
   }
 
@@ -226,7 +225,7 @@ class AccessCommands {
   int get_role() {
     pb::AuthRoleGetRequest request;
     request.set_role(arguments_.role);
-    const auto answer = read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
+    const auto answer = endpoints_.read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
     if (!answer) return report(answer.error());
     Table table({"ACCESS", "KEYS"});
     JsonBuilder permissions;
@@ -242,7 +241,7 @@ class AccessCommands {
   }
 
   int list_roles() {
-    const auto answer = read<pb::AuthRoleListResponse>(etcd_path("RoleList"), pb::AuthRoleListRequest());
+    const auto answer = endpoints_.read<pb::AuthRoleListResponse>(etcd_path("RoleList"), pb::AuthRoleListRequest());
     return answer ? print_names("roles", answer->roles()) : report(answer.error());
   }
 
@@ -272,11 +271,6 @@ class AccessCommands {
   }
 
  private:
-  template <class Response>
-  std::expected<Response, Failure> read(std::string_view path, const MessageLite& request) {
-    return endpoints_.ask<Response>(path, request, RetryPolicy::kIdempotent, arguments_.common.timeout);
-  }
-
   int change(std::string_view path, const MessageLite& request, const std::string& done) {
     const Answer answer =
         endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
@@ -334,7 +328,7 @@ class AccessCommands {
   }
 
   const Arguments& arguments_;
-  Endpoints endpoints_;
+  Endpoints& endpoints_;
 };
 
 // Declares a subcommand and then its arguments, in the order in which they are typed.
@@ -344,9 +338,8 @@ class SubcommandBuilder {
       : verb_(parent.add_subcommand(name, text)) {
     add_connection_flags(verb_, arguments_->common);
     verb_.on_run([arguments = arguments_, run] {
-      auto endpoints = load_endpoints(arguments->common);
-      return endpoints ? (AccessCommands(*arguments, std::move(*endpoints)).*run)()
-                       : report(usage_failure(endpoints.error()));
+      auto endpoints = open_endpoints(arguments->common);
+      return endpoints ? (AccessCommands(*arguments, *endpoints).*run)() : report(endpoints.error());
     });
   }
 

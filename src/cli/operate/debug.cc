@@ -67,7 +67,7 @@ std::string sanitize_file_name(std::string name) {
 
 class Bundle {
  public:
-  Bundle(const ConnectionFlags& common, ClusterCalls& cluster) : common_(common), cluster_(cluster) {}
+  Bundle(const ConnectionFlags& common, Endpoints& cluster) : common_(common), cluster_(cluster) {}
 
   Outcome<> collect() {
     ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
@@ -100,7 +100,7 @@ class Bundle {
     const auto collect_once = [&](const Endpoint& endpoint) {
       if (tried.insert(fmt::format("{} {}", endpoint.host, endpoint.port)).second) collect_server(endpoint, view);
     };
-    for (size_t i = 0; i < cluster_.endpoints().size(); ++i) collect_once(cluster_.endpoints().at(i));
+    for (size_t i = 0; i < cluster_.size(); ++i) collect_once(cluster_.at(i));
     for (const v1::ServerStatus& server : view.servers()) {
       if (collected_servers_.contains(server.name()) || server.client_urls().empty()) continue;
       ConnectionFlags flags = common_;
@@ -108,7 +108,7 @@ class Bundle {
       const auto endpoints = load_endpoints(flags);
       if (!endpoints) {
         record_missing("server " + server.name(), endpoints.error().message);
-      } else if (cluster_.endpoints().at(0).tls && !endpoints->front().tls) {
+      } else if (cluster_.at(0).tls && !endpoints->front().tls) {
         record_missing("server " + server.name(), "it advertises an address without TLS");
       } else {
         collect_once(endpoints->front());
@@ -178,7 +178,7 @@ class Bundle {
   }
 
   const ConnectionFlags& common_;
-  ClusterCalls& cluster_;
+  Endpoints& cluster_;
   std::map<std::string, std::string> files_;
   std::set<std::string> collected_servers_;  // the names of servers
   std::string missing_report_;
@@ -186,8 +186,8 @@ class Bundle {
 
 Outcome<> run(const Arguments& arguments) {
   if (arguments.file == "-") return failed(kUsage, "a bundle is written to a file, not to standard output");
-  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(arguments.common));
-  const int64_t now = cluster.endpoints().clock().wall_milliseconds() / 1000;
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
+  const int64_t now = cluster.clock().wall_milliseconds() / 1000;
   const std::string path =
       arguments.file.value_or(fmt::format("conclave-debug-{:%Y%m%d-%H%M%S}.tar.gz", fmt::gmtime(now)));
   Bundle bundle(arguments.common, cluster);

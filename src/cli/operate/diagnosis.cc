@@ -1,6 +1,5 @@
 #include "cli/operate/diagnosis.h"
 
-#include <future>
 #include <map>
 #include <set>
 #include <utility>
@@ -24,7 +23,7 @@ constexpr int64_t kContendedLocksMax = 200;
 
 class Doctor {
  public:
-  Doctor(ClusterCalls& cluster, Duration long_wait)
+  Doctor(Endpoints& cluster, Duration long_wait)
       : cluster_(cluster), long_wait_ms_(std::chrono::ceil<std::chrono::milliseconds>(long_wait).count()) {}
 
   Outcome<Diagnosis> run() {
@@ -64,37 +63,28 @@ class Doctor {
 
   // Returns whether any endpoint answers.
   Outcome<bool> check_endpoints() {
-    Endpoints& endpoints = cluster_.endpoints();
-    std::vector<std::future<Answer>> calls;
-    calls.reserve(endpoints.size());
-    for (size_t i = 0; i < endpoints.size(); ++i) {
-      calls.push_back(std::async(std::launch::async, [&, i] {
-        return endpoints.call_at(i, "/conclave.v1.Cluster/Status", {}, cluster_.timeout());
-      }));
-    }
     std::vector<Failure> failures;
-    for (auto& call : calls) {
-      const Answer answer = call.get();
-      if (client::is_access_refusal(answer.status)) return std::unexpected(endpoints.failure_from_status(answer));
+    for (const Answer& answer : cluster_.call_at_each("/conclave.v1.Cluster/Status")) {
+      if (client::is_access_refusal(answer.status)) return std::unexpected(cluster_.failure_from_status(answer));
       if (v1::StatusResponse view; !answer.status.ok() || !view.ParseFromString(answer.message)) {
-        failures.push_back(endpoints.failure_from_status(answer));
+        failures.push_back(cluster_.failure_from_status(answer));
       } else if (view.voters() > 0) {
-        endpoint_of_cluster_.emplace(view.cluster_id(), endpoints.at(answer.endpoint).text());
+        endpoint_of_cluster_.emplace(view.cluster_id(), cluster_.at(answer.endpoint).text());
       }
     }
-    const bool is_reachable = failures.size() < endpoints.size();
+    const bool is_reachable = failures.size() < cluster_.size();
     for (const Failure& failure : failures) {
       const bool is_tls = failure.message.contains("TLS");
       add(is_reachable ? kWarning : kCritical, "endpoint_unreachable", "no answer from " + failure.message,
           is_tls ? failure.hint : "Start that server, or correct --endpoints or CONCLAVE_ENDPOINTS.");
     }
-    diagnosis_.checked.push_back(fmt::format("endpoints: {}", endpoints.size()));
+    diagnosis_.checked.push_back(fmt::format("endpoints: {}", cluster_.size()));
     return is_reachable;
   }
 
   // Returns whether there is one cluster to go on with.
   bool check_clusters() {
-    const Outcome<> chosen = cluster_.endpoints().choose_cluster(cluster_.timeout());
+    const Outcome<> chosen = cluster_.choose_cluster(cluster_.timeout());
     // The ids also show a cluster that has no quorum now, or runs an older release.
     if (chosen && endpoint_of_cluster_.size() <= 1) return true;
     add(kCritical, "clusters_differ",
@@ -119,7 +109,7 @@ class Doctor {
       const std::string& build = server.condition().build();
       if (!build.empty()) versions.insert(build.substr(0, build.find(' ')));
     }
-    if (cluster_.endpoints().size() == 1 && urls.size() > 1) {
+    if (cluster_.size() == 1 && urls.size() > 1) {
       add(kNote, "one_endpoint", "only one server is named as an endpoint, so commands fail while it is down",
           fmt::format("Unless it is a load balancer: `export CONCLAVE_ENDPOINTS={}`.",
                       shell_quote(fmt::format("{}", fmt::join(urls, ",")))));
@@ -190,7 +180,7 @@ class Doctor {
     return {};
   }
 
-  ClusterCalls& cluster_;
+  Endpoints& cluster_;
   const int64_t long_wait_ms_;
   std::map<std::string, std::string> endpoint_of_cluster_;
   Diagnosis diagnosis_;
@@ -198,7 +188,7 @@ class Doctor {
 
 }  // namespace
 
-Outcome<Diagnosis> diagnose(ClusterCalls& cluster, Duration long_wait) {
+Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait) {
   return Doctor(cluster, long_wait).run();
 }
 

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "cli/calls/cluster_calls.h"
+#include "cli/framework/common.h"
 
 namespace conclave::cli {
 
@@ -18,7 +18,7 @@ inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);
 
 // Runs all checks. A lock waiter or a queued task that has waited `long_wait` or longer is reported as a finding. Fails
 // if access control refuses the user.
-[[nodiscard]] Outcome<Diagnosis> diagnose(ClusterCalls& cluster, Duration long_wait);
+[[nodiscard]] Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait);
 [[nodiscard]] std::string as_text(const Diagnosis& diagnosis);
 [[nodiscard]] std::string as_json(const Diagnosis& diagnosis);
 

@@ -18,7 +18,7 @@ struct Arguments {
 
 Outcome<> run(const Arguments& arguments) {
   if (arguments.long_wait <= Duration::zero()) return failed(kUsage, "--long-wait must be more than zero");
-  ASSIGN_OR_RETURN(ClusterCalls cluster, ClusterCalls::open(arguments.common));
+  ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(arguments.common));
   ASSIGN_OR_RETURN(const Diagnosis diagnosis, diagnose(cluster, arguments.long_wait));
   fmt::print("{}", arguments.json ? as_json(diagnosis) : as_text(diagnosis));
   if (!diagnosis.has_quorum) return failed(kUnavailable, "");

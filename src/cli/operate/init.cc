@@ -39,17 +39,16 @@ void wait_for_servers(Endpoints& endpoints) {
 }
 
 int run(const Arguments& arguments) {
-  auto parsed = load_endpoints(arguments.common);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  Endpoints endpoints(std::move(*parsed));
-  wait_for_servers(endpoints);
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
+  wait_for_servers(*endpoints);
   // Init is idempotent, so it can be retried.
   const Answer answer =
-      endpoints.call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotent, arguments.common.timeout);
+      endpoints->call("/conclave.v1.Cluster/Init", {}, RetryPolicy::kIdempotent, arguments.common.timeout);
   // Report the server's error as it is, without fetching the cluster's status to explain it.
-  if (!answer.status.ok()) return report(endpoints.failure_from_status(answer));
+  if (!answer.status.ok()) return report(endpoints->failure_from_status(answer));
   v1::InitResponse begun;
-  if (!begun.ParseFromString(answer.message)) return report(endpoints.unparsable_response_failure(answer.endpoint));
+  if (!begun.ParseFromString(answer.message)) return report(endpoints->unparsable_response_failure(answer.endpoint));
   if (arguments.json) {
     fmt::print("{{\"cluster\":\"{:x}\",\"already\":{}}}\n", begun.cluster_id(), begun.already());
   } else {

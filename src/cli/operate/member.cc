@@ -88,8 +88,7 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
   if (!members) {
     // Without a quorum, fall back to a server's local list, which may be stale.
     const auto known =
-        endpoints.ask<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest(),
-                                          RetryPolicy::kIdempotent, arguments.common.timeout);
+        endpoints.read<MemberListResponse>("/etcdserverpb.Cluster/MemberList", etcdserverpb::MemberListRequest());
     if (!known) return report(members.error());
     print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
     members = *known;
@@ -157,15 +156,13 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     request.set_old_id(old->id());
     request.set_name(server_entry.name);
     request.set_address(address);
-    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request,
-                                                  RetryPolicy::kNonIdempotent, timeout);
+    answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/ReplaceMember", request);
   } else {
     v1::AddMemberRequest request;
     request.set_name(server_entry.name);
     request.set_address(address);
     request.set_learner(arguments.learner);
-    answer = endpoints.ask<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request,
-                                                  RetryPolicy::kNonIdempotent, timeout);
+    answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request);
   }
   if (!answer) return report(answer.error());
   const auto members = list(endpoints, timeout);
@@ -198,7 +195,7 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
   if (!member) return report(member.error());
   Request request;
   request.set_id(member->id());
-  const auto answer = endpoints.ask<Response>(path, request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  const auto answer = endpoints.write<Response>(path, request);
   if (!answer) return report(answer.error());
   if (arguments.json) {
     fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
@@ -223,8 +220,8 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
   etcdserverpb::MemberUpdateRequest request;
   request.set_id(member->id());
   request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
-  const auto answer = endpoints.ask<etcdserverpb::MemberUpdateResponse>(
-      "/etcdserverpb.Cluster/MemberUpdate", request, RetryPolicy::kNonIdempotent, arguments.common.timeout);
+  const auto answer =
+      endpoints.write<etcdserverpb::MemberUpdateResponse>("/etcdserverpb.Cluster/MemberUpdate", request);
   if (!answer) return report(answer.error());
   if (arguments.json) {
     fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
@@ -317,12 +314,8 @@ Command add_member_subcommand(const Command& parent, const char* name, const cha
   add_connection_flags(verb, arguments->common);
   add_output_flag(verb, arguments->json);
   verb.on_run([arguments, run] {
-    auto parsed = load_endpoints(arguments->common);
-    if (!parsed) {
-      return report(usage_failure(parsed.error()));
-    }
-    Endpoints endpoints(std::move(*parsed));
-    return run(endpoints, *arguments);
+    auto endpoints = open_endpoints(arguments->common);
+    return endpoints ? run(*endpoints, *arguments) : report(endpoints.error());
   });
   return verb;
 }

@@ -62,12 +62,11 @@ void print(const v1::SettingsResponse& answer, bool json) {
 
 template <class Request>
 int call_and_print(const Arguments& arguments, const char* path, const Request& request) {
-  auto parsed = load_endpoints(arguments.common);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  Endpoints endpoints(std::move(*parsed));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   // Changing a setting is idempotent, so it can be retried.
   const auto answer =
-      endpoints.ask<v1::SettingsResponse>(path, request, RetryPolicy::kIdempotent, arguments.common.timeout);
+      endpoints->ask<v1::SettingsResponse>(path, request, RetryPolicy::kIdempotent, arguments.common.timeout);
   if (!answer) return report(answer.error());
   print(*answer, arguments.json);
   return kOk;

@@ -124,19 +124,18 @@ int save(const Arguments& arguments) {
   }
   const auto place = resolve_target_path(arguments.file);
   if (!place) return report({kLocalIo, place.error().message, ""});
-  auto parsed = load_endpoints(arguments.common);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  Endpoints endpoints(std::move(*parsed));
-  Answer reached = endpoints.call(kStatusPath, {}, RetryPolicy::kIdempotent, arguments.common.timeout);
-  if (!reached.status.ok()) return report(endpoints.failure_of(reached));
-  for (size_t i = 0; i < endpoints.size() && !knows_leader(reached); ++i) {
-    if (Answer other = endpoints.call_at(i, kStatusPath, {}, kStatusTimeout); knows_leader(other)) {
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
+  Answer reached = endpoints->call(kStatusPath, {}, RetryPolicy::kIdempotent, arguments.common.timeout);
+  if (!reached.status.ok()) return report(endpoints->failure_of(reached));
+  for (size_t i = 0; i < endpoints->size() && !knows_leader(reached); ++i) {
+    if (Answer other = endpoints->call_at(i, kStatusPath, {}, kStatusTimeout); knows_leader(other)) {
       reached = std::move(other);
     }
   }
   if (!knows_leader(reached)) {
     print_progress(fmt::format("{} knows no leader: what is saved may not be the newest state",
-                               endpoints.at(reached.endpoint).text()));
+                               endpoints->at(reached.endpoint).text()));
   }
   // The file holds every key and value: only its owner may read it.
   ::umask(S_IRWXG | S_IRWXO);
@@ -144,8 +143,8 @@ int save(const Arguments& arguments) {
   Download download(part);
   if (!download.is_written()) return report({kLocalIo, fmt::format("{} cannot be written", part), ""});
   std::unique_ptr<net::ClientCall> call;
-  endpoints.run_on_loop([&] {
-    call = endpoints.calls()
+  endpoints->run_on_loop([&] {
+    call = endpoints->calls()
                .channel(reached.endpoint)
                .open("/etcdserverpb.Maintenance/Snapshot",
                      {.on_message = [&](ByteView message) { download.on_chunk(message); },
@@ -154,7 +153,7 @@ int save(const Arguments& arguments) {
     call->half_close();
   });
   const std::optional<net::GrpcStatus> ended = download.wait();
-  endpoints.run_on_loop([&] { call.reset(); });
+  endpoints->run_on_loop([&] { call.reset(); });
   const auto give_up = [&](const Failure& failure) {
     std::error_code ignored;
     std::filesystem::remove(part, ignored);
@@ -164,7 +163,7 @@ int save(const Arguments& arguments) {
     return give_up(
         {kUnavailable, "the server stopped responding", "Try again, or choose another server with --endpoints."});
   if (!ended->ok())
-    return give_up(endpoints.failure_of({.status = *ended, .message = {}, .endpoint = reached.endpoint}));
+    return give_up(endpoints->failure_of({.status = *ended, .message = {}, .endpoint = reached.endpoint}));
   if (!download.is_written()) return give_up({kLocalIo, fmt::format("{}: {}", part, ended->message), ""});
   if (const Status whole = server::check_snapshot_hash(part); !whole)
     return give_up({kLocalIo, whole.error().message, ""});

@@ -1,6 +1,5 @@
 // Implements `conclave status`, which queries the servers and reports whether the cluster is healthy.
 #include <algorithm>
-#include <future>
 #include <map>
 #include <memory>
 #include <optional>
@@ -56,18 +55,11 @@ struct Overview {
 Overview query_servers(Endpoints& endpoints, Duration timeout) {
   Overview overview;
   overview.servers.resize(endpoints.size());
-  // Query the servers in parallel, so that a dead one does not delay the others.
-  std::vector<std::future<Answer>> answers;
-  answers.reserve(endpoints.size());
-  for (size_t i = 0; i < endpoints.size(); ++i) {
-    answers.push_back(std::async(std::launch::async, [&endpoints, i, timeout] {
-      return endpoints.call_at(i, "/etcdserverpb.Maintenance/Status", {}, timeout);
-    }));
-  }
+  const std::vector<Answer> answers = endpoints.call_at_each("/etcdserverpb.Maintenance/Status");
   for (size_t i = 0; i < endpoints.size(); ++i) {
     ServerStatus& server = overview.servers[i];
     server.endpoint = endpoints.at(i).text();
-    const Answer answer = answers[i].get();
+    const Answer& answer = answers[i];
     if (!answer.status.ok()) {
       server.failure = answer.status.message.empty() ? "unreachable" : answer.status.message;
     } else if (!server.status.ParseFromString(answer.message)) {
@@ -244,11 +236,10 @@ Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bo
 }
 
 int run(const Arguments& arguments) {
-  auto parsed = load_endpoints(arguments.common);
-  if (!parsed) return report(usage_failure(parsed.error()));
-  Endpoints endpoints(std::move(*parsed));
+  auto endpoints = open_endpoints(arguments.common);
+  if (!endpoints) return report(endpoints.error());
   bool is_available = false;
-  const auto next_frame = [&] { return render_frame(endpoints, arguments, is_available); };
+  const auto next_frame = [&] { return render_frame(*endpoints, arguments, is_available); };
   if (arguments.watches) return watch_frames(next_frame, arguments.json);
   const Outcome<Frame> frame = next_frame();
   if (!frame) return report(frame.error());

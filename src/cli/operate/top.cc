@@ -49,7 +49,7 @@ std::string servers_table(const v1::StatusResponse& view) {
 
 class TopScreen {
  public:
-  explicit TopScreen(ClusterCalls& cluster) : cluster_(cluster) {}
+  explicit TopScreen(Endpoints& cluster) : cluster_(cluster) {}
 
   Outcome<Frame> render_frame() {
     ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
@@ -74,7 +74,7 @@ class TopScreen {
 
  private:
   std::string describe_usage(const v1::Usage& usage) {
-    const Instant now = cluster_.endpoints().clock().now();
+    const Instant now = cluster_.clock().now();
     std::string rate;
     if (last_revision_ != 0 && usage.revision() >= last_revision_) {
       const double seconds = std::chrono::duration<double>(now - last_time_).count();
@@ -88,13 +88,13 @@ class TopScreen {
                        usage.quota_bytes() == 0 ? "" : fmt::format(" of {}", usage.quota_bytes() >> 20));
   }
 
-  ClusterCalls& cluster_;
+  Endpoints& cluster_;
   int64_t last_revision_ = 0;
   Instant last_time_;
 };
 
 int run(const Arguments& arguments) {
-  Outcome<ClusterCalls> cluster = ClusterCalls::open(arguments.common);
+  Outcome<Endpoints> cluster = open_endpoints(arguments.common);
   if (!cluster) return report(cluster.error());
   TopScreen top(*cluster);
   if (!arguments.once && can_redraw()) return watch_frames([&] { return top.render_frame(); }, false);

@@ -133,7 +133,7 @@ TEST_F(ClusterChoiceTest, AClientMovesOnOnlyWhenItsClusterIsGone) {
   EXPECT_EQ(choice->header(), "b-2");
 }
 
-TEST_F(ClusterChoiceTest, WithoutALiveClusterCallsGoAheadAndTheChoiceStaysOpen) {
+TEST_F(ClusterChoiceTest, WithoutALiveEndpointsGoAheadAndTheChoiceStaysOpen) {
   EXPECT_TRUE(make().ok());
   EXPECT_FALSE(choice->is_made());
   EXPECT_EQ(choice->header(), "");
