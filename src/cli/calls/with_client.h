@@ -11,6 +11,10 @@
 
 namespace conclave::cli {
 
+// The range of --ttl in the commands that hold a session.
+inline constexpr Duration kTtlMin = std::chrono::seconds(2);
+inline constexpr Duration kTtlMax = std::chrono::hours(24);
+
 [[nodiscard]] inline std::chrono::milliseconds milliseconds_of(Duration duration) {
   return std::chrono::ceil<std::chrono::milliseconds>(duration);
 }

@@ -41,8 +41,6 @@ constexpr Duration kWaitMessageDelay = 200ms;
 constexpr Duration kRetryDelay = 200ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenAttemptTimeout = 1s;
-constexpr Duration kTtlMin = 2s;
-constexpr Duration kTtlMax = 24h;
 constexpr Duration kLockDelayMax = 60s;
 constexpr size_t kNoteBytesMax = 256;
 constexpr size_t kValueBytesMax = size_t{64} << 10;

@@ -27,8 +27,6 @@ namespace {
 using namespace std::chrono_literals;
 using client::ErrorKind;
 
-constexpr Duration kTtlMin = 2s;
-constexpr Duration kTtlMax = 24h;
 constexpr Duration kCheckIntervalMin = 100ms;
 // Each attempt to open a session is this short, so that signals are handled promptly.
 constexpr Duration kOpenAttemptTimeout = 1s;

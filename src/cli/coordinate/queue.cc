@@ -46,7 +46,6 @@ struct Arguments {
   bool json = false;
 };
 
-constexpr Duration kTtlMin = 2s;
 constexpr Duration kHoldTimeMax = 24h * 30;
 constexpr uint32_t kDeadTasksShownMax = 20;
 

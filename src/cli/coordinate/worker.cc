@@ -4,10 +4,8 @@
 
 namespace conclave::cli {
 
-using namespace std::chrono_literals;
-
 int run_worker(const WorkerFlags& flags, const std::function<int(const WorkerContext&)>& work) {
-  if (flags.ttl < 2s || flags.ttl > 24h) return report({kUsage, "--ttl must be between 2s and 24h", ""});
+  if (flags.ttl < kTtlMin || flags.ttl > kTtlMax) return report({kUsage, "--ttl must be between 2s and 24h", ""});
   // This may ask for a password, which only the original process can read from the terminal.
   if (const auto endpoints = load_endpoints(flags.common); !endpoints) return report(usage_failure(endpoints.error()));
   const auto guardian = Guardian::start();
