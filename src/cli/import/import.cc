@@ -106,7 +106,7 @@ Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
   RETURN_IF_ERROR(source_.log_in());
   ASSIGN_OR_RETURN(const int64_t revision, source_.revision());
   // Read the first page of keys now, to fail early if the user may not read all keys.
-  RETURN_IF_ERROR(KeyReader(source_, 0).next());
+  RETURN_IF_ERROR(RevisionReader(source_, 0).next());
   ASSIGN_OR_RETURN(initial_destination_revision_, destination_.revision());
   if (source_.cluster_id() == destination_.cluster_id()) {
     return failed(kUsage, "the source and the destination are the same cluster",
@@ -131,7 +131,7 @@ Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
 }
 
 Outcome<> Import::check_empty() {
-  KeyReader keys(destination_, 0);
+  RevisionReader keys(destination_, 0);
   RETURN_IF_ERROR(keys.next());
   ASSIGN_OR_RETURN(const auto leases, destination_.leases());
   if (keys.total() == 0 && leases.empty()) return {};
@@ -173,7 +173,7 @@ Outcome<> Import::copy_and_finish() {
 Outcome<> Import::copy_keys() {
   ASSIGN_OR_RETURN(copied_revision_, source_revision());
   // etcd can sort by create revision, but would read all keys for every page. So they are sorted here.
-  KeyReader reader(source_, copied_revision_);
+  RevisionReader reader(source_, copied_revision_);
   std::vector<mvccpb::KeyValue> keys;
   ASSIGN_OR_RETURN(std::set<int64_t> leases, source_.leases());
   while (true) {

@@ -47,8 +47,8 @@ void check_creation_order(std::vector<CreateRevisions> creations, Differences& d
 
 Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revision, ImportConnection& destination) {
   ASSIGN_OR_RETURN(const int64_t destination_revision, destination.revision());
-  KeyReader originals(source, source_revision);
-  KeyReader copies(destination, destination_revision);
+  RevisionReader originals(source, source_revision);
+  RevisionReader copies(destination, destination_revision);
   ASSIGN_OR_RETURN(auto original, originals.next());
   ASSIGN_OR_RETURN(auto copy, copies.next());
   Differences differences;

@@ -181,7 +181,7 @@ Outcome<std::set<int64_t>> ImportConnection::leases() {
   return ids;
 }
 
-KeyReader::KeyReader(ImportConnection& link, int64_t revision) : link_(link) {
+RevisionReader::RevisionReader(ImportConnection& link, int64_t revision) : link_(link) {
   request_.set_key(std::string(kZeroByte));
   request_.set_range_end(std::string(kZeroByte));
   request_.set_revision(revision);
@@ -189,13 +189,13 @@ KeyReader::KeyReader(ImportConnection& link, int64_t revision) : link_(link) {
   page_.set_more(true);
 }
 
-Outcome<std::optional<mvccpb::KeyValue>> KeyReader::next() {
+Outcome<std::optional<mvccpb::KeyValue>> RevisionReader::next() {
   if (position_ == page_.kvs_size() && page_.more()) RETURN_IF_ERROR(read_page());
   if (position_ == page_.kvs_size()) return std::nullopt;
   return std::move(*page_.mutable_kvs(position_++));
 }
 
-Outcome<> KeyReader::read_page() {
+Outcome<> RevisionReader::read_page() {
   while (true) {
     RETURN_IF_ERROR(link_.console().pause({}));
     const Answer answer =

@@ -96,9 +96,9 @@ class ImportConnection {
 };
 
 // Reads all keys at one revision, in the order of the keys and a page at a time.
-class KeyReader {
+class RevisionReader {
  public:
-  KeyReader(ImportConnection& link, int64_t revision);
+  RevisionReader(ImportConnection& link, int64_t revision);
   // Returns nullopt after the last key.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
   // The total number of keys, which is zero until next() has been called.
