@@ -41,12 +41,13 @@ class TcpChannel final : public Channel {
   }
 
   void call(std::string_view path, std::string_view request, Duration timeout, Http2Client::Done done) override {
-    if (is_full()) {
-      return loop_.post([done = std::move(done), alive = std::weak_ptr(alive_)]() mutable {
-        if (!alive.expired()) done(too_many_calls_status(), {});
-      });
-    }
+    if (is_full()) return refuse(std::move(done));
     connection().call(path, request, timeout, std::move(done));
+  }
+
+  void get(std::string_view path, Duration timeout, Http2Client::Done done) override {
+    if (is_full()) return refuse(std::move(done));
+    connection().get(path, timeout, std::move(done));
   }
 
   std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) override {
@@ -69,6 +70,12 @@ class TcpChannel final : public Channel {
 
  private:
   [[nodiscard]] bool is_full() const { return connection_ && connection_->calls() >= kCallsMax; }
+
+  void refuse(Http2Client::Done done) {
+    loop_.post([done = std::move(done), alive = std::weak_ptr(alive_)]() mutable {
+      if (!alive.expired()) done(too_many_calls_status(), {});
+    });
+  }
 
   Http2Client& connection() {
     if (connection_ && !connection_->accepts_calls()) {

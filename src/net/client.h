@@ -51,6 +51,10 @@ class Channel {
   // limit.
   virtual void call(std::string_view path, std::string_view request, Duration timeout,
                     std::move_only_function<void(const GrpcStatus&, ByteView response)> done) = 0;
+  // Fetches a page such as /metrics with a plain GET, without the metadata and the cluster header. `done` is invoked as
+  // for call(), and any HTTP status but 200 is an error.
+  virtual void get(std::string_view path, Duration timeout,
+                   std::move_only_function<void(const GrpcStatus&, ByteView body)> done) = 0;
   // Starts a streaming call.
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
   // Sets a metadata header for all later calls. Only one such header is kept, and an empty value removes it.

@@ -94,6 +94,15 @@ Answer Endpoints::call_at(size_t endpoint, std::string_view path, std::string_vi
   return std::move(*answer);  // This always has a value, because the client outlives its calls.
 }
 
+Answer Endpoints::get_at(size_t endpoint, std::string_view path) {
+  return *io_->post_and_wait<Answer>([&](client::Io& io, client::Promise<Answer> promise) {
+    io.calls().channel(endpoint).get(
+        path, timeout_, [endpoint, promise = std::move(promise)](const net::GrpcStatus& status, ByteView page) mutable {
+          promise.set_value(Answer{.status = status, .message = std::string(page), .endpoint = endpoint});
+        });
+  });
+}
+
 Answer Endpoints::call(std::string_view path, std::string_view request, RetryPolicy retry_policy, Duration timeout) {
   auto answer = io_->post_and_wait<Answer>([=](client::Io& io, client::Promise<Answer> promise) {
     io.calls().call_fail_fast(

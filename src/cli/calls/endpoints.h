@@ -73,6 +73,8 @@ class Endpoints {
   [[nodiscard]] Outcome<> choose_cluster(Duration timeout);
   // Makes a single attempt at one endpoint.
   [[nodiscard]] Answer call_at(size_t endpoint, std::string_view path, std::string_view request, Duration timeout);
+  // Fetches a page that has no gRPC call, such as /metrics. No password is sent.
+  [[nodiscard]] Answer get_at(size_t endpoint, std::string_view path);
   // Sends an empty request to every endpoint at once, so that a dead server does not delay the others.
   [[nodiscard]] std::vector<Answer> call_at_each(std::string_view path);
   // Makes the calls concurrently, and returns their answers in the order of the requests. The calls must be idempotent.

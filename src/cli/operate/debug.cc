@@ -10,7 +10,6 @@
 #include <fmt/format.h>
 
 #include "cli/calls/cluster_queries.h"
-#include "cli/calls/http_get.h"
 #include "cli/commands.h"
 #include "cli/operate/archive.h"
 #include "cli/operate/diagnosis.h"
@@ -117,7 +116,7 @@ class Bundle {
   }
 
   void collect_server(const Endpoint& endpoint, const v1::StatusResponse& view) {
-    Endpoints server({endpoint});
+    Endpoints server({endpoint}, common_.timeout);
     const auto ask = [&](std::string_view path, google::protobuf::Message& response) {
       const Answer answer = server.call_at(0, path, {}, common_.timeout);
       if (!answer.status.ok()) return answer.status.message.empty() ? "no answer" : answer.status.message;
@@ -142,10 +141,10 @@ class Bundle {
     } else {
       record_missing("the log of " + name, log_error);
     }
-    if (auto metrics = http_get(endpoint, tls_files(common_), "/metrics", common_.timeout)) {
-      add(directory + "/metrics.txt", std::move(*metrics));
+    if (Answer metrics = server.get_at(0, "/metrics"); metrics.status.ok()) {
+      add(directory + "/metrics.txt", std::move(metrics.message));
     } else {
-      record_missing("the metrics of " + name, metrics.error().message);
+      record_missing("the metrics of " + name, metrics.status.message);
     }
   }
 

@@ -8,6 +8,7 @@
 #include <array>
 #include <charconv>
 #include <optional>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -26,6 +27,7 @@ constexpr int32_t kConnectionWindowBytes = 16 << 20;
 constexpr size_t kHeaderListBytesMax = size_t{16} << 10;
 constexpr size_t kOutputBatchBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
+constexpr size_t kPageBytesMax = size_t{16} << 20;
 constexpr size_t kGoawayTextBytesMax = 200;
 constexpr Duration kConnectTimeout = std::chrono::seconds(5);
 // The connection is closed if the server leaves sent data unacknowledged for this long.
@@ -101,9 +103,9 @@ class Stream {
   virtual ~Stream() = default;
 
   void add_header(std::string_view name, std::string_view value);
-  void on_data(ByteView piece);
+  virtual void on_data(ByteView piece);
   // Called when the server has ended the stream.
-  void on_end();
+  virtual void on_end();
   void on_closed(uint32_t error);
   // Reports the final status to the caller. Later calls do nothing.
   void finish(const GrpcStatus& status);
@@ -125,10 +127,11 @@ class Stream {
   virtual void deliver_message(ByteView message) = 0;
   virtual void deliver_status(const GrpcStatus& status) = 0;
   Session& session() { return session_; }
+  [[nodiscard]] int http_status() const { return http_status_; }
+  void fail(uint32_t code, std::string message);
 
  private:
   [[nodiscard]] GrpcStatus final_status() const;
-  void fail(uint32_t code, std::string message);
 
   Session& session_;
   MessageReader reader_{kResponseBytesMax};
@@ -160,6 +163,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   [[nodiscard]] bool is_dead() const override { return dead_; }
   [[nodiscard]] size_t calls() const override { return call_count_; }
   void call(std::string_view path, std::string_view request, Duration timeout, Done done) override;
+  void get(std::string_view path, Duration timeout, Done done) override;
   [[nodiscard]] std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) override;
   void set_metadata(const std::string& name, const std::string& value) override {
     metadata_name_ = name;
@@ -182,6 +186,8 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   static Session& self(void* user_data) { return *static_cast<Session*>(user_data); }
   Stream* find(int32_t stream) { return static_cast<Stream*>(nghttp2_session_get_stream_user_data(session_, stream)); }
   void start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout);
+  void submit(std::unique_ptr<Stream> stream, std::span<const nghttp2_nv> headers, const nghttp2_data_provider* body);
+  [[nodiscard]] std::string_view scheme() const { return socket_->tls() == nullptr ? "http" : "https"; }
   void remove(Stream& stream);
   void on_frame(const nghttp2_frame& frame);
   void arm_keep_alive();
@@ -211,7 +217,7 @@ class Session final : public Http2Client, public TcpEvents, public std::enable_s
   bool dead_ = false;
 };
 
-class UnaryStream final : public Stream {
+class UnaryStream : public Stream {
  public:
   UnaryStream(Session& session, Http2Client::Done done) : Stream(session), done_(std::move(done)) {}
   UnaryStream(const UnaryStream&) = delete;
@@ -245,6 +251,27 @@ class UnaryStream final : public Stream {
   std::string response_;
   size_t message_count_ = 0;
   TimerId timer_ = 0;
+};
+
+// A plain GET. The whole body is its one message.
+class PageStream final : public UnaryStream {
+ public:
+  using UnaryStream::UnaryStream;
+
+  void on_data(ByteView piece) override {
+    if (finished()) return;
+    if (body_.size() + piece.size() > kPageBytesMax)
+      return fail(grpc_code::kResourceExhausted, "the answer is too large");
+    body_.append(piece);
+  }
+  void on_end() override {
+    if (http_status() != 200) return finish(status_of_http(http_status()));
+    deliver_message(body_);
+    finish({});
+  }
+
+ private:
+  std::string body_;
 };
 
 // The state shared by a stream and the caller's handle, either of which may be destroyed first.
@@ -494,6 +521,15 @@ void Session::call(std::string_view path, std::string_view request, Duration tim
   start(std::move(stream), path, timeout);
 }
 
+void Session::get(std::string_view path, Duration timeout, Done done) {
+  auto stream = std::make_unique<PageStream>(*this, std::move(done));
+  if (timeout > Duration::zero()) stream->set_timeout(timeout);
+  const std::array headers = {static_header(":method", "GET"), static_header(":scheme", scheme()),
+                              header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
+                              static_header(":authority", authority_)};
+  submit(std::move(stream), headers, nullptr);
+}
+
 std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvents events) {
   auto link = std::make_shared<CallState>();
   link->events = std::move(events);
@@ -503,7 +539,7 @@ std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvent
 
 void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
   std::array<nghttp2_nv, 9> headers = {static_header(":method", "POST"),
-                                       static_header(":scheme", socket_->tls() == nullptr ? "http" : "https"),
+                                       static_header(":scheme", scheme()),
                                        header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
                                        static_header(":authority", authority_),
                                        static_header("content-type", "application/grpc"),
@@ -521,8 +557,13 @@ void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Durat
   provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t length, uint32_t* flags,
                               nghttp2_data_source* source,
                               void*) { return static_cast<Stream*>(source->ptr)->read(length, flags); };
+  submit(std::move(stream), std::span(headers).first(count), &provider);
+}
+
+void Session::submit(std::unique_ptr<Stream> stream, std::span<const nghttp2_nv> headers,
+                     const nghttp2_data_provider* body) {
   // This fails only if accepts_calls() is false or memory runs out.
-  const int32_t id = nghttp2_submit_request(session_, nullptr, headers.data(), count, &provider, stream.get());
+  const int32_t id = nghttp2_submit_request(session_, nullptr, headers.data(), headers.size(), body, stream.get());
   ASSERT_CMP(id, >, 0);
   Stream* const raw = stream.release();
   raw->id = id;

@@ -24,6 +24,7 @@ class Http2Client {
   [[nodiscard]] virtual bool is_dead() const = 0;
   [[nodiscard]] virtual size_t calls() const = 0;
   virtual void call(std::string_view path, std::string_view request, Duration timeout, Done done) = 0;
+  virtual void get(std::string_view path, Duration timeout, Done done) = 0;
   [[nodiscard]] virtual std::unique_ptr<ClientCall> open(std::string_view path, ClientCallEvents events) = 0;
   virtual void set_metadata(const std::string& name, const std::string& value) = 0;
   virtual void set_cluster(const std::string& name) = 0;

@@ -45,6 +45,32 @@ class Http2RequestTest : public Http2Test {
   }
 };
 
+TEST_F(Http2RequestTest, AChannelFetchesPages) {
+  const auto channel = Channel::make(loop, "127.0.0.1", server->port());
+  std::optional<std::string> result;
+  const auto fetch = [&](std::string_view path, Duration timeout) {
+    result.reset();
+    channel->get(path, timeout, [&](const GrpcStatus& status, ByteView page) {
+      result = status.ok() ? std::string(page) : status.message;
+    });
+  };
+  const auto wait = [&] { return run_until([&] { return result.has_value(); }) ? *result : "no result"; };
+  const auto answered_with = [&](HttpResponse response) {
+    service.later = nullptr;
+    fetch("/later", {});
+    if (run_until([&] { return service.later != nullptr; })) service.later(std::move(response));
+    return wait();
+  };
+  EXPECT_EQ(answered_with({.body = ""}), "");
+  EXPECT_EQ(answered_with({.body = std::string(100'000, 'x')}), std::string(100'000, 'x'));
+  EXPECT_EQ(answered_with({.status = 403, .body = "no"}), "the server answered with HTTP status 403");
+  EXPECT_EQ(answered_with({.body = std::string((size_t{16} << 20) + 1, 'x')}), "the answer is too large");
+  fetch("/later", milliseconds(1));
+  EXPECT_EQ(wait(), "deadline exceeded");
+  fetch("/a?b", {});
+  EXPECT_EQ(wait(), "GET /a?b ");
+}
+
 TEST_F(Http2RequestTest, IsServedAsOverHttp1) {
   EXPECT_EQ(ask(get(1, "/a?b")), "200 GET /a?b ");
   EXPECT_EQ(ask(post(1, "/b", "body", {{"content-type", "application/json"}})), "200 POST /b body");
