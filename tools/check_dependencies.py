@@ -3,8 +3,9 @@
 
 Reads the includes of every source file and compares them with the table below (docs/internals/architecture.md). Prints
 each include that goes against an arrow and exits with 1, and likewise each file that writes as the cluster without being
-known to (src/api/auth/gate.h) or that includes CLI11. It also fails if a name in its tables is no longer in the tree, because
-a rename would otherwise switch a guard off. `--root DIR` checks another tree (its own test does that).
+known to (src/api/auth/gate.h) or that includes a library reserved for another file. It also fails if a name in its tables is
+no longer in the tree, because a rename would otherwise switch a guard off. `--root DIR` checks another tree (its own test
+does that).
 """
 import argparse
 import pathlib
@@ -55,9 +56,8 @@ WRITES_AS_CLUSTER = {
 GATE = "api/auth/gate.h"
 UNCHECKED_FUNCTIONS = ("of_cluster", "admit_unchecked", "admit_server_decision")
 UNCHECKED_PERMIT = re.compile(rf"\b({'|'.join(UNCHECKED_FUNCTIONS)})\(")
-# CLI11 adds many seconds to the compilation of each file that includes it.
-CLI11_USER = "cli/framework/command_line.cc"
-CLI11_FOLDER = "CLI/"
+# These libraries add many seconds to the compilation of each file that includes them. Folder -> name and the one such file.
+SLOW_LIBRARIES = {"CLI": ("CLI11", "cli/framework/command_line.cc"), "nlohmann": ("nlohmann-json", "base/json.cc")}
 INCLUDE = re.compile(r'^\s*#\s*include\s*(?:"([^"]+)"|<([^>]+)>)')
 
 
@@ -99,9 +99,10 @@ def check(root: pathlib.Path) -> list[str]:
                 if not match:
                     continue
                 included = match.group(1) or match.group(2)
-                if is_src and included.startswith(CLI11_FOLDER):
-                    if relative.as_posix() != CLI11_USER:
-                        problems.append(f"{where}: only {CLI11_USER} may include CLI11: use cli/framework/command_line.h")
+                if is_src and (slow := SLOW_LIBRARIES.get(included.partition("/")[0])):
+                    library, user = slow
+                    if relative.as_posix() != user:
+                        problems.append(f"{where}: only {user} may include {library}: use {user.removesuffix('.cc')}.h")
                     continue
                 target = folder_of(pathlib.PurePosixPath(included), root)
                 # In angle brackets our own headers are found as well as other people's.
@@ -131,8 +132,8 @@ def missing_names(root: pathlib.Path) -> list[str]:
     missing = [path for path in sorted(paths) if not (root / path).exists()]
     declared = UNCHECKED_PERMIT.findall(code_of(GATE))
     missing += [f"{name}() in src/{GATE}" for name in UNCHECKED_FUNCTIONS if name not in declared]
-    if f"<{CLI11_FOLDER}" not in code_of(CLI11_USER):
-        missing.append(f"the include of CLI11 in src/{CLI11_USER}")
+    missing += [f"the include of {library} in src/{user}" for folder, (library, user) in SLOW_LIBRARIES.items()
+                if f"<{folder}/" not in code_of(user)]
     return [f"{pathlib.Path(__file__).name} looks for {name}, which no longer exists: update its table" for name in missing]
 
 

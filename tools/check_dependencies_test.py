@@ -99,6 +99,11 @@ class CheckDependenciesTest(unittest.TestCase):
                 self.assert_found("may include CLI11", name, text)
             self.assertEqual([], self.problems({"src/cli/framework/command_line.cc": text}))
 
+    def test_one_file_includes_nlohmann_json(self):
+        text = "#include <nlohmann/json.hpp>\n"
+        self.assert_found("may include nlohmann-json", "src/base/json.h", text)
+        self.assertEqual([], self.problems({"src/base/json.cc": text}))
+
     def test_an_unknown_folder_is_a_problem(self):
         self.assertEqual(1, len(self.problems({"src/utils/a.cc": "\n"})))
 

@@ -14,6 +14,7 @@ LIBRARIES = {
     "gperftools": "libgoogle-perftools-dev",
     "libxcrypt": "libcrypt-dev",
     "nghttp2": "libnghttp2-dev",
+    "nlohmann-json": "nlohmann-json3-dev",
     "openssl": "libssl-dev",
     "protobuf": "libprotobuf-dev",
     "spdlog": "libspdlog-dev",

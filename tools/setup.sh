@@ -43,6 +43,7 @@ for_server() {
   need_header google/protobuf/message.h libprotobuf-dev "Protocol Buffers"
   need_header fmt/format.h libfmt-dev fmt
   need_header CLI/CLI.hpp libcli11-dev CLI11
+  need_header nlohmann/json.hpp nlohmann-json3-dev "nlohmann-json 3.11 or newer"
   need_header zstd.h libzstd-dev Zstandard
   need_header zlib.h zlib1g-dev zlib
   need_header asio.hpp libasio-dev "Asio, standalone"

@@ -3,7 +3,7 @@ conclave_library(conclave_cli
   SOURCES framework/closest_match.cc framework/command_line.cc framework/common.cc framework/config.cc framework/durations.cc calls/endpoints.cc framework/event_waiter.cc framework/failure.cc
           framework/files.cc help/help_texts.cc bench/histogram.cc output/json.cc framework/password.cc calls/prefix.cc process/guardian.cc process/keeper.cc
           process/process_table.cc process/supervisor.cc output/table.cc calls/watch_feed.cc calls/with_client.cc
-  DEPENDS conclave_base conclave_client conclave_env conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
+  DEPENDS conclave_base conclave_client conclave_env conclave_json conclave_net conclave_proto CLI11::CLI11 Threads::Threads)
 conclave_test(cli_test
   SOURCES cli_test.cc framework/config_test.cc bench/histogram_test.cc process/process_test.cc
   DEPENDS conclave_cli)

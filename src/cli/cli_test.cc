@@ -80,16 +80,14 @@ TEST(EndpointLists, AreRefused) {
   }
 }
 
-TEST(Json, TextIsEscaped) {
-  EXPECT_EQ(json_string("a\"b\\c\n"), "\"a\\\"b\\\\c\\u000a\"");
-  EXPECT_EQ(json_string("\xc3\xa9"), "\"\xc3\xa9\"");
+TEST(Json, BytesThatAreNoTextAreInBase64) {
+  const Json fields = Json::object({json_bytes("key", "plain"), json_bytes("value", std::string_view("\xff\x00z", 3))});
+  EXPECT_EQ(fields.text(), R"({"key":"plain","value_base64":"/wB6"})");
 }
 
-TEST(Json, BytesThatAreNoTextAreInBase64) {
-  JsonBuilder fields;
-  fields.bytes_field("key", "plain");
-  fields.bytes_field("value", std::string_view("\xff\x00z", 3));
-  EXPECT_EQ(fields.object(), R"({"key":"plain","value_base64":"/wB6"})");
+TEST(Json, NumbersAndIdsAreStrings) {
+  EXPECT_EQ(json_number(int64_t{1} << 60).text(), R"("1152921504606846976")");
+  EXPECT_EQ(json_hex(int64_t{-1}).text(), R"("ffffffffffffffff")");
 }
 
 TEST(Tables, ColumnsAreAsWideAsTheirWidestCell) {

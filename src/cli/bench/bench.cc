@@ -2,6 +2,7 @@
 #include "cli/bench/bench.h"
 
 #include <algorithm>
+#include <cmath>
 #include <utility>
 
 #include <fmt/format.h>
@@ -42,11 +43,16 @@ void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
              meter.errors);
   if (meter.errors > 0) fmt::print("first error: {}\n", meter.first_error);
   if (!json) return;
-  fmt::print(
-      "{{\"workload\":{},\"ops_per_s\":{:.1f},\"operations\":{},\"p50_ms\":{:.4f},\"p90_ms\":{:.4f},\"p99_ms\":{:.4f},"
-      "\"p999_ms\":{:.4f},\"max_ms\":{:.4f},\"errors\":{}}}\n",
-      json_string(options.workload), rate, meter.operations, at(0.5), at(0.9), at(0.99), at(0.999),
-      milliseconds(meter.latency.max()), meter.errors);
+  const auto rounded = [](double value, double steps) { return std::round(value * steps) / steps; };
+  print_json(Json::object({{"workload", options.workload},
+                           {"ops_per_s", rounded(rate, 10)},
+                           {"operations", meter.operations},
+                           {"p50_ms", rounded(at(0.5), 1e4)},
+                           {"p90_ms", rounded(at(0.9), 1e4)},
+                           {"p99_ms", rounded(at(0.99), 1e4)},
+                           {"p999_ms", rounded(at(0.999), 1e4)},
+                           {"max_ms", rounded(milliseconds(meter.latency.max()), 1e4)},
+                           {"errors", meter.errors}}));
 }
 
 int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {

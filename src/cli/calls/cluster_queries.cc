@@ -92,14 +92,12 @@ class RemainingTtls {
 };
 
 Field token_field(int64_t token) {
-  return token == 0 ? Field{.name = "token", .json = "null"} : number_field("token", token);
+  return token == 0 ? Field{.name = "token"} : number_field("token", token);
 }
 
 template <class Strings>
 Field list_field(const char* name, const Strings& strings) {
-  JsonBuilder list;
-  for (const std::string& each : strings) list.add(json_string(each));
-  return {.name = name, .text = fmt::format("{}", fmt::join(strings, ",")), .json = list.array()};
+  return {.name = name, .text = fmt::format("{}", fmt::join(strings, ",")), .json = json_array(strings)};
 }
 
 // ---- Locks and elections ----
@@ -304,7 +302,7 @@ Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const 
 Row session_row(const v1::SessionDescription& session) {
   const bool has_details = session.remaining_ms() > 0 || !session.claims().empty();
   const auto count = [&](std::string name, int64_t number) {
-    return has_details ? number_field(std::move(name), number) : Field{.name = std::move(name), .json = "null"};
+    return has_details ? number_field(std::move(name), number) : Field{.name = std::move(name)};
   };
   const int64_t held = std::ranges::count_if(session.claims(), [](const v1::Claim& claim) { return claim.granted(); });
   return {id_field("session", session.session()),

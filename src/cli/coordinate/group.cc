@@ -60,28 +60,17 @@ int run_leave(const Arguments& arguments) {
   });
 }
 
-std::string json_of(const client::Member& member) {
-  JsonBuilder fields;
-  fields.bytes_field("name", member.name);
-  fields.bytes_field("value", member.value);
-  fields.field("session", json_number(member.session));
-  fields.field("since", json_number(member.since));
-  fields.field("changed", json_number(member.changed));
-  return fields.object();
-}
-
-std::string json_of(const std::vector<client::Member>& members) {
-  JsonBuilder list;
-  for (const client::Member& member : members) list.add(json_of(member));
-  return list.array();
+Json json_of(const client::Member& member) {
+  return Json::object({json_bytes("name", member.name),
+                       json_bytes("value", member.value),
+                       {"session", json_number(member.session)},
+                       {"since", json_number(member.since)},
+                       {"changed", json_number(member.changed)}});
 }
 
 void print_view(const client::GroupView& view, bool json) {
   if (json) {
-    JsonBuilder fields;
-    fields.field("number", json_number(view.number));
-    fields.field("members", json_of(view.members));
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({{"number", json_number(view.number)}, {"members", json_array(view.members, json_of)}}));
     return;
   }
   Table table({"MEMBER", "VALUE", "SESSION"});
@@ -102,13 +91,11 @@ int run_view(const Arguments& arguments) {
 
 void print_change(const client::GroupChange& change, bool json) {
   if (json) {
-    JsonBuilder fields;
-    fields.field("number", json_number(change.number));
-    fields.field("whole", change.whole ? "true" : "false");
-    fields.field("joined", json_of(change.joined));
-    fields.field("changed", json_of(change.changed));
-    fields.field("left", json_of(change.left));
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({{"number", json_number(change.number)},
+                             {"whole", change.whole},
+                             {"joined", json_array(change.joined, json_of)},
+                             {"changed", json_array(change.changed, json_of)},
+                             {"left", json_array(change.left, json_of)}}));
   } else {
     const auto line = [](char what, const client::Member& member) {
       fmt::print("{} {}{}{}\n", what, escape_controls(member.name), member.value.empty() ? "" : " ",

@@ -115,44 +115,38 @@ std::string reason_text(const std::string& reason) {
   return found == texts.end() ? reason : found->second;
 }
 
-std::string json_of(const client::PoolDescription& pool) {
-  JsonBuilder fields;
-  fields.bytes_field("name", pool.name);
-  fields.field("ends", pool.ends ? "true" : "false");
-  fields.field("delay_ms", json_number(pool.delay.count()));
-  fields.field("rejoin_ms", json_number(pool.rejoin.count()));
-  fields.field("items", json_number(pool.items));
-  fields.field("asked_back", json_number(pool.asked_back));
-  JsonBuilder unserved;
-  for (const auto& [reason, items] : pool.unserved) unserved.field(reason, json_number(items));
-  fields.field("unserved", unserved.object());
-  JsonBuilder workers;
-  for (const client::PoolWorker& worker : pool.workers) {
-    JsonBuilder each;
-    each.bytes_field("name", worker.name);
-    each.field("session", json_number(worker.session));
-    each.field("items", json_number(worker.items));
-    each.field("asked_back", json_number(worker.asked_back));
-    each.field("capacity", json_number(worker.capacity));
-    each.field("weight", json_number(worker.weight));
-    each.field("is_drained", worker.is_drained ? "true" : "false");
-    each.field("has_left", worker.has_left ? "true" : "false");
-    workers.add(each.object());
-  }
-  fields.field("workers", workers.array());
-  return fields.object();
+Json worker_json(const client::PoolWorker& worker) {
+  return Json::object({json_bytes("name", worker.name),
+                       {"session", json_number(worker.session)},
+                       {"items", json_number(worker.items)},
+                       {"asked_back", json_number(worker.asked_back)},
+                       {"capacity", json_number(worker.capacity)},
+                       {"weight", json_number(worker.weight)},
+                       {"is_drained", worker.is_drained},
+                       {"has_left", worker.has_left}});
 }
 
-std::string json_of(const client::PoolItemStanding& item) {
-  JsonBuilder fields;
-  fields.bytes_field("item", item.name);
-  fields.bytes_field("worker", item.worker);
-  fields.bytes_field("next", item.next);
-  fields.field("token", json_number(item.token));
-  fields.bytes_field("reason", item.reason);
-  fields.field("left_ms", json_number(item.left.count()));
-  fields.field("is_late", item.is_late ? "true" : "false");
-  return fields.object();
+Json pool_json(const client::PoolDescription& pool) {
+  Json unserved = Json::object({});
+  for (const auto& [reason, items] : pool.unserved) unserved.set({reason, json_number(items)});
+  return Json::object({json_bytes("name", pool.name),
+                       {"ends", pool.ends},
+                       {"delay_ms", json_number(pool.delay.count())},
+                       {"rejoin_ms", json_number(pool.rejoin.count())},
+                       {"items", json_number(pool.items)},
+                       {"asked_back", json_number(pool.asked_back)},
+                       {"unserved", unserved},
+                       {"workers", json_array(pool.workers, worker_json)}});
+}
+
+Json item_json(const client::PoolItemStanding& item) {
+  return Json::object({json_bytes("item", item.name),
+                       json_bytes("worker", item.worker),
+                       json_bytes("next", item.next),
+                       {"token", json_number(item.token)},
+                       json_bytes("reason", item.reason),
+                       {"left_ms", json_number(item.left.count())},
+                       {"is_late", item.is_late}});
 }
 
 int64_t count_unserved(const client::PoolDescription& pool) {
@@ -165,9 +159,7 @@ int list(const Arguments& arguments, client::Client& client) {
   const auto pools = client.list_pools();
   if (!pools) return report_pool_error(pools.error());
   if (arguments.json) {
-    JsonBuilder out;
-    for (const client::PoolDescription& pool : *pools) out.add(json_of(pool));
-    fmt::print("{}\n", out.array());
+    print_json(json_array(*pools, pool_json));
     return kOk;
   }
   Table table({"POOL", ">ITEMS", ">WITHOUT A WORKER", ">ASKED BACK", ""});
@@ -202,12 +194,7 @@ int run_status(const Arguments& arguments) {
     const bool is_served =
         std::ranges::none_of(*items, [](const client::PoolItemStanding& item) { return item.worker.empty(); });
     if (arguments.json) {
-      JsonBuilder unsettled;
-      for (const client::PoolItemStanding& item : *items) unsettled.add(json_of(item));
-      JsonBuilder fields;
-      fields.field("pool", json_of(*pool));
-      fields.field("unsettled", unsettled.array());
-      fmt::print("{}\n", fields.object());
+      print_json(Json::object({{"pool", pool_json(*pool)}, {"unsettled", json_array(*items, item_json)}}));
       return static_cast<int>(is_served ? kOk : kNegativeResult);
     }
     fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,

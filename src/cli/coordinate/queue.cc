@@ -184,14 +184,12 @@ int run_take(const Arguments& arguments) {
   receipt.queue = taken->tasks(0).queue();
   receipt.task = task.item();
   if (arguments.json) {
-    JsonBuilder fields;
-    fields.bytes_field("queue", receipt.queue);
-    fields.bytes_field("task", receipt.task);
-    fields.field("token", json_number(receipt.token));
-    fields.field("attempt", json_number(task.attempts() + 1));
-    fields.bytes_field("value", *value);
-    fields.field("ticket", json_string(encode(receipt)));
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({json_bytes("queue", receipt.queue),
+                             json_bytes("task", receipt.task),
+                             {"token", json_number(receipt.token)},
+                             {"attempt", json_number(task.attempts() + 1)},
+                             json_bytes("value", *value),
+                             {"ticket", encode(receipt)}}));
   } else {
     fmt::print("{}\n{}\n", encode(receipt), *value);
   }
@@ -240,39 +238,34 @@ int run_failed(const Arguments& arguments) {
 
 // ---- status, retry, delete ----
 
-std::string json_of(const client::TaskDescription& task) {
-  JsonBuilder fields;
-  fields.bytes_field("task", task.name);
-  fields.field("state", json_string(task.state));
-  fields.bytes_field("worker", task.worker);
-  fields.field("session", json_number(task.session));
-  fields.field("token", json_number(task.token));
-  fields.field("runs_for_ms", json_number(task.runs_for.count()));
-  fields.field("attempts", json_number(task.attempts));
-  fields.bytes_field("error", task.error);
-  return fields.object();
+Json task_json(const client::TaskDescription& task) {
+  return Json::object({json_bytes("task", task.name),
+                       {"state", task.state},
+                       json_bytes("worker", task.worker),
+                       {"session", json_number(task.session)},
+                       {"token", json_number(task.token)},
+                       {"runs_for_ms", json_number(task.runs_for.count())},
+                       {"attempts", json_number(task.attempts)},
+                       json_bytes("error", task.error)});
 }
 
-std::string json_of(const client::QueueDescription& queue) {
-  JsonBuilder fields;
-  fields.bytes_field("name", queue.name);
-  fields.field("waiting", json_number(queue.waiting));
-  fields.field("running", json_number(queue.running));
-  fields.field("later", json_number(queue.later));
-  fields.field("dead", json_number(queue.dead));
-  fields.field("workers", json_number(queue.workers));
-  fields.field("oldest_ms", json_number(queue.oldest.count()));
-  if (queue.longest) fields.field("longest", json_of(*queue.longest));
-  return fields.object();
+Json queue_json(const client::QueueDescription& queue) {
+  Json fields = Json::object({json_bytes("name", queue.name),
+                              {"waiting", json_number(queue.waiting)},
+                              {"running", json_number(queue.running)},
+                              {"later", json_number(queue.later)},
+                              {"dead", json_number(queue.dead)},
+                              {"workers", json_number(queue.workers)},
+                              {"oldest_ms", json_number(queue.oldest.count())}});
+  if (queue.longest) fields.set({"longest", task_json(*queue.longest)});
+  return fields;
 }
 
 int list(const Arguments& arguments, client::Client& client) {
   const auto queues = client.list_queues();
   if (!queues) return report_queue_error(queues.error());
   if (arguments.json) {
-    JsonBuilder out;
-    for (const client::QueueDescription& queue : *queues) out.add(json_of(queue));
-    fmt::print("{}\n", out.array());
+    print_json(json_array(*queues, queue_json));
     return kOk;
   }
   Table table({"QUEUE", ">WAIT", ">RUN", ">LATER", ">DEAD", ">WORKERS", ">OLDEST"});
@@ -295,12 +288,7 @@ int run_status(const Arguments& arguments) {
     if (!dead) return report_queue_error(dead.error());
     const bool is_healthy = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0);
     if (arguments.json) {
-      JsonBuilder tasks;
-      for (const client::TaskDescription& task : *dead) tasks.add(json_of(task));
-      JsonBuilder fields;
-      fields.field("queue", json_of(*queue));
-      fields.field("dead", tasks.array());
-      fmt::print("{}\n", fields.object());
+      print_json(Json::object({{"queue", queue_json(*queue)}, {"dead", json_array(*dead, task_json)}}));
       return static_cast<int>(is_healthy ? kOk : kNegativeResult);
     }
     fmt::print("{} wait, {} run, {} are to be tried later, {} are dead; {} workers\n", queue->waiting, queue->running,

@@ -6,6 +6,7 @@
 
 #include <fmt/format.h>
 
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/framework/closest_match.h"
 #include "cli/framework/failure.h"
@@ -55,8 +56,7 @@ int print_help(const CommandHelp& top, const Arguments& arguments) {
 int print_version(const std::string& output) {
   if (output == "value") return print(fmt::format("{}\n", server::build_version()));
   if (output != "json") return print(fmt::format("conclave {}\n", server::build_description()));
-  return print(
-      fmt::format("{{\"version\":\"{}\",\"commit\":\"{}\"}}\n", server::build_version(), server::build_commit()));
+  return print(Json::object({{"version", server::build_version()}, {"commit", server::build_commit()}}).text() + '\n');
 }
 
 }  // namespace

@@ -49,15 +49,14 @@ void print(std::string_view text) {
   std::fwrite(text.data(), 1, text.size(), stdout);
 }
 
-std::string json_of(const mvccpb::KeyValue& kv) {
-  JsonBuilder fields;
-  fields.bytes_field("key", kv.key());
-  fields.bytes_field("value", kv.value());
-  fields.field("create_revision", json_number(kv.create_revision()));
-  fields.field("mod_revision", json_number(kv.mod_revision()));
-  fields.field("version", json_number(kv.version()));
-  if (kv.lease() != 0) fields.field("lease", json_string(fmt::format("{:x}", static_cast<uint64_t>(kv.lease()))));
-  return fields.object();
+Json json_of(const mvccpb::KeyValue& kv) {
+  Json fields = Json::object({json_bytes("key", kv.key()),
+                              json_bytes("value", kv.value()),
+                              {"create_revision", json_number(kv.create_revision())},
+                              {"mod_revision", json_number(kv.mod_revision())},
+                              {"version", json_number(kv.version())}});
+  if (kv.lease() != 0) fields.set({"lease", json_hex(kv.lease())});
+  return fields;
 }
 
 // Selects the key, or all keys with that prefix. An empty prefix selects every key.
@@ -91,7 +90,7 @@ int put(const Arguments& arguments) {
   if (!answer) return report(answer.error());
   const int64_t revision = answer->header().revision();
   if (arguments.json()) {
-    print(fmt::format("{{\"revision\":{}}}\n", json_number(revision)));
+    print_json(Json::object({{"revision", json_number(revision)}}));
   } else {
     print(arguments.output == "value" ? fmt::format("{}\n", revision) : fmt::format("revision {}\n", revision));
   }
@@ -100,11 +99,10 @@ int put(const Arguments& arguments) {
 
 void print_range(const Arguments& arguments, const etcdserverpb::RangeResponse& answer) {
   if (arguments.json()) {
-    JsonBuilder kvs;
-    for (const mvccpb::KeyValue& kv : answer.kvs()) kvs.add(json_of(kv));
-    print(fmt::format("{{\"revision\":{},\"count\":{},\"more\":{},\"kvs\":{}}}\n",
-                      json_number(answer.header().revision()), json_number(answer.count()), answer.more(),
-                      kvs.array()));
+    print_json(Json::object({{"revision", json_number(answer.header().revision())},
+                             {"count", json_number(answer.count())},
+                             {"more", answer.more()},
+                             {"kvs", json_array(answer.kvs(), json_of)}}));
   } else if (arguments.output == "value" || arguments.output == "raw") {
     for (const mvccpb::KeyValue& kv : answer.kvs()) {
       print(arguments.keys_only ? kv.key() : kv.value());
@@ -149,8 +147,8 @@ int del(const Arguments& arguments) {
   const auto answer = endpoints->write<etcdserverpb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", request);
   if (!answer) return report(answer.error());
   if (arguments.json()) {
-    print(fmt::format("{{\"revision\":{},\"deleted\":{}}}\n", json_number(answer->header().revision()),
-                      json_number(answer->deleted())));
+    print_json(Json::object(
+        {{"revision", json_number(answer->header().revision())}, {"deleted", json_number(answer->deleted())}}));
   } else {
     print(fmt::format("{}{}\n", arguments.output == "value" ? "" : "deleted ", answer->deleted()));
   }
@@ -163,7 +161,7 @@ void print_events(const Arguments& arguments, const etcdserverpb::WatchResponse&
     ++seen;
     const bool deleted = event.type() == mvccpb::Event::DELETE;
     if (arguments.json()) {
-      print(fmt::format("{{\"event\":\"{}\",\"kv\":{}}}\n", deleted ? "delete" : "put", json_of(event.kv())));
+      print_json(Json::object({{"event", deleted ? "delete" : "put"}, {"kv", json_of(event.kv())}}));
     } else if (arguments.output == "value") {
       if (!deleted) print(event.kv().value() + '\n');
     } else {

@@ -93,7 +93,7 @@ Outcome<> run(const Arguments& arguments) {
   ASSIGN_OR_RETURN(const auto response, cluster.write<etcdserverpb::TxnResponse>("/etcdserverpb.KV/Txn", request));
   const int64_t revision = response.header().revision();
   if (arguments.output == "json") {
-    fmt::print("{{\"succeeded\":{},\"revision\":{}}}\n", response.succeeded(), json_number(revision));
+    print_json(Json::object({{"succeeded", response.succeeded()}, {"revision", json_number(revision)}}));
   } else if (response.succeeded()) {
     fmt::print("{}{}\n", arguments.output == "value" ? "" : "revision ", revision);
   }

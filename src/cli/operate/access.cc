@@ -96,7 +96,7 @@ class AccessCommands {
     const auto answer = endpoints_.read<pb::AuthStatusResponse>(etcd_path("AuthStatus"), pb::AuthStatusRequest());
     if (!answer) return report(answer.error());
     if (arguments_.json) {
-      fmt::print("{{\"enabled\":{},\"revision\":{}}}\n", answer->enabled(), json_number(answer->authrevision()));
+      print_json(Json::object({{"enabled", answer->enabled()}, {"revision", json_number(answer->authrevision())}}));
     } else {
       fmt::print("access control is {}\n", answer->enabled() ? "enabled" : "disabled");
     }
@@ -119,18 +119,20 @@ class AccessCommands {
     const auto answer = endpoints_.read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
     if (!answer) return report(answer.error());
     std::vector<std::string> grants;
-    JsonBuilder permissions;
+    Json permissions = Json::array();
     if (answer->root()) grants.emplace_back("role root, which allows everything");
     for (const v1::RolePermission& each : answer->permissions()) {
       const char* const access = access_text(each.read(), each.write());
       const KeyRangeArgument granted{each.key(), each.range_end()};
       grants.push_back(fmt::format("role {}, {} {}", each.role(), access, key_range_text(granted)));
-      permissions.add(permission_json(each.role(), access, granted));
+      permissions.append(permission_json(each.role(), access, granted));
     }
     const std::string listed = escape_controls(fmt::format("{}", fmt::join(grants, "; ")));
     if (arguments_.json) {
-      fmt::print("{{\"allowed\":{},\"enabled\":{},\"root\":{},\"permissions\":{}}}\n", answer->allowed(),
-                 answer->enabled(), answer->root(), permissions.array());
+      print_json(Json::object({{"allowed", answer->allowed()},
+                               {"enabled", answer->enabled()},
+                               {"root", answer->root()},
+                               {"permissions", permissions}}));
     } else if (answer->allowed()) {
       fmt::print("yes: {}\n", listed);
     } else {
@@ -228,15 +230,15 @@ class AccessCommands {
     const auto answer = endpoints_.read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
     if (!answer) return report(answer.error());
     Table table({"ACCESS", "KEYS"});
-    JsonBuilder permissions;
+    Json permissions = Json::array();
     for (const authpb::Permission& each : answer->perm()) {
       const char* const access =
           access_text(each.permtype() != authpb::Permission::WRITE, each.permtype() != authpb::Permission::READ);
       const KeyRangeArgument keys{each.key(), each.range_end()};
       table.add({access, key_range_text(keys)});
-      permissions.add(permission_json(arguments_.role, access, keys));
+      permissions.append(permission_json(arguments_.role, access, keys));
     }
-    fmt::print("{}", arguments_.json ? fmt::format("{{\"permissions\":{}}}\n", permissions.array()) : table.text());
+    fmt::print("{}", arguments_.json ? Json::object({{"permissions", permissions}}).text() + '\n' : table.text());
     return kOk;
   }
 
@@ -308,9 +310,7 @@ class AccessCommands {
   [[nodiscard]] int print_names(std::string_view what,
                                 const google::protobuf::RepeatedPtrField<std::string>& names) const {
     if (arguments_.json) {
-      JsonBuilder list;
-      for (const std::string& name : names) list.add(json_string(name));
-      fmt::print("{{\"{}\":{}}}\n", what, list.array());
+      print_json(Json::object({{std::string(what), json_array(names)}}));
       return kOk;
     }
     for (const std::string& name : names) fmt::print("{}\n", escape_controls(name));
@@ -318,13 +318,9 @@ class AccessCommands {
     return kOk;
   }
 
-  static std::string permission_json(std::string_view role, std::string_view access, const KeyRangeArgument& keys) {
-    JsonBuilder fields;
-    fields.field("role", json_string(role));
-    fields.field("access", json_string(access));
-    fields.bytes_field("key", keys.key);
-    fields.bytes_field("range_end", keys.end);
-    return fields.object();
+  static Json permission_json(std::string_view role, std::string_view access, const KeyRangeArgument& keys) {
+    return Json::object(
+        {{"role", role}, {"access", access}, json_bytes("key", keys.key), json_bytes("range_end", keys.end)});
   }
 
   const Arguments& arguments_;

@@ -206,9 +206,9 @@ std::string as_text(const Diagnosis& diagnosis) {
 }
 
 std::string as_json(const Diagnosis& diagnosis) {
-  JsonBuilder findings;
-  for (const v1::Finding& finding : diagnosis.findings) findings.add(json_message(finding));
-  return fmt::format("{{\"has_quorum\":{},\"findings\":{}}}\n", diagnosis.has_quorum, findings.array());
+  const Json findings =
+      json_array(diagnosis.findings, [](const v1::Finding& finding) { return Json::parse(json_message(finding)); });
+  return Json::object({{"has_quorum", diagnosis.has_quorum}, {"findings", findings}}).text() + '\n';
 }
 
 }  // namespace conclave::cli

@@ -50,7 +50,7 @@ int run(const Arguments& arguments) {
   v1::InitResponse begun;
   if (!begun.ParseFromString(answer.message)) return report(endpoints->unparsable_response_failure(answer.endpoint));
   if (arguments.json) {
-    fmt::print("{{\"cluster\":\"{:x}\",\"already\":{}}}\n", begun.cluster_id(), begun.already());
+    print_json(Json::object({{"cluster", json_hex(begun.cluster_id())}, {"already", begun.already()}}));
   } else {
     fmt::print("cluster {:x} {}\n", begun.cluster_id(), begun.already() ? "had begun already" : "has begun");
   }

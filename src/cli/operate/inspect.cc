@@ -69,70 +69,60 @@ void print_table(const wal::LogInspection& log) {
   if (log.may_have_lost_groups) damage("groups may be missing altogether");
 }
 
-void print_json(const wal::LogInspection& log) {
-  JsonBuilder segments;
+Json json_of(const wal::LogInspection& log) {
+  Json segments = Json::array();
   for (const wal::InspectedSegment& segment : log.segments) {
-    JsonBuilder fields;
-    fields.field("sequence", json_number(segment.manifest_entry.sequence));
-    fields.field("slot", fmt::format("{}", segment.manifest_entry.slot));
-    fields.field("missing", segment.file_missing ? "true" : "false");
-    fields.field("sealed", segment.manifest_entry.sealed ? "true" : "false");
-    fields.field("bytes", json_number(segment.end_sector * kSectorBytes));
-    fields.field("batches", json_number(segment.batches));
-    fields.field("records", json_number(segment.records));
-    fields.field("idle_marks", json_number(segment.idle_marks));
-    fields.field("damaged_batches", json_number(segment.damaged_batches));
-    fields.field("gaps", json_number(segment.gaps));
-    fields.field("end", json_string(to_string(segment.tail)));
-    segments.add(fields.object());
+    segments.append(Json::object({{"sequence", json_number(segment.manifest_entry.sequence)},
+                                  {"slot", segment.manifest_entry.slot},
+                                  {"missing", segment.file_missing},
+                                  {"sealed", segment.manifest_entry.sealed},
+                                  {"bytes", json_number(segment.end_sector * kSectorBytes)},
+                                  {"batches", json_number(segment.batches)},
+                                  {"records", json_number(segment.records)},
+                                  {"idle_marks", json_number(segment.idle_marks)},
+                                  {"damaged_batches", json_number(segment.damaged_batches)},
+                                  {"gaps", json_number(segment.gaps)},
+                                  {"end", to_string(segment.tail)}}));
   }
-  JsonBuilder groups;
+  Json groups = Json::array();
   for (const wal::InspectedGroup& group : log.groups) {
-    JsonBuilder holes;
+    Json holes = Json::array();
     for (const wal::Hole& hole : group.holes) {
-      JsonBuilder fields;
-      fields.field("index", json_number(hole.index));
-      fields.field("term", json_number(hole.term));
-      if (hole.payload_checksum) fields.field("payload_checksum", fmt::format("{}", *hole.payload_checksum));
-      holes.add(fields.object());
+      Json fields = Json::object({{"index", json_number(hole.index)}, {"term", json_number(hole.term)}});
+      if (hole.payload_checksum) fields.set({"payload_checksum", *hole.payload_checksum});
+      holes.append(fields);
     }
-    JsonBuilder fields;
-    fields.field("group", json_number(group.state.group));
-    fields.field("first_index", json_number(group.first));
-    fields.field("entries", json_number(group.entries));
-    fields.field("last_index", json_number(group.state.last.index));
-    fields.field("last_term", json_number(group.state.last.term));
-    fields.field("commit_index", json_number(group.state.commit));
-    fields.field("snapshot_index", json_number(group.state.snapshot_last.index));
-    fields.field("vote_term", json_number(group.state.vote.term));
-    fields.field("vote_candidate", json_number(group.state.vote.candidate));
-    fields.field("incarnation", json_number(group.state.vote.incarnation));
-    fields.field("certainty", json_string(to_string(group.state.certainty)));
-    fields.field("holes", holes.array());
-    groups.add(fields.object());
+    groups.append(Json::object({{"group", json_number(group.state.group)},
+                                {"first_index", json_number(group.first)},
+                                {"entries", json_number(group.entries)},
+                                {"last_index", json_number(group.state.last.index)},
+                                {"last_term", json_number(group.state.last.term)},
+                                {"commit_index", json_number(group.state.commit)},
+                                {"snapshot_index", json_number(group.state.snapshot_last.index)},
+                                {"vote_term", json_number(group.state.vote.term)},
+                                {"vote_candidate", json_number(group.state.vote.candidate)},
+                                {"incarnation", json_number(group.state.vote.incarnation)},
+                                {"certainty", to_string(group.state.certainty)},
+                                {"holes", holes}}));
   }
-  JsonBuilder damage;
-  for (const std::string& text : log.manifest_damage) damage.add(fmt::format("{{\"what\":{}}}", json_string(text)));
+  Json damage = Json::array();
+  for (const std::string& text : log.manifest_damage) damage.append(Json::object({{"what", text}}));
   for (const wal::DamageFinding& finding : log.findings) {
-    JsonBuilder fields;
-    fields.field("sequence", json_number(finding.sequence));
-    fields.field("slot", fmt::format("{}", finding.slot));
-    fields.field("from_sector", fmt::format("{}", finding.from_sector));
-    fields.field("to_sector", fmt::format("{}", finding.to_sector));
-    fields.field("what", json_string(finding.what));
-    damage.add(fields.object());
+    damage.append(Json::object({{"sequence", json_number(finding.sequence)},
+                                {"slot", finding.slot},
+                                {"from_sector", finding.from_sector},
+                                {"to_sector", finding.to_sector},
+                                {"what", finding.what}}));
   }
-  JsonBuilder all;
-  all.field("cluster", json_number(log.manifest.owner.cluster));
-  all.field("node", json_number(log.manifest.owner.node));
-  all.field("generation", json_number(log.manifest.generation));
-  all.field("segment_bytes", json_number(log.manifest.segment_bytes));
-  all.field("damaged", log.damaged() ? "true" : "false");
-  all.field("unknown_groups", log.may_have_lost_groups ? "true" : "false");
-  all.field("segments", segments.array());
-  all.field("groups", groups.array());
-  all.field("damage", damage.array());
-  fmt::print("{}\n", all.object());
+  return Json::object({{"cluster", json_number(log.manifest.owner.cluster)},
+                       {"node", json_number(log.manifest.owner.node)},
+                       {"generation", json_number(log.manifest.generation)},
+                       {"segment_bytes", json_number(log.manifest.segment_bytes)},
+                       {"damaged", log.damaged()},
+                       {"unknown_groups", log.may_have_lost_groups},
+                       {"segments", segments},
+                       {"groups", groups},
+                       {"damage", damage}});
 }
 
 int inspect_wal(const Arguments& arguments) {
@@ -150,7 +140,7 @@ int inspect_wal(const Arguments& arguments) {
   const auto log = wal::inspect_log(**disk);
   if (!log) return report_inspect_error(log.error());
   if (arguments.json) {
-    print_json(*log);
+    print_json(json_of(*log));
   } else {
     print_table(*log);
   }
@@ -188,24 +178,23 @@ InspectedSnapshot read_snapshot(env::Disk& disk, const std::string& file) {
 
 void print_snapshots(const std::vector<InspectedSnapshot>& snapshots, bool json) {
   if (json) {
-    JsonBuilder list;
+    Json list = Json::array();
     for (const InspectedSnapshot& snapshot : snapshots) {
-      JsonBuilder fields;
-      fields.field("file", json_string(snapshot.file));
+      Json fields = Json::object({{"file", snapshot.file}});
       if (snapshot.header) {
-        fields.field("cluster", json_number(snapshot.header->cluster));
-        fields.field("group", json_number(snapshot.header->group));
-        fields.field("index", json_number(snapshot.header->metadata.last.index));
-        fields.field("term", json_number(snapshot.header->metadata.last.term));
-        fields.field("membership", json_string(snapshot.header->metadata.membership.describe()));
+        fields.set({"cluster", json_number(snapshot.header->cluster)});
+        fields.set({"group", json_number(snapshot.header->group)});
+        fields.set({"index", json_number(snapshot.header->metadata.last.index)});
+        fields.set({"term", json_number(snapshot.header->metadata.last.term)});
+        fields.set({"membership", snapshot.header->metadata.membership.describe()});
       }
-      fields.field("blocks", json_number(snapshot.blocks));
-      fields.field("content_bytes", json_number(snapshot.content_bytes));
-      fields.field("file_bytes", json_number(snapshot.file_bytes));
-      fields.field("damage", snapshot.damage.empty() ? "null" : json_string(snapshot.damage));
-      list.add(fields.object());
+      fields.set({"blocks", json_number(snapshot.blocks)});
+      fields.set({"content_bytes", json_number(snapshot.content_bytes)});
+      fields.set({"file_bytes", json_number(snapshot.file_bytes)});
+      fields.set({"damage", snapshot.damage.empty() ? Json() : Json(snapshot.damage)});
+      list.append(fields);
     }
-    fmt::print("{{\"snapshots\":{}}}\n", list.array());
+    print_json(Json::object({{"snapshots", list}}));
     return;
   }
   fmt::print("{:>8} {:>10} {:>8} {:>8} {:>14} {:>14}  {:<12} {}\n", "GROUP", "INDEX", "TERM", "BLOCKS", "CONTENT BYTES",

@@ -35,25 +35,12 @@ struct Arguments {
 // The timeout for a linearizable member list, before falling back to one that may be stale.
 constexpr Duration kLinearizableListTimeout = std::chrono::seconds(3);
 
-std::string json_of(const Member& member) {
-  JsonBuilder fields;
-  fields.field("id", json_string(fmt::format("{:x}", member.id())));
-  fields.field("name", json_string(member.name()));
-  fields.field("role", json_string(member.islearner() ? "learner" : "voter"));
-  JsonBuilder peers;
-  for (const std::string& url : member.peerurls()) peers.add(json_string(url));
-  fields.field("peer_urls", peers.array());
-  JsonBuilder clients;
-  for (const std::string& url : member.clienturls()) clients.add(json_string(url));
-  fields.field("client_urls", clients.array());
-  return fields.object();
-}
-
-template <class Members>
-std::string json_members(const Members& members) {
-  JsonBuilder list;
-  for (const Member& member : members) list.add(json_of(member));
-  return list.array();
+Json json_of(const Member& member) {
+  return Json::object({{"id", json_hex(member.id())},
+                       {"name", member.name()},
+                       {"role", member.islearner() ? "learner" : "voter"},
+                       {"peer_urls", json_array(member.peerurls())},
+                       {"client_urls", json_array(member.clienturls())}});
 }
 
 std::expected<MemberListResponse, Failure> list(Endpoints& endpoints, Duration timeout) {
@@ -94,8 +81,8 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
     members = *known;
   }
   if (arguments.json) {
-    fmt::print("{{\"cluster\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", members->header().cluster_id())),
-               json_members(members->members()));
+    print_json(Json::object(
+        {{"cluster", json_hex(members->header().cluster_id())}, {"members", json_array(members->members(), json_of)}}));
     return kOk;
   }
   Table table({"ID", "NAME", "ROLE", "PEERS", "CLIENTS"});
@@ -170,12 +157,10 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
   if (!replaces && members->members_size() == 2) advise_founder(*members, answer->id());
   if (arguments.json) {
-    JsonBuilder fields;
-    fields.field("cluster", json_string(fmt::format("{:x}", answer->cluster_id())));
-    fields.field("id", json_string(fmt::format("{:x}", answer->id())));
-    fields.field("start", json_string(line));
-    fields.field("members", json_members(members->members()));
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({{"cluster", json_hex(answer->cluster_id())},
+                             {"id", json_hex(answer->id())},
+                             {"start", line},
+                             {"members", json_array(members->members(), json_of)}}));
     return kOk;
   }
   print_progress(replaces
@@ -198,8 +183,7 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
   const auto answer = endpoints.write<Response>(path, request);
   if (!answer) return report(answer.error());
   if (arguments.json) {
-    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
-               json_members(answer->members()));
+    print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
     fmt::print("{} ({:x}) {}\n", name_of(*member), member->id(), what);
   }
@@ -224,8 +208,7 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
       endpoints.write<etcdserverpb::MemberUpdateResponse>("/etcdserverpb.Cluster/MemberUpdate", request);
   if (!answer) return report(answer.error());
   if (arguments.json) {
-    fmt::print("{{\"id\":{},\"members\":{}}}\n", json_string(fmt::format("{:x}", member->id())),
-               json_members(answer->members()));
+    print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
     fmt::print("{} ({:x}) is looked for at {}\n", name_of(*member), member->id(), wanted.address().text());
   }
@@ -266,8 +249,7 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
                                arguments.common.timeout);
     if (!answer.status.ok()) continue;
     if (arguments.json) {
-      fmt::print("{{\"leader\":{},\"name\":{}}}\n", json_string(fmt::format("{:x}", target.id())),
-                 json_string(target.name()));
+      print_json(Json::object({{"leader", json_hex(target.id())}, {"name", target.name()}}));
     } else {
       fmt::print("{} ({:x}) leads\n", name_of(target), target.id());
     }

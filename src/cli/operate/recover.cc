@@ -66,27 +66,23 @@ void print_table(const server::RecoveryPlan& plan) {
       plan.survivors.front().directory);
 }
 
-void print_json(const server::RecoveryPlan& plan) {
-  JsonBuilder survivors;
+Json json_of(const server::RecoveryPlan& plan) {
+  Json survivors = Json::array();
   for (const server::Survivor& each : plan.survivors) {
-    JsonBuilder fields;
-    fields.field("directory", json_string(each.directory));
-    fields.field("name", json_string(each.identity.name));
-    fields.field("cluster", json_string(fmt::format("{:x}", each.identity.cluster.value())));
-    fields.field("certainty", json_string(certainty_text(each)));
-    fields.field("term", json_number(each.term));
-    fields.field("last", json_number(each.last.index));
-    fields.field("last_term", json_number(each.last.term));
-    fields.field("readable", json_number(each.last_readable));
-    fields.field("committed", json_number(each.commit));
-    survivors.add(fields.object());
+    survivors.append(Json::object({{"directory", each.directory},
+                                   {"name", each.identity.name},
+                                   {"cluster", json_hex(each.identity.cluster.value())},
+                                   {"certainty", certainty_text(each)},
+                                   {"term", json_number(each.term)},
+                                   {"last", json_number(each.last.index)},
+                                   {"last_term", json_number(each.last.term)},
+                                   {"readable", json_number(each.last_readable)},
+                                   {"committed", json_number(each.commit)}}));
   }
-  JsonBuilder fields;
-  fields.field("survivors", survivors.array());
-  fields.field("voters", fmt::format("{}", plan.members));
-  fields.field("here", fmt::format("{}", plan.surviving_voters));
-  fields.field("complete", plan.complete ? "true" : "false");
-  fmt::print("{}\n", fields.object());
+  return Json::object({{"survivors", survivors},
+                       {"voters", plan.members},
+                       {"here", plan.surviving_voters},
+                       {"complete", plan.complete}});
 }
 
 int run_plan(const PlanArguments& arguments) {
@@ -107,7 +103,7 @@ int run_plan(const PlanArguments& arguments) {
   const auto plan = server::plan_recovery(std::move(survivors));
   if (!plan) return fail_with(plan.error());
   if (arguments.json) {
-    print_json(*plan);
+    print_json(json_of(*plan));
   } else {
     print_table(*plan);
   }

@@ -37,12 +37,10 @@ void print(const v1::SettingsResponse& answer, bool json) {
   const v1::Settings& settings = answer.settings();
   const bool on = settings.clock_lease_reads();
   if (json) {
-    JsonBuilder fields;
-    fields.field("clock_lease_reads", on ? "true" : "false");
-    fields.field("quota_bytes", json_number(settings.quota_bytes()));
-    fields.field("feature_level", json_number(answer.feature_level()));
-    fields.field("hold_feature_level", settings.hold_feature_level() ? "true" : "false");
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({{"clock_lease_reads", on},
+                             {"quota_bytes", json_number(settings.quota_bytes())},
+                             {"feature_level", json_number(answer.feature_level())},
+                             {"hold_feature_level", settings.hold_feature_level()}}));
     return;
   }
   Table table({"SETTING", "VALUE", "MEANING"});

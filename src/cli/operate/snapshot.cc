@@ -179,12 +179,10 @@ int verify(const Arguments& arguments) {
   const auto saved = server::verify_snapshot_file(arguments.file);
   if (!saved) return fail_with(saved.error());
   if (arguments.json) {
-    JsonBuilder fields;
-    fields.field("revision", json_number(saved->revision));
-    fields.field("keys", json_number(saved->keys));
-    fields.field("leases", json_number(saved->leases));
-    fields.field("sessions", json_number(saved->sessions));
-    fmt::print("{}\n", fields.object());
+    print_json(Json::object({{"revision", json_number(saved->revision)},
+                             {"keys", json_number(saved->keys)},
+                             {"leases", json_number(saved->leases)},
+                             {"sessions", json_number(saved->sessions)}}));
   } else {
     fmt::print("{} is good: revision {}, {} keys, {} leases, {} sessions\n", arguments.file, saved->revision,
                saved->keys, saved->leases, saved->sessions);

@@ -284,18 +284,16 @@ std::string_view to_string(Source source) {
 
 void print(const std::vector<Setting>& settings, const ShowOptions& options) {
   Table table({"NAME", "VALUE", "FROM"});
-  JsonBuilder list;
+  Json list = Json::array();
   for (const Setting& setting : settings) {
     if (setting.source == Source::kDefault && !options.effective) continue;
     table.add({setting.name, setting.value, setting.where});
-    JsonBuilder fields;
-    fields.field("name", json_string(setting.name));
-    fields.field("value", json_string(setting.value));
-    fields.field("from", json_string(to_string(setting.source)));
-    fields.field("where", json_string(setting.where));
-    list.add(fields.object());
+    list.append(Json::object({{"name", setting.name},
+                              {"value", setting.value},
+                              {"from", to_string(setting.source)},
+                              {"where", setting.where}}));
   }
-  fmt::print("{}", options.json ? list.array() + "\n" : table.text());
+  fmt::print("{}", options.json ? list.text() + "\n" : table.text());
 }
 
 }  // namespace

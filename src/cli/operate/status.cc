@@ -183,32 +183,32 @@ std::string table_text(const Overview& overview) {
   return fmt::format("{}{}\n", table.text(), quorum_line(overview));
 }
 
-std::string json_text(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
-  JsonBuilder servers;
+Json json_of(const Overview& overview, const std::optional<v1::StatusResponse>& view) {
+  Json servers = Json::array();
   for (const ServerStatus& server : overview.servers) {
-    JsonBuilder fields;
-    fields.field("endpoint", json_string(server.endpoint));
-    fields.field("reachable", server.reachable() ? "true" : "false");
+    Json fields = Json::object({{"endpoint", server.endpoint}, {"reachable", server.reachable()}});
     if (!server.reachable()) {
-      fields.field("error", json_string(server.failure));
+      fields.set({"error", server.failure});
     } else {
-      fields.field("name", json_string(server.name));
-      fields.field("id", json_string(fmt::format("{:x}", server.id())));
-      fields.field("role", json_string(server.role()));
-      fields.field("leader", json_string(fmt::format("{:x}", server.status.leader())));
-      fields.field("term", json_number(server.status.raftterm()));
-      fields.field("index", json_number(server.status.raftindex()));
-      fields.field("applied", json_number(server.status.raftappliedindex()));
-      fields.field("db_bytes", json_number(server.status.dbsize()));
-      fields.field("revision", json_number(server.status.header().revision()));
-      fields.field("version", json_string(server.status.version()));
+      fields.set({"name", server.name});
+      fields.set({"id", json_hex(server.id())});
+      fields.set({"role", server.role()});
+      fields.set({"leader", json_hex(server.status.leader())});
+      fields.set({"term", json_number(server.status.raftterm())});
+      fields.set({"index", json_number(server.status.raftindex())});
+      fields.set({"applied", json_number(server.status.raftappliedindex())});
+      fields.set({"db_bytes", json_number(server.status.dbsize())});
+      fields.set({"revision", json_number(server.status.header().revision())});
+      fields.set({"version", server.status.version()});
     }
-    servers.add(fields.object());
+    servers.append(fields);
   }
-  return fmt::format(
-      "{{\"servers\":{},\"members\":{},\"reachable_members\":{},\"quorum\":{},\"has_leader\":{},\"cluster\":{}}}\n",
-      servers.array(), overview.voters, overview.reachable_voters, has_quorum(overview, view), overview.has_leader(),
-      view ? json_message(*view) : "null");
+  return Json::object({{"servers", servers},
+                       {"members", overview.voters},
+                       {"reachable_members", overview.reachable_voters},
+                       {"quorum", has_quorum(overview, view)},
+                       {"has_leader", overview.has_leader()},
+                       {"cluster", view ? Json::parse(json_message(*view)) : Json()}});
 }
 
 // Returns what --watch compares outside a terminal. It leaves out times and log positions, which always change.
@@ -231,7 +231,7 @@ Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bo
   }
   const Overview overview = query_servers(endpoints, arguments.common.timeout);
   is_available = has_quorum(overview, view);
-  return Frame{arguments.json ? json_text(overview, view) : table_text(overview),
+  return Frame{arguments.json ? json_of(overview, view).text() + '\n' : table_text(overview),
                view ? fingerprint_of(*view) : quorum_line(overview)};
 }
 

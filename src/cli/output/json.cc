@@ -1,5 +1,7 @@
 #include "cli/output/json.h"
 
+#include <cstdio>
+
 #include <google/protobuf/util/json_util.h>
 
 #include "base/base64.h"
@@ -7,27 +9,18 @@
 
 namespace conclave::cli {
 
-std::string json_string(std::string_view text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    if (c == '"' || c == '\\') {
-      out += '\\';
-      out += c;
-    } else if (static_cast<unsigned char>(c) < 0x20) {
-      out += fmt::format("\\u{:04x}", static_cast<unsigned>(c));
-    } else {
-      out += c;
-    }
-  }
-  return out + '"';
+Json json_hex(uint64_t id) {
+  return fmt::format("{:x}", id);
 }
 
-void JsonBuilder::bytes_field(std::string_view name, std::string_view bytes) {
-  if (is_utf8(bytes)) {
-    field(name, json_string(bytes));
-  } else {
-    field(fmt::format("{}_base64", name), json_string(to_base64(bytes)));
-  }
+Json::Member json_bytes(const std::string& name, std::string_view bytes) {
+  if (is_utf8(bytes)) return {name, bytes};
+  return {name + "_base64", to_base64(bytes)};
+}
+
+void print_json(const Json& json) {
+  const std::string line = json.text() + '\n';
+  (void)std::fwrite(line.data(), 1, line.size(), stdout);
 }
 
 std::string json_message(const google::protobuf::Message& message) {

@@ -6,7 +6,6 @@
 
 #include <fmt/format.h>
 
-#include "base/base64.h"
 #include "base/bytes.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
@@ -24,16 +23,22 @@ std::string heading_of(std::string name) {
   return name;
 }
 
-void add_fields(JsonBuilder& object, const Row& row) {
-  for (const Field& field : row) object.field(field.name, field.json);
+Json json_of(const Row& row) {
+  Json object = Json::object({});
+  for (const Field& field : row) {
+    object.set({field.name, field.json});
+    if (field.is_lower_bound) object.set({"age_at_least", *field.is_lower_bound});
+  }
+  return object;
 }
 
 }  // namespace
 
-Field text_field(std::string name, std::string_view bytes) {
-  if (is_utf8(bytes)) return {.name = std::move(name), .text = std::string(bytes), .json = json_string(bytes)};
-  return {
-      .name = name + "_base64", .text = fmt::format("({} bytes)", bytes.size()), .json = json_string(to_base64(bytes))};
+Field text_field(const std::string& name, std::string_view bytes) {
+  auto [key, json] = json_bytes(name, bytes);
+  return {.name = std::move(key),
+          .text = is_utf8(bytes) ? std::string(bytes) : fmt::format("({} bytes)", bytes.size()),
+          .json = std::move(json)};
 }
 
 Field number_field(std::string name, int64_t number) {
@@ -41,25 +46,25 @@ Field number_field(std::string name, int64_t number) {
 }
 
 Field bool_field(std::string name, bool value) {
-  return {.name = std::move(name), .text = value ? "yes" : "no", .json = value ? "true" : "false"};
+  return {.name = std::move(name), .text = value ? "yes" : "no", .json = value};
 }
 
 Field id_field(std::string name, int64_t id) {
-  if (id == 0) return {.name = std::move(name), .json = "null"};
-  return text_field(std::move(name), fmt::format("{:x}", static_cast<uint64_t>(id)));
+  if (id == 0) return {.name = std::move(name)};
+  return text_field(name, fmt::format("{:x}", static_cast<uint64_t>(id)));
 }
 
 Field duration_field(std::string name, std::optional<int64_t> milliseconds) {
   return {.name = std::move(name),
           .text = milliseconds ? format_short_duration(*milliseconds) : "",
-          .json = milliseconds ? json_number(*milliseconds) : "null",
+          .json = milliseconds ? json_number(*milliseconds) : Json(),
           .changes_with_time = true};
 }
 
 Field age_field(int64_t milliseconds, bool is_lower_bound) {
   Field age = duration_field("age_ms", milliseconds > 0 || is_lower_bound ? std::optional(milliseconds) : std::nullopt);
   if (is_lower_bound) age.text.insert(0, ">");
-  age.json += fmt::format(",\"age_at_least\":{}", is_lower_bound);
+  age.is_lower_bound = is_lower_bound;
   return age;
 }
 
@@ -105,19 +110,10 @@ std::string as_tables(const Listing& listing) {
 }
 
 std::string as_json(const Listing& listing) {
-  JsonBuilder document;
-  add_fields(document, listing.summary);
-  for (const Section& section : listing.sections) {
-    JsonBuilder rows;
-    for (const Row& row : section.rows) {
-      JsonBuilder object;
-      add_fields(object, row);
-      rows.add(object.object());
-    }
-    document.field(section.name, rows.array());
-  }
-  document.field("more", std::ranges::any_of(listing.sections, &Section::has_more) ? "true" : "false");
-  return document.object() + '\n';
+  Json document = json_of(listing.summary);
+  for (const Section& section : listing.sections) document.set({section.name, json_array(section.rows, json_of)});
+  document.set({"more", std::ranges::any_of(listing.sections, &Section::has_more)});
+  return document.text() + '\n';
 }
 
 std::string as_values(const Listing& listing) {

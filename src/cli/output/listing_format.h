@@ -8,18 +8,21 @@
 #include <string_view>
 #include <vector>
 
+#include "base/json.h"
+
 namespace conclave::cli {
 
 struct Field {
   std::string name;  // the key in JSON; the table's heading is derived from it
   std::string text;
-  std::string json;
+  Json json;
+  std::optional<bool> is_lower_bound;  // set for an age; it becomes "age_at_least" in JSON
   bool is_in_table = true;
   bool changes_with_time = false;  // true for ages and remaining TTLs, which fingerprint() ignores
 };
 using Row = std::vector<Field>;
 
-[[nodiscard]] Field text_field(std::string name, std::string_view bytes);
+[[nodiscard]] Field text_field(const std::string& name, std::string_view bytes);
 [[nodiscard]] Field number_field(std::string name, int64_t number);
 [[nodiscard]] Field bool_field(std::string name, bool value);
 // Returns a field for a session or lease id, in hexadecimal as everywhere on the command line. Zero means none.
