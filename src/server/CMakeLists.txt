@@ -21,7 +21,7 @@ conclave_library(conclave_server
           log/state_change_logger.cc monitoring/status_exchange.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
   BATCHED APART log/audit.cc build.cc log/log.cc monitoring/process.cc recovery/recover.cc ${console_source})
-target_link_libraries(conclave_server PRIVATE spdlog::spdlog)
+target_link_libraries(conclave_server PRIVATE conclave_json spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
   COMMAND ${CMAKE_COMMAND} -D SOURCE=${CMAKE_SOURCE_DIR} -D HEADER=${commit_header} -P ${CMAKE_SOURCE_DIR}/cmake/commit.cmake)

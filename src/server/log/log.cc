@@ -10,6 +10,7 @@
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
 
+#include "base/json.h"
 #include "server/log/recent_log.h"
 
 namespace conclave::server {
@@ -58,7 +59,7 @@ void log(LogLevel level, std::string_view event, std::string_view text, const Lo
   sink().logger->log(level_of(level), format_log_line(sink().format, event, text, fields));
 }
 
-// Bytes above 0x7f are not escaped, so that UTF-8 text stays readable.
+// Escapes for the text format. Bytes above 0x7f are not escaped, so that UTF-8 text stays readable.
 void append_escaped(std::string_view text, std::string_view special, std::string& out) {
   for (const char c : text) {
     if (special.find(c) != std::string_view::npos) {
@@ -89,17 +90,13 @@ bool is_plain(std::string_view value) {
 
 std::string format_log_line(LogFormat format, std::string_view event, std::string_view text,
                             std::span<const LogField> fields) {
-  std::string line;
   if (format == LogFormat::kJson) {
-    line += R"("message":)";
-    append_quoted(text, line);
-    line += fmt::format(R"(,"event":"{}")", event);
-    for (const LogField& field : fields) {
-      line += fmt::format(R"(,"{}":)", field.name);
-      append_quoted(field.value, line);
-    }
-    return line;
+    Json object = Json::object({{"message", text}, {"event", event}});
+    for (const LogField& field : fields) object.set({std::string(field.name), field.value});
+    const std::string json = object.text();
+    return json.substr(1, json.size() - 2);
   }
+  std::string line;
   append_escaped(text, "", line);
   line += fmt::format(" event={}", event);
   for (const LogField& field : fields) {

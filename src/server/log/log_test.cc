@@ -25,9 +25,14 @@ TEST(LogTest, UntrustedTextStaysOnOneLine) {
   EXPECT_EQ(
       format_log_line(LogFormat::kText, "e", "two\nlines", fields),
       R"(two\u000alines event=e name="a b" odd="x\u000aevent=forged\u007f" nothing="" quotes="say \"no\" \\ = never")");
-  EXPECT_EQ(
-      format_log_line(LogFormat::kJson, "e", "two\nlines", fields),
-      R"("message":"two\u000alines","event":"e","name":"a b","odd":"x\u000aevent=forged\u007f","nothing":"","quotes":"say \"no\" \\ = never")");
+  EXPECT_EQ(format_log_line(LogFormat::kJson, "e", "two\nlines", fields),
+            R"("message":"two\nlines","event":"e","name":"a b","odd":"x\nevent=forged)"
+            "\x7f"
+            R"(","nothing":"","quotes":"say \"no\" \\ = never")");
+}
+
+TEST(LogTest, JsonStaysValidWhateverTheBytes) {
+  EXPECT_EQ(format_log_line(LogFormat::kJson, "e", "a\xff", {}), "\"message\":\"a\xef\xbf\xbd\",\"event\":\"e\"");
 }
 
 // Logging must not block when the output pipe is full.

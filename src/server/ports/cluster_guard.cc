@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "api/cluster/cluster_status.h"
+#include "base/json.h"
 #include "conclave/v1/endpoint.pb.h"
 #include "net/grpc/grpc_framing.h"
 #include "server/ports/decided_call.h"
@@ -29,7 +30,6 @@ v1::IdentifyResponse identify(const ServedCluster& cluster) {
   return response;
 }
 
-// The texts repeat nothing that the client sent, so they need no escaping in JSON.
 std::optional<net::GrpcStatus> refusal_for_header(std::string_view header, const ServedCluster& cluster) {
   // A server without a replica refuses every call anyway, and says what it waits for.
   if (header.empty() || cluster.raft == nullptr) return std::nullopt;
@@ -66,12 +66,15 @@ std::optional<net::HttpResponse> guard_request(const net::HttpRequest& request, 
   if (field == request.fields.end()) return std::nullopt;
   const std::optional<net::GrpcStatus> refusal = refusal_for_header(field->second, cluster);
   if (!refusal) return std::nullopt;
-  return net::HttpResponse{
-      .status = refusal->code == net::grpc_code::kUnavailable ? 503 : 400,
-      .content_type = "application/json",
-      .body = fmt::format(R"({{"error":"{0}","code":{1},"message":"{0}","details":[{{"@type":)"
-                          R"("type.googleapis.com/google.rpc.ErrorInfo","reason":"{2}","domain":"{3}"}}]}})",
-                          refusal->message, refusal->code, refusal->reason, net::kErrorDomain)};
+  Json details = Json::array();
+  details.append(Json::object({{"@type", "type.googleapis.com/google.rpc.ErrorInfo"},
+                               {"reason", refusal->reason},
+                               {"domain", net::kErrorDomain}}));
+  const Json body = Json::object(
+      {{"error", refusal->message}, {"code", refusal->code}, {"message", refusal->message}, {"details", details}});
+  return net::HttpResponse{.status = refusal->code == net::grpc_code::kUnavailable ? 503 : 400,
+                           .content_type = "application/json",
+                           .body = body.text()};
 }
 
 }  // namespace conclave::server
