@@ -18,6 +18,7 @@
 #include <google/protobuf/util/json_util.h>
 #include <CLI/CLI.hpp>
 
+#include "base/base64.h"
 #include "env/posix/clock.h"
 #include "net/client.h"
 #include "net/loop/loop.h"
@@ -90,23 +91,6 @@ constexpr ptrdiff_t kLinesAfter = 20;
 std::string json_path_of(const std::string& path) {
   const auto* const found = std::ranges::find(kJsonPaths, path, [](const auto& pair) { return pair[0]; });
   return found == std::end(kJsonPaths) ? std::string() : std::string((*found)[1]);
-}
-
-std::string decode_base64(std::string_view text) {
-  constexpr std::string_view kAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  std::string out;
-  uint32_t bits = 0;
-  int count = 0;
-  for (const char c : text) {
-    const size_t digit = kAlphabet.find(c);
-    if (digit == std::string_view::npos) break;
-    bits = (bits << 6) | static_cast<uint32_t>(digit);
-    count += 6;
-    if (count < 8) continue;
-    count -= 8;
-    out += static_cast<char>((bits >> count) & 0xff);
-  }
-  return out;
 }
 
 std::string to_json(const Message& message, const Ask& ask) {
@@ -809,7 +793,7 @@ class Comparison {
       if (&system != &systems_[0]) continue;
       written_.push_back({.revision = revision,
                           .is_delete = event.text_of("type") == "DELETE",
-                          .key = decode_base64(kv->text_of("key"))});
+                          .key = from_base64(kv->text_of("key")).value_or("")});
       for (ExpectedStream& expected : expected_) expected.written(written_.back());
     }
     stream.parts[id] = is_part ? stream.newest[id] : 0;
