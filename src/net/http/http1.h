@@ -48,6 +48,8 @@ class ChunkedBody {
   size_t trailer_bytes_ = 0;
 };
 
+// Returns the phrase of an HTTP status, such as "Not Found". It is empty for a status that has none here.
+[[nodiscard]] std::string_view reason_phrase(int status);
 // If `head` is true, the body is omitted, as a HEAD request requires.
 void format_http1(const HttpResponse& response, bool keep_alive, bool head, std::string& out);
 // Writes the headers of a streamed response. The body is chunked, or for HTTP/1.0 ends when the connection closes.
