@@ -10,7 +10,7 @@ conclave_library(conclave_api
     monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc
     native/sessions_host.cc service.cc
-  DEPENDS conclave_access conclave_base conclave_env conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
+  DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
   BATCHED APART cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc)
 
 conclave_test(api_test

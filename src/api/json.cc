@@ -13,9 +13,11 @@
 
 #include "api/limits.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/mark.h"
 #include "keyspace/errors.h"
 #include "net/grpc/grpc_framing.h"
+#include "net/http/http1.h"
 
 namespace conclave::api {
 namespace {
@@ -55,69 +57,31 @@ std::unordered_map<std::string, const Method*> make_routes() {
 
 constexpr std::string_view kJsonContentType = "application/json";
 
-std::string json_string(std::string_view text) {
-  std::string out = "\"";
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if (c == '"' || c == '\\') {
-      out += '\\';
-      out += c;
-    } else if (byte < 0x20 || byte >= 0x7f) {
-      // Escape all non-ASCII bytes, because an error may quote request bytes that are not valid UTF-8.
-      out += fmt::format("\\u{:04x}", byte);
-    } else {
-      out += c;
-    }
-  }
-  return out + '"';
-}
-
-std::string_view http_phrase(int status) {
-  switch (status) {
-    case 400:
-      return "Bad Request";
-    case 401:
-      return "Unauthorized";
-    case 403:
-      return "Forbidden";
-    case 404:
-      return "Not Found";
-    case 409:
-      return "Conflict";
-    case 429:
-      return "Too Many Requests";
-    case 499:
-      return "Client Closed Request";
-    case 501:
-      return "Not Implemented";
-    case 503:
-      return "Service Unavailable";
-    case 504:
-      return "Gateway Timeout";
-    default:
-      return "Internal Server Error";
-  }
-}
-
 // Formats a native error's reason as google.rpc.ErrorInfo. etcd's errors have no details.
-std::string details_of(const net::GrpcStatus& status) {
-  if (status.reason.empty()) return "";
-  return fmt::format(R"({{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":{},"domain":"{}"}})",
-                     json_string(status.reason), net::kErrorDomain);
+Json details_of(const net::GrpcStatus& status) {
+  Json details = Json::array();
+  if (status.reason.empty()) return details;
+  details.append(Json::object({{"@type", "type.googleapis.com/google.rpc.ErrorInfo"},
+                               {"reason", status.reason},
+                               {"domain", net::kErrorDomain}}));
+  return details;
 }
 
 // The text appears twice, because clients of etcd before 3.6 read "error" and newer ones read "message".
 std::string unary_error(const net::GrpcStatus& status) {
-  const std::string text = json_string(status.message);
-  return fmt::format(R"({{"error":{0},"code":{1},"message":{0},"details":[{2}]}})", text, status.code,
-                     details_of(status));
+  const Json error = Json::object(
+      {{"error", status.message}, {"code", status.code}, {"message", status.message}, {"details", details_of(status)}});
+  return error.text();
 }
 std::string stream_error(const net::GrpcStatus& status) {
   const int http = http_status_of(status.code);
-  return fmt::format(
-      R"({{"error":{{"grpc_code":{0},"http_code":{1},"message":{2},"http_status":"{3}","code":{0},"details":[{4}]}}}})"
-      "\n",
-      status.code, http, json_string(status.message), http_phrase(http), details_of(status));
+  const Json error = Json::object({{"grpc_code", status.code},
+                                   {"http_code", http},
+                                   {"message", status.message},
+                                   {"http_status", net::reason_phrase(http)},
+                                   {"code", status.code},
+                                   {"details", details_of(status)}});
+  return Json::object({{"error", error}}).text() + '\n';
 }
 
 std::unique_ptr<protobuf::Message> make_message(const protobuf::Descriptor* type) {
