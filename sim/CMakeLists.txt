@@ -16,14 +16,14 @@ conclave_library(conclave_sim_raft
     raft/raft_server.cc raft/raft_suite.cc raft/register_machine.cc raft/snapshot_store.cc
   DEPENDS conclave_sim conclave_raft_testing)
 
-# The suites that run full servers without their network front end.
+# The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
   SOURCES coordination/checks/candidate_check.cc coordination/checks/claim_history.cc coordination/checks/group_check.cc coordination/group_watcher.cc coordination/checks/leader_check.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc node/node_check.cc
-    node/node_cluster.cc node/node_server.cc node/node_suite.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc coordination/pool_worker.cc coordination/checks/queue_check.cc coordination/queue_worker.cc coordination/checks/layers_check.cc coordination/layers_suite.cc coordination/session_call.cc
+    node/node_cluster.cc node/node_server.cc node/node_suite.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc coordination/pool_worker.cc coordination/checks/queue_check.cc coordination/queue_worker.cc coordination/checks/layers_check.cc coordination/layers_suite.cc
     coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc coordination/session_owner.cc coordination/session_process.cc node/upkeep_suite.cc
     node/service_host.cc access/access_check.cc access/access_clients.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc access/access_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
-  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc coordination/session_call.cc)
+  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation

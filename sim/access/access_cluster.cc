@@ -61,8 +61,7 @@ void AccessCluster::on_stop(size_t node) {
 
 bool AccessCluster::is_up(size_t node) {
   NodeServer* server = servers_[node].get();
-  return server != nullptr && server->service() != nullptr && !server->is_dead() &&
-         !world_.machine(node).gate.is_frozen();
+  return server != nullptr && server->service() != nullptr && !world_.machine(node).gate.is_frozen();
 }
 
 size_t AccessCluster::pick_server() {
@@ -76,15 +75,21 @@ size_t AccessCluster::pick_server() {
 
 void AccessCluster::transfer_leadership() {
   for (size_t node = 0; node < size(); ++node) {
-    if (is_up(node) && servers_[node]->replica()->raft().status().role == raft::Role::kLeader)
-      servers_[node]->transfer();
+    if (!is_up(node) || servers_[node]->replica()->raft().status().role != raft::Role::kLeader) continue;
+    etcdserverpb::MoveLeaderRequest request;
+    request.set_targetid(servers_[node]->draw_successor(random_).value());
+    // The local socket is allowed everything, whatever the rules are.
+    const uint64_t id = ++last_call_id_;
+    ServiceHost& service = *servers_[node]->service();
+    service.open(id, {.path = "/etcdserverpb.Maintenance/MoveLeader", .credentials = {.is_local = true}});
+    service.send(id, request.SerializeAsString());
   }
 }
 
 // --- Calls.
 
 std::shared_ptr<AccessCheck::Call> AccessCluster::start_call(size_t node, AccessRequest request) {
-  return is_up(node) ? access_check_.begin(std::move(request), SimNetwork::id_of(node), applied(node)) : nullptr;
+  return is_up(node) ? access_check_.begin(std::move(request), member_id_of(node), applied(node)) : nullptr;
 }
 
 void AccessCluster::send(size_t node, const AccessRequest& request, ServiceCall callbacks, Duration time) {

@@ -11,7 +11,6 @@ namespace {
 
 NodeKnobs draw_access_knobs(const SwarmParameters& parameters) {
   NodeKnobs knobs = draw_node_knobs(parameters);
-  knobs.runs_full_api = true;
   knobs.is_spare.assign(parameters.nodes, false);
   knobs.upgrade_at_boot = 1;
   // With the smallest queues, most calls would be rejected before they reach access control.

@@ -38,6 +38,10 @@ void QueueWorker::do_random_action(uint64_t queues, uint64_t tasks) {
     subscribe_to_queues(queues);
     return;
   }
+  if (random_.chance(1, 5)) {
+    take_tasks(queues);
+    return;
+  }
   v1::SessionRequest request;
   v1::Enqueue& enqueue = *request.mutable_enqueue();
   enqueue.set_queue(fmt::format("queue{}", random_.below(queues)));
@@ -56,6 +60,17 @@ void QueueWorker::subscribe_to_queues(uint64_t queues) {
   consume.set_capacity(static_cast<uint32_t>(random_.below(5)));
   consume.set_once(random_.chance(1, 8));
   submit_request(request, consume.queues(0));
+}
+
+void QueueWorker::take_tasks(uint64_t queues) {
+  v1::SessionRequest request;
+  v1::Take& take = *request.mutable_take();
+  const uint64_t first = random_.below(queues);
+  const uint64_t count = 1 + random_.below(queues);
+  for (uint64_t i = 0; i < count; ++i) take.add_queues(fmt::format("queue{}", (first + i) % queues));
+  take.set_count(static_cast<uint32_t>(random_.below(4)));
+  if (random_.coin()) take.set_up_to_ms(1 + random_.below(400));
+  submit_request(request, take.queues(0));
 }
 
 void QueueWorker::handle_event(const client::SessionEvent& event) {
@@ -139,9 +154,7 @@ void QueueWorker::complete_by_transaction(const Task& task) {
   etcdserverpb::PutRequest& result = *request.add_success()->mutable_request_put();
   result.set_key("result/" + task.item.name);
   result.set_value(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
-  cluster_.call(cluster_.pick_server(), [body = request.SerializeAsString()](NodeServer& server) {
-    server.command({.kind = keyspace::CommandKind::kTxn}, body, [](const NodeResponse&) {});
-  });
+  cluster_.call(cluster_.pick_server(), "/etcdserverpb.KV/Txn", request);
   // Try again later in case the transaction failed.
   owner_.schedule(Duration(std::chrono::seconds(2)), [this, task] { finish_task(task); });
 }

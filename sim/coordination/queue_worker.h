@@ -39,6 +39,7 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   };
   void submit_request(v1::SessionRequest request, const std::string& queue);
   void subscribe_to_queues(uint64_t queues);
+  void take_tasks(uint64_t queues);
   void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
   void finish_task(const Task& task);
   void complete_by_transaction(const Task& task);

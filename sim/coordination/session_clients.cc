@@ -1,7 +1,6 @@
 #include "sim/coordination/session_clients.h"
 
-#include "coordination/pool/pool_commands.h"
-#include "coordination/queue/queue_commands.h"
+#include "coordination/pool/pool_records.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -104,14 +103,10 @@ void SessionClients::delete_claim_or_session() {
     const size_t node = context_.cluster.pick_server();
     if (context_.random.chance(1, 4)) {
       ++context_.result.counts["sessions revoked by hand"];
-      context_.cluster.call(node, [lease = LeaseId(owner.id())](NodeServer& server) {
-        server.revoke(lease, [](const NodeResponse&) {});
-      });
+      context_.cluster.revoke(node, LeaseId(owner.id()));
     } else if (const auto held = owner.draw_held_claim()) {
       ++context_.result.counts["claims deleted by hand"];
-      context_.cluster.call(node, [key = ClaimHistory::key_of(held->name, owner.id())](NodeServer& server) {
-        server.erase(key, [](const NodeResponse&) {});
-      });
+      context_.cluster.erase(node, ClaimHistory::key_of(held->name, owner.id()));
     }
   }
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanManualDeletionInterval),
@@ -123,28 +118,44 @@ void SessionClients::mutate_pools() {
   const std::string pool = fmt::format("pool{}", context_.random.below(context_.knobs.pools));
   const std::string item = fmt::format("i{}", context_.random.below(context_.knobs.items));
   const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNameCount));
-  const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
-  v1::PoolSettings settings;
-  settings.set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
-  settings.set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin_delay)));
-  context_.cluster.call(context_.cluster.pick_server(), [=](NodeServer& server) {
-    const auto ignore_response = [](const NodeResponse&) {};
-    const auto write = [&server, ignore_response](const std::string& command) {
-      server.command({.kind = keyspace::CommandKind::kInternal}, command, ignore_response);
-    };
-    if (draw >= 16) return server.put(coordination::item_key(pool, item), value, {}, ignore_response);
-    if (draw >= 8) return server.erase(coordination::item_key(pool, item), ignore_response);
-    server.inspect([=](const keyspace::View& view) {
-      if (!view.get(coordination::pool_key(pool))) return write(coordination::encode_create_pool(pool, settings));
-      const auto owned = coordination::owner_of_item(view, pool, item);
-      if (draw >= 4 && owned && owned->next.empty()) return write(coordination::encode_move(*owned, worker));
-      const auto drained = coordination::encode_drain(view, pool, worker, draw == 3);
-      if ((draw == 2 || draw == 3) && drained) return write(*drained);
-      if (draw == 1 && view.revision().value() % 4 == 0) write(coordination::encode_delete_pool(view, pool));
-    });
-  });
+  NodeCluster& cluster = context_.cluster;
+  const size_t node = cluster.pick_server();
+  const auto create_if_missing = [this, node, pool](const NodeResponse& answer) {
+    if (answer.reason == "NO_POOL") create_pool(node, pool);
+  };
+  if (draw >= 16) {
+    cluster.put(node, coordination::item_key(pool, item), NodeCheck::kRepeatableValuePrefix + cluster.next_value());
+  } else if (draw >= 8) {
+    cluster.erase(node, coordination::item_key(pool, item));
+  } else if (draw >= 4) {
+    v1::MoveItem request;
+    request.set_pool(pool);
+    request.set_item(item);
+    request.set_to(worker);
+    cluster.call(node, "/conclave.v1.Pools/Move", request, create_if_missing);
+  } else if (draw >= 2) {
+    v1::DrainWorker request;
+    request.set_pool(pool);
+    request.set_worker(worker);
+    request.set_undo(draw == 3);
+    cluster.call(node, "/conclave.v1.Pools/Drain", request, create_if_missing);
+  } else if (draw == 1 && context_.random.chance(1, 4)) {
+    v1::DeletePool request;
+    request.set_name(pool);
+    cluster.call(node, "/conclave.v1.Pools/Delete", request);
+  } else {
+    create_pool(node, pool);
+  }
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanPoolChangeInterval),
                                       [this] { mutate_pools(); });
+}
+
+void SessionClients::create_pool(size_t node, const std::string& pool) {
+  v1::CreatePool request;
+  request.set_name(pool);
+  request.mutable_settings()->set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
+  request.mutable_settings()->set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin_delay)));
+  context_.cluster.call(node, "/conclave.v1.Pools/Create", request);
 }
 
 void SessionClients::mutate_queues() {
@@ -152,17 +163,18 @@ void SessionClients::mutate_queues() {
   const uint64_t draw = context_.random.below(16);
   const std::string queue = fmt::format("queue{}", context_.random.below(context_.knobs.queues));
   const std::string task = fmt::format("t{}", context_.random.below(context_.knobs.tasks));
-  const std::string value = NodeCheck::kRepeatableValuePrefix + context_.cluster.next_value();
-  context_.cluster.call(context_.cluster.pick_server(), [=](NodeServer& server) {
-    const auto ignore_response = [](const NodeResponse&) {};
-    if (draw >= 2) return server.put(coordination::item_key(queue, task), value, {}, ignore_response);
-    if (draw == 1) return server.erase(coordination::item_key(queue, task), ignore_response);
-    server.inspect([=, &server](const keyspace::View& view) {
-      coordination::CommandBuilder retry;
-      if (!coordination::add_task_retry(view, queue, task, retry)) return;
-      server.command({.kind = keyspace::CommandKind::kInternal}, retry.build(), ignore_response);
-    });
-  });
+  NodeCluster& cluster = context_.cluster;
+  const size_t node = cluster.pick_server();
+  if (draw >= 2) {
+    cluster.put(node, coordination::item_key(queue, task), NodeCheck::kRepeatableValuePrefix + cluster.next_value());
+  } else if (draw == 1) {
+    cluster.erase(node, coordination::item_key(queue, task));
+  } else {
+    v1::RetryTasks request;
+    request.set_queue(queue);
+    request.set_task(task);
+    cluster.call(node, "/conclave.v1.Queues/Retry", request);
+  }
   context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanQueueChangeInterval),
                                       [this] { mutate_queues(); });
 }

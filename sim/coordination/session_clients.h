@@ -43,6 +43,7 @@ class SessionClients {
   void delete_claim_or_session();
   // Randomly creates and deletes pools and items, moves items and drains workers.
   void mutate_pools();
+  void create_pool(size_t node, const std::string& pool);
   // Randomly puts, overwrites and deletes tasks, and retries failed ones.
   void mutate_queues();
   void run_operator_action();

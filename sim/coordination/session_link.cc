@@ -30,27 +30,35 @@ void SessionLink::connect() {
     notify_link_down(random_.exponential(kMeanBreakDetectionDelay));
     return;
   }
-  push_to_server([this] {
-    stream_ = cluster_.server(node_)->open_session_stream(shared_from_this());
-    if (stream_ == 0) {
-      notify_link_down(kDelayMin);
-      return;
-    }
-    push_to_client([this] {
-      if (client_ != nullptr) client_->on_link_up();
-    });
+  push_to_server([this] { open_at_server(); });
+}
+
+void SessionLink::open_at_server() {
+  ServiceHost* service = cluster_.service(node_);
+  if (service == nullptr) {
+    notify_link_down(kDelayMin);
+    return;
+  }
+  stream_ = cluster_.next_call_id();
+  const std::shared_ptr<SessionLink> self = shared_from_this();
+  service->open(stream_, {.path = "/conclave.v1.Sessions/Session",
+                          .on_message = [self](const std::string& message, LogIndex) { self->on_response(message); },
+                          .on_finish = [self](const net::GrpcStatus&) { self->on_stream_lost(); },
+                          .on_broken = [self] { self->on_stream_lost(); }});
+  push_to_client([this] {
+    if (client_ != nullptr) client_->on_link_up();
   });
 }
 
 void SessionLink::send(const v1::SessionRequest& request) {
-  push_to_server([this, request] {
-    if (stream_ != 0) cluster_.server(node_)->send_session_request(stream_, request);
+  push_to_server([this, message = request.SerializeAsString()] {
+    if (ServiceHost* service = cluster_.service(node_)) service->send(stream_, message);
   });
 }
 
-void SessionLink::on_response(v1::SessionResponse&& response) {
-  push_to_client([this, response = std::move(response)] {
-    if (client_ != nullptr) client_->on_link_response(response);
+void SessionLink::on_response(const std::string& message) {
+  push_to_client([this, message] {
+    if (client_ != nullptr) client_->on_link_response(parse_answer<v1::SessionResponse>(message));
   });
 }
 
@@ -95,7 +103,7 @@ void SessionLink::close_at_server(Duration after) {
   const Instant at = std::max(to_server_.last_arrival, world_.now()) + after;
   to_server_.last_arrival = at;
   to_server_.pending_deliveries.emplace_back(at, [this] {
-    if (stream_ != 0) cluster_.server(node_)->close_session_stream(stream_);
+    if (ServiceHost* service = cluster_.service(node_)) service->cancel(stream_);
     stream_ = 0;
   });
   schedule_at_server(at);

@@ -9,14 +9,14 @@
 #include <utility>
 
 #include "base/random.h"
-#include "sim/coordination/session_sink.h"
+#include "conclave/v1/session.pb.h"
 #include "sim/world/world.h"
 
 namespace conclave::sim {
 
 class NodeCluster;
 
-class SessionLink final : public SessionSink, public std::enable_shared_from_this<SessionLink> {
+class SessionLink final : public std::enable_shared_from_this<SessionLink> {
  public:
   class Client {
    public:
@@ -43,10 +43,6 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   // Delivers the messages that have arrived to the client.
   void deliver_arrived() { pump_to_client(); }
 
-  // SessionSink
-  void on_response(v1::SessionResponse&& response) override;
-  void on_stream_lost() override;
-
  private:
   struct Direction {
     std::deque<std::pair<Instant, std::function<void()>>>
@@ -55,6 +51,10 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
     bool is_cut = false;
   };
 
+  void open_at_server();
+  void on_response(const std::string& message);
+  // Called when the server has ended the stream or has stopped.
+  void on_stream_lost();
   [[nodiscard]] Instant next_arrival_time(Direction& lane);
   void push_to_server(std::function<void()> step);
   void push_to_client(std::function<void()> step);
@@ -75,7 +75,7 @@ class SessionLink final : public SessionSink, public std::enable_shared_from_thi
   Client* client_;               // null after the client has disconnected
   Instant unreachable_until_{};  // copied from the client when it disconnects
   uint64_t incarnation_ = 0;     // the server incarnation that this link is connected to
-  coordination::StreamId stream_ = 0;
+  uint64_t stream_ = 0;          // the id of the call, or zero while it is not open at the server
   Direction to_server_;
   Direction to_client_;
 };

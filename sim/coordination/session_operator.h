@@ -3,11 +3,9 @@
 // are reported to LayersCheck.
 #pragma once
 
-#include <functional>
 #include <string>
 
 #include "base/random.h"
-#include "coordination/lock/owned_claim.h"
 #include "sim/coordination/session_owner.h"
 
 namespace conclave::sim {
@@ -22,21 +20,9 @@ class SessionOperator {
   void do_random_action(SessionOwner& owner);
 
  private:
-  struct ForcedRelease {
-    std::string name;
-    int64_t token = 0;
-    std::string reason;
-    bool now = false;
-    bool is_abandoned = false;  // the call is cancelled during the grace period
-  };
-
   void kill_session(int64_t session);
   void request(const std::string& name);
-  void force_release(ForcedRelease force);
-  void inspect_owner(const ForcedRelease& force, NodeServer& server, size_t node, const keyspace::View& view);
-  void await_forced_release(const ForcedRelease& force, size_t node, const coordination::OwnedClaim& claim,
-                            Duration time);
-  void write_forced_release(const ForcedRelease& force, NodeServer& server, const coordination::OwnedClaim& claim);
+  void force_release(const std::string& name, int64_t token);
   // Returns a text that is unique within the run.
   [[nodiscard]] std::string next_note();
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "sim/coordination/session_call.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -212,6 +211,7 @@ void SessionProcess::send(v1::SessionRequest request) {
   context_.pools.note_request(request.session(), request);
   context_.queues.note_request(request.session(), request);
   if (request.has_attach()) session_incarnations_[request.session()] = request.attach().incarnation();
+  if (request.has_take()) return send_take(request);
   const bool claims = request.has_acquire() || request.has_campaign();
   if (claims && !request.again() && !faults_stopped_ && context_.knobs.client_fault_interval != Duration() &&
       random_.chance(1, 30)) {
@@ -224,36 +224,79 @@ void SessionProcess::send(v1::SessionRequest request) {
   if (random_.chance(1, 20)) link_->send(request);
 }
 
-// Sends the request as a unary call that ends without a response. Its outcome is unknown, so it is retried on the
-// stream.
+v1::SessionIdentity SessionProcess::identity_of(const v1::SessionRequest& request) {
+  const auto known = session_incarnations_.find(request.session());
+  v1::SessionIdentity identity;
+  identity.set_session(request.session());
+  identity.set_secret(find(request.session())->core().options().secret);
+  identity.set_incarnation(known == session_incarnations_.end() ? 1 : known->second);
+  identity.set_sequence(request.sequence());
+  return identity;
+}
+
+// Sends the request as a unary call that is cancelled without reading the response. The server then withdraws the
+// operation, while the client may already have retried it on the stream.
 void SessionProcess::send_as_unary_call(const v1::SessionRequest& request) {
-  SessionOwner* owner = find(request.session());
   const size_t node = random_.coin() ? server_ : context_.cluster.pick_server(server_);
-  if (owner == nullptr || unreachable_until(node) > context_.world.now() || !context_.world.is_running(node)) {
+  if (unreachable_until(node) > context_.world.now() || !context_.world.is_running(node)) {
     link_->send(request);
     return;
   }
   ++context_.result.counts["calls ended without an answer"];
-  const auto known = session_incarnations_.find(request.session());
-  v1::SessionIdentity identity;
-  identity.set_session(request.session());
-  identity.set_secret(owner->core().options().secret);
-  identity.set_incarnation(known == session_incarnations_.end() ? 1 : known->second);
-  auto call = std::make_shared<SessionCall>(context_.world, context_.cluster, random_.fork(), node);
-  call->begin(identity, request);
-  run_after(random_.exponential(milliseconds(100)),
-            [this, call, session = request.session(), sequence = request.sequence()] {
-              call->end();
-              step([this, session, sequence] {
-                SessionOwner* asked = find(session);
-                if (asked == nullptr) return;
-                v1::SessionResponse unknown;
-                unknown.set_session(session);
-                unknown.set_sequence(sequence);
-                unknown.mutable_error()->set_reason("UNKNOWN_OUTCOME");
-                asked->core().on_response(now(), unknown);
-              });
-            });
+  const v1::SessionIdentity identity = identity_of(request);
+  NodeCluster::CallId call = 0;
+  if (request.has_acquire()) {
+    v1::AcquireRequest unary;
+    *unary.mutable_identity() = identity;
+    *unary.mutable_acquire() = request.acquire();
+    call = context_.cluster.call(node, "/conclave.v1.Locks/Acquire", unary);
+  } else {
+    v1::CampaignRequest unary;
+    *unary.mutable_identity() = identity;
+    *unary.mutable_campaign() = request.campaign();
+    call = context_.cluster.call(node, "/conclave.v1.Elections/Campaign", unary);
+  }
+  run_after(random_.exponential(milliseconds(100)), [this, call, identity] {
+    context_.cluster.cancel(call);
+    end_unary_call(identity, true);
+  });
+}
+
+// Sends a Take as a unary call, which is cancelled if it takes too long. The worker learns of its tasks from the
+// stream.
+void SessionProcess::send_take(const v1::SessionRequest& request) {
+  v1::TakeRequest unary;
+  *unary.mutable_identity() = identity_of(request);
+  *unary.mutable_take() = request.take();
+  const auto is_answered = std::make_shared<bool>(false);
+  const auto done = [this, is_answered, identity = unary.identity()](const NodeResponse& answer) {
+    if (!answer.is_ok()) return;
+    *is_answered = true;
+    const auto taken = parse_answer<v1::TasksTaken>(answer.message);
+    ++context_.result.counts[taken.tasks().empty() ? "takes without a task" : "takes with tasks"];
+    context_.queues.note_taken(identity.session(), taken);
+    end_unary_call(identity, false);
+  };
+  const size_t node = random_.coin() ? server_ : context_.cluster.pick_server(server_);
+  const NodeCluster::CallId call = context_.cluster.call(node, "/conclave.v1.Queues/Take", unary, done);
+  run_after(random_.exponential(milliseconds(500)), [this, call, is_answered, identity = unary.identity()] {
+    if (*is_answered) return;
+    ++context_.result.counts["takes given up"];
+    context_.cluster.cancel(call);
+    end_unary_call(identity, random_.chance(1, 4));
+  });
+}
+
+void SessionProcess::end_unary_call(const v1::SessionIdentity& identity, bool retries) {
+  step([this, identity, retries] {
+    SessionOwner* owner = find(identity.session());
+    if (owner == nullptr) return;
+    v1::SessionResponse response;
+    response.set_session(identity.session());
+    response.set_sequence(identity.sequence());
+    if (retries) response.mutable_error()->set_reason("UNKNOWN_OUTCOME");
+    owner->core().on_response(now(), response);
+  });
 }
 
 void SessionProcess::resend_request() {

@@ -62,7 +62,11 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   void handle_disconnect();
   void send(v1::SessionRequest request);
   void randomize_request(v1::SessionRequest& request);
+  [[nodiscard]] v1::SessionIdentity identity_of(const v1::SessionRequest& request);
   void send_as_unary_call(const v1::SessionRequest& request);
+  void send_take(const v1::SessionRequest& request);
+  // Tells a session how its operation ended outside the stream. If `retries` is set, the session sends it again.
+  void end_unary_call(const v1::SessionIdentity& identity, bool retries);
   void resend_request();
   void send_keep_alives();
   void handle_keep_alive_response(const v1::SessionResponse& response);

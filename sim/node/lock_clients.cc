@@ -16,9 +16,22 @@ constexpr Duration kMeanHoldTime = milliseconds(300);
 constexpr Duration kMeanPause = milliseconds(300);
 constexpr Duration kWatchRetryDelay = milliseconds(100);
 
+// Returns a read of the claims on a lock, sorted by age.
+etcdserverpb::RangeRequest claims_of(const std::string& lock, etcdserverpb::RangeRequest::SortOrder order,
+                                     int64_t limit) {
+  etcdserverpb::RangeRequest range;
+  range.set_key(LockCheck::prefix_of(lock));
+  range.set_range_end(range.key());
+  ++range.mutable_range_end()->back();
+  range.set_limit(limit);
+  range.set_sort_order(order);
+  range.set_sort_target(etcdserverpb::RangeRequest::CREATE);
+  return range;
+}
+
 }  // namespace
 
-class LockClients::Client final : public WatchSink {
+class LockClients::Client {
  public:
   explicit Client(LockClients& parent) : parent_(parent) {}
 
@@ -33,12 +46,12 @@ class LockClients::Client final : public WatchSink {
   }
   // Moves the client's watch, if it has one, to another server.
   void switch_server() {
-    if (!is_watch_attached_) return;
+    if (!is_watch_attached()) return;
     detach_watch();
     schedule_watch_attach(kWatchRetryDelay);
   }
   [[nodiscard]] bool is_idle() const { return stage_ == Stage::kIdle; }
-  [[nodiscard]] bool is_watch_attached() const { return is_watch_attached_; }
+  [[nodiscard]] bool is_watch_attached() const { return watch_ != 0; }
   [[nodiscard]] size_t server() const { return server_; }
   [[nodiscard]] std::string describe() const {
     static constexpr std::string_view kStages[] = {"rests", "asks for a lease",    "claims", "looks at", "waits for",
@@ -46,12 +59,7 @@ class LockClients::Client final : public WatchSink {
     return fmt::format("lease {} {} {}", lease_, kStages[static_cast<size_t>(stage_)], lock_name_);
   }
 
-  void on_response(const keyspace::WatchResponse& response) override {
-    etcdserverpb::WatchResponse decoded;
-    if (!decoded.ParseFromString(response.body)) {
-      parent_.check_.report_violation("a watch response cannot be parsed");
-      return;
-    }
+  void on_response(const etcdserverpb::WatchResponse& decoded) {
     if (decoded.canceled() && decoded.compact_revision() == 0) {
       parent_.check_.report_violation(
           fmt::format("the client waiting for {} was canceled: {}", predecessor_key_, decoded.cancel_reason()));
@@ -60,7 +68,7 @@ class LockClients::Client final : public WatchSink {
     bool looks = decoded.canceled();
     for (const mvccpb::Event& event : decoded.events()) {
       // Ignore events after the awaited deletion, since the key may be created and deleted again.
-      if (watch_fired_ || looks) break;
+      if (looks) break;
       if (event.kv().key() != predecessor_key_) {
         parent_.check_.report_violation(
             fmt::format("the client waiting for {} was told of {}", predecessor_key_, event.kv().key()));
@@ -69,20 +77,13 @@ class LockClients::Client final : public WatchSink {
       parent_.lock_check_.note_deletion_seen(lease_, event.kv().mod_revision());
       looks = true;
     }
-    if (!looks) return;
-    watch_fired_ = true;
-    // Defer the read, because this callback runs inside the server.
-    schedule_next_step(Duration(), [this] { read_lock(); });
-  }
-  void on_watch_lost() override {
-    is_watch_attached_ = false;
-    if (stage_ == Stage::kWaiting) schedule_watch_attach(kWatchRetryDelay);
+    if (looks) read_lock();
   }
 
  private:
   enum class Stage : uint8_t { kIdle, kGranting, kClaiming, kReadingLock, kWaiting, kHolding, kReleasing };
-  using SendRequest = std::function<void(NodeServer&, NodeServer::Done)>;
-  using ResponseCallback = std::function<void(const NodeResponse&)>;
+  using Done = NodeCluster::Done;
+  using SendRequest = std::function<void(size_t node, Done)>;
 
   [[nodiscard]] Instant now() const { return parent_.world_.now(); }
   [[nodiscard]] Random& random() { return parent_.random_; }
@@ -96,7 +97,7 @@ class LockClients::Client final : public WatchSink {
     });
   }
   // Sends a request to a server and passes the response to the callback. A timeout gives an unknown outcome.
-  void send_request(Stage stage, SendRequest request_sender, const ResponseCallback& take) {
+  void send_request(Stage stage, const SendRequest& request_sender, const Done& take) {
     stage_ = stage;
     const uint64_t number = ++step_generation_;
     const auto once = [this, number, take](const NodeResponse& answer) {
@@ -105,11 +106,9 @@ class LockClients::Client final : public WatchSink {
       next_server_ = answer.outcome == NodeOutcome::kDone ? next_server_ : parent_.cluster_.pick_server(next_server_);
       take(answer);
     };
-    NodeServer::Done done = parent_.cluster_.with_response_delay(once);
     // Usually stay with the same server, and switch after a failure.
     if (next_server_ == SIZE_MAX || random().chance(1, 4)) next_server_ = parent_.cluster_.pick_server();
-    parent_.cluster_.call(next_server_, [request_sender = std::move(request_sender),
-                                         done = std::move(done)](NodeServer& server) { request_sender(server, done); });
+    request_sender(next_server_, once);
     parent_.world_.scheduler().schedule(now() + parent_.knobs_.operation_timeout, [once] { once(NodeResponse{}); });
   }
   // Retries `step` after a random backoff.
@@ -120,15 +119,14 @@ class LockClients::Client final : public WatchSink {
   void start_attempt() {
     if (parent_.in_liveness_phase_) return;
     lease_ = parent_.cluster_.next_lease();
-    validity_ = {.ttl = seconds(2 + static_cast<int64_t>(random().below(4)))};
+    const seconds requested(2 + static_cast<int64_t>(random().below(4)));
+    validity_ = {.ttl = parent_.cluster_.granted_ttl(requested)};
     renews_lease_ = true;
     send_request(
         Stage::kGranting,
-        [lease = lease_, ttl = validity_.ttl](NodeServer& server, NodeServer::Done done) {
-          server.grant(lease, ttl, std::move(done));
-        },
+        [&](size_t node, Done done) { parent_.cluster_.grant(node, lease_, requested, std::move(done)); },
         [this, sent = now()](const NodeResponse& answer) {
-          if (answer.outcome != NodeOutcome::kDone || answer.error != keyspace::ErrorId::kNone) {
+          if (!answer.is_ok()) {
             abandon_lease();
             return;
           }
@@ -174,19 +172,17 @@ class LockClients::Client final : public WatchSink {
         schedule_next_step(Duration(), [this] { read_lock(); });
       return;
     }
-    auto done = parent_.cluster_.with_response_delay([this, lease = lease_, sent = now()](const NodeResponse& answer) {
-      if (lease_ != lease || answer.outcome != NodeOutcome::kDone) return;
-      if (answer.ttl_ms > 0) {
+    const auto done = [this, lease = lease_, sent = now()](const NodeResponse& answer) {
+      if (lease_ != lease || !answer.is_ok()) return;
+      if (parse_answer<etcdserverpb::LeaseKeepAliveResponse>(answer.message).ttl() > 0) {
         extend_lease_validity(sent);
         return;
       }
       parent_.check_.note_reported_gone(lease_, now());
       on_lease_lost();
-    });
+    };
     parent_.check_.note_requested(lease_, now(), validity_.ttl);
-    parent_.cluster_.call(parent_.cluster_.pick_server(), [lease = lease_, done = std::move(done)](NodeServer& server) {
-      server.keep_alive(lease, done);
-    });
+    parent_.cluster_.keep_alive(parent_.cluster_.pick_server(), lease_, done);
   }
 
   // --- etcd's lock recipe
@@ -202,13 +198,24 @@ class LockClients::Client final : public WatchSink {
     if (random().chance(1, 16)) renews_lease_ = false;
     claim();
   }
+  // Creates the claim unless it exists, and reads the oldest claim, in one transaction as clientv3/concurrency does.
   void claim() {
+    etcdserverpb::TxnRequest request;
+    etcdserverpb::Compare& compare = *request.add_compare();
+    compare.set_target(etcdserverpb::Compare::CREATE);
+    compare.set_key(claim_key_);
+    compare.set_create_revision(0);
+    etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
+    put.set_key(claim_key_);
+    put.set_value(parent_.cluster_.next_value());
+    put.set_lease(lease_.value());
+    request.add_failure()->mutable_request_range()->set_key(claim_key_);
+    const etcdserverpb::RangeRequest oldest = claims_of(lock_name_, etcdserverpb::RangeRequest::ASCEND, 1);
+    *request.add_success()->mutable_request_range() = oldest;
+    *request.add_failure()->mutable_request_range() = oldest;
     send_request(
         Stage::kClaiming,
-        [prefix = LockCheck::prefix_of(lock_name_), key = claim_key_, value = parent_.cluster_.next_value(),
-         lease = lease_](NodeServer& server, NodeServer::Done done) {
-          server.claim(prefix, key, value, lease, std::move(done));
-        },
+        [&](size_t node, Done done) { parent_.cluster_.call(node, "/etcdserverpb.KV/Txn", request, std::move(done)); },
         [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
             retry_later([this] { claim(); });
@@ -217,38 +224,61 @@ class LockClients::Client final : public WatchSink {
           } else if (answer.error != keyspace::ErrorId::kNone) {
             parent_.check_.report_violation(fmt::format("a claim was refused: {}", keyspace::error_text(answer.error)));
           } else {
-            token_ = answer.lock.own_claim_revision;
-            if (answer.lock.oldest == token_) {
-              hold_lock(answer.revision);
-            } else {
-              read_lock();
-            }
+            on_claimed(parse_answer<etcdserverpb::TxnResponse>(answer.message));
           }
         });
   }
+  void on_claimed(const etcdserverpb::TxnResponse& response) {
+    ASSERT_CMP(response.responses_size(), ==, 2);
+    const auto& own = response.responses(0).response_range().kvs();
+    const auto& oldest = response.responses(1).response_range().kvs();
+    if (oldest.size() != 1 || (!response.succeeded() && own.size() != 1)) {
+      parent_.check_.report_violation("the answer to a claim names no claims");
+      return;
+    }
+    token_ = response.succeeded() ? response.header().revision() : own[0].create_revision();
+    if (oldest[0].create_revision() == token_) {
+      hold_lock(response.header().revision());
+    } else {
+      read_lock();
+    }
+  }
+  // Reads the client's own claim and the one before it, in one linearizable read.
   void read_lock() {
     detach_watch();
     parent_.lock_check_.note_wait_ended(lease_);
+    etcdserverpb::RangeRequest request = claims_of(lock_name_, etcdserverpb::RangeRequest::DESCEND, 2);
+    request.set_max_create_revision(token_);
     send_request(
         Stage::kReadingLock,
-        [prefix = LockCheck::prefix_of(lock_name_), key = claim_key_](NodeServer& server, NodeServer::Done done) {
-          server.read_lock(prefix, key, std::move(done));
+        [&](size_t node, Done done) {
+          parent_.cluster_.call(node, "/etcdserverpb.KV/Range", request, std::move(done));
         },
         [this](const NodeResponse& answer) {
           if (answer.outcome != NodeOutcome::kDone) {
             retry_later([this] { read_lock(); });
-          } else if (answer.lock.own_claim_revision == 0) {
-            parent_.lock_check_.note_claim_missing(claim_key_, answer.revision);
-            on_lease_lost();
-          } else if (answer.lock.own_claim_revision != token_) {
-            parent_.check_.report_violation(fmt::format("{} was created at {}, but is reported with create revision {}",
-                                                        claim_key_, token_, answer.lock.own_claim_revision));
-          } else if (answer.lock.oldest == token_) {
-            hold_lock(answer.revision);
+          } else if (!answer.is_ok()) {
+            parent_.check_.report_violation(
+                fmt::format("reading a lock failed: {}", keyspace::error_text(answer.error)));
           } else {
-            wait_for_predecessor(answer.lock.predecessor, answer.revision);
+            on_lock_read(parse_answer<etcdserverpb::RangeResponse>(answer.message));
           }
         });
+  }
+  void on_lock_read(const etcdserverpb::RangeResponse& response) {
+    const auto& claims = response.kvs();
+    const int64_t revision = response.header().revision();
+    if (claims.empty() || claims[0].key() != claim_key_) {
+      parent_.lock_check_.note_claim_missing(claim_key_, revision);
+      on_lease_lost();
+    } else if (claims[0].create_revision() != token_) {
+      parent_.check_.report_violation(fmt::format("{} was created at {}, but is reported with create revision {}",
+                                                  claim_key_, token_, claims[0].create_revision()));
+    } else if (claims.size() == 1) {
+      hold_lock(revision);
+    } else {
+      wait_for_predecessor(claims[1].key(), revision);
+    }
   }
   void wait_for_predecessor(const std::string& predecessor, int64_t revision) {
     stage_ = Stage::kWaiting;
@@ -264,19 +294,15 @@ class LockClients::Client final : public WatchSink {
   }
   void attach_watch() {
     server_ = parent_.cluster_.pick_server();
-    NodeServer* server = parent_.cluster_.server(server_);
-    if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
-      schedule_watch_attach(kWatchRetryDelay);
-      return;
-    }
-    is_watch_attached_ = true;
-    watch_fired_ = false;
-    server->watch_key(*this, predecessor_key_, watch_from_revision_);
+    etcdserverpb::WatchRequest request;
+    request.mutable_create_request()->set_key(predecessor_key_);
+    request.mutable_create_request()->set_start_revision(watch_from_revision_);
+    watch_ = parent_.cluster_.open_stream(
+        server_, "/etcdserverpb.Watch/Watch", request,
+        [this](const std::string& message) { on_response(parse_answer<etcdserverpb::WatchResponse>(message)); },
+        [this] { switch_server(); });
   }
-  void detach_watch() {
-    if (!std::exchange(is_watch_attached_, false)) return;
-    if (NodeServer* server = parent_.cluster_.server(server_)) server->unwatch(*this);
-  }
+  void detach_watch() { parent_.cluster_.cancel(std::exchange(watch_, 0)); }
   void hold_lock(int64_t revision) {
     if (!is_lease_valid()) {
       // The lease may have expired before the grant arrived.
@@ -294,8 +320,7 @@ class LockClients::Client final : public WatchSink {
       release();
     } else if (way < 7) {
       parent_.lock_check_.note_released(lease_);
-      parent_.cluster_.call(parent_.cluster_.pick_server(),
-                            [lease = lease_](NodeServer& server) { server.revoke(lease, [](const NodeResponse&) {}); });
+      parent_.cluster_.revoke(parent_.cluster_.pick_server(), lease_);
       abandon_lease();
     } else {
       // Stop renewing and hold the lock until the lease runs out.
@@ -315,7 +340,7 @@ class LockClients::Client final : public WatchSink {
     parent_.lock_check_.note_released(lease_);
     send_request(
         Stage::kReleasing,
-        [key = claim_key_](NodeServer& server, NodeServer::Done done) { server.erase(key, std::move(done)); },
+        [this](size_t node, Done done) { parent_.cluster_.erase(node, claim_key_, std::move(done)); },
         [this](const NodeResponse& answer) {
           // Reuse the lease only if the deletion is confirmed. Otherwise a late deletion could remove the new claim.
           if (answer.outcome == NodeOutcome::kDone && renews_lease_ && !parent_.in_liveness_phase_ && random().coin()) {
@@ -337,8 +362,7 @@ class LockClients::Client final : public WatchSink {
   int64_t token_ = 0;
   std::string predecessor_key_;
   int64_t watch_from_revision_ = 0;
-  bool is_watch_attached_ = false;
-  bool watch_fired_ = false;  // the watch has fired, and the lock is about to be reread
+  NodeCluster::CallId watch_ = 0;
   size_t next_server_ = SIZE_MAX;
   size_t server_ = 0;
 };

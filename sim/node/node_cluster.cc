@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/assert.h"
+#include "conclave/v1/cluster.pb.h"
 #include "etcd/rpc.pb.h"
 #include "sim/run/cluster_run.h"
 
@@ -47,41 +48,78 @@ std::optional<node::MemberChange> member_change_between(const Membership& curren
   return node::MemberChange{.kind = node::MemberChangeKind::kRemove, .id = gone};
 }
 
+// Reads a status as a client does: the text of an etcd error says whether the request may have been applied. Returns
+// nullopt for a text that clients do not know.
+std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
+  using enum keyspace::ErrorId;
+  if (status.ok()) return NodeResponse{.outcome = NodeOutcome::kDone};
+  if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
+  if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
+  for (const auto error :
+       {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged, kLearnerUnsupported}) {
+    if (status.message == keyspace::error_text(error))
+      return NodeResponse{.outcome = NodeOutcome::kRefused, .error = error};
+  }
+#define X(identifier, code, text) identifier,
+  for (const auto error : {CONCLAVE_KEYSPACE_ERRORS(X)}) {
+    if (status.message == keyspace::error_text(error))
+      return NodeResponse{.outcome = NodeOutcome::kDone, .error = error};
+  }
+#undef X
+  return std::nullopt;
+}
+
+// Copies the result of an operation that succeeded from its response.
+void read_result(const std::string& message, NodeOperation& operation) {
+  const auto read_value = [&operation](const etcdserverpb::RangeResponse& range) {
+    if (range.kvs_size() != 1) return;
+    operation.read = range.kvs(0).value();
+    operation.mod_revision = range.kvs(0).mod_revision();
+  };
+  if (operation.kind == NodeOperation::Kind::kGet) {
+    const auto response = parse_answer<etcdserverpb::RangeResponse>(message);
+    operation.revision = response.header().revision();
+    read_value(response);
+  } else if (operation.kind == NodeOperation::Kind::kPut) {
+    operation.revision = parse_answer<etcdserverpb::PutResponse>(message).header().revision();
+    operation.changed = true;
+  } else if (operation.kind == NodeOperation::Kind::kSwap) {
+    const auto response = parse_answer<etcdserverpb::TxnResponse>(message);
+    ASSERT_CMP(response.responses_size(), ==, 1);
+    operation.revision = response.header().revision();
+    operation.changed = response.succeeded();
+    read_value(response.responses(0).response_range());
+  } else {
+    const auto response = parse_answer<etcdserverpb::DeleteRangeResponse>(message);
+    operation.revision = response.header().revision();
+    operation.changed = response.deleted() == 1;
+  }
+}
+
 }  // namespace
 
 // Watches all keys from the first revision on, moving between servers as needed.
-class NodeCluster::Watcher final : public WatchSink {
+class NodeCluster::Watcher {
  public:
   Watcher(NodeCluster& cluster, size_t number) : cluster_(cluster), name_(std::to_string(number)) {}
   void attach() {
-    is_attach_scheduled_ = false;
-    const size_t node = cluster_.pick_server();
-    NodeServer* server = cluster_.server(node);
-    if (server == nullptr || server->replica() == nullptr || server->is_dead()) {
-      schedule_attach();
-      return;
-    }
-    server_ = node;
-    is_attached_ = true;
+    server_ = cluster_.pick_server();
+    etcdserverpb::WatchRequest request;
+    etcdserverpb::WatchCreateRequest& create = *request.mutable_create_request();
+    create.set_key(std::string(1, '\0'));
+    create.set_range_end(create.key());
     // If a revision was only partly received, resume from its beginning.
-    if (position_.events == 0) {
-      server->watch(*this, position_.revision + 1);
-    } else {
-      position_.events = 0;
-      server->watch(*this, position_.revision);
-    }
+    create.set_start_revision(position_.revision + (std::exchange(position_.events, 0) == 0 ? 1 : 0));
+    call_ = cluster_.open_stream(
+        server_, "/etcdserverpb.Watch/Watch", request,
+        [this](const std::string& message) { on_response(parse_answer<etcdserverpb::WatchResponse>(message)); },
+        [this] { switch_server(); });
   }
-  void on_response(const keyspace::WatchResponse& response) override {
-    etcdserverpb::WatchResponse decoded;
-    if (!decoded.ParseFromString(response.body)) {
-      cluster_.check_.report_violation("a watch response cannot be parsed");
-      return;
-    }
+  void on_response(const etcdserverpb::WatchResponse& decoded) {
     if (decoded.canceled() && decoded.compact_revision() > 0) {
       ++cluster_.result_.counts["watches begun again after a compaction"];
       cluster_.check_.note_compacted(name_, position_, decoded.compact_revision());
-      // Defer the reconnect, because this callback runs inside the server.
-      cluster_.world_.scheduler().schedule(cluster_.world_.now(), [this] { switch_server(); });
+      switch_server();
       return;
     }
     if (decoded.canceled()) {
@@ -96,32 +134,22 @@ class NodeCluster::Watcher final : public WatchSink {
                                   .is_put = event.type() == mvccpb::Event::PUT});
     }
   }
-  void on_watch_lost() override {
-    is_attached_ = false;
-    schedule_attach();
-  }
   // Reconnects to another server.
   void switch_server() {
-    if (!is_attached_) return;
-    NodeServer* server = cluster_.server(server_);
-    if (server != nullptr) server->unwatch(*this);
-    on_watch_lost();
+    if (call_ == 0) return;
+    cluster_.cancel(std::exchange(call_, 0));
+    cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchRetryDelay, [this] { attach(); });
   }
   // Returns the last revision received.
   [[nodiscard]] int64_t last() const { return position_.revision; }
   [[nodiscard]] size_t server() const { return server_; }
 
  private:
-  void schedule_attach() {
-    if (std::exchange(is_attach_scheduled_, true)) return;
-    cluster_.world_.scheduler().schedule(cluster_.world_.now() + kWatchRetryDelay, [this] { attach(); });
-  }
   NodeCluster& cluster_;
   const std::string name_;
   NodeCheck::WatchPosition position_;
   size_t server_ = 0;
-  bool is_attached_ = false;
-  bool is_attach_scheduled_ = false;
+  CallId call_ = 0;  // zero while the watcher waits to reconnect
 };
 
 NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result)
@@ -135,12 +163,11 @@ NodeCluster::NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_fre
       lock_clients_(world, *this, check_, knobs_, result),
       session_clients_(world, *this, check_, lock_clients_.check(), knobs_, result) {
   world_.set_host(this);
-  for (size_t node = 0; node < machines_.size(); ++node) node_ids_.push_back(SimNetwork::id_of(node));
+  for (size_t node = 0; node < machines_.size(); ++node) node_ids_.push_back(member_id_of(node));
 }
 
 NodeCluster::~NodeCluster() {
   world_.set_host(nullptr);
-  machines_.clear();  // destroy the servers first, because they notify watchers and waiters
 }
 
 void NodeCluster::install() {
@@ -185,10 +212,16 @@ void NodeCluster::count(RunResult& result) {
 }
 
 size_t NodeCluster::pick_server(size_t except) {
+  const size_t leads = leader();
+  const Membership* members = leads == SIZE_MAX ? nullptr : &machines_[leads].server->replica()->raft().membership();
+  const bool allows_learners = random_.chance(1, 8);
   std::vector<size_t> candidates;
   for (size_t node = 0; node < machines_.size(); ++node) {
     const bool eligible = healed_machines_.empty() || healed_machines_[node];
-    if (eligible && node != except && world_.is_running(node) && is_member(node)) candidates.push_back(node);
+    if (!eligible || node == except || !world_.is_running(node)) continue;
+    const Member* member = members == nullptr ? nullptr : members->find(node_ids_[node]);
+    const bool serves = member != nullptr && (allows_learners || member->role == MemberRole::kVoter);
+    if (members == nullptr || serves) candidates.push_back(node);
   }
   if (!candidates.empty()) return candidates[random_.below(candidates.size())];
   return except != SIZE_MAX ? except : random_.below(machines_.size());
@@ -207,16 +240,152 @@ bool NodeCluster::is_caught_up(size_t node) {
   return replica != nullptr && is_member(node) && replica->applied() >= machines_[leads].server->replica()->applied();
 }
 
-void NodeCluster::call(size_t node, std::function<void(NodeServer&)> what) {
-  if (!world_.is_running(node)) return;
-  world_.scheduler().schedule(world_.machine(node).gate, world_.now() + kClientDelay,
-                              [this, node, what = std::move(what)] { what(*machines_[node].server); });
+// --- Calls.
+
+ServiceHost* NodeCluster::service(size_t node) {
+  return machines_[node].server == nullptr ? nullptr : machines_[node].server->service();
 }
 
-NodeServer::Done NodeCluster::with_response_delay(std::function<void(const NodeResponse&)> take) {
-  return [this, take = std::move(take)](const NodeResponse& answer) {
-    world_.scheduler().schedule(world_.now() + kClientDelay, [take, answer] { take(answer); });
+void NodeCluster::run_on_service(size_t node, std::function<void(ServiceHost&)> step) {
+  if (service(node) == nullptr) return;
+  world_.scheduler().schedule(world_.machine(node).gate, world_.now() + kClientDelay,
+                              [this, node, step = std::move(step)] {
+                                if (ServiceHost* host = service(node)) step(*host);
+                              });
+}
+
+// The call is opened at once, so that it is broken if the server stops while the request is on its way.
+bool NodeCluster::start_call(size_t node, CallId id, ServiceCall call, const Request& request) {
+  if (service(node) == nullptr) return false;
+  service(node)->open(id, std::move(call));
+  run_on_service(node, [id, message = request.SerializeAsString()](ServiceHost& host) {
+    host.send(id, message);
+    host.half_close(id);
+  });
+  return true;
+}
+
+NodeCluster::CallId NodeCluster::open_stream(size_t node, std::string_view path, const Request& request,
+                                             std::function<void(const std::string&)> on_message,
+                                             std::function<void()> on_end) {
+  const CallId id = next_call_id();
+  open_calls_[id] = node;
+  const auto end = [this, id, on_end = std::move(on_end)] {
+    if (open_calls_.erase(id) > 0) on_end();
   };
+  ServiceCall call{.path = std::string(path), .on_finish = [end](const net::GrpcStatus&) { end(); }, .on_broken = end};
+  call.on_message = [this, id, on_message = std::move(on_message)](const std::string& message, LogIndex) {
+    if (open_calls_.contains(id)) on_message(message);
+  };
+  if (!start_call(node, id, std::move(call), request)) world_.scheduler().schedule(world_.now() + kClientDelay, end);
+  return id;
+}
+
+NodeCluster::CallId NodeCluster::call(size_t node, std::string_view path, const Request& request, Done done) {
+  const CallId id = next_call_id();
+  const auto received = std::make_shared<std::string>();
+  ServiceCall call{.path = std::string(path), .on_broken = [this, id] { open_calls_.erase(id); }};
+  call.on_message = [received](const std::string& message, LogIndex) { *received = message; };
+  call.on_finish = [this, id, received, done = std::move(done)](const net::GrpcStatus& status) {
+    if (open_calls_.erase(id) == 0) return;
+    std::optional<NodeResponse> response = response_of(status);
+    if (!response) return check_.report_violation(fmt::format("no client knows the error '{}'", status.message));
+    response->message = std::move(*received);
+    if (done) done(*response);
+  };
+  if (start_call(node, id, std::move(call), request)) open_calls_[id] = node;
+  return id;
+}
+
+void NodeCluster::cancel(CallId id) {
+  const auto call = open_calls_.extract(id);
+  if (!call.empty()) run_on_service(call.mapped(), [id](ServiceHost& host) { host.cancel(id); });
+}
+
+void NodeCluster::set_client_reading(CallId id, bool is_reading) {
+  const auto call = open_calls_.find(id);
+  if (call == open_calls_.end()) return;
+  run_on_service(call->second, [id, is_reading](ServiceHost& host) { host.set_client_reading(id, is_reading); });
+}
+
+void NodeCluster::put(size_t node, const std::string& key, const std::string& value, LeaseId lease, Done done) {
+  etcdserverpb::PutRequest request;
+  request.set_key(key);
+  request.set_value(value);
+  request.set_lease(lease.value());
+  call(node, "/etcdserverpb.KV/Put", request, std::move(done));
+}
+
+void NodeCluster::erase(size_t node, const std::string& key, Done done) {
+  etcdserverpb::DeleteRangeRequest request;
+  request.set_key(key);
+  call(node, "/etcdserverpb.KV/DeleteRange", request, std::move(done));
+}
+
+// As in etcd, the minimum is one and a half election timeouts, rounded up to whole seconds.
+Duration NodeCluster::granted_ttl(Duration requested) const {
+  const milliseconds least(to_milliseconds(3 * knobs_.replica.raft.election_timeout / 2));
+  return std::max<Duration>(requested, std::chrono::ceil<seconds>(least));
+}
+
+void NodeCluster::grant(size_t node, LeaseId lease, Duration ttl, Done done) {
+  etcdserverpb::LeaseGrantRequest request;
+  request.set_id(lease.value());
+  request.set_ttl(to_milliseconds(ttl) / 1000);
+  call(node, "/etcdserverpb.Lease/LeaseGrant", request,
+       [this, lease, expected = granted_ttl(ttl), done = std::move(done)](const NodeResponse& answer) {
+         const seconds granted(parse_answer<etcdserverpb::LeaseGrantResponse>(answer.message).ttl());
+         if (answer.is_ok() && granted != expected) {
+           check_.report_violation(fmt::format("lease {} was granted for {} s instead of {} ms", lease, granted.count(),
+                                               to_milliseconds(expected)));
+         }
+         done(answer);
+       });
+}
+
+void NodeCluster::revoke(size_t node, LeaseId lease) {
+  etcdserverpb::LeaseRevokeRequest request;
+  request.set_id(lease.value());
+  call(node, "/etcdserverpb.Lease/LeaseRevoke", request);
+}
+
+// Each renewal has a stream of its own, as in clientv3's KeepAliveOnce.
+void NodeCluster::keep_alive(size_t node, LeaseId lease, Done done) {
+  etcdserverpb::LeaseKeepAliveRequest request;
+  request.set_id(lease.value());
+  call(node, "/etcdserverpb.Lease/LeaseKeepAlive", request, std::move(done));
+}
+
+void NodeCluster::move_leader(size_t node) {
+  etcdserverpb::MoveLeaderRequest request;
+  request.set_targetid(machines_[node].server->draw_successor(random_).value());
+  call(node, "/etcdserverpb.Maintenance/MoveLeader", request);
+}
+
+NodeCluster::CallId NodeCluster::change_members(size_t node, const node::MemberChange& change, Done done) {
+  using enum node::MemberChangeKind;
+  if (change.kind == kRemove) {
+    etcdserverpb::MemberRemoveRequest request;
+    request.set_id(change.id.value());
+    return call(node, "/etcdserverpb.Cluster/MemberRemove", request, std::move(done));
+  }
+  if (change.kind == kPromote) {
+    etcdserverpb::MemberPromoteRequest request;
+    request.set_id(change.id.value());
+    return call(node, "/etcdserverpb.Cluster/MemberPromote", request, std::move(done));
+  }
+  const std::string& address = peer_address_of(machine_of(change.id));
+  if (change.kind == kReplace) {
+    v1::ReplaceMemberRequest request;
+    request.set_old_id(change.replaced.value());
+    request.set_name(address);
+    request.set_address(address);
+    return call(node, "/conclave.v1.Cluster/ReplaceMember", request, std::move(done));
+  }
+  etcdserverpb::MemberAddRequest request;
+  request.add_peerurls("http://" + address);
+  request.set_islearner(change.kind == kAddLearner);
+  return call(node, "/etcdserverpb.Cluster/MemberAdd", request, std::move(done));
 }
 
 // --- Clients that write and read.
@@ -264,29 +433,36 @@ void NodeCluster::begin_operation(size_t at) {
   client.operation = operations_.size();
   operations_.push_back(operation);
   ++result_.operations_attempted;
-  auto done = with_response_delay(
-      [this, at, index = client.operation](const NodeResponse& answer) { handle_response(at, index, answer); });
-  call(client.server, [operation, done](NodeServer& server) {
-    switch (operation.kind) {
-      case NodeOperation::Kind::kGet:
-        server.get(operation.key, done);
-        return;
-      case NodeOperation::Kind::kPut:
-        server.put(operation.key, operation.value, LeaseId(), done);
-        return;
-      case NodeOperation::Kind::kSwap:
-        server.swap(operation.key, operation.expected, operation.value, done);
-        return;
-      case NodeOperation::Kind::kDelete:
-        server.erase(operation.key, done);
-        return;
-    }
+  send_operation(client.server, operation, [this, at, index = client.operation](const NodeResponse& answer) {
+    handle_response(at, index, answer);
   });
   world_.scheduler().schedule(world_.now() + knobs_.operation_timeout, [this, at, index = client.operation] {
     if (clients_[at].operation != index) return;
     clients_[at].server = pick_server(clients_[at].server);
     end_operation(at, NodeOutcome::kUnknown, random_.between(milliseconds(1), Duration(milliseconds(50))));
   });
+}
+
+void NodeCluster::send_operation(size_t node, const NodeOperation& operation, Done done) {
+  using Kind = NodeOperation::Kind;
+  if (operation.kind == Kind::kPut) return put(node, operation.key, operation.value, LeaseId(), std::move(done));
+  if (operation.kind == Kind::kDelete) return erase(node, operation.key, std::move(done));
+  etcdserverpb::RangeRequest range;
+  range.set_key(operation.key);
+  if (operation.kind == Kind::kGet) {
+    call(node, "/etcdserverpb.KV/Range", range, std::move(done));
+    return;
+  }
+  etcdserverpb::TxnRequest request;
+  etcdserverpb::Compare& compare = *request.add_compare();
+  compare.set_target(etcdserverpb::Compare::MOD);
+  compare.set_key(operation.key);
+  compare.set_mod_revision(operation.expected);
+  etcdserverpb::PutRequest& write = *request.add_success()->mutable_request_put();
+  write.set_key(operation.key);
+  write.set_value(operation.value);
+  *request.add_failure()->mutable_request_range() = range;
+  call(node, "/etcdserverpb.KV/Txn", request, std::move(done));
 }
 
 void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& answer) {
@@ -298,11 +474,9 @@ void NodeCluster::handle_response(size_t at, size_t index, const NodeResponse& a
   if (operation.outcome == NodeOutcome::kUnknown && answer.outcome != NodeOutcome::kUnknown) {
     operation.outcome = answer.outcome;
     operation.returned = world_.now();
-    operation.revision = answer.revision;
-    operation.changed = answer.changed;
-    operation.read = answer.value;
-    operation.mod_revision = answer.mod_revision;
-    if (answer.error != keyspace::ErrorId::kNone) {
+    if (answer.is_ok()) {
+      read_result(answer.message, operation);
+    } else if (answer.outcome == NodeOutcome::kDone) {
       check_.report_violation(fmt::format("an operation was refused: {}", keyspace::error_text(answer.error)));
     }
     if (operation.outcome == NodeOutcome::kDone) {
@@ -346,29 +520,25 @@ void NodeCluster::step_lease_holder(size_t at) {
   if (!healed_machines_.empty()) return;  // leases are left to expire in the liveness phase
   holder.server = pick_server();
   holder.sent = world_.now();
-  auto done = with_response_delay([this, at, request_number = ++holder.request_number,
-                                   grants = !holder.lease.is_set()](const NodeResponse& answer) {
-    handle_lease_response(at, request_number, grants, answer);
-  });
+  const auto done = [this, at, request_number = ++holder.request_number, grants = !holder.lease.is_set()](
+                        const NodeResponse& answer) { handle_lease_response(at, request_number, grants, answer); };
   // Without a response, the holder retries while the lease may still exist and then grants a new one.
   const uint64_t request_number = holder.request_number;
   if (!holder.lease.is_set()) {
+    const seconds requested(1 + static_cast<int64_t>(random_.below(4)));
     holder = {.lease = next_lease(),
-              .ttl = seconds(1 + static_cast<int64_t>(random_.below(4))),
+              .ttl = granted_ttl(requested),
               .sent = holder.sent,
               .request_number = request_number,
               .renewals_left = static_cast<int>(random_.below(30)),
               .server = holder.server};
-    call(holder.server,
-         [lease = holder.lease, ttl = holder.ttl, done](NodeServer& server) { server.grant(lease, ttl, done); });
+    grant(holder.server, holder.lease, requested, done);
   } else if (holder.renewals_left > 0) {
     --holder.renewals_left;
     check_.note_requested(holder.lease, holder.sent, holder.ttl);
-    call(holder.server, [lease = holder.lease, done](NodeServer& server) { server.keep_alive(lease, done); });
+    keep_alive(holder.server, holder.lease, done);
   } else {
-    if (random_.coin()) {
-      call(holder.server, [lease = holder.lease, done](NodeServer& server) { server.revoke(lease, done); });
-    }
+    if (random_.coin()) revoke(holder.server, holder.lease);
     holder.lease = LeaseId();
     schedule_lease_holder(at, random_.exponential(milliseconds(1000)));
     return;
@@ -378,21 +548,19 @@ void NodeCluster::step_lease_holder(size_t at) {
 
 void NodeCluster::handle_lease_response(size_t at, uint64_t request_number, bool grants, const NodeResponse& answer) {
   LeaseHolder& holder = lease_holders_[at];
-  if (holder.request_number != request_number || !holder.lease.is_set() || answer.outcome != NodeOutcome::kDone) return;
+  if (holder.request_number != request_number || !holder.lease.is_set() || !answer.is_ok()) return;
   if (grants) {
-    if (answer.error != keyspace::ErrorId::kNone) return;
     check_.note_requested(holder.lease, world_.now(), holder.ttl);
     // Attach a key to the lease, which may have expired by now.
-    call(holder.server, [lease = holder.lease, value = next_value()](NodeServer& server) {
-      server.put(NodeCheck::leased_key(lease), value, lease, [](const NodeResponse&) {});
-    });
-  } else if (answer.ttl_ms == 0) {
+    put(holder.server, NodeCheck::leased_key(holder.lease), next_value(), holder.lease);
+  } else if (const seconds ttl(parse_answer<etcdserverpb::LeaseKeepAliveResponse>(answer.message).ttl());
+             ttl == seconds(0)) {
     check_.note_reported_gone(holder.lease, world_.now());
     holder.lease = LeaseId();
     return;
-  } else if (answer.ttl_ms != to_milliseconds(holder.ttl)) {
+  } else if (ttl != holder.ttl) {
     check_.report_violation(fmt::format("lease {} was granted for {} ms and kept alive for {}", holder.lease,
-                                        to_milliseconds(holder.ttl), answer.ttl_ms));
+                                        to_milliseconds(holder.ttl), to_milliseconds(ttl)));
   }
   check_.note_lease_acknowledged(holder.lease, holder.sent, holder.ttl);
 }
@@ -430,7 +598,7 @@ void NodeCluster::check_lease_expiry_on(size_t node) {
   sample.can_propose = !world_.machine(node).gate.is_frozen() && !status.transferring &&
                        !replica->keyspace().is_busy() && bytes <= knobs_.replica.raft.uncommitted_bytes_max;
   const std::string wrong = machine.lateness_check->check(sample);
-  if (!wrong.empty()) check_.report_violation(fmt::format("server {}: {}", node_ids_[node], wrong));
+  if (!wrong.empty()) check_.report_violation(fmt::format("server {}: {}", SimNetwork::id_of(node), wrong));
 }
 
 // --- The administrator.
@@ -442,7 +610,7 @@ void NodeCluster::run_admin_action() {
       NodeServer* server = machines_[node].server.get();
       if (server == nullptr || server->replica() == nullptr || world_.machine(node).gate.is_frozen()) continue;
       if (server->replica()->raft().status().role == raft::Role::kLeader) {
-        server->transfer();
+        move_leader(node);
         ++result_.counts["transfers asked"];
       }
     }
@@ -451,11 +619,7 @@ void NodeCluster::run_admin_action() {
     const size_t leads = leader();
     if (leads != SIZE_MAX && world_.now() >= next_membership_change_at_) change_membership(leads);
   }
-  if (random_.chance(knobs_.clock_lease_per_thousand, 1000)) {
-    const bool on = random_.chance(2, 3);
-    ++result_.counts[on ? "clock leases switched on" : "clock leases switched off"];
-    call(pick_server(), [on](NodeServer& server) { server.set_clock_lease_reads(on); });
-  }
+  if (random_.chance(knobs_.clock_lease_per_thousand, 1000)) change_settings();
   if (random_.chance(knobs_.compact_per_thousand, 1000)) {
     // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
@@ -463,10 +627,22 @@ void NodeCluster::run_admin_action() {
     for (const auto& [key, newest_revisions] : client.newest_revisions) revision = std::max(revision, newest_revisions);
     revision += random_.chance(1, 16) ? 1000 : 0;
     ++result_.counts["compactions asked"];
-    call(pick_server(), [revision](NodeServer& server) { server.compact(revision, [](const NodeResponse&) {}); });
+    etcdserverpb::CompactionRequest request;
+    request.set_revision(revision);
+    call(pick_server(), "/etcdserverpb.KV/Compact", request);
   }
   if (random_.chance(1, 8) && !watchers_.empty()) watchers_[random_.below(watchers_.size())]->switch_server();
   world_.scheduler().schedule(world_.now() + random_.exponential(kMeanAdminInterval), [this] { run_admin_action(); });
+}
+
+void NodeCluster::change_settings() {
+  const bool on = random_.chance(2, 3);
+  ++result_.counts[on ? "clock leases switched on" : "clock leases switched off"];
+  v1::ChangeSettingsRequest request;
+  request.mutable_settings()->set_clock_lease_reads(on);
+  // No run reaches this quota. It changes so that a server has a new one to learn from a snapshot.
+  request.mutable_settings()->set_quota_bytes((uint64_t{1} << 30) + random_.below(1000));
+  call(pick_server(), "/conclave.v1.Cluster/ChangeSettings", request);
 }
 
 // Sends a random change of the leader's membership to any server. Only one change is in flight at a time, because a
@@ -479,18 +655,19 @@ void NodeCluster::change_membership(size_t leads) {
   if (!change) return;
   const size_t node = pick_server();
   ++result_.counts["membership changes asked"];
-  next_membership_change_at_ = world_.now() + 3 * knobs_.replica.request_timeout;
-  auto done = with_response_delay([this, node, change = *change](const NodeResponse& answer) {
+  // The server reads and writes a record before it starts a change, so the call is cancelled to bound that time.
+  const Duration patience = 3 * knobs_.replica.request_timeout / 2;
+  next_membership_change_at_ = world_.now() + patience + 2 * knobs_.replica.request_timeout;
+  const CallId id = change_members(node, *change, [this, node, change = *change](const NodeResponse& answer) {
     if (answer.outcome == NodeOutcome::kUnknown) {
       ++result_.counts["membership changes unknown"];
       return;
     }
     next_membership_change_at_ = world_.now();
-    const bool made = answer.outcome == NodeOutcome::kDone;
-    ++result_.counts[made ? "membership changes made" : "membership changes refused"];
-    if (made) check_membership_change(node, change);
+    ++result_.counts[answer.is_ok() ? "membership changes made" : "membership changes refused"];
+    if (answer.is_ok()) check_membership_change(node, change);
   });
-  call(node, [change = *change, done](NodeServer& server) { server.change_members(change, done); });
+  world_.scheduler().schedule(world_.now() + patience, [this, id] { cancel(id); });
 }
 
 // Checks that any leader of the same or a later term has an acknowledged change in its membership. This relies on no

@@ -3,25 +3,54 @@
 // that leases expire on time and detects when the cluster has converged.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include <google/protobuf/message_lite.h>
+
+#include "base/assert.h"
 #include "sim/coordination/session_clients.h"
 #include "sim/node/lease_lateness.h"
 #include "sim/node/lock_clients.h"
 #include "sim/node/node_check.h"
 #include "sim/node/node_server.h"
+#include "sim/node/service_host.h"
 #include "sim/raft/membership_changes.h"
 #include "sim/run/runner.h"
 #include "sim/world/world.h"
 
 namespace conclave::sim {
 
+// What a client learns from a unary call.
+struct NodeResponse {
+  // A call that the state machine rejected counts as done. An error of conclave.v1 counts as unknown.
+  NodeOutcome outcome = NodeOutcome::kUnknown;
+  keyspace::ErrorId error = keyspace::ErrorId::kNone;  // an error of etcd's API
+  std::string reason;                                  // the reason of an error of conclave.v1
+  std::string message;
+
+  [[nodiscard]] bool is_ok() const { return outcome == NodeOutcome::kDone && error == keyspace::ErrorId::kNone; }
+};
+
+// Parses a message that a simulated server sent.
+template <class Message>
+[[nodiscard]] Message parse_answer(const std::string& bytes) {
+  Message message;
+  ASSERT(message.ParseFromString(bytes));
+  return message;
+}
+
 class NodeCluster final : public Host {
  public:
+  using CallId = uint64_t;  // zero is no call
+  using Request = google::protobuf::MessageLite;
+  using Done = std::function<void(const NodeResponse&)>;
+
   // `is_fault_free` means that the run has no faults.
   NodeCluster(World& world, const NodeKnobs& knobs, bool is_fault_free, RunResult& result);
   ~NodeCluster() override;
@@ -58,12 +87,34 @@ class NodeCluster final : public Host {
   // Returns the highest latency of the requests made after `since`. An unanswered request counts until now.
   [[nodiscard]] Duration max_latency(Instant since) const;
 
-  // Picks a running member, from the healed machines once there are any. It avoids `except` if possible.
+  // Picks a running member, from the healed machines once there are any. It avoids `except` if possible, and seldom
+  // picks a learner, which refuses most calls.
   [[nodiscard]] size_t pick_server(size_t except = SIZE_MAX);
-  // Runs `what` on the server after a network delay. Does nothing if the server is not running.
-  void call(size_t node, std::function<void(NodeServer&)> what);
-  // Wraps a client's callback so that it runs after the network delay of the response.
-  NodeServer::Done with_response_delay(std::function<void(const NodeResponse&)> take);
+
+  // --- Calls with one request, which arrives after a network delay. No callback runs after cancel().
+  // Opens a call whose answers are streamed. `on_end` runs when it ends for any reason, also if the server is down.
+  CallId open_stream(size_t node, std::string_view path, const Request& request,
+                     std::function<void(const std::string&)> on_message, std::function<void()> on_end);
+  // Makes a unary call. `done` may be empty, and never runs if the server is down or stops.
+  CallId call(size_t node, std::string_view path, const Request& request, Done done = {});
+  void cancel(CallId id);
+  void set_client_reading(CallId id, bool is_reading);
+  // These two are for a client that drives a stream of requests itself. service() is null if the server is down.
+  [[nodiscard]] ServiceHost* service(size_t node);
+  [[nodiscard]] CallId next_call_id() { return ++last_call_id_; }
+
+  // --- Calls that several kinds of client make
+  void put(size_t node, const std::string& key, const std::string& value, LeaseId lease = {}, Done done = {});
+  void erase(size_t node, const std::string& key, Done done = {});
+  void grant(size_t node, LeaseId lease, Duration ttl, Done done);
+  void revoke(size_t node, LeaseId lease);
+  void keep_alive(size_t node, LeaseId lease, Done done);
+  // Asks the leader on `node` to hand over to a random voter.
+  void move_leader(size_t node);
+  CallId change_members(size_t node, const node::MemberChange& change, Done done = {});
+  // Returns the TTL that a lease gets if its client asks for `requested`.
+  [[nodiscard]] Duration granted_ttl(Duration requested) const;
+
   // These return values and lease ids that are unique within the run.
   [[nodiscard]] std::string next_value() { return fmt::format("{}", ++value_counter_); }
   [[nodiscard]] LeaseId next_lease() { return LeaseId(++last_lease_id_); }
@@ -97,8 +148,13 @@ class NodeCluster final : public Host {
   };
   class Watcher;
 
+  // Returns false if the server is down.
+  bool start_call(size_t node, CallId id, ServiceCall call, const Request& request);
+  // Runs `step` after a network delay, unless the server is down by then.
+  void run_on_service(size_t node, std::function<void(ServiceHost&)> step);
   void schedule_operation(size_t client, Duration after);
   void begin_operation(size_t client);
+  void send_operation(size_t node, const NodeOperation& operation, Done done);
   void handle_response(size_t client, size_t operation, const NodeResponse& answer);
   void end_operation(size_t client, NodeOutcome outcome, Duration pause);
   void schedule_lease_holder(size_t holder, Duration after);
@@ -106,6 +162,7 @@ class NodeCluster final : public Host {
   void reconnect_stranded_clients();
   void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
   void run_admin_action();
+  void change_settings();
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);
   // Returns false if the node is not in the leader's membership.
@@ -130,6 +187,8 @@ class NodeCluster final : public Host {
   std::vector<bool> healed_machines_;  // the healed machines; empty before the liveness phase
   // No new membership change starts before this time, because an unanswered one may still take effect.
   Instant next_membership_change_at_{};
+  std::map<CallId, size_t> open_calls_;  // the machine of each call whose client still waits
+  CallId last_call_id_ = 0;
   uint64_t completed_write_count_ = 0;
   uint64_t value_counter_ = 0;
   int64_t last_lease_id_ = 0;

@@ -16,50 +16,65 @@ constexpr Duration kPasswordHashMeanTime = std::chrono::milliseconds(20);
 
 class ServiceHost::SimulatedCall final : public net::ServerCall {
  public:
-  SimulatedCall(ServiceHost& host, ServiceCall call)
-      : host_(host), call_(std::move(call)), bearer_("Bearer " + call_.credentials.token) {}
+  SimulatedCall(ServiceHost& host, uint64_t id, ServiceCall call)
+      : host_(host),
+        id_(id),
+        call_(std::make_shared<const ServiceCall>(std::move(call))),
+        bearer_("Bearer " + call_->credentials.token) {}
 
-  std::string_view path() const override { return call_.path; }
+  std::string_view path() const override { return call_->path; }
   std::string_view header(std::string_view name) const override {
-    const Credentials& shown = call_.credentials;
+    const Credentials& shown = call_->credentials;
     if (shown.token.empty() || name != (shown.uses_bearer_header ? "authorization" : "token")) return {};
     return shown.uses_bearer_header ? bearer_ : shown.token;
   }
   Instant deadline() const override { return kNever; }
-  size_t queued_bytes() const override { return 0; }
-  std::string client() const override { return call_.address; }
+  size_t queued_bytes() const override { return is_client_reading ? 0 : size_t{1} << 30; }
+  std::string client() const override { return call_->address; }
   net::ClientIdentity identity() const override {
-    const Credentials& shown = call_.credentials;
+    const Credentials& shown = call_->credentials;
     return {.is_local = shown.is_local, .certificate_name = shown.certificate, .is_member = shown.is_member};
   }
   void send(std::string message) override {
     host_.world_.digest().add_bytes(message);
-    deliver([take = call_.on_message, message = std::move(message), applied = host_.replica_.keyspace().applied()] {
-      take(message, applied);
+    deliver([call = call_, message = std::move(message), applied = host_.replica_.keyspace().applied()] {
+      if (call->on_message) call->on_message(message, applied);
     });
   }
   void finish(const net::GrpcStatus& status) override {
     host_.world_.digest().add_bytes(status.message);
-    deliver([take = call_.on_finish, status] { take(status); });
-    has_ended = true;
+    if (call_->on_finish) deliver([call = call_, status] { call->on_finish(status); });
+    end();
   }
   void cancel() {
-    if (!has_ended) handler->on_cancel();
-    has_ended = true;
+    if (has_ended) return;
+    handler->on_cancel();
+    end();
+  }
+  void notify_broken() {
+    if (!has_ended && call_->on_broken) deliver([call = call_] { call->on_broken(); });
   }
 
  private:
   void deliver(Callback callback) {
-    ASSERT_MSG(!has_ended, "{} is answered after its end", call_.path);
+    ASSERT_MSG(!has_ended, "{} is answered after its end", call_->path);
+    if (host_.is_stopping_) return;
     host_.world_.scheduler().schedule(host_.world_.now() + kAnswerDelay, std::move(callback));
+  }
+  void end() {
+    ASSERT_MSG(!has_ended, "{} ends twice", call_->path);
+    has_ended = true;
+    host_.ended_calls_.push_back(id_);
   }
 
   ServiceHost& host_;
-  const ServiceCall call_;
+  const uint64_t id_;
+  const std::shared_ptr<const ServiceCall> call_;  // shared with the answers in flight
   const std::string bearer_;
 
  public:
   bool has_ended = false;
+  bool is_client_reading = true;
   std::unique_ptr<net::CallHandler> handler;  // declared last, because it refers to the rest
 };
 
@@ -77,6 +92,8 @@ ServiceHost::ServiceHost(World& world, NodeCheck& check, size_t node, node::Repl
 }
 
 ServiceHost::~ServiceHost() {
+  for (const auto& [id, wire] : calls_) wire->notify_broken();
+  is_stopping_ = true;
   for (const auto& [id, wire] : calls_) wire->cancel();
 }
 
@@ -103,10 +120,9 @@ api::AccessOptions ServiceHost::access_options() {
 // --- Calls.
 
 void ServiceHost::open(uint64_t id, ServiceCall call) {
-  SimulatedCall& wire = *(calls_[id] = std::make_unique<SimulatedCall>(*this, std::move(call)));
+  SimulatedCall& wire = *(calls_[id] = std::make_unique<SimulatedCall>(*this, id, std::move(call)));
   wire.handler = service_->open(wire);
   ASSERT_MSG(wire.handler != nullptr, "{} is not served", wire.path());
-  wake_();
 }
 
 ServiceHost::SimulatedCall* ServiceHost::find_open(uint64_t id) {
@@ -129,12 +145,20 @@ void ServiceHost::cancel(uint64_t id) {
   wake_();
 }
 
+void ServiceHost::set_client_reading(uint64_t id, bool is_reading) {
+  SimulatedCall* wire = find_open(id);
+  if (wire == nullptr || std::exchange(wire->is_client_reading, is_reading) || !is_reading) return;
+  wire->handler->on_drained();
+  wake_();
+}
+
 // --- Event loop
 
 bool ServiceHost::turn_end(Instant now) {
   if (service_->has_low_priority_work()) service_->run_low_priority_work();
   service_->turn_end(now);
-  std::erase_if(calls_, [](const auto& entry) { return entry.second->has_ended; });
+  for (const uint64_t id : ended_calls_) calls_.erase(id);
+  ended_calls_.clear();
   return service_->has_work() || service_->has_low_priority_work();
 }
 
@@ -187,6 +211,13 @@ void ServiceHost::on_state_loaded() {
   check_.note_state_digest(SimNetwork::id_of(node_).value(), replica_.keyspace().applied(),
                            replica_.keyspace().digest());
   service_->on_state_loaded();
+  api::Alarms reloaded;
+  reloaded.refresh(replica_.keyspace());
+  const api::Alarms& known = service_->alarms();
+  if (known.active() != reloaded.active() || known.quota_bytes() != reloaded.quota_bytes()) {
+    check_.report_violation(
+        fmt::format("server {} still uses the quota or alarms of its previous state", SimNetwork::id_of(node_)));
+  }
 }
 void ServiceHost::on_role_changed(const raft::Status& status) {
   service_->on_role_changed(status);

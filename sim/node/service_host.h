@@ -7,6 +7,7 @@
 #include <memory>
 #include <span>
 #include <string>
+#include <vector>
 
 #include "api/options.h"
 #include "net/server.h"
@@ -29,7 +30,7 @@ struct Credentials {
   bool is_local = false;            // the call comes through the local socket
 };
 
-// A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server.
+// A simulated RPC. Its callbacks run as separate scheduler events, never from inside the server. Each may be empty.
 struct ServiceCall {
   std::string path;
   Credentials credentials;
@@ -38,6 +39,8 @@ struct ServiceCall {
   std::function<void(const std::string& message, LogIndex applied)> on_message;
   // Not called if the call is cancelled or the server dies.
   std::function<void(const net::GrpcStatus& status)> on_finish;
+  // Called instead of on_finish if the server dies.
+  std::function<void()> on_broken;
 };
 
 class ServiceHost final : private node::ReplicaClients {
@@ -47,11 +50,13 @@ class ServiceHost final : private node::ReplicaClients {
               std::function<void()> wake);
   ~ServiceHost() override;
 
-  // The client chooses a call id that is unique in the run. send(), half_close() and cancel() ignore an ended call.
+  // The client chooses a call id that is unique in the run. The other functions ignore an ended call.
   void open(uint64_t id, ServiceCall call);
   void send(uint64_t id, const std::string& message);
   void half_close(uint64_t id);
   void cancel(uint64_t id);
+  // While the client is not reading, the server sees a full send buffer.
+  void set_client_reading(uint64_t id, bool is_reading);
 
   // Finishes an event loop iteration. Returns whether another one is needed immediately.
   [[nodiscard]] bool turn_end(Instant now);
@@ -86,6 +91,8 @@ class ServiceHost final : private node::ReplicaClients {
   Random random_;
   std::unique_ptr<api::Service> service_;
   std::map<uint64_t, std::unique_ptr<SimulatedCall>> calls_;
+  std::vector<uint64_t> ended_calls_;  // their handlers are destroyed at the end of the turn
+  bool is_stopping_ = false;           // the process has died, so nothing more reaches a client
 };
 
 }  // namespace conclave::sim

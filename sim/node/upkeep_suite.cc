@@ -108,7 +108,7 @@ class UpkeepScenario {
       if (round > 0 && leads == full)
         fail(Verdict::kLiveness, "the leader's disk is full, although other servers have space");
       if (round % 2 == 0) {
-        cluster_.server(leads)->transfer();
+        cluster_.move_leader(leads);
       } else if (leads != full) {
         world_.crash(leads, CrashMode::kProcessKilled);
         run_and_track_stalls(seconds(2));
@@ -125,8 +125,7 @@ class UpkeepScenario {
       const size_t leads = cluster_.leader();
       if (leads == SIZE_MAX) return fail(Verdict::kLiveness, "there is no leader");
       const size_t gone = i == 0 ? leads : (leads + 1) % parameters_.nodes;
-      cluster_.server(leads)->change_members({.kind = node::MemberChangeKind::kRemove, .id = SimNetwork::id_of(gone)},
-                                             [](const NodeResponse&) {});
+      cluster_.change_members(leads, {.kind = node::MemberChangeKind::kRemove, .id = member_id_of(gone)});
       run_and_track_stalls(seconds(5));
     }
     check_availability("when members were removed");

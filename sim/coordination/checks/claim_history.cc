@@ -123,6 +123,13 @@ int64_t ClaimHistory::token_at(const std::string& key, int64_t revision) const {
   return 0;
 }
 
+std::string ClaimHistory::key_with_token(const std::string& name, int64_t token) const {
+  const auto history = history_by_name_.find(name);
+  if (history == history_by_name_.end()) return {};
+  const auto claim = history->second.claims.lower_bound({token, ""});
+  return claim != history->second.claims.end() && claim->first == token ? claim->second : "";
+}
+
 LeaseId ClaimHistory::lease_of(const std::string& key) const {
   const auto lives = lifetimes_.find(key);
   return lives == lifetimes_.end() ? LeaseId() : lives->second.back().lease;

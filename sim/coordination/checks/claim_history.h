@@ -44,6 +44,8 @@ class ClaimHistory {
   // These return the claim's create revision at `revision` or now, or zero if the claim does not exist then.
   [[nodiscard]] int64_t token_at(const std::string& key, int64_t revision) const;
   [[nodiscard]] int64_t token_of(const std::string& key) const { return token_at(key, INT64_MAX - 1); }
+  // Returns the key of the current claim on `name` that has this token, or "".
+  [[nodiscard]] std::string key_with_token(const std::string& name, int64_t token) const;
   [[nodiscard]] LeaseId lease_of(const std::string& key) const;
   // Returns the keys of the session's claims that existed at `revision`.
   [[nodiscard]] std::vector<std::string> claim_keys_at(int64_t session, int64_t revision) const;

@@ -98,6 +98,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   // Describes an unfinished operation, a leftover of a session or a lagging observer. Must return "" at the end of a
   // run.
   [[nodiscard]] std::string describe_unfinished_work() const;
+  [[nodiscard]] const ClaimHistory& claims() const { return claims_; }
   [[nodiscard]] const LeaderCheck& leaders() const { return leader_check_; }
   [[nodiscard]] const CandidateCheck& candidates() const { return candidate_check_; }
   [[nodiscard]] const OperatorCheck& operators() const { return operator_check_; }

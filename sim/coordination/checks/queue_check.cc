@@ -76,6 +76,7 @@ void QueueCheck::on_owner_key_event(int64_t revision, const Name& name, const No
 
 void QueueCheck::on_assigned(const Name& name, const Owner& owner) {
   ++assigned_count_;
+  assignments_[{name, owner.token}] = owner.lease;
   const auto complain = [&](const std::string& what) {
     check_.report_violation(
         fmt::format("{} of {} was handed to {:x}, {}", name.second, name.first, owner.lease.value(), what));
@@ -197,6 +198,15 @@ void QueueCheck::note_request(int64_t session, const v1::SessionRequest& request
     reports_[by] = {.kind = TaskReport::Kind::kGivenBack,
                     .name = {request.give_back().pool(), request.give_back().item()},
                     .token = request.give_back().token()};
+  }
+}
+
+void QueueCheck::note_taken(int64_t session, const v1::TasksTaken& taken) {
+  for (const v1::TakenTask& each : taken.tasks()) {
+    const auto assigned = assignments_.find({{each.queue(), each.task().item()}, each.task().token()});
+    if (assigned != assignments_.end() && assigned->second == LeaseId(session)) continue;
+    check_.report_violation(fmt::format("session {:x} took {} of {} with token {}, which was not assigned to it",
+                                        session, each.task().item(), each.queue(), each.task().token()));
   }
 }
 

@@ -3,6 +3,7 @@
 // - A task that is put again must be completed in its new version, and a late report from a previous owner is ignored.
 // - Older tasks are assigned first, and no consumer exceeds its capacity.
 // - Two workers never both believe they own a task, unless a session was revoked or killed.
+// - Take returns only tasks that were assigned to its session.
 // - In the end no task waits while a consumer has spare capacity.
 #pragma once
 
@@ -35,6 +36,7 @@ class QueueCheck final : public NodeCheck::Observer {
 
   // ---- Worker actions ----
   void note_request(int64_t session, const v1::SessionRequest& request);
+  void note_taken(int64_t session, const v1::TasksTaken& taken);
   // These record that a worker starts and stops working on a task. `owner` must stay alive in between.
   void note_work_started(const std::string& queue, const std::string& task, int64_t token, int64_t session,
                          const OwnershipBeliefs::ClientView& owner);
@@ -78,6 +80,7 @@ class QueueCheck final : public NodeCheck::Observer {
   NodeCheck::AppliedCommand current_command_;
   std::map<Name, Task> tasks_;
   std::map<Name, Owner> owners_;
+  std::map<std::pair<Name, int64_t>, LeaseId> assignments_;  // every assignment so far, keyed by task and token
   std::map<LeaseId, coordination::ConsumerRecord> consumers_;
   std::map<Name, Revision> delayed_tasks_;  // each delayed task's create revision, or zero
   std::set<LeaseId> revoked_leases_;        // leases that were revoked or killed, as opposed to expired
