@@ -4,7 +4,6 @@
 
 #include <optional>
 #include <string>
-#include <utility>
 #include <vector>
 
 #include "coordination/inspection_call.h"
@@ -85,10 +84,10 @@ class ListNamesCall : public InspectionCall {
   }
 
  private:
-  void scan_after(std::string name) {
+  void scan_after(const std::string& name) {
     scan_.emplace(NameScan::Options{.name_kind = name_kind(),
                                     .prefix = request_.prefix(),
-                                    .after = std::move(name),
+                                    .after = name,
                                     .count = has_filter() ? kListedNamesMax : page_size_of(request_)});
     found_names_.reset();
     next_name_ = 0;
