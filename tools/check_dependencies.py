@@ -28,7 +28,8 @@ ALLOWED = {
     "server/formation": {"base"},
     "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "server/formation", "proto"},
     "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "server/formation", "proto"},
-    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "client", "server/formation", "proto"},
+    "sim": {"base", "access", "env", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "client", "server/formation",
+            "proto"},
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.

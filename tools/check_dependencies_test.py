@@ -95,7 +95,8 @@ class CheckDependenciesTest(unittest.TestCase):
 
     def test_one_file_includes_cli11(self):
         for text in ("#include <CLI/CLI.hpp>\n", '#include "CLI/App.hpp"\n'):
-            for name in ("src/cli/kv/kv.cc", "src/cli/framework/command_line.h", "src/cli/framework/config_test.cc", "src/server/server.cc"):
+            for name in ("src/cli/kv/kv.cc", "src/cli/framework/command_line.h", "src/cli/framework/config_test.cc",
+                         "src/server/server.cc"):
                 self.assert_found("may include CLI11", name, text)
             self.assertEqual([], self.problems({"src/cli/framework/command_line.cc": text}))
 
@@ -127,8 +128,8 @@ class RenameTest(unittest.TestCase):
             self.assertIn(f"{name}() in src/api/auth/gate.h", problem)
 
     def test_a_moved_file_or_folder_is_noticed(self):
-        for name in ("src/client/core/session_core.h", "src/api/cluster/members.cc", "src/api/auth/gate.h", "src/cli/framework/command_line.cc",
-                     "src/raft", "src/env/posix", "sim", "proto"):
+        for name in ("src/client/core/session_core.h", "src/api/cluster/members.cc", "src/api/auth/gate.h",
+                     "src/cli/framework/command_line.cc", "src/raft", "src/env/posix", "sim", "proto"):
             (self.root / name).rename(self.root / "moved")
             self.assertIn(name, "\n".join(check_dependencies.missing_names(self.root)))
             (self.root / "moved").rename(self.root / name)
