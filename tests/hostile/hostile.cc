@@ -1,6 +1,6 @@
 // The helper program of hostile.py.
 //
-//   hostile attack KIND PORT SECONDS [--burn CPU_SECONDS] [--pace SHARE]   prints its counts as JSON
+//   hostile attack KIND PORT SECONDS [--burn CPU_SECONDS] [--pace SHARE] [--statuses N]   prints its counts as JSON
 //   hostile sink                             discards all input, as a baseline; prints its port
 //   hostile fill PORT MIB                    creates keys for range requests
 //   hostile probe PORT SECONDS [TLS FILES]   a normal client (nine gets per put); prints p50 and p99 as JSON
@@ -236,16 +236,18 @@ class Attacker {
     ::close(poll_);
   }
 
-  // Spins as needed to use `burn` seconds of CPU, spread evenly over the run.
-  void run(double seconds, double burn) {
+  // Spins as needed to use `burn` seconds of CPU, spread evenly over the run. A slow server reaches its limits
+  // late, so the run is extended until `statuses_min` different statuses have been heard.
+  void run(double seconds, double burn, size_t statuses_min) {
+    constexpr Duration kExtensionMax = 40s;
     const Instant begin = clock_.now();
+    const Instant planned_end = begin + std::chrono::duration_cast<Duration>(std::chrono::duration<double>(seconds));
     double connects = 0;  // the number of connects that are due
     double pieces = 0;
     Instant last = begin;
     // Open all connections within the first second.
     const double first_rate = static_cast<double>(links_.size());
-    for (Instant now = begin;
-         now < begin + std::chrono::duration_cast<Duration>(std::chrono::duration<double>(seconds));
+    for (Instant now = begin; now < planned_end + (statuses_.size() < statuses_min ? kExtensionMax : Duration());
          now = clock_.now()) {
       const double passed = std::chrono::duration<double>(now - last).count();
       last = now;
@@ -504,6 +506,7 @@ int run(int argc, char** argv) {
   uint16_t port = 0;
   double seconds = 1;
   double burn = 0;
+  size_t statuses_min = 0;
   double pace = 1;  // a factor on the request rate
   size_t mebibytes = 1;
   TlsFiles files;
@@ -513,6 +516,7 @@ int run(int argc, char** argv) {
   attacking->add_option("seconds", seconds)->required();
   attacking->add_option("--burn", burn);
   attacking->add_option("--pace", pace);
+  attacking->add_option("--statuses", statuses_min);
   CLI::App* const sinking = app.add_subcommand("sink");
   CLI::App* const filling = app.add_subcommand("fill");
   filling->add_option("port", port)->required();
@@ -537,7 +541,7 @@ int run(int argc, char** argv) {
     return 2;
   }
   found->pieces_per_second *= pace;
-  Attacker(*found, port).run(seconds, burn);
+  Attacker(*found, port).run(seconds, burn, statuses_min);
   return 0;
 }
 

@@ -151,10 +151,10 @@ class Arena:
     def port(self):
         return self.server.client_port
 
-    def attack(self, port, seconds, burn=0.0, pace=1.0):
+    def attack(self, port, seconds, burn=0.0, pace=1.0, statuses=()):
         """Runs an attack that uses at least `burn` CPU seconds. Returns its counts and the normal client's latency."""
         attacker = subprocess.Popen([self.options.attacker, "attack", self.kind.name, str(port), str(seconds + LEAD_SECONDS),
-                                     "--burn", str(burn), "--pace", str(pace)],
+                                     "--burn", str(burn), "--pace", str(pace), "--statuses", str(len(statuses))],
                                     stdout=subprocess.PIPE, text=True, preexec_fn=cluster.end_with_parent)
         try:
             time.sleep(LEAD_SECONDS)  # start measuring once the load is running
@@ -180,7 +180,7 @@ def once(options, kind):
     with Arena(options, kind) as arena:
         memory = Memory(arena.server.pid)
         slower = kind.sanitized if options.sanitized else 1
-        done, client = arena.attack(arena.port, kind.seconds * slower, pace=kind.pace / slower)
+        done, client = arena.attack(arena.port, kind.seconds * slower, pace=kind.pace / slower, statuses=kind.statuses or ())
         growth = memory.end()
         cluster.wait_until(f"{kind.name}: healthy again", arena.server.healthy, limit=20)
     print(f"{kind.name:16} connections {done['connects']:6}, ended {done['ended_by_server']:6}; sent {done['sent'] / 2**20:7.1f} MiB;"
