@@ -371,6 +371,23 @@ TEST_F(ForceReleaseTest, AnOwnerThatDoesNothingIsForcedWhenItsTimeIsOver) {
   EXPECT_TRUE(std::ranges::any_of(received, [](const auto& each) { return each.lost().reason() == v1::Lost::FORCED; }));
 }
 
+TEST_F(ForceReleaseTest, AnOwnerThatExpiresMeanwhileIsForcedOutOfItsLockDelay) {
+  v1::SessionRequest acquire = SessionStream::acquire_request(1, 2, "delayed");
+  acquire.mutable_acquire()->set_lock_delay_ms(60'000);
+  v1::ForceReleaseLock request;
+  request.set_name("delayed");
+  request.set_token(stream_.ask(acquire).claimed().claims(0).token());
+  cluster_.advance(2s);
+  const auto forced = cluster_.call("/conclave.v1.Locks/ForceRelease", request);
+  cluster_.advance(4s);
+  ASSERT_FALSE(key_exists("a/1")) << "the session has expired";
+  ASSERT_TRUE(key_exists("delayed/1"));
+  cluster_.advance(2s);
+  ASSERT_EQ(forced->outcome(), "OK");
+  EXPECT_TRUE(forced->answer<v1::Released>().held());
+  EXPECT_FALSE(key_exists("delayed/1"));
+}
+
 TEST_F(ForceReleaseTest, ACallThatIsEndedForcesNothing) {
   const auto forced = force(false);
   cluster_.advance(1s);

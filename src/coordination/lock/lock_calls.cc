@@ -187,8 +187,11 @@ class ForceReleaseCall final : public NamedResourceCall<v1::ForceReleaseLock> {
     return true;
   }
   void applied(const keyspace::Reply& reply) override {
-    const bool is_gone = reply.error == ErrorId::kGuardFailed || reply.error == ErrorId::kLeaseNotFound;
-    if (is_gone) {
+    if (reply.error == ErrorId::kLeaseNotFound && claim_->is_session) {
+      // The session has ended, so nobody is left to notify. A lock delay may still keep its claim on another lease.
+      claim_->is_session = false;
+      is_forced_ ? force_release() : start_grace_period();
+    } else if (reply.error == ErrorId::kGuardFailed) {
       // The claim was released or lost after we read it.
       end(was_release_requested_);
     } else if (reply.error != ErrorId::kNone) {
