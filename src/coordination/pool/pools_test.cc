@@ -62,6 +62,15 @@ class PoolsTest : public testing::Test {
   TestStream stream_{backend_};
 };
 
+TEST_F(PoolsTest, AWorkerWhoseServeRanOnAnotherServerIsToldWhatItGets) {
+  apply(CommandBuilder()
+            .put("p.workers/w1", "at w1", LeaseId(1))
+            .put_record(worker_record_key("p", "w1"), encode(WorkerRecord()), LeaseId(1)));
+  make("a");
+  ASSERT_EQ(owner_of("a"), "w1 on 1");
+  EXPECT_EQ(stream_.responses(), fmt::format("1 items of p whole +a@{}=", token_of("a")));
+}
+
 TEST_F(PoolsTest, AWorkerIsToldWhatItOwns) {
   make("a", "half done");
   EXPECT_EQ(round_trip(serve_of(1, 1, "w1")), "1#1 joined 4; 1 items of p whole +a@5=half done");
