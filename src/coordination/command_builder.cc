@@ -18,6 +18,7 @@ constexpr uint32_t kTarget = 2;
 constexpr uint32_t kKey = 3;
 constexpr uint32_t kCreateRevision = 5;
 constexpr uint32_t kModRevision = 6;
+constexpr uint32_t kValue = 7;
 constexpr uint32_t kLease = 8;
 constexpr uint32_t kRangeEnd = 64;
 
@@ -59,6 +60,23 @@ CommandBuilder& CommandBuilder::if_mod_revision(ByteView key, Revision mod) {
   append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kMod));
   append_bytes_field(compare, kKey, key);
   append_int64_field(compare, kModRevision, mod.value());
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
+  return *this;
+}
+CommandBuilder& CommandBuilder::if_mod_revision_below(ByteView key, Revision mod) {
+  std::string compare;
+  append_int64_field(compare, kResult, static_cast<int64_t>(keyspace::CompareResult::kLess));
+  append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kMod));
+  append_bytes_field(compare, kKey, key);
+  append_int64_field(compare, kModRevision, mod.value());
+  append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
+  return *this;
+}
+CommandBuilder& CommandBuilder::if_value(ByteView key, ByteView value) {
+  std::string compare;
+  append_int64_field(compare, kTarget, static_cast<int64_t>(keyspace::CompareTarget::kValue));
+  append_bytes_field(compare, kKey, key);
+  keyspace::append_message_field(compare, kValue, value);
   append_guard(static_cast<uint8_t>(Guard::Kind::kCompare), compare, 0);
   return *this;
 }
@@ -109,6 +127,11 @@ CommandBuilder& CommandBuilder::erase(ByteView key, LeaseId lease) {
 CommandBuilder& CommandBuilder::put_record(ByteView key, ByteView value, LeaseId lease) {
   append_operation(
       {.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordPut), .key = key, .value = value, .lease = lease});
+  return *this;
+}
+CommandBuilder& CommandBuilder::put_record_with_revision(ByteView key, ByteView value) {
+  append_operation(
+      {.kind = static_cast<uint8_t>(InternalOperation::Kind::kRecordPutWithRevision), .key = key, .value = value});
   return *this;
 }
 CommandBuilder& CommandBuilder::erase_record(ByteView key) {

@@ -17,6 +17,10 @@ class CommandBuilder {
   CommandBuilder& if_attached_to_lease(ByteView key, LeaseId lease);
   // Requires that the key has this mod revision. Revision zero requires that the key does not exist.
   CommandBuilder& if_mod_revision(ByteView key, Revision mod);
+  // Requires that the key's mod revision is lower than this one, or that the key does not exist.
+  CommandBuilder& if_mod_revision_below(ByteView key, Revision mod);
+  // Requires that the key exists and has this value.
+  CommandBuilder& if_value(ByteView key, ByteView value);
   // Requires that no key in [prefix, prefix_end) was created after this revision.
   CommandBuilder& if_none_created_after(ByteView prefix, ByteView prefix_end, Revision revision);
   // Requires that the record was last written at this log index. Index zero requires that the record does not exist.
@@ -31,6 +35,8 @@ class CommandBuilder {
   // If `lease` is set, the key is deleted only if it is attached to that lease. This needs feature level 5.
   CommandBuilder& erase(ByteView key, LeaseId lease = {});
   CommandBuilder& put_record(ByteView key, ByteView value, LeaseId lease);
+  // Appends the revision of this command to the value, as a varint. This needs feature level 6.
+  CommandBuilder& put_record_with_revision(ByteView key, ByteView value);
   CommandBuilder& erase_record(ByteView key);
   CommandBuilder& grant(LeaseId lease, int64_t ttl_ms);
   CommandBuilder& revoke(LeaseId lease);

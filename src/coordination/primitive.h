@@ -56,6 +56,8 @@ class Primitive {
   virtual void rebuild() {}
   // Called before on_applied() if the entry may have changed the results of SessionsBackend::may_work().
   virtual void on_access_changed() {}
+  // See Sessions::on_outage().
+  virtual void on_outage(Instant /*now*/) {}
 
   // ---- The leader's decisions ----
   // The term is zero unless this server leads and has applied the term's first entry.

@@ -176,6 +176,9 @@ void Sessions::on_keep_alive_done(BackendRequestId request_id, std::span<const i
 void Sessions::on_keep_alive_refused(BackendRequestId request_id) {
   impl_->renewer.on_renewal_failed(request_id);
 }
+void Sessions::on_lease_ttl(Instant now, BackendRequestId request_id, int64_t left_ms) {
+  impl_->pending.answer(now, request_id, {.kind = RequestResult::Kind::kReady, .left_ms = left_ms});
+}
 
 // ---- State changes ----
 
@@ -216,6 +219,10 @@ void Sessions::before_state_replaced(Instant) {
 void Sessions::set_leading(Term term) {
   if (term == std::exchange(impl_->leader_term, term)) return;
   for (Primitive* primitive : impl_->primitives) primitive->set_leader_term(term);
+}
+
+void Sessions::on_outage(Instant now) {
+  for (Primitive* primitive : impl_->primitives) primitive->on_outage(now);
 }
 
 void Sessions::set_lagging(Instant now, bool lagging) {

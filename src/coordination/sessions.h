@@ -23,6 +23,7 @@ namespace conclave::coordination {
 
 class Pools;
 class Queues;
+class Timers;
 
 class Sessions {
  public:
@@ -53,6 +54,7 @@ class Sessions {
   void on_keep_alive_done(BackendRequestId request_id,
                           std::span<const int64_t> ttl_ms);  // a TTL of zero means that the lease has ended
   void on_keep_alive_refused(BackendRequestId request_id);
+  void on_lease_ttl(Instant now, BackendRequestId request_id, int64_t left_ms);  // zero if the lease has ended
 
   // ---- State changes ----
   // Call this for every applied entry. `request_id` is that of the write that proposed it, or zero.
@@ -63,6 +65,9 @@ class Sessions {
   void before_state_replaced(Instant now);
   // Pass the current term once this server is the leader and has applied the term's first entry. Otherwise pass zero.
   void set_leading(Term term);
+  // Call this when a new term has begun or this server has stalled. Clients may have been unable to reach the cluster
+  // until now, so the sessions that end next are not to blame.
+  void on_outage(Instant now);
   // When this server starts to lag behind the leader, tick() sends MOVED to the sessions attached at that moment, one
   // stream at a time. Sessions that attach later stay, because their clients found no better server.
   void set_lagging(Instant now, bool lagging);
@@ -81,6 +86,7 @@ class Sessions {
   [[nodiscard]] size_t waiters() const;                // the number of waiting claims of attached sessions
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
+  [[nodiscard]] const Timers& timers() const;
   // Appends the metrics of all primitives.
   void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const;
 

@@ -269,6 +269,10 @@ void Execution::publish() {
     bool deleted = operation.kind == InternalOperation::Kind::kRecordDelete;
     if (deleted) {
       tables_.erase_record(operation.key);
+    } else if (operation.kind == InternalOperation::Kind::kRecordPutWithRevision) {
+      std::string value(operation.value);
+      ByteWriter(value).varint(static_cast<uint64_t>(store_.written_revision()));
+      tables_.put_record(operation.key, value, operation.lease, reply_.index);
     } else {
       tables_.put_record(operation.key, operation.value, operation.lease, reply_.index);
     }
@@ -379,6 +383,7 @@ ErrorId Execution::check_internal(const InternalOperation& operation) {
       if (operation.ignore_value && store_.live_version(operation.key) == nullptr) return ErrorId::kKeyNotFound;
       return ErrorId::kNone;
     case InternalOperation::Kind::kRecordPut:
+    case InternalOperation::Kind::kRecordPutWithRevision:
       return !operation.lease.is_set() || lease_exists(operation.lease) ? ErrorId::kNone : ErrorId::kLeaseNotFound;
     case InternalOperation::Kind::kDelete:
     case InternalOperation::Kind::kRecordDelete:
@@ -581,6 +586,7 @@ bool Execution::execute_internal(uint32_t& units) {
         if (!delete_range(KeyRange::of(operation.key, operation.range_end), false, units)) return false;
         break;
       case InternalOperation::Kind::kRecordPut:
+      case InternalOperation::Kind::kRecordPutWithRevision:
       case InternalOperation::Kind::kRecordDelete:
         record_operation_indexes_.push_back(operation_index_);
         break;

@@ -142,9 +142,9 @@ ErrorId decode(ByteView bytes, InternalCommand& out) {
     operation.value = reader.sized();
     operation.lease = lease_of(reader.varint());
     operation.milliseconds = read_milliseconds(reader);
-    if (kind < 1 || kind > static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke) || ignore_value > 1) {
-      reader.reject();
-    }
+    const bool is_known = (kind >= 1 && kind <= static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke)) ||
+                          kind == static_cast<uint8_t>(InternalOperation::Kind::kRecordPutWithRevision);
+    if (!is_known || ignore_value > 1) reader.reject();
     if (!reader.ok()) return ErrorId::kMalformed;
     operation.kind = static_cast<InternalOperation::Kind>(kind);
     switch (operation.kind) {
@@ -158,6 +158,7 @@ ErrorId decode(ByteView bytes, InternalCommand& out) {
         deleted.add(KeyRange::of(operation.key, operation.range_end));
         break;
       case InternalOperation::Kind::kRecordPut:
+      case InternalOperation::Kind::kRecordPutWithRevision:
       case InternalOperation::Kind::kRecordDelete:
         if (operation.key.empty()) return ErrorId::kEmptyKey;
         if (operation.key.size() > kRecordKeyBytesMax) return ErrorId::kMalformed;

@@ -53,6 +53,9 @@ struct InternalOperation {
     kLeaseGrant = 5,    // grants `lease` with a TTL of `milliseconds`
     kLeaseRevoke = 6,   // revokes `lease` and deletes everything attached to it at this point
     // 7 is reserved.
+    // Like kRecordPut, but appends the keyspace's revision after the command to the value, as a varint. A record can so
+    // refer to a key that the same command writes. This needs feature level 6.
+    kRecordPutWithRevision = 8,
   };
   Kind kind = Kind::kPut;
   bool ignore_value = false;

@@ -19,9 +19,19 @@ uint64_t hash_version(const Version* version) {
   return mix(hash, static_cast<uint64_t>(version->lease()) ^ 0x6c65617365ULL);
 }
 
+uint64_t live_size(const Version* version) {
+  return Store::live_bytes_of(version->key->bytes().size(), version->value().size());
+}
+
 }  // namespace
 
 Store::Store() : tree_(pool_) {}
+
+uint64_t Store::live_bytes_of(size_t key_bytes, size_t value_bytes) {
+  // A key's share of the tree, whose nodes are about two thirds full.
+  constexpr size_t kTreeBytesPerKey = 40;
+  return sizeof(Key) + key_bytes + sizeof(Version) + value_bytes + kTreeBytesPerKey;
+}
 
 Version* Store::make_version(Key* key, const NewVersion& fields) {
   size_t lease_bytes = fields.lease != 0 ? sizeof(int64_t) : 0;
@@ -106,7 +116,9 @@ Version* Store::append(KeyTree::Path& path, ByteView key_bytes, ByteView value, 
   if (live_keys) {
     live_digest_ -= hash_version(before);
     history_bytes_ += before->allocated_bytes();
+    live_bytes_ -= live_size(before);
   }
+  live_bytes_ += live_size(version);
   uint64_t hash = hash_version(version);
   live_digest_ += hash;
   events_.push_back(version);
@@ -130,6 +142,7 @@ Version* Store::delete_key(const KeyTree::Path& path, int64_t revision) {
   key->head = version;
   live_digest_ -= hash_version(before);
   history_bytes_ += before->allocated_bytes() + version->allocated_bytes();
+  live_bytes_ -= live_size(before);
   tree_.set_create_revision(path, 0);
   append_to_event_log(version);
   return version;
@@ -261,7 +274,10 @@ bool Store::load_version(Key* key, const LoadedVersion& loaded) {
     key->head = version;
     tree_.find(key->bytes(), scratch_path_);
     tree_.insert(scratch_path_, key, loaded.create);
-    if (!loaded.tombstone) live_digest_ += hash_version(version);
+    if (!loaded.tombstone) {
+      live_digest_ += hash_version(version);
+      live_bytes_ += live_size(version);
+    }
   } else {
     last_loaded_version_->previous = version;
   }

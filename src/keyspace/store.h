@@ -71,6 +71,10 @@ class Store {
   [[nodiscard]] bool has_garbage() const;
   // Returns the bytes used for history only: replaced versions, tombstones and the event log.
   [[nodiscard]] uint64_t history_bytes() const { return history_bytes_ + events_.size() * sizeof(Version*); }
+  // Returns the memory that the live keys would use without any history. It is equal on all replicas.
+  [[nodiscard]] uint64_t live_bytes() const { return live_bytes_; }
+  // Returns what one key adds to live_bytes().
+  [[nodiscard]] static uint64_t live_bytes_of(size_t key_bytes, size_t value_bytes);
   // Returns the revision at which a compaction would free about half of the retained events.
   [[nodiscard]] int64_t median_event_revision() const;
   [[nodiscard]] size_t used_bytes() const { return pool_.used_bytes() + events_.size() * sizeof(Version*); }
@@ -129,6 +133,7 @@ class Store {
   int64_t compaction_revision_ = -1;
   uint32_t sub_revision_ = 0;
   uint64_t history_bytes_ = 0;
+  uint64_t live_bytes_ = 0;
   uint64_t live_digest_ = 0;
   uint64_t event_digest_ = 0;
   // Pinned revisions with their reference counts, sorted. There are few, and a vector avoids an allocation per read.

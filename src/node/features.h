@@ -22,7 +22,8 @@ namespace conclave::node {
 //   3: pools, with records of workers and keys for item owners
 //   4: queues, with records of consumers and of failed or delayed tasks
 //   5: access control, with records of users and roles and permission checks during apply
-inline constexpr uint64_t kFeatureLevelMax = 5;
+//   6: timers on a replicated clock, the settings of queues, and records that name the revision of their command
+inline constexpr uint64_t kFeatureLevelMax = 6;
 
 inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";
 

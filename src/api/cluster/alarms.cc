@@ -38,7 +38,10 @@ size_t internal_command_growth_bytes(ByteView body) {
   size_t bytes = 0;
   for (const keyspace::InternalOperation& operation : command.operations) {
     if (operation.kind == Kind::kDelete) return 0;
-    if (operation.kind != Kind::kPut && operation.kind != Kind::kRecordPut) continue;
+    if (operation.kind != Kind::kPut && operation.kind != Kind::kRecordPut &&
+        operation.kind != Kind::kRecordPutWithRevision) {
+      continue;
+    }
     bytes += operation.key.size() + operation.value.size() + kKeyOverheadBytes;
   }
   return bytes;
@@ -90,11 +93,8 @@ std::string alarm_record_key(AlarmKind kind, NodeId member) {
 }
 
 uint64_t live_bytes(const keyspace::Keyspace& keyspace) {
-  const keyspace::Store& store = keyspace.store();
-  const auto used = static_cast<uint64_t>(store.used_bytes());
   const keyspace::Tables& tables = keyspace.tables();
-  return used - std::min(used, store.history_bytes()) + tables.record_bytes() +
-         tables.records().size() * kKeyOverheadBytes +
+  return keyspace.store().live_bytes() + tables.record_bytes() + tables.records().size() * kKeyOverheadBytes +
          (tables.leases().size() + tables.sessions().size()) * kLeaseOverheadBytes;
 }
 

@@ -3,8 +3,8 @@
 //
 // The quota counts live data, not history. The first server to refuse a write raises NOSPACE, and the leader clears it
 // when there is room again (alarm_keeper.h). An alarm that a client raised stays until a client clears it. NOSPACE
-// blocks only commands that add data; sessions, locks and elections have a reserve beyond the quota. CORRUPT blocks all
-// writes of clients.
+// blocks only commands that add more data than they remove; sessions, locks and elections have a reserve beyond the
+// quota. CORRUPT blocks all writes of clients.
 #pragma once
 
 #include <cstddef>
@@ -59,6 +59,8 @@ class Alarms {
 
   [[nodiscard]] const std::vector<Alarm>& active() const { return active_; }
   [[nodiscard]] bool is_active(AlarmKind kind) const;
+  // Returns whether NOSPACE is active, or this server has refused a write and is raising it.
+  [[nodiscard]] bool is_full() const { return quota_exceeded_ || is_active(AlarmKind::kNoSpace); }
   [[nodiscard]] uint64_t quota_bytes() const { return quota_bytes_; }
 
   // Returns the error with which a client's command must be refused, or kNone if it may be proposed.

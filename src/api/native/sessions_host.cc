@@ -13,6 +13,9 @@ namespace conclave::api {
 
 using keyspace::ErrorId;
 
+// A server that works has a turn at least once a second. After a longer gap, its process or machine was frozen.
+constexpr Duration kStallThreshold = std::chrono::milliseconds(1500);
+
 SessionsHost::SessionsHost(Context& context) : context_(context), sessions_(context.options().sessions, *this) {
   context_.role().listeners().add(*this);
 }
@@ -95,12 +98,20 @@ void SessionsHost::on_entry_applied() {
 
 // The server acts as the leader only after applying its term's first entry, when it has seen all earlier decisions.
 void SessionsHost::update_leader_term() {
+  detect_outage(context_.now());
   const Term term = context_.role().status().term;
   const bool leads = context_.role().is_leader() && context_.replica().applied_term() == term;
   const Term leading = leads ? term : Term();
   if (leading == leader_term_) return;
   leader_term_ = leading;
   call_into_sessions([this](Instant) { sessions_.set_leading(leader_term_); });
+}
+
+void SessionsHost::detect_outage(Instant now) {
+  const Term term = context_.replica().applied_term();
+  const bool has_stalled = now - std::exchange(last_turn_at_, now) > kStallThreshold;
+  if (term == std::exchange(applied_term_, term) && !has_stalled) return;
+  call_into_sessions([this](Instant at) { sessions_.on_outage(at); });
 }
 
 void SessionsHost::turn_end(Instant now) {
@@ -176,6 +187,14 @@ void SessionsHost::keep_alive(coordination::BackendRequestId request_id, std::ve
   context_.requests().keep_alive(track_request(request_id, PendingRequest::Kind::kKeepAlive), std::move(leases));
 }
 
+void SessionsHost::lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) {
+  context_.requests().lease_time_to_live(track_request(request_id, PendingRequest::Kind::kLeaseTtl), lease);
+}
+
+bool SessionsHost::is_quota_full() const {
+  return context_.alarms().is_full();
+}
+
 // on_entry_applied() follows, and passes the entry on together with its request.
 void SessionsHost::on_applied(node::RequestId request_id, const keyspace::Reply&) {
   ASSERT(applied_request_ == 0);
@@ -188,15 +207,22 @@ void SessionsHost::on_ready(node::RequestId request_id) {
 }
 
 void SessionsHost::on_keep_alive_done(node::RequestId request_id, std::span<const int64_t> ttl_ms) {
+  const PendingRequest::Kind kind = pending_.at(request_id).kind;
   const coordination::BackendRequestId asked = complete_request(request_id);
-  call_into_sessions([this, asked, ttl_ms](Instant) { sessions_.on_keep_alive_done(asked, ttl_ms); });
+  call_into_sessions([this, kind, asked, ttl_ms](Instant now) {
+    if (kind == PendingRequest::Kind::kLeaseTtl) {
+      sessions_.on_lease_ttl(now, asked, ttl_ms.front());
+    } else {
+      sessions_.on_keep_alive_done(asked, ttl_ms);
+    }
+  });
 }
 
 void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
   const PendingRequest::Kind kind = pending_.at(request_id).kind;
   const coordination::BackendRequestId asked = complete_request(request_id);
   call_into_sessions([this, kind, asked, error](Instant now) {
-    if (kind == PendingRequest::Kind::kRead) {
+    if (kind == PendingRequest::Kind::kRead || kind == PendingRequest::Kind::kLeaseTtl) {
       sessions_.on_read_refused(now, asked, error);
     } else if (kind == PendingRequest::Kind::kKeepAlive) {
       sessions_.on_keep_alive_refused(asked);

@@ -64,6 +64,8 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   void write(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override;
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
+  void lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) override;
+  [[nodiscard]] bool is_quota_full() const override;
   [[nodiscard]] std::string hash_of(ByteView secret) const override;
   void send(StreamId stream, v1::SessionResponse&& response) override;
   [[nodiscard]] std::optional<coordination::Refusal> check_access(StreamId stream, SessionId session,
@@ -82,12 +84,13 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
  private:
   struct PendingRequest {
     coordination::BackendRequestId request_id = 0;
-    enum class Kind : uint8_t { kWrite, kRead, kKeepAlive } kind = Kind::kWrite;
+    enum class Kind : uint8_t { kWrite, kRead, kKeepAlive, kLeaseTtl } kind = Kind::kWrite;
   };
 
   template <class Step>
   void call_into_sessions(Step step);
   void update_leader_term();
+  void detect_outage(Instant now);
   [[nodiscard]] access::Check check_caller(StreamId stream);
   void propose(coordination::BackendRequestId request_id, const Gate::Admission& admission,
                const keyspace::CommandHeader& header, ByteView body);
@@ -105,6 +108,8 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   StreamId last_stream_id_ = 0;
   uint32_t call_depth_ = 0;          // the nesting depth of calls into sessions_
   bool was_state_replaced_ = false;  // a snapshot replaced the keyspace, and sessions_ has not been notified yet
+  Term applied_term_;
+  Instant last_turn_at_{};
   Term leader_term_;
 };
 

@@ -35,6 +35,10 @@ class SessionsBackend {
   virtual void read(BackendRequestId request_id) = 0;
   // Renews the leases. The result contains the TTL of each.
   virtual void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) = 0;
+  // Asks the leader how long the lease has left. The result goes to Sessions::on_lease_ttl() or on_read_refused().
+  virtual void lease_ttl(BackendRequestId request_id, LeaseId lease) = 0;
+  // Returns whether the quota makes the cluster refuse writes.
+  [[nodiscard]] virtual bool is_quota_full() const { return false; }
   // Returns a hash of kSecretHashBytes bytes.
   [[nodiscard]] virtual std::string hash_of(ByteView secret) const = 0;
   // Sends a response on an open stream. It must not call back into Sessions.

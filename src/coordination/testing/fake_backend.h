@@ -41,6 +41,8 @@ class FakeBackend final : public SessionsBackend {
   void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) override {
     keep_alives_.emplace_back(request_id, std::move(leases));
   }
+  void lease_ttl(BackendRequestId request_id, LeaseId lease) override { ttl_queries_.emplace_back(request_id, lease); }
+  bool is_quota_full() const override { return has_full_quota; }
   std::string hash_of(ByteView secret) const override {
     std::string hash(keyspace::kSecretHashBytes, '\0');
     for (size_t i = 0; i < secret.size(); ++i)
@@ -82,6 +84,13 @@ class FakeBackend final : public SessionsBackend {
         ttl_ms.push_back(keyspace_.lease(lease) ? keyspace_.lease(lease)->ttl_ms : 0);
       }
       sessions_.on_keep_alive_done(request_id, ttl_ms);
+      return true;
+    }
+    if (!ttl_queries_.empty()) {
+      const auto [request_id, lease] = ttl_queries_.front();
+      ttl_queries_.pop_front();
+      const auto found = keyspace_.lease(lease);
+      sessions_.on_lease_ttl(now, request_id, found ? found->ttl_ms - lease_age_ms : 0);
       return true;
     }
     if (sessions_.has_work()) {
@@ -154,6 +163,8 @@ class FakeBackend final : public SessionsBackend {
   Instant now{std::chrono::hours(1)};
   uint64_t term = 1;
   bool refuses_writes = false;
+  bool has_full_quota = false;
+  int64_t lease_age_ms = 0;  // how much of its TTL each lease has used up
   uint64_t level = 4;  // the cluster's feature level
   std::map<StreamId, std::deque<v1::SessionResponse>> sent;
 
@@ -171,6 +182,7 @@ class FakeBackend final : public SessionsBackend {
   std::deque<BackendRequestId> refused_writes_;
   std::deque<BackendRequestId> reads_;
   std::deque<std::pair<BackendRequestId, std::vector<LeaseId>>> keep_alives_;
+  std::deque<std::pair<BackendRequestId, LeaseId>> ttl_queries_;
   Sessions sessions_;
   StreamId last_stream_id_ = 0;
 };
