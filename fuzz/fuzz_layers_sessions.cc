@@ -11,7 +11,9 @@
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_records.h"
+#include "coordination/queue/queue_settings.h"
 #include "coordination/testing/fake_backend.h"
+#include "coordination/timer/timer_record.h"
 #include "node/lease_checkpoints.h"
 
 namespace {
@@ -38,6 +40,14 @@ void check_records(ByteView bytes) {
   check_record<WorkerRecord>(bytes);
   check_record<ConsumerRecord>(bytes);
   check_record<TaskRecord>(bytes);
+  check_record<EnqueueResults>(bytes);
+  check_record<LossRecord>(bytes);
+  check_record<ReleaseRecord>(bytes);
+  if (const auto timer = decode_timer(bytes)) require(decode_timer(encode(*timer)) == timer);
+  if (const auto reading = decode_clock(bytes)) require(decode_clock(encode_clock(*reading)) == reading);
+  if (const auto mark = decode_unique_mark(bytes)) require(decode_unique_mark(encode_unique_mark(*mark)) == mark);
+  if (const auto item = parse_loss_timer_key(bytes)) require(loss_timer_key(item->pool, item->item) == bytes);
+  require(validate_settings(decode_queue_settings(bytes)).empty());
   if (const auto created = decode_delay_record(bytes))
     require(decode_delay_record(encode_delay_record(*created)) == created);
   if (const auto task = parse_task_record_key(bytes, kTaskRecordPrefix))

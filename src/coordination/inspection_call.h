@@ -117,13 +117,20 @@ class ReadModifyWriteCall : public InspectionCall {
   virtual void done() {}
   void applied(const keyspace::Reply& reply) final {
     if (reply.error == keyspace::ErrorId::kGuardFailed || reply.error == keyspace::ErrorId::kLeaseNotFound) {
-      begin();
+      if (++conflicts_ < kConflictsMax) return begin();
+      fail(native_error(keyspace::GrpcCode::kResourceExhausted, "OVERLOADED",
+                        "others keep changing what this call needs: try again later"));
     } else if (reply.error != keyspace::ErrorId::kNone) {
       fail(native_error(reply.error));
     } else {
+      conflicts_ = 0;
       done();
     }
   }
+
+ private:
+  static constexpr int kConflictsMax = 100;  // in a row
+  int conflicts_ = 0;
 };
 
 // The table of methods (api/methods.cc) names one of these for each operator's call.

@@ -9,10 +9,13 @@
 #include "coordination/group/group_primitive.h"
 #include "coordination/lock/lock_primitive.h"
 #include "coordination/pool/pool_primitive.h"
+#include "coordination/queue/old_delays.h"
 #include "coordination/queue/queue_primitive.h"
+#include "coordination/queue/task_cleanup.h"
 #include "coordination/recipe.h"
 #include "coordination/session/session_lifecycle.h"
 #include "coordination/session/session_renewer.h"
+#include "coordination/timer/timers.h"
 #include "keyspace/errors.h"
 
 namespace conclave::coordination {
@@ -56,12 +59,16 @@ struct Sessions::Impl {
   const SessionParts parts{options, backend, pending, registry, operations};
 
   // A primitive may build on those before it, and sees each entry after them.
+  Timers timers{parts};
   LockPrimitive locks{parts, claims};
   ElectionPrimitive elections{parts, claims};
   GroupPrimitive groups{parts};
-  PoolPrimitive pools{parts, groups.members()};
+  PoolPrimitive pools{parts, groups.members(), timers};
   QueuePrimitive queues{parts, pools.items()};
-  const std::array<Primitive*, 5> primitives{&locks, &elections, &groups, &pools, &queues};
+  TaskCleanup task_cleanup{parts};
+  OldDelays old_delays{parts};
+  const std::array<Primitive*, 8> primitives{&timers, &locks,  &elections,    &groups,
+                                             &pools,  &queues, &task_cleanup, &old_delays};
 
   SessionLifecycle lifecycle{parts, claims, primitives};
   Term leader_term;
@@ -296,6 +303,9 @@ const Pools& Sessions::pools() const {
 }
 const Queues& Sessions::queues() const {
   return impl_->queues.queues();
+}
+const Timers& Sessions::timers() const {
+  return impl_->timers;
 }
 void Sessions::add_metrics(const keyspace::Store& store, Instant now, std::string& out) const {
   for (const Primitive* primitive : impl_->primitives) primitive->add_metrics(store, now, out);

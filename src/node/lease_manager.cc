@@ -7,6 +7,7 @@
 #include "coordination/command_builder.h"
 #include "coordination/lock/session_end.h"
 #include "keyspace/interface.h"
+#include "node/features.h"
 
 namespace conclave::node {
 
@@ -165,7 +166,8 @@ void LeaseManager::expire_sessions_with_lock_delay(Instant now, std::vector<Leas
       later.push_back(lease);
       return true;
     }
-    const std::optional<std::string> body = coordination::encode_expiry_with_lock_delay(view, lease);
+    const std::optional<std::string> body =
+        coordination::encode_expiry_with_lock_delay(view, lease, feature_level(state_.keyspace()).value_or(1));
     if (!body) return false;
     const keyspace::CommandHeader header{
         .kind = keyspace::CommandKind::kInternal, .term = raft_.term(), .lease = lease};

@@ -37,7 +37,7 @@ TEST(Queues, WhatWasWrittenIsRead) {
   EXPECT_EQ(task, kTask);
   EXPECT_EQ(coordination::decode_delay_record(golden.at("later")), Revision(17));
   std::string later = golden.at("task");
-  later[0] = 2;
+  later[0] = 3;
   EXPECT_FALSE(coordination::decode(later, task)) << "of a later version";
 }
 

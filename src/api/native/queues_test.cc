@@ -280,5 +280,64 @@ TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
   EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).later(), 1);
 }
 
+TEST_F(QueuesTest, AQueueIsCreatedAndItsSettingsAreChanged) {
+  v1::CreateQueue create;
+  create.set_name("emails");
+  create.mutable_settings()->set_attempts(3);
+  EXPECT_FALSE(call_method<v1::QueueCreated>("Create", create).existed());
+  v1::UpdateQueue update;
+  update.set_name("emails");
+  update.mutable_settings()->set_paused(true);
+  EXPECT_EQ(call_method<v1::QueueUpdated>("Update", update).settings().attempts(), 3U);
+  EXPECT_TRUE(call_method<v1::QueueCreated>("Create", create).settings().paused());
+  create.mutable_settings()->set_attempts(4);
+  EXPECT_NE(cluster_.call("/conclave.v1.Queues/Create", create)->outcome().find("QUEUE_DIFFERS"), std::string::npos);
+  update.mutable_settings()->set_paused(false);
+  update.mutable_settings()->set_attempts(0);
+  EXPECT_NE(cluster_.call("/conclave.v1.Queues/Update", update)->outcome().find("INVALID_REQUEST"), std::string::npos);
+
+  const auto waits = take(calls_);
+  cluster_.put("emails/a", "");
+  cluster_.settle();
+  EXPECT_EQ(waits->outcome(), "open") << "neither the bad change nor the worker has ended the pause";
+  update.mutable_settings()->clear_attempts();
+  (void)call_method<v1::QueueUpdated>("Update", update);
+  cluster_.settle();
+  EXPECT_EQ(waits->outcome(), "OK");
+}
+
+TEST_F(QueuesTest, PurgeLeavesRunningTasksAndOtherQueues) {
+  for (int i = 0; i < 300; ++i) cluster_.put(fmt::format("emails/t{}", i), "payload");
+  cluster_.put("emails/eu/a", "");
+  const auto waits = take(calls_);
+  cluster_.settle();
+  const auto purged = call_method<v1::QueuePurged>("Purge", v1::PurgeQueue());
+  EXPECT_EQ(purged.tasks(), 299);
+  EXPECT_EQ(purged.running(), 1);
+  v1::DescribeTask show;
+  show.set_task("t0");
+  EXPECT_EQ(call_method<v1::TaskDescription>("Task", show).payload(), "payload");
+  v1::CancelTask cancel;
+  cancel.set_task("t0");
+  EXPECT_EQ(call_method<v1::TaskCancelled>("Cancel", cancel).state(), v1::RUNNING);
+  cluster_.settle();
+  EXPECT_EQ(call_method<v1::QueueDescription>("Describe", v1::DescribeQueue()).running(), 0);
+  v1::ListTasks nested;
+  nested.set_queue("emails/eu");
+  EXPECT_EQ(cluster_.call("/conclave.v1.Queues/Tasks", nested)->answer<v1::TaskList>().tasks_size(), 1);
+}
+
+TEST_F(QueuesTest, RetrySkipsADeadTaskThatAWorkerHas) {
+  cluster_.put("emails.dead/held", "");
+  cluster_.put("emails.dead/free", "");
+  v1::TakeRequest request;
+  request.mutable_take()->add_queues("emails.dead");
+  const auto holds = calls_.send_operation("Queues/Take", request);
+  cluster_.settle();
+  const auto retried = call_method<v1::TasksRetried>("Retry", v1::RetryTasks());
+  EXPECT_EQ(retried.tasks(), 1);
+  EXPECT_EQ(retried.skipped(), 1);
+}
+
 }  // namespace
 }  // namespace conclave::api

@@ -5,6 +5,7 @@
 #include "base/mark.h"
 #include "coordination/lock/claim_record.h"
 #include "coordination/lock/listing.h"
+#include "coordination/pool/pool_records.h"
 #include "coordination/recipe.h"
 
 namespace conclave::coordination {
@@ -30,6 +31,13 @@ GroupAndMember group_and_member_of(const v1::SessionRequest& request) {
 bool is_claimed(const keyspace::View& view, ByteView name) {
   const std::optional<keyspace::KeyValue> oldest = owner_of(view, name);
   return oldest && (is_on_original_lease(*oldest) || view.system_record(claim_record_key(oldest->key)) != nullptr);
+}
+
+bool is_pool_worker(const keyspace::View& view, const v1::Join& join) {
+  const ByteView group = join.group();
+  if (!group.ends_with(kWorkerGroupSuffix)) return false;
+  const ByteView pool = group.substr(0, group.size() - kWorkerGroupSuffix.size());
+  return view.system_record(worker_record_key(pool, join.member())) != nullptr;
 }
 
 }  // namespace
@@ -83,6 +91,11 @@ Plan JoinOperation::plan(const OperationContext& context) {
     return Refusal{kFailedPrecondition, "NAME_TAKEN",
                    is_kept ? "a key of that name exists without a lease, so it is not a member"
                            : "the group's name is in use as a lock's or an election's"};
+  }
+  if (own && !is_member && !join.if_free() && is_pool_worker(view, join)) {
+    if (!context.is_state_current) return NeedsReadRound{};
+    return Refusal{kFailedPrecondition, "NAME_TAKEN",
+                   "that member is a pool's worker, which only a worker can replace"};
   }
   if (own && !is_member && join.if_free()) {
     Parked parked{.response = {}, .awaited_key = key};

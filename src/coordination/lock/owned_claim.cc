@@ -3,6 +3,7 @@
 #include "coordination/command_builder.h"
 #include "coordination/lock/claim_record.h"
 #include "coordination/lock/listing.h"
+#include "coordination/recipe.h"
 
 namespace conclave::coordination {
 namespace {
@@ -17,6 +18,9 @@ void add_release_request(CommandBuilder& command, const OwnedClaim& claim, bool 
 std::optional<OwnedClaim> owned_claim_of(const keyspace::View& view, ByteView name, int64_t token) {
   const std::optional<keyspace::KeyValue> owner = token == 0 ? owner_of(view, name) : holder_of(view, name, token);
   if (!owner) return std::nullopt;
+  // A session's key that is not named after the session is a group's member, which no call for locks may delete.
+  const bool is_member = view.session(session_of(owner->lease)) != nullptr && !is_on_original_lease(*owner);
+  if (is_member) return std::nullopt;
   return OwnedClaim{.key = std::string(owner->key),
                     .create = owner->create,
                     .lease = owner->lease,

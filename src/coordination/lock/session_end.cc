@@ -3,11 +3,14 @@
 #include <map>
 #include <vector>
 
+#include <fmt/format.h>
+
 #include "base/mark.h"
 #include "coordination/command_builder.h"
 #include "coordination/lock/claim_record.h"
 #include "coordination/lock/shared_lock_queue.h"
 #include "coordination/recipe.h"
+#include "coordination/timer/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
@@ -57,7 +60,8 @@ bool has_lock_delay(const keyspace::View& view, LeaseId lease) {
   return !lock_delays_of(view, lease, 1).empty();
 }
 
-std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease) {
+std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
+                                                         uint64_t feature_level) {
   CommandBuilder command;
   command.if_lease_exists(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
@@ -76,6 +80,10 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
     const LeaseId linger = derive_internal_lease_id(lease, view.index(), delay_ms);
     command.if_no_lease(linger);
     command.grant(linger, delay_ms);
+    if (feature_level >= kTimersFeatureLevel && owned.size() <= keyspace::kInternalRecordOperationsMax) {
+      command.put_record(fmt::format("{}lock/{:x}", kTimerRecordPrefix, linger.value()),
+                         encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}), linger);
+    }
     for (const std::string& key : keys) command.move(key, linger);
   }
   command.revoke(lease);

@@ -1,6 +1,7 @@
 // Expires a session that holds locks with a lock delay. One command grants a new lease for the length of the delay,
 // moves the held claims to it, and revokes the session's lease. The locks therefore stay taken until the new lease
-// expires. Claims that are still waiting are deleted at once.
+// ends. A timer ends it, because each new leader would start its TTL again. Claims that are still waiting are deleted
+// at once.
 #pragma once
 
 #include <optional>
@@ -14,6 +15,7 @@ namespace conclave::coordination {
 // Returns whether any claim on the lease has a lock delay. It reads no keys, so it is safe during a large entry.
 [[nodiscard]] bool has_lock_delay(const keyspace::View& view, LeaseId lease);
 // Returns the command, or nullopt if an ordinary lease expiry has the same effect.
-[[nodiscard]] std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease);
+[[nodiscard]] std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& view, LeaseId lease,
+                                                                       uint64_t feature_level = 1);
 
 }  // namespace conclave::coordination

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "coordination/pool/pool_records.h"
+#include "keyspace/digest.h"
 
 namespace conclave::coordination {
 namespace {
@@ -95,8 +96,18 @@ void Planner::reindex_worker(WorkerState* member) {
   if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
-void Planner::set_settings(const Settings& settings) {
+void Planner::set_settings(Instant now, const Settings& settings) {
+  const bool has_other_waits = settings.delay != settings_.delay || settings.rejoin_window != settings_.rejoin_window;
   settings_ = settings;
+  std::vector<Entry*> withheld;
+  if (has_other_waits) {
+    for (const auto& [deadline, item] : item_deadlines_) withheld.push_back(items_.find(item));
+  }
+  for (Entry* const entry : withheld) {
+    if (entry->second.state != ItemState::kWithheld) continue;
+    histories_.at(entry).is_loss_recorded = false;  // the timer may be too short now
+    reconsider_withheld_item(now, *entry);
+  }
   std::vector<WorkerState*> all;
   for (auto& [lease, member] : workers_) all.push_back(&member);
   for (WorkerState* const member : all) reindex_worker(member);
@@ -110,6 +121,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
   member.weight = serving.weight;
+  member.outage_grace = serving.outage_grace;
   member.is_registered = true;
   serving_workers_[name] = &member;
   reindex_worker(&member);
@@ -142,6 +154,10 @@ void Planner::remove_worker(const std::string& name) {
   serving_workers_.erase(found);
   member->is_registered = false;
   reindex_worker(member);
+}
+
+void Planner::on_outage(Instant at) {
+  for (auto& [lease, member] : workers_) member.excused_until = at + member.outage_grace;
 }
 
 // ---- Item states ----
@@ -243,12 +259,14 @@ bool Planner::has_item(ByteView name, Revision created) const {
   return found != nullptr && found->second.created == created;
 }
 
-void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause) {
+void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
+                       const std::optional<Loss>& recorded) {
   Entry* found = items_.find(name);
   if (found == nullptr) {
-    if (created == Revision() && !owner) return;
+    if (const auto ignored = ignored_items_.find(name); ignored != ignored_items_.end()) ignored_items_.erase(ignored);
+    if (created == Revision() && !owner && !recorded) return;
     if (items_.size() >= settings_.items_max && !owner) {
-      ++ignored_item_count_;
+      if (created != Revision()) ignored_items_.emplace(name);
       return;
     }
     found = items_.add(name);
@@ -262,7 +280,13 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   leave_state(entry);
   item.created = created;
   item.next = nullptr;
+  unrecorded_losses_.erase(entry.first);
   if (owner) {
+    // Only the leader ends an item's wait, so a follower learns of that here.
+    if (history != histories_.end()) {
+      history->second = {.deadline = history->second.deadline,
+                         .early_owner_losses = history->second.early_owner_losses};
+    }
     const bool is_same = before.token == owner->token;
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
@@ -290,8 +314,10 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     }
     // A worker can get an item and expire within one turn of the event loop. The planner then never sees the item as
     // owned, but must still delay its reassignment.
-    if (before.token != Revision() || cause == Cause::kExpired)
+    const bool is_for_restart = recorded && recorded->kept_for != Duration();
+    if (!is_for_restart && (before.token != Revision() || cause == Cause::kExpired))
       record_owner_loss(now, entry, before, owner_before, cause);
+    apply_recorded_loss(entry, recorded);
     if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);
   }
   std::array<WorkerState*, 4> touched{before.owner, before.next, item.owner, item.next};
@@ -316,21 +342,84 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
   ItemHistory& history = histories_[&entry];
   const bool is_soon =
       before.granted_at_seconds != 0 && seconds_of(now) - before.granted_at_seconds < kEarlyLossSeconds;
-  history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
-  if (history.early_owner_losses >= kEarlyOwnerLossesMax) {
+  const bool is_excused = before.owner != nullptr && now < before.owner->excused_until;
+  if (!is_excused) history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
+  if (history.early_owner_losses >= kEarlyOwnerLossesMax && !is_excused) {
     REACHED(pool_item_held_back);
     const uint32_t doubled = std::min<uint32_t>(history.early_owner_losses - kEarlyOwnerLossesMax, 6);
-    history.withheld_until = now + std::min<Duration>(kCrashLoopBackoffInitial * (1 << doubled), kCrashLoopBackoffMax);
+    Duration backoff = std::min<Duration>(kCrashLoopBackoffInitial * (1 << doubled), kCrashLoopBackoffMax);
+    // Items that were lost together return at different times. Those that then last a minute are cleared, and only the
+    // culprit stays held back.
+    const uint64_t draw = keyspace::hash_bytes(entry.first, history.early_owner_losses) % 1024;
+    if (doubled > 0) backoff -= backoff / 2048 * static_cast<int64_t>(draw);
+    history.withheld_until = now + backoff;
   }
   if (cause != Cause::kExpired) return;
   history.owner_lost_at = now;
   history.previous_owner = owner;
+  history.kept_for = {};
+  history.previous_lease = {};
+}
+
+// The recorded time and this server's own are both no earlier than the loss, so the earlier one is better.
+void Planner::apply_recorded_loss(Entry& entry, const std::optional<Loss>& recorded) {
+  if (!recorded) {
+    if (const auto found = histories_.find(&entry); found != histories_.end()) found->second.is_loss_recorded = false;
+    return;
+  }
+  ItemHistory& history = histories_[&entry];
+  const bool has_own_time = history.owner_lost_at != Instant::min();
+  history.owner_lost_at = has_own_time ? std::min(history.owner_lost_at, recorded->at) : recorded->at;
+  if (!recorded->worker.empty()) history.previous_owner = recorded->worker;
+  history.kept_for = recorded->kept_for;
+  history.previous_lease = recorded->lease;
+  history.is_loss_recorded = true;
+}
+
+std::optional<std::string> Planner::take_ignored_item() {
+  if (ignored_items_.empty() || items_.size() >= settings_.items_max) return std::nullopt;
+  return std::move(ignored_items_.extract(ignored_items_.begin()).value());
+}
+
+void Planner::release_held_back(Instant now, ByteView name, std::string_view to) {
+  std::vector<Entry*> entries;
+  if (Entry* const named = name.empty() ? nullptr : items_.find(name)) entries.push_back(named);
+  if (name.empty()) {
+    for (const auto& [deadline, item] : item_deadlines_) entries.push_back(items_.find(item));
+  }
+  for (Entry* const entry : entries) {
+    if (const auto found = histories_.find(entry); found != histories_.end()) {
+      found->second.early_owner_losses = 0;
+      found->second.withheld_until = Instant::min();
+    }
+    Item& item = entry->second;
+    if (item.state == ItemState::kWithheld && item.created != Revision()) reconsider_withheld_item(now, *entry);
+    WorkerState* const wanted = to.empty() ? nullptr : find_serving_worker(to);
+    if (wanted == nullptr || item.state != ItemState::kFree) continue;
+    leave_state(*entry);
+    WorkerState* const before = std::exchange(item.next, wanted);
+    enter_state(*entry, ItemState::kFree);
+    reindex_worker(wanted);
+    if (before != nullptr && before != wanted) reindex_worker(before);
+  }
+}
+
+void Planner::reconsider_withheld_item(Instant now, Entry& entry) {
+  leave_state(entry);
+  if (entry.second.created == Revision() && !is_delayed(now, entry)) {
+    unrecorded_losses_.erase(entry.first);
+    histories_.erase(&entry);
+    items_.erase(entry);
+    return;
+  }
+  mark_item_free(now, entry);
+  if (entry.second.next != nullptr) reindex_worker(entry.second.next);
 }
 
 bool Planner::is_delayed(Instant now, const Entry& entry) const {
   const auto found = histories_.find(&entry);
   if (found == histories_.end() || found->second.owner_lost_at == Instant::min()) return false;
-  return now < found->second.owner_lost_at + settings_.delay;
+  return found->second.kept_for == Duration() && now < found->second.owner_lost_at + settings_.delay;
 }
 
 // Makes the item available, now or after its delay. A deleted item is remembered until its delay ends, because the user
@@ -344,7 +433,9 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   }
   ItemHistory& history = found->second;
   const bool was_lost = history.owner_lost_at != Instant::min();
-  WorkerState* const heir = history.previous_owner.empty() ? nullptr : find_serving_worker(history.previous_owner);
+  WorkerState* heir = history.previous_owner.empty() ? nullptr : find_serving_worker(history.previous_owner);
+  if (heir != nullptr && heir->lease == history.previous_lease) heir = nullptr;  // it has not left yet
+  const Duration kept_for = history.kept_for == Duration() ? settings_.rejoin_window : history.kept_for;
   Instant until = kNever;
   if (is_delayed(now, entry)) {
     history.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
@@ -352,12 +443,12 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   } else if (now < history.withheld_until) {
     history.why = v1::HELD_BACK;
     until = history.withheld_until;
-  } else if (was_lost && heir == nullptr && !history.previous_owner.empty() &&
-             now < history.owner_lost_at + settings_.rejoin_window) {
+  } else if (was_lost && heir == nullptr && !history.previous_owner.empty() && now < history.owner_lost_at + kept_for) {
     history.why = v1::KEPT;
-    until = history.owner_lost_at + settings_.rejoin_window;
+    until = history.owner_lost_at + kept_for;
   }
   if (until != kNever) {
+    if (history.why != v1::HELD_BACK && !history.is_loss_recorded) unrecorded_losses_.insert(entry.first);
     item.next = nullptr;
     enter_state(entry, ItemState::kWithheld, until);
     return;
@@ -365,6 +456,7 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   if (heir != nullptr) item.next = heir;
   history.owner_lost_at = Instant::min();
   history.previous_owner.clear();
+  history.kept_for = {};
   if (history.early_owner_losses == 0) histories_.erase(found);
   enter_state(entry, ItemState::kFree);
 }
@@ -374,14 +466,8 @@ void Planner::process_deadlines(Instant now) {
     Entry& entry = *items_.find(item_deadlines_.begin()->second);
     Item& item = entry.second;
     WorkerState* const owner = item.owner;
-    if (item.state == ItemState::kWithheld && item.created == Revision()) {
-      leave_state(entry);
-      histories_.erase(&entry);
-      items_.erase(entry);
-    } else if (item.state == ItemState::kWithheld) {
-      leave_state(entry);
-      mark_item_free(now, entry);
-      if (item.next != nullptr) reindex_worker(item.next);
+    if (item.state == ItemState::kWithheld) {
+      reconsider_withheld_item(now, entry);
     } else if (item.state == ItemState::kRecallBackoff) {
       leave_state(entry);
       enter_state(entry, ItemState::kOwned);
@@ -421,6 +507,22 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   recall_excess_items(now, steps, steps_max);
   rebalance(now, steps, steps_max);
   return steps;
+}
+
+std::vector<std::pair<std::string, Planner::Loss>> Planner::take_unrecorded_losses(size_t count_max) {
+  std::vector<std::pair<std::string, Loss>> losses;
+  while (losses.size() < count_max && !unrecorded_losses_.empty()) {
+    std::string name = std::move(unrecorded_losses_.extract(unrecorded_losses_.begin()).value());
+    const Entry* const entry = items_.find(name);
+    if (entry == nullptr || entry->second.state != ItemState::kWithheld) continue;
+    ItemHistory& history = histories_.at(entry);
+    history.is_loss_recorded = true;
+    losses.emplace_back(std::move(name), Loss{.at = history.owner_lost_at,
+                                              .worker = history.previous_owner,
+                                              .kept_for = history.kept_for,
+                                              .lease = history.previous_lease});
+  }
+  return losses;
 }
 
 void Planner::grant(Entry& entry, WorkerState& to, std::vector<Step>& steps) {

@@ -45,6 +45,8 @@ class Planner {
     uint32_t outgoing_items = 0;    // owned items that are being recalled
     uint32_t items_in_backoff = 0;  // owned items whose recall timed out and is in back-off
     uint32_t incoming_items = 0;    // items that are on their way to this worker
+    Duration outage_grace{};        // see outage.h
+    Instant excused_until = Instant::min();  // an outage explains the loss of its items until then
     [[nodiscard]] uint32_t load() const { return owned_items - outgoing_items + incoming_items; }
   };
   // The decoded ownership key of an item.
@@ -53,6 +55,13 @@ class Planner {
     LeaseId lease;
     ByteView worker;
     ByteView next;  // the next owner; empty unless the item is being recalled
+  };
+  // When and to whom an item lost its last owner.
+  struct Loss {
+    Instant at;
+    std::string worker;   // empty if it is not known
+    Duration kept_for{};  // set if the worker gave the item back for a restart
+    LeaseId lease;        // that worker's session
   };
   // The reason why set_item() is called.
   enum class Cause : uint8_t {
@@ -66,18 +75,26 @@ class Planner {
   Planner& operator=(const Planner&) = delete;
 
   // ---- Updating the index ----
-  void set_settings(const Settings& settings);
+  void set_settings(Instant now, const Settings& settings);
   [[nodiscard]] const Settings& settings() const { return settings_; }
   struct WorkerRegistration {
     LeaseId lease;
     LogIndex record_written_at;
     uint32_t capacity = 0;
     uint32_t weight = 1;
+    Duration outage_grace{};
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
   void remove_worker(const std::string& name);
-  // A `created` revision of zero means that the item does not exist.
-  void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause);
+  // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
+  void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
+                const std::optional<Loss>& recorded = std::nullopt);
+  // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
+  [[nodiscard]] std::optional<std::string> take_ignored_item();
+  // The workers that exist now are not to blame for what they lose soon after `at`.
+  void on_outage(Instant at);
+  // Forgets the early losses of the item, or of all items if the name is empty. `to` names the preferred worker.
+  void release_held_back(Instant now, ByteView name, std::string_view to);
   [[nodiscard]] bool has_item(ByteView name, Revision created) const;
   // Call this once all existing items and workers have been loaded.
   void finish_loading(Instant now) { loaded_at_ = now; }
@@ -99,6 +116,8 @@ class Planner {
   // The planner assumes that the returned steps succeed until set_item() reports otherwise. Their pointers and views
   // are valid until the next change to the planner.
   [[nodiscard]] std::vector<Step> take_steps(Instant now, size_t steps_max);
+  // Returns withheld items whose loss is not in the state yet. Like steps, they are returned once.
+  [[nodiscard]] std::vector<std::pair<std::string, Loss>> take_unrecorded_losses(size_t count_max);
   // Returns when a timer next produces steps, even if the state does not change.
   [[nodiscard]] Instant next_deadline() const {
     return item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first;
@@ -109,7 +128,7 @@ class Planner {
   [[nodiscard]] size_t owned() const { return owned_count_; }
   [[nodiscard]] size_t recalled_count() const { return recalled_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
-  [[nodiscard]] size_t ignored_items() const { return ignored_item_count_; }
+  [[nodiscard]] size_t ignored_items() const { return ignored_items_.size(); }
   struct Summary {
     v1::Unserved why = v1::SERVED;
     Instant until = kNever;          // when the item's delay or back-off ends
@@ -175,6 +194,9 @@ class Planner {
     uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
     v1::Unserved why = v1::SERVED;
     std::string previous_owner;  // the name of the previous owner
+    Duration kept_for{};         // as in Loss
+    LeaseId previous_lease;
+    bool is_loss_recorded = false;
   };
   struct LoadRank {
     uint64_t items = 0;
@@ -225,6 +247,8 @@ class Planner {
   void mark_item_free(Instant now, Entry& entry);
   [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
   void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
+  void apply_recorded_loss(Entry& entry, const std::optional<Loss>& recorded);
+  void reconsider_withheld_item(Instant now, Entry& entry);
   void process_deadlines(Instant now);
   void clear_recall_backoff(const WorkerState& member);
 
@@ -246,6 +270,7 @@ class Planner {
   // the deadlines of items that are withheld, being recalled or in back-off
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
   std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
+  std::set<std::string, std::less<>> unrecorded_losses_;
 
   std::map<LeaseId, WorkerState> workers_;
   std::map<std::string, WorkerState*, std::less<>> serving_workers_;
@@ -256,7 +281,7 @@ class Planner {
   size_t owned_count_ = 0;
   size_t grants_in_flight_ = 0;
   size_t recalled_count_ = 0;
-  size_t ignored_item_count_ = 0;
+  std::set<std::string, std::less<>> ignored_items_;
   UnservedCounts withheld_counts_{};
 };
 

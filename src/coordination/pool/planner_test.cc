@@ -330,9 +330,9 @@ TEST(PlannerTest, AnItemThatEndsItsWorkersIsHeldBack) {
   world.owners.erase("poison");
   world.refresh_item("poison");
   EXPECT_EQ(world.turn(), "");
-  world.now += 19s;
+  world.now += 10s;
   EXPECT_EQ(world.turn(), "");
-  world.now += 1s;
+  world.now += 10s;
   EXPECT_EQ(world.turn(), "+poison>w4");
   world.now += 61s;
   world.expire("w4");
@@ -345,7 +345,7 @@ TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
   world.make(3);
   world.worker("w1", 1);
   world.settle();
-  world.planner.set_settings({.is_being_deleted = true});
+  world.planner.set_settings(Instant(), {.is_being_deleted = true});
   EXPECT_FALSE(world.turn().empty());
   (void)world.answer();
   EXPECT_EQ(world.turn(), "");
@@ -357,6 +357,31 @@ TEST(PlannerTest, ItemsBeyondTheMostAreLeftOut) {
   world.make(3);
   EXPECT_EQ(world.planner.items(), 2U);
   EXPECT_EQ(world.planner.ignored_items(), 1U);
+  EXPECT_FALSE(world.planner.take_ignored_item());
+  const std::string first = world.created.begin()->first;
+  world.created.erase(first);
+  world.refresh_item(first);
+  world.refresh_item(world.planner.take_ignored_item().value());
+  EXPECT_EQ(world.planner.items(), 2U);
+  EXPECT_EQ(world.planner.ignored_items(), 0U);
+}
+
+TEST(PlannerTest, TheItemsBesideOneThatEndsItsWorkerAreCleared) {
+  World world;
+  world.make(20);
+  world.make("poison");
+  int64_t lease = 1;
+  world.worker("w", lease);
+  for (int second = 0; second < 3600; ++second) {
+    world.now += 1s;
+    (void)world.turn();
+    if (!world.owners.contains("poison")) continue;
+    world.expire("w");
+    world.worker("w", ++lease);
+  }
+  (void)world.turn();
+  EXPECT_EQ(world.why("poison"), "HELD_BACK");
+  EXPECT_EQ(world.planner.owned(), 20U);
 }
 
 // After any sequence of events, the planner assigns all items evenly and then stops producing steps.

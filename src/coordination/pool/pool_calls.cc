@@ -11,8 +11,10 @@
 #include "coordination/pool/pool_records.h"
 #include "coordination/pool/pools.h"
 #include "coordination/queue/queue_records.h"
+#include "coordination/queue/queue_refusals.h"
 #include "coordination/recipe.h"
 #include "coordination/sessions.h"
+#include "coordination/timer/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
@@ -81,6 +83,16 @@ class PoolCall : public ReadModifyWriteCall {
   // Returns null while this server is still loading the pool.
   [[nodiscard]] const Planner* planner() const { return host().sessions().pools().find(pool()); }
   [[nodiscard]] const Pools& pools() const { return host().sessions().pools(); }
+  [[nodiscard]] bool check_waits(uint32_t delay_ms, uint32_t rejoin_ms) {
+    return check(delay_ms <= kPoolDelayMsMax, "a delay is at most a minute") &&
+           check(rejoin_ms <= kPoolRejoinMsMax, "rejoin is at most ten minutes");
+  }
+  // Only the leader knows for sure. Another server may have started after the losses, and then expects a grant.
+  [[nodiscard]] bool may_be_held_back(const std::string& item) {
+    const std::optional<Planner::Summary> summary = planner() == nullptr ? std::nullopt : planner()->summary(item);
+    if (!summary || owner_of_item(view(), pool(), item)) return false;
+    return summary->why == v1::HELD_BACK || summary->why == v1::BEING_PLACED || summary->until <= host().now();
+  }
 
  private:
   Request request_;
@@ -93,8 +105,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
 
  protected:
   bool validate_request() override {
-    return check(request().settings().delay_ms() <= kPoolDelayMsMax, "a delay is at most a minute") &&
-           check(request().settings().rejoin_ms() <= kPoolRejoinMsMax, "rejoin is at most ten minutes") &&
+    return check_waits(request().settings().delay_ms(), request().settings().rejoin_ms()) &&
            check(!request().settings().ends(), "use Delete instead of setting `ends`");
   }
   bool needs_pool() const override { return false; }
@@ -103,7 +114,9 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       // A new cluster reaches the feature level within moments, so wait for it.
       host().set_timer(host().now() + kFeatureLevelPollInterval);
     } else if (host().feature_level() < kPoolsFeatureLevel) {
-      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET", "not all servers of the cluster know pools"));
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET",
+                        "pools need feature level 3: upgrade all servers and, if the level is held, run `conclave "
+                        "feature-level raise`"));
     } else if (is_queue(view(), pool())) {
       fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {
@@ -130,6 +143,59 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
 
  private:
   int feature_level_polls_ = 0;
+};
+
+class UpdatePoolCall final : public PoolCall<v1::UpdatePool> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool validate_request() override { return check_waits(request().delay_ms(), request().rejoin_ms()); }
+  bool run_pool_step(uint32_t&, const v1::PoolSettings& settings) override {
+    v1::PoolSettings& changed = *updated_.mutable_settings() = settings;
+    if (request().has_delay_ms()) changed.set_delay_ms(request().delay_ms());
+    if (request().has_rejoin_ms()) changed.set_rejoin_ms(request().rejoin_ms());
+    if (settings.ends()) {
+      fail(native_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("the pool {} is being deleted", pool())));
+    } else if (encode(changed) == encode(settings)) {
+      done();
+    } else {
+      write_command(encode_update_pool(view(), pool(), changed));
+    }
+    return true;
+  }
+  void done() override { answer(updated_.SerializeAsString()); }
+
+ private:
+  v1::PoolUpdated updated_;
+};
+
+class RetryItemsCall final : public PoolCall<v1::RetryItems> {
+ public:
+  using PoolCall::PoolCall;
+
+ protected:
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings&) override {
+    if (planner() == nullptr) {
+      spend_budget(units, units);
+      return false;  // the pool is still loading, so try again in the next turn
+    }
+    const std::string& item = request().item();
+    if (host().feature_level() < kTimersFeatureLevel) {
+      fail(native_error(kQueueControlsNotEnabled));
+    } else if (!item.empty() && !may_be_held_back(item)) {
+      fail(native_error(GrpcCode::kFailedPrecondition, "NOT_HELD_BACK",
+                        fmt::format("{} has no item {} that is held back", pool(), item)));
+    } else {
+      retried_.set_items(item.empty() ? static_cast<int64_t>(planner()->unserved()[v1::HELD_BACK]) : 1);
+      write_command(encode_item_release(view(), pool(), item, {}));
+    }
+    return true;
+  }
+  void done() override { answer(retried_.SerializeAsString()); }
+
+ private:
+  v1::ItemsRetried retried_;
 };
 
 class DeletePoolCall final : public PoolCall<v1::DeletePool> {
@@ -268,6 +334,8 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
     if (!is_worker(view(), pool(), request().to())) {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
                         fmt::format("nobody serves {} as {}", pool(), request().to())));
+    } else if (may_be_held_back(item) && host().feature_level() >= kTimersFeatureLevel) {
+      write_command(encode_item_release(view(), pool(), item, request().to()));
     } else if (!owner) {
       fail(native_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
                         fmt::format("{} of {} has no owner to recall it from", item, pool())));
@@ -349,6 +417,8 @@ class ListPoolsCall final : public InspectionCall {
 }  // namespace
 
 constinit const InspectionFactory kCreatePool = make_inspection<CreatePoolCall>;
+constinit const InspectionFactory kUpdatePool = make_inspection<UpdatePoolCall>;
+constinit const InspectionFactory kRetryItems = make_inspection<RetryItemsCall>;
 constinit const InspectionFactory kDeletePool = make_inspection<DeletePoolCall>;
 constinit const InspectionFactory kDescribePool = make_inspection<DescribePoolCall>;
 constinit const InspectionFactory kListPools = make_inspection<ListPoolsCall>;

@@ -6,6 +6,8 @@
 namespace conclave::coordination {
 
 extern const InspectionFactory kCreatePool;
+extern const InspectionFactory kUpdatePool;
+extern const InspectionFactory kRetryItems;
 extern const InspectionFactory kDeletePool;
 extern const InspectionFactory kDescribePool;
 extern const InspectionFactory kListPools;

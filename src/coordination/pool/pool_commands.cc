@@ -15,6 +15,27 @@ std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings) 
       .build();
 }
 
+std::string encode_update_pool(const keyspace::View& view, ByteView pool, const v1::PoolSettings& settings) {
+  const std::string key = pool_key(pool);
+  const std::optional<keyspace::KeyValue> found = view.get(key);
+  // Writing the sequencer's record fails a grant that was decided under the old settings.
+  return CommandBuilder()
+      .if_mod_revision(key, found ? found->mod : Revision())
+      .put(key, encode(settings), {})
+      .put_record(pool_sequencer_key(pool), "\1", {})
+      .build();
+}
+
+std::string encode_item_release(const keyspace::View& view, ByteView pool, ByteView item, ByteView to) {
+  const std::string key = pool_key(pool);
+  const std::optional<keyspace::KeyValue> found = view.get(key);
+  const ReleaseRecord release{.item = std::string(item), .to = std::string(to)};
+  return CommandBuilder()
+      .if_create_revision(key, found ? found->create : Revision())
+      .put_record(pool_sequencer_key(pool), encode(release), {})
+      .build();
+}
+
 std::string encode_delete_pool(const keyspace::View& view, ByteView pool) {
   const std::string key = pool_key(pool);
   const std::optional<keyspace::KeyValue> found = view.get(key);

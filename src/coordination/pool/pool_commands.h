@@ -14,6 +14,9 @@ namespace conclave::coordination {
 
 // The command fails if the pool already exists.
 [[nodiscard]] std::string encode_create_pool(ByteView pool, const v1::PoolSettings& settings);
+// The pool must exist.
+[[nodiscard]] std::string encode_update_pool(const keyspace::View& view, ByteView pool,
+                                             const v1::PoolSettings& settings);
 // Starts deleting an existing pool. The pool disappears once all its items have been released.
 [[nodiscard]] std::string encode_delete_pool(const keyspace::View& view, ByteView pool);
 
@@ -28,6 +31,10 @@ struct OwnedItem {
 [[nodiscard]] std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item);
 // Builds a command that recalls the item from its owner so that the worker `to` gets it.
 [[nodiscard]] std::string encode_move(const OwnedItem& owner, ByteView to);
+
+// Releases the held-back item, preferably for the worker `to`, or all such items if `item` is empty. The pool must
+// exist.
+[[nodiscard]] std::string encode_item_release(const keyspace::View& view, ByteView pool, ByteView item, ByteView to);
 
 [[nodiscard]] bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker);
 // Returns nullopt if no worker of that name serves the pool.

@@ -6,6 +6,7 @@
 #include "coordination/group/group_operations.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/recipe.h"
+#include "coordination/timer/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
@@ -83,6 +84,9 @@ Plan ServeOperation::plan(const OperationContext& context) {
                "the session serves the pool under another name, or still owns items under another name"};
   } else if (own && !own->lease.is_set()) {
     refusal = {kFailedPrecondition, "NAME_TAKEN", "a key of that name exists without a lease, so it is not a worker"};
+  } else if (own && !is_own_worker && !serve.if_free() && view.session(session_of(own->lease)) != nullptr &&
+             view.system_record(worker_record_key(serve.pool(), serve.worker())) == nullptr) {
+    refusal = {kFailedPrecondition, "NAME_TAKEN", "a member of the pool's group has that name, and is not a worker"};
   } else if (!is_own_worker && members_.count_of(context.session) >= kMembershipsPerSessionMax) {
     refusal = {kFailedPrecondition, "TOO_MANY_GROUPS", "a session is a member of at most 1,024 groups"};
   }
@@ -173,6 +177,7 @@ std::string_view GiveBackOperation::validate(const v1::SessionRequest& request) 
   if (!is_item_name(back.item()) || back.item().find('/') != std::string::npos) {
     return "an item's name has 1 to 512 bytes of UTF-8, without slashes";
   }
+  if (back.keep_ms() > kPoolRejoinMsMax) return "an item is kept for at most ten minutes";
   return back.token() > 0 ? std::string_view() : "a token must be positive";
 }
 
@@ -184,10 +189,19 @@ Plan GiveBackOperation::plan(const OperationContext& context) {
   const v1::GiveBack& back = context.request.give_back();
   const std::string key = ownership_key(back.pool(), back.item());
   // The lease guard keeps a session from releasing another session's item, even if it knows that item's token.
-  return CommandBuilder()
-      .if_create_revision(key, Revision(back.token()))
+  CommandBuilder command;
+  command.if_create_revision(key, Revision(back.token()))
       .if_attached_to_lease(key, lease_of(context.session))
       .erase(key);
+  if (back.keep_ms() == 0 || backend_.feature_level() < kTimersFeatureLevel) return command;
+  const std::optional<keyspace::KeyValue> owned = backend_.view().get(key);
+  const bool is_known = owned && owned->create.value() == back.token();
+  if (!is_known && !context.is_state_current) return NeedsReadRound{};
+  if (!is_known || !backend_.view().get(pool_key(back.pool()))) return command;
+  const LossRecord loss{.worker = std::string(owner_value_of(owned->value).worker),
+                        .kept_for = std::chrono::milliseconds(back.keep_ms()),
+                        .lease = lease_of(context.session)};
+  return command.put_record(loss_timer_key(back.pool(), back.item()), encode_loss_timer(loss, loss.kept_for, {}), {});
 }
 
 Outcome GiveBackOperation::on_applied(const OperationContext& context, bool) {

@@ -47,6 +47,9 @@ class GiveBackOperation final : public Operation {
   GiveBackOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
+  [[nodiscard]] bool reads_keys(const v1::SessionRequest& request) const override {
+    return request.give_back().keep_ms() > 0;
+  }
   void require_access(access::Check& /*check*/, const OperationContext& /*context*/) const override {}
   [[nodiscard]] Plan plan(const OperationContext& context) override;
   [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;

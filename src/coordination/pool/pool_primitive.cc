@@ -11,11 +11,11 @@
 
 namespace conclave::coordination {
 
-PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members)
+PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members, const Timers& timers)
     : options_(parts.options),
       backend_(parts.backend),
       items_(backend_, parts.registry),
-      pools_(permission_check_of(backend_)),
+      pools_(timers, permission_check_of(backend_)),
       review_(kWorkerRecordPrefix,
               [this](Instant now, const keyspace::View& view, ByteView key) { pools_.on_record(now, view, key); }) {
   parts.operations.add(v1::SessionRequest::kServe, std::make_unique<ServeOperation>(parts.backend, members, items_));
@@ -27,7 +27,7 @@ PoolPrimitive::PoolPrimitive(const SessionParts& parts, SessionMembers& members)
 void PoolPrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
   const keyspace::View& view = backend_.view();
   for (const keyspace::RecordChange& change : applied.effects.records) {
-    if (change.key.starts_with(kWorkerRecordPrefix)) pools_.on_record(now, view, change.key);
+    pools_.on_record(now, view, change.key);
     review_.on_record(now, view, change.key);
   }
   follow_events(applied);
@@ -54,7 +54,7 @@ void PoolPrimitive::follow_events(const keyspace::Applied& applied) {
 
 std::optional<Proposal> PoolPrimitive::next_proposal(Instant now) {
   if (review_.is_running()) return std::nullopt;
-  std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view());
+  std::optional<Pools::Decision> decision = pools_.next_proposal(now, backend_.view(), backend_.feature_level());
   if (!decision) return std::nullopt;
   return Proposal{
       .command = std::move(decision->command),

@@ -11,7 +11,7 @@ namespace conclave::coordination {
 
 class PoolPrimitive final : public Primitive {
  public:
-  PoolPrimitive(const SessionParts& parts, SessionMembers& members);
+  PoolPrimitive(const SessionParts& parts, SessionMembers& members, const Timers& timers);
   [[nodiscard]] const Pools& pools() const { return pools_; }
   // A running task has the same ownership key as an item, so queues use this too.
   [[nodiscard]] SessionItems& items() { return items_; }
@@ -19,6 +19,7 @@ class PoolPrimitive final : public Primitive {
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override { pools_.begin_rebuild(); }
   void on_access_changed() override { review_.begin(); }
+  void on_outage(Instant now) override { pools_.on_outage(now); }
   void set_leader_term(Term term) override { pools_.set_leader_term(term); }
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
   [[nodiscard]] Instant next_deadline() const override { return pools_.next_deadline(); }

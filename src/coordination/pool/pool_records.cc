@@ -7,12 +7,16 @@
 
 #include "coordination/lock/claim_record.h"
 #include "coordination/recipe.h"
+#include "coordination/timer/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
 
 constexpr uint8_t kFormatVersion = 1;
 constexpr size_t kWorkerNameBytesMax = 128;
+// An item's timer outlasts its wait, so that a server that starts just then does not take the loss for a new one.
+constexpr Duration kLossTimerSurplus = std::chrono::minutes(1);
+constexpr uint64_t kLossMsMax = 3'600'000;
 constexpr std::string_view kNulSeparator("\0", 1);
 
 }  // namespace
@@ -150,6 +154,73 @@ bool decode(ByteView bytes, WorkerRecord& out) {
   }
   out = {
       .capacity = static_cast<uint32_t>(capacity), .weight = static_cast<uint32_t>(weight), .is_drained = drained == 1};
+  return true;
+}
+
+// ---- Losses and releases ----
+
+std::string loss_timer_key(ByteView pool, ByteView item) {
+  return concat({kLossTimerPrefix, pool, kNulSeparator, item});
+}
+
+std::optional<PoolItemName> parse_loss_timer_key(ByteView record_key) {
+  if (!record_key.starts_with(kLossTimerPrefix)) return std::nullopt;
+  record_key.remove_prefix(kLossTimerPrefix.size());
+  const size_t zero = record_key.find('\0');
+  if (zero == ByteView::npos || zero + 1 == record_key.size()) return std::nullopt;
+  return PoolItemName{.pool = record_key.substr(0, zero), .item = record_key.substr(zero + 1)};
+}
+
+std::string encode(const LossRecord& record) {
+  std::string out;
+  ByteWriter writer(out);
+  writer.varint(static_cast<uint64_t>(to_milliseconds(record.length)));
+  writer.sized(record.worker);
+  writer.varint(static_cast<uint64_t>(to_milliseconds(record.kept_for)));
+  writer.varint(static_cast<uint64_t>(record.lease.value()));
+  return out;
+}
+
+bool decode(ByteView bytes, LossRecord& out) {
+  ByteReader reader(bytes);
+  const uint64_t length_ms = reader.varint();
+  const ByteView worker = reader.sized();
+  const uint64_t kept_for_ms = reader.varint();
+  const uint64_t lease = reader.varint();
+  if (!reader.finished() || length_ms > kLossMsMax || kept_for_ms > kLossMsMax) return false;
+  out = {.length = std::chrono::milliseconds(length_ms),
+         .worker = std::string(worker),
+         .kept_for = std::chrono::milliseconds(kept_for_ms),
+         .lease = LeaseId(static_cast<int64_t>(lease))};
+  return true;
+}
+
+std::string encode_loss_timer(LossRecord loss, Duration wait, Duration passed) {
+  loss.length = std::chrono::ceil<std::chrono::milliseconds>(wait) + kLossTimerSurplus;
+  const std::string payload = encode(loss);
+  return encode(TimerRecord{.time = std::max(loss.length - passed, Duration()), .payload = payload});
+}
+
+std::string pool_sequencer_key(ByteView pool) {
+  return concat({kPoolSequencerRecordPrefix, pool});
+}
+
+std::string encode(const ReleaseRecord& record) {
+  std::string out;
+  ByteWriter writer(out);
+  writer.fixed(kFormatVersion);
+  writer.sized(record.item);
+  writer.sized(record.to);
+  return out;
+}
+
+bool decode(ByteView bytes, ReleaseRecord& out) {
+  ByteReader reader(bytes);
+  const uint8_t version = reader.fixed<uint8_t>();
+  const ByteView item = reader.sized();
+  const ByteView to = reader.sized();
+  if (!reader.finished() || version != kFormatVersion) return false;
+  out = {.item = std::string(item), .to = std::string(to)};
   return true;
 }
 

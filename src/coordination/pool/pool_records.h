@@ -6,6 +6,7 @@
 //   POOL.workers/WORKER         the worker's group membership, with its address
 //   worker/POOL\0WORKER         a record with the worker's capacity and weight, on the session's lease
 //   decided/POOL                a record that each leader command checks and rewrites, which serialises them
+//   timer/item/POOL\0ITEM       a timer that says when the item lost its owner, until it gets the next
 #pragma once
 
 #include <cstdint>
@@ -16,6 +17,7 @@
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
 #include "keyspace/interface.h"
@@ -36,6 +38,7 @@ inline constexpr std::string_view kOwnershipKeyPrefix = "/.conclave/owned/";
 inline constexpr std::string_view kPoolKeyPrefix = "/.conclave/pools/";
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
+inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
 // A pool's workers form a group whose name is the pool's name with this suffix.
 inline constexpr std::string_view kWorkerGroupSuffix = ".workers";
 // Takes the place of the next owner's name when a recalled item has no next owner.
@@ -91,5 +94,31 @@ struct WorkerName {
 [[nodiscard]] std::optional<WorkerName> parse_worker_record_key(ByteView record_key);
 [[nodiscard]] std::string encode(const WorkerRecord& record);
 [[nodiscard]] bool decode(ByteView bytes, WorkerRecord& out);
+
+// The payload of an item's timer. The item lost its owner `length` before the timer ends.
+struct LossRecord {
+  Duration length{};
+  std::string worker;   // empty if it is not known
+  Duration kept_for{};  // set if the worker gave the item back for a restart
+  LeaseId lease;        // that worker's session
+  friend bool operator==(const LossRecord&, const LossRecord&) = default;
+};
+[[nodiscard]] std::string loss_timer_key(ByteView pool, ByteView item);
+[[nodiscard]] std::optional<PoolItemName> parse_loss_timer_key(ByteView record_key);
+[[nodiscard]] std::string encode(const LossRecord& record);
+[[nodiscard]] bool decode(ByteView bytes, LossRecord& out);
+// Returns the timer for an item that waits this long after a loss, of which `passed` has passed. It sets `length`.
+[[nodiscard]] std::string encode_loss_timer(LossRecord loss, Duration wait, Duration passed);
+
+// An operator's request to release held-back items. It is written into the pool's sequencer record, where every server
+// sees it once.
+struct ReleaseRecord {
+  std::string item;  // empty for all items
+  std::string to;    // the worker that should get the item, if any
+  friend bool operator==(const ReleaseRecord&, const ReleaseRecord&) = default;
+};
+[[nodiscard]] std::string pool_sequencer_key(ByteView pool);
+[[nodiscard]] std::string encode(const ReleaseRecord& record);
+[[nodiscard]] bool decode(ByteView bytes, ReleaseRecord& out);
 
 }  // namespace conclave::coordination

@@ -5,7 +5,9 @@
 #include "base/assert.h"
 #include "base/mark.h"
 #include "coordination/command_builder.h"
+#include "coordination/outage.h"
 #include "coordination/recipe.h"
+#include "coordination/timer/timers.h"
 
 namespace conclave::coordination {
 namespace {
@@ -18,8 +20,8 @@ constexpr size_t kStepsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
 constexpr Duration kRetryDelay = milliseconds(100);
 
 Planner::Settings settings_of(const v1::PoolSettings& settings) {
-  return {.delay = milliseconds(settings.delay_ms()),
-          .rejoin_window = milliseconds(settings.rejoin_ms()),
+  return {.delay = with_drift_margin(milliseconds(settings.delay_ms())),
+          .rejoin_window = with_drift_margin(milliseconds(settings.rejoin_ms())),
           .is_being_deleted = settings.ends()};
 }
 
@@ -66,6 +68,27 @@ void Pools::on_event(const keyspace::Version& event, bool expired) {
 }
 
 void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
+  if (const std::optional<PoolItemName> lost = parse_loss_timer_key(key)) {
+    if (pools_.contains(lost->pool)) pending_changes_.push_back({std::string(lost->pool), std::string(lost->item)});
+  } else if (key.starts_with(kPoolSequencerRecordPrefix)) {
+    const auto found = pools_.find(key.substr(kPoolSequencerRecordPrefix.size()));
+    const keyspace::Record* const record = view.system_record(key);
+    ReleaseRecord release;
+    if (found == pools_.end() || record == nullptr || !decode(record->value, release)) return;
+    REACHED(pool_items_released);
+    found->second->planner.release_held_back(now, release.item, release.to);
+    pools_to_plan_.insert(found->first);
+  } else {
+    refresh_worker(now, view, key);
+  }
+}
+
+void Pools::on_outage(Instant now) {
+  outage_at_ = now;
+  for (const auto& [name, pool] : pools_) pool->planner.on_outage(now);
+}
+
+void Pools::refresh_worker(Instant now, const keyspace::View& view, ByteView key) {
   const std::optional<WorkerName> name = parse_worker_record_key(key);
   if (!name) return;
   const auto found = pools_.find(name->pool);
@@ -84,7 +107,8 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
                           {.lease = record->lease,
                            .record_written_at = record->last_write_index,
                            .capacity = decoded.is_drained ? 0 : decoded.capacity,
-                           .weight = decoded.weight});
+                           .weight = decoded.weight,
+                           .outage_grace = outage_grace_of(view, record->lease)});
 }
 
 void Pools::begin_load_phase(LoadPhase phase) {
@@ -92,7 +116,7 @@ void Pools::begin_load_phase(LoadPhase phase) {
   next_key_to_load_.clear();
 }
 
-void Pools::refresh_settings(const keyspace::View& view, const std::string& name) {
+void Pools::refresh_settings(Instant now, const keyspace::View& view, const std::string& name) {
   const std::optional<v1::PoolSettings> settings = pool_settings(view, name);
   const auto found = pools_.find(name);
   if (!settings) {
@@ -105,11 +129,10 @@ void Pools::refresh_settings(const keyspace::View& view, const std::string& name
     return;
   }
   if (found != pools_.end()) {
-    found->second->planner.set_settings(settings_of(*settings));
+    found->second->planner.set_settings(now, settings_of(*settings));
     pools_to_plan_.insert(name);
     return;
   }
-  if (pools_.size() >= kPoolsMax) return;
   auto pool = std::make_unique<Pool>(settings_of(*settings));
   pool->number = ++last_pool_number_;
   pool->steps_max = kStepsPerCommandMax;
@@ -119,7 +142,7 @@ void Pools::refresh_settings(const keyspace::View& view, const std::string& name
 
 void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause) {
   if (changed.item.empty()) {
-    refresh_settings(view, changed.pool);
+    refresh_settings(now, view, changed.pool);
     return;
   }
   const auto found = pools_.find(changed.pool);
@@ -134,8 +157,42 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
   }
   // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
   const bool is_known = found->second->is_loaded || cause == Planner::Cause::kExpired;
-  found->second->planner.set_item(now, changed.item, created, owner,
-                                  is_known ? cause : Planner::Cause::kLoadedAtRebuild);
+  Planner& planner = found->second->planner;
+  planner.set_item(now, changed.item, created, owner, is_known ? cause : Planner::Cause::kLoadedAtRebuild,
+                   owner ? std::nullopt : recorded_loss(now, view, changed));
+  if (std::optional<std::string> ignored = planner.take_ignored_item()) {
+    pending_changes_.push_back({.pool = found->first, .item = std::move(*ignored)});
+  }
+}
+
+std::optional<Planner::Loss> Pools::recorded_loss(Instant now, const keyspace::View& view,
+                                                  const PendingChange& item) const {
+  const std::string key = loss_timer_key(item.pool, item.item);
+  const keyspace::Record* const record = view.system_record(key);
+  const std::optional<TimerRecord> timer = record == nullptr ? std::nullopt : decode_timer(record->value);
+  LossRecord loss;
+  if (!timer || !decode(timer->payload, loss)) return std::nullopt;
+  const Duration passed = std::max(loss.length - timers_.time_left(now, key).value_or(loss.length), Duration());
+  return Planner::Loss{.at = now - with_drift_margin(passed),
+                       .worker = std::move(loss.worker),
+                       .kept_for = with_drift_margin(loss.kept_for),
+                       .lease = loss.lease};
+}
+
+std::optional<std::string> Pools::read_losses(Instant now, const keyspace::View& view, ByteView prefix, ByteView from,
+                                              size_t keys_max) {
+  std::optional<std::string> next;
+  view.scan_records(prefix, from, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
+    if (keys_max-- == 0) {
+      next.emplace(key);
+      return false;
+    }
+    if (const std::optional<PoolItemName> lost = parse_loss_timer_key(key)) {
+      refresh_item(now, view, {std::string(lost->pool), std::string(lost->item)}, Planner::Cause::kOrdinaryChange);
+    }
+    return true;
+  });
+  return next;
 }
 
 void Pools::after_entry(Instant now, const keyspace::View& view, size_t keys_max) {
@@ -146,9 +203,11 @@ void Pools::work(Instant now, const keyspace::View& view, size_t keys_max) {
   keys_max -= process_changes(now, view, keys_max);
   if (keys_max == 0) return;
   if (is_listing_pools_) {
-    list_pools(view, keys_max);
+    list_pools(now, view, keys_max);
   } else if (!pools_to_load_.empty()) {
     load_next_batch(now, view, keys_max);
+  } else if (next_loss_to_reread_) {
+    next_loss_to_reread_ = read_losses(now, view, kLossTimerPrefix, *next_loss_to_reread_, keys_max);
   }
 }
 
@@ -165,7 +224,7 @@ size_t Pools::process_changes(Instant now, const keyspace::View& view, size_t ke
   return before - keys_max;
 }
 
-void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
+void Pools::list_pools(Instant now, const keyspace::View& view, size_t keys_max) {
   std::vector<std::string> names;
   const std::string end = claim_prefix_end(kPoolKeyPrefix);
   const std::optional<std::string> next =
@@ -173,12 +232,12 @@ void Pools::list_pools(const keyspace::View& view, size_t keys_max) {
         names.emplace_back(key.key.substr(kPoolKeyPrefix.size()));
         return true;
       });
-  for (const std::string& name : names) refresh_settings(view, name);
+  for (const std::string& name : names) refresh_settings(now, view, name);
   is_listing_pools_ = next.has_value();
   if (next) next_key_to_list_ = *next;
 }
 
-// Loads a batch of the next pool: first its workers, then its items, then the owners of deleted items.
+// Loads a batch of the next pool: first its workers, then its items, then the owners and timers of deleted items.
 void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys_max) {
   const std::string name = pools_to_load_.front();
   Pool& pool = *pools_.find(name)->second;
@@ -189,9 +248,24 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
                         records.emplace_back(key);
                         return true;
                       });
-    for (const std::string& record : records) on_record(now, view, record);
+    for (const std::string& record : records) refresh_worker(now, view, record);
     if (records.size() < keys_max) return begin_load_phase(LoadPhase::kItems);
     next_key_to_load_ = records.back() + '\0';
+    return;
+  }
+  if (load_phase_ == LoadPhase::kLosses) {
+    const std::optional<std::string> next =
+        read_losses(now, view, loss_timer_key(name, {}), next_key_to_load_, keys_max);
+    if (next) {
+      next_key_to_load_ = *next;
+      return;
+    }
+    begin_load_phase(LoadPhase::kWorkers);
+    pools_to_load_.pop_front();
+    pool.is_loaded = true;
+    pool.planner.finish_loading(now);
+    pool.planner.on_outage(outage_at_);
+    pools_to_plan_.insert(name);
     return;
   }
   const std::string prefix = load_phase_ == LoadPhase::kItems ? item_key(name, {}) : ownership_key(name, {});
@@ -207,14 +281,8 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
   }
   if (next) {
     next_key_to_load_ = *next;
-  } else if (load_phase_ == LoadPhase::kItems) {
-    begin_load_phase(LoadPhase::kOwners);
   } else {
-    begin_load_phase(LoadPhase::kWorkers);
-    pools_to_load_.pop_front();
-    pool.is_loaded = true;
-    pool.planner.finish_loading(now);
-    pools_to_plan_.insert(name);
+    begin_load_phase(load_phase_ == LoadPhase::kItems ? LoadPhase::kOwners : LoadPhase::kLosses);
   }
 }
 
@@ -223,6 +291,7 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
 void Pools::set_leader_term(Term term) {
   if (leader_term_ == term) return;
   leader_term_ = term;
+  if (term != Term()) next_loss_to_reread_.emplace();
   for (const auto& [name, pool] : pools_) pools_to_plan_.insert(name);
 }
 
@@ -233,7 +302,7 @@ void Pools::set_deadline(const std::string& name, Pool& pool, Instant deadline) 
   if (deadline != kNever) pool_deadlines_.emplace(deadline, name);
 }
 
-std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view) {
+std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
   // Plan only when the index has caught up with all changes.
   if (leader_term_ == Term() || !expired_items_.empty() || !pending_changes_.empty()) return std::nullopt;
   while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
@@ -248,7 +317,7 @@ std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace:
     // A skipped pool is queued again when it has been loaded or its command completes.
     if (found == pools_.end() || !found->second->is_loaded || found->second->has_command_in_flight) continue;
     Pool& pool = *found->second;
-    std::optional<std::string> command = build_next_command(now, view, name, pool);
+    std::optional<std::string> command = build_next_command(now, view, feature_level, name, pool);
     set_deadline(name, pool, pool.planner.next_deadline());
     if (!command) continue;
     pool.has_command_in_flight = true;
@@ -257,25 +326,52 @@ std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace:
   return std::nullopt;
 }
 
-std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, const std::string& name,
-                                                     Pool& pool) {
+std::optional<std::string> Pools::build_next_command(Instant now, const keyspace::View& view, uint64_t feature_level,
+                                                     const std::string& name, Pool& pool) {
   const std::vector<Planner::Step> steps = pool.planner.take_steps(now, pool.steps_max);
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
   CommandBuilder command;
-  const std::string decided = std::string(kPoolSequencerRecordPrefix) + name;
+  const std::string decided = pool_sequencer_key(name);
   const keyspace::Record* const last = view.system_record(decided);
   command.if_record_written_at(decided, last == nullptr ? LogIndex() : last->last_write_index);
-  if (!steps.empty()) {
+  add_steps(view, name, pool, steps, command);
+  if (feature_level >= kTimersFeatureLevel && !pool.planner.settings().is_being_deleted) {
+    add_losses(now, name, pool, pool.steps_max - steps.size(), command);
+  }
+  if (!pool.items.empty()) {
     command.put_record(decided, "\1", {});
-    add_steps(view, name, pool, steps, command);
     return command.build();
   }
   if (!pool.planner.settings().is_being_deleted || pool.planner.owned() > 0) return std::nullopt;
   const std::string key = pool_key(name);
   const std::optional<keyspace::KeyValue> settings = view.get(key);
   if (!settings) return std::nullopt;
+  command.if_create_revision(key, settings->create);
+  size_t timers = 0;
+  view.scan_records(loss_timer_key(name, {}), {}, kStepsPerCommandMax, [&](ByteView timer, const keyspace::Record&) {
+    command.erase_record(timer);
+    ++timers;
+    return true;
+  });
+  if (timers == kStepsPerCommandMax) return command.build();
   REACHED(pool_deleted);
-  return command.if_create_revision(key, settings->create).erase(key).erase_record(decided).build();
+  return command.erase(key).erase_record(decided).build();
+}
+
+// A server that starts later reads from these timers how long the items still wait, and for whom.
+void Pools::add_losses(Instant now, const std::string& name, Pool& pool, size_t count_max, CommandBuilder& command) {
+  const Planner::Settings& settings = pool.planner.settings();
+  for (auto& [item, loss] : pool.planner.take_unrecorded_losses(count_max)) {
+    REACHED(pool_loss_recorded);
+    const Duration wait = std::max({settings.delay, settings.rejoin_window, loss.kept_for});
+    const LossRecord record{.worker = loss.worker,
+                            .kept_for = std::chrono::round<milliseconds>(without_drift_margin(loss.kept_for)),
+                            .lease = loss.lease};
+    // The sequencer keeps grants out, so the loss is still the item's last one.
+    command.put_record(loss_timer_key(name, item), encode_loss_timer(record, wait, without_drift_margin(now - loss.at)),
+                       {});
+    pool.items.push_back(std::move(item));
+  }
 }
 
 void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
@@ -294,6 +390,8 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
       command.if_create_revision(key, Revision())
           .if_create_revision(item_key(name, step.item), step.created)
           .put(key, encode_owner(worker.name, {}), worker.lease);
+      const std::string timer = loss_timer_key(name, step.item);
+      if (view.system_record(timer) != nullptr) command.erase_record(timer);
       continue;
     }
     std::string_view next;

@@ -29,12 +29,13 @@
 namespace conclave::coordination {
 
 class CommandBuilder;
+class Timers;
 
 inline constexpr size_t kPoolsMax = 1000;
 
 class Pools {
  public:
-  explicit Pools(WorkerPermissionCheck may_work = allow_all_workers) : may_work_(std::move(may_work)) {}
+  Pools(const Timers& timers, WorkerPermissionCheck may_work) : timers_(timers), may_work_(std::move(may_work)) {}
 
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
@@ -43,7 +44,10 @@ class Pools {
   // Queues the item that the event changed. `expired` is true if the event's entry expired sessions.
   void on_event(const keyspace::Version& event, bool expired);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
-  [[nodiscard]] bool has_work() const { return !expired_items_.empty() || !pending_changes_.empty() || is_loading(); }
+  void on_outage(Instant now);
+  [[nodiscard]] bool has_work() const {
+    return !expired_items_.empty() || !pending_changes_.empty() || is_loading() || next_loss_to_reread_;
+  }
   // Processes the queued changes after an entry, unless there are more than `keys_max`. Larger backlogs are left to
   // work(), because one turn of the event loop can apply thousands of entries.
   void after_entry(Instant now, const keyspace::View& view, size_t keys_max);
@@ -59,7 +63,7 @@ class Pools {
     std::string command;
   };
   // Returns the next command to propose, if this server is the leader. Report its outcome with on_proposal_finished().
-  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level);
   void on_proposal_finished(Instant now, const std::string& pool, uint64_t number, ProposalOutcome outcome);
   [[nodiscard]] Instant next_deadline() const {
     return leader_term_ == Term() || pool_deadlines_.empty() ? kNever : pool_deadlines_.begin()->first;
@@ -88,18 +92,26 @@ class Pools {
     std::string pool;
     std::string item;  // empty if the pool's settings changed
   };
-  enum class LoadPhase : uint8_t { kWorkers, kItems, kOwners };
+  enum class LoadPhase : uint8_t { kWorkers, kItems, kOwners, kLosses };
 
   [[nodiscard]] bool is_loading() const { return is_listing_pools_ || !pools_to_load_.empty(); }
   // Returns the number of changes processed.
   size_t process_changes(Instant now, const keyspace::View& view, size_t keys_max);
   void refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause);
-  void refresh_settings(const keyspace::View& view, const std::string& name);
-  void list_pools(const keyspace::View& view, size_t keys_max);
+  void refresh_worker(Instant now, const keyspace::View& view, ByteView key);
+  [[nodiscard]] std::optional<Planner::Loss> recorded_loss(Instant now, const keyspace::View& view,
+                                                           const PendingChange& item) const;
+  // Refreshes up to `keys_max` items that have a timer. Returns the key at which to go on.
+  std::optional<std::string> read_losses(Instant now, const keyspace::View& view, ByteView prefix, ByteView from,
+                                         size_t keys_max);
+  void refresh_settings(Instant now, const keyspace::View& view, const std::string& name);
+  void list_pools(Instant now, const keyspace::View& view, size_t keys_max);
   void begin_load_phase(LoadPhase phase);
   void load_next_batch(Instant now, const keyspace::View& view, size_t keys_max);
   [[nodiscard]] std::optional<std::string> build_next_command(Instant now, const keyspace::View& view,
-                                                              const std::string& name, Pool& pool);
+                                                              uint64_t feature_level, const std::string& name,
+                                                              Pool& pool);
+  static void add_losses(Instant now, const std::string& name, Pool& pool, size_t count_max, CommandBuilder& command);
   static void add_steps(const keyspace::View& view, const std::string& name, Pool& pool,
                         const std::vector<Planner::Step>& steps, CommandBuilder& command);
   void set_deadline(const std::string& name, Pool& pool, Instant deadline);
@@ -109,7 +121,9 @@ class Pools {
   std::deque<PendingChange>
       expired_items_;  // items of expired sessions; processed first, so that their delay is applied
   std::deque<PendingChange> pending_changes_;
+  const Timers& timers_;
   WorkerPermissionCheck may_work_;
+  Instant outage_at_ = Instant::min();
   Term leader_term_;
   std::set<std::string> pools_to_plan_;  // pools that changed since they were last planned
   std::set<std::pair<Instant, std::string>> pool_deadlines_;
@@ -120,6 +134,8 @@ class Pools {
   std::deque<std::string> pools_to_load_;
   LoadPhase load_phase_ = LoadPhase::kWorkers;
   std::string next_key_to_load_;
+  // A server that read a timer while it lagged took the loss for too recent, so a new leader reads them again.
+  std::optional<std::string> next_loss_to_reread_;
 };
 
 }  // namespace conclave::coordination

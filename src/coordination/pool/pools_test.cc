@@ -2,6 +2,8 @@
 #include <gtest/gtest.h>
 
 #include "coordination/command_builder.h"
+#include "coordination/lock/owned_claim.h"
+#include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/testing/fake_backend.h"
 
@@ -214,6 +216,99 @@ TEST_F(PoolsTest, APoolIsGoneOnceItsItemsAreBack) {
   EXPECT_TRUE(backend_.view().get("p/a")) << "the items are their user's";
   create("p");
   EXPECT_EQ(owner_of("a"), "w1 on 1") << "who served it serves it again";
+}
+
+TEST_F(PoolsTest, ADelayAndARejoinWindowSurviveRestarts) {
+  v1::PoolSettings settings;
+  settings.set_delay_ms(30'000);
+  settings.set_rejoin_ms(90'000);
+  create("p", settings);
+  backend_.advance(31s);
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(2, 1, "w2"));
+  backend_.expire(1);
+  for (int round = 0; round < 9; ++round) {
+    backend_.advance(10s);
+    backend_.restart();
+  }
+  EXPECT_EQ(owner_of("a"), "none");
+  backend_.advance(6s);
+  EXPECT_EQ(owner_of("a"), "w2 on 2");
+  EXPECT_EQ(backend_.record_keys(), "decided/p worker/p|w2");
+}
+
+TEST_F(PoolsTest, AChangedDelayAppliesToItemsThatWait) {
+  v1::PoolSettings settings;
+  settings.set_delay_ms(60'000);
+  create("p", settings);
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  backend_.advance(10s);
+  EXPECT_EQ(owner_of("a"), "none");
+  create("p");
+  EXPECT_EQ(owner_of("a"), "w1 on 1");
+}
+
+TEST_F(PoolsTest, AnItemWaitsForAWorkerThatRestarts) {
+  make("a");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(2, 1, "w2"));
+  v1::SessionRequest back = TestStream::operation_of(1, 2);
+  back.mutable_give_back()->set_pool("p");
+  back.mutable_give_back()->set_item("a");
+  back.mutable_give_back()->set_token(token_of("a"));
+  back.mutable_give_back()->set_keep_ms(30'000);
+  (void)round_trip(back);
+  backend_.advance(29s);
+  EXPECT_EQ(owner_of("a"), "none");
+  (void)round_trip(serve_of(3, 1, "w1"));
+  EXPECT_EQ(owner_of("a"), "w1 on 3");
+}
+
+TEST_F(PoolsTest, OutagesHoldNoItemBackAndAnOperatorCanReleaseOne) {
+  make("a");
+  int64_t session = 10;
+  const auto serve = [&] {
+    stream_.open(++session);
+    (void)round_trip(serve_of(session, 1, "w"));
+  };
+  for (const bool is_outage : {true, false}) {
+    for (int loss = 0; loss < 3; ++loss) {
+      serve();
+      ASSERT_EQ(owner_of("a"), fmt::format("w on {}", session));
+      if (is_outage) backend_.sessions().on_outage(backend_.now);
+      backend_.advance(10s);
+      backend_.expire(session);
+    }
+  }
+  serve();
+  (void)round_trip(serve_of(2, 1, "w2"));
+  EXPECT_EQ(owner_of("a"), "none");
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, encode_item_release(backend_.view(), "p", "a", "w"));
+  backend_.settle();
+  EXPECT_EQ(owner_of("a"), fmt::format("w on {}", session));
+}
+
+TEST_F(PoolsTest, AnOwnerIsToldOfANewValue) {
+  make("a", "small");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  make("a", "large");
+  EXPECT_EQ(stream_.responses(), "1 items of p ~a=large");
+}
+
+TEST_F(PoolsTest, AGroupsMemberAndAWorkerDoNotReplaceEachOther) {
+  const auto join = [&](int64_t session, const std::string& member) {
+    v1::SessionRequest request = TestStream::operation_of(session, 1);
+    request.mutable_join()->set_group("p.workers");
+    request.mutable_join()->set_member(member);
+    return round_trip(request);
+  };
+  (void)round_trip(serve_of(1, 1, "w1"));
+  EXPECT_EQ(join(2, "w1"), "2#1 error NAME_TAKEN");
+  (void)join(2, "guest");
+  EXPECT_EQ(round_trip(serve_of(3, 1, "guest")), "3#1 error NAME_TAKEN");
+  EXPECT_FALSE(owned_claim_of(backend_.view(), "p.workers", 0)) << "so `locks break` cannot evict it";
 }
 
 TEST_F(PoolsTest, BadRequestsAreRefused) {

@@ -21,6 +21,7 @@ void set_item(v1::OwnedItem& out, ByteView item, int64_t token) {
 void set_value(v1::OwnedItem& out, const keyspace::View& view, ByteView pool) {
   const std::optional<keyspace::KeyValue> item = view.get(item_key(pool, out.item()));
   if (!item) return;
+  out.set_revision(item->mod.value());
   const bool is_task = is_queue(view, pool);
   if (is_task) out.set_attempts(task_record(view, pool, *item).attempts);
   if (item->value.size() <= (is_task ? kTaskBytesMax : kItemValueBytesMax)) {
@@ -67,6 +68,12 @@ class SessionItems::ItemMessages {
   }
   void add(ByteView name, int64_t token, const keyspace::View& view, ByteView pool) {
     v1::OwnedItem& item = *last().add_yours();
+    set_item(item, name, token);
+    set_value(item, view, pool);
+    bytes_ += item.ByteSizeLong();
+  }
+  void add_changed(ByteView name, int64_t token, const keyspace::View& view, ByteView pool) {
+    v1::OwnedItem& item = *last().add_changed();
     set_item(item, name, token);
     set_value(item, view, pool);
     bytes_ += item.ByteSizeLong();
@@ -176,15 +183,21 @@ void SessionItems::send_items(SessionId session, const std::string& name, ItemMe
 
 void SessionItems::on_event(const keyspace::Version& event) {
   const ByteView key = event.key->bytes();
-  if (!key.starts_with(kOwnershipKeyPrefix)) return;
+  if (!key.starts_with(kOwnershipKeyPrefix)) {
+    if (event.is_tombstone() || event.version == 1 || ownerships_.empty()) return;
+    std::string owner_key = concat({kOwnershipKeyPrefix, key});
+    if (ownerships_.contains(owner_key)) keys_with_new_values_.push_back(std::move(owner_key));
+    return;
+  }
   const bool owner_is_attached = event.lease() != 0 && registry_.is_attached(session_of(LeaseId(event.lease())));
   if (owner_is_attached || ownerships_.contains(key)) changed_keys_.emplace_back(key);
 }
 
 void SessionItems::finish_entry() {
-  if (changed_keys_.empty()) return;
+  if (changed_keys_.empty() && keys_with_new_values_.empty()) return;
   PendingUpdates updates;
   for (const std::string& key : std::exchange(changed_keys_, {})) check_ownership(key, updates);
+  for (const std::string& key : std::exchange(keys_with_new_values_, {})) report_new_value(key, updates);
   for (auto& [to, messages] : updates) send_items(to.first, to.second, messages, false);
 }
 
@@ -221,6 +234,14 @@ void SessionItems::check_ownership(const std::string& key, PendingUpdates& updat
   if (is_recalled && !owned->second.is_recalled)
     set_item(*updates[{session, pool}].last().add_wanted(), name.item, token);
   owned->second = {.session = session, .token = token, .is_recalled = is_recalled};
+}
+
+void SessionItems::report_new_value(const std::string& key, PendingUpdates& updates) {
+  const auto owned = ownerships_.find(key);
+  if (owned == ownerships_.end()) return;
+  const PoolItemName name = parse_ownership_key(key);
+  updates[{owned->second.session, std::string(name.pool)}].add_changed(name.item, owned->second.token, backend_.view(),
+                                                                       name.pool);
 }
 
 void SessionItems::on_too_many_events() {

@@ -55,6 +55,7 @@ class SessionItems {
   using PendingUpdates =
       std::map<std::pair<SessionId, std::string>, ItemMessages>;  // by session and the name of the pool or queue
   void check_ownership(const std::string& key, PendingUpdates& updates);
+  void report_new_value(const std::string& key, PendingUpdates& updates);
   void send_items(SessionId session, const std::string& name, ItemMessages& messages, bool whole);
 
   SessionsBackend& backend_;
@@ -62,6 +63,7 @@ class SessionItems {
   std::unordered_map<SessionId, std::set<std::string>> keys_by_session_;          // the ownership keys of each session
   std::unordered_map<std::string, Ownership, Hash, std::equal_to<>> ownerships_;  // by ownership key
   std::vector<std::string> changed_keys_;
+  std::vector<std::string> keys_with_new_values_;  // the ownership keys of items that were written again
   std::vector<SessionId> sessions_to_check_;
   // sessions that await a full list, with the pools they just joined
   std::map<SessionId, std::set<std::string>> pending_full_lists_;

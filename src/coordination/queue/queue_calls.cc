@@ -6,27 +6,29 @@
 #include <fmt/format.h>
 
 #include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_commands.h"
+#include "coordination/queue/queue_refusals.h"
+#include "coordination/queue/queue_settings.h"
 #include "coordination/queue/queues.h"
 #include "coordination/recipe.h"
 #include "coordination/sessions.h"
+#include "coordination/timer/timer_record.h"
 
 namespace conclave::coordination {
 namespace {
 
 using keyspace::GrpcCode;
 
-constexpr uint32_t kPageEntriesMax = 1000;
-constexpr uint32_t kKeysPerStep = 128;
-constexpr uint32_t kWorkUnitsPerTask = 4;
-// These limit one Retry command, which copies the payloads of dead tasks.
-constexpr size_t kRetryBatchBytes = size_t{1} << 20;
-constexpr size_t kRetryBatchTasksMax = 128;
+// A new cluster reaches the feature level within moments, so CreateQueue polls for it.
+constexpr int kQueueLevelPollsMax = 40;
+constexpr Duration kQueueLevelPollInterval = std::chrono::milliseconds(50);
 
 v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
                               const std::string& name) {
   v1::QueueDescription out;
   out.set_name(name);
+  *out.mutable_settings() = queues.settings_of(view, name);
   const std::string dead = item_key(dead_letter_queue_name(name), {});
   const std::string end = claim_prefix_end(dead);
   out.set_dead(view.count(keyspace::KeyRange::of(dead, end)));
@@ -50,41 +52,104 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   return out;
 }
 
-// The base of calls whose request names one queue.
+// The base of Create and Update.
 template <class Request>
-class QueueCall : public ReadModifyWriteCall {
+class QueueSettingsCall : public QueueCall<Request> {
  public:
-  using ReadModifyWriteCall::ReadModifyWriteCall;
+  using QueueCall<Request>::QueueCall;
+  void on_timer(Instant /*now*/) final { this->begin(); }
 
  protected:
-  void on_request(ByteView message) final {
-    if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = validate_pool_name(queue());
-    if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
-    if constexpr (requires { request_.count(); }) {
-      if (!check(request_.count() <= kPageEntriesMax, "at most 1,000 tasks fit into one page")) return;
+  // Stores the settings, and calls done() when they are in force.
+  void store(const v1::QueueSettings& settings) {
+    const std::string_view fault = validate_settings(settings);
+    if (!this->check(fault.empty(), fault)) return;
+    const std::string key = queue_key(this->queue());
+    const std::string text = encode(settings);
+    const std::optional<keyspace::KeyValue> declared = this->view().get(key);
+    stored_ = decode_queue_settings(text);
+    if (declared && declared->value == text) return this->done();
+    const bool has_settings = text != kNoQueueSettings;
+    if (this->host().feature_level() < (has_settings ? kTimersFeatureLevel : kQueuesFeatureLevel)) {
+      if (++level_polls_ > kQueueLevelPollsMax) {
+        return this->fail(native_error(has_settings ? kQueueControlsNotEnabled : kQueuesNotEnabled));
+      }
+      return this->host().set_timer(this->host().now() + kQueueLevelPollInterval);
     }
-    read();
+    CommandBuilder command;
+    command.if_create_revision(pool_key(this->queue()), Revision()).put(key, text, {});
+    // Each worker that registers rewrites the declaration, so its revision would be a poor guard.
+    if (declared) command.if_value(key, declared->value);
+    if (!declared) command.if_create_revision(key, Revision());
+    add_queue_sequencer_write(command);
+    this->write_command(command.build());
   }
-  [[nodiscard]] const Request& request() const { return request_; }
-  [[nodiscard]] const std::string& queue() const {
-    if constexpr (requires { request_.queue(); }) {
-      return request_.queue();
+  [[nodiscard]] const v1::QueueSettings& stored() const { return stored_; }
+
+ private:
+  v1::QueueSettings stored_;
+  int level_polls_ = 0;
+};
+
+class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
+ public:
+  using QueueSettingsCall::QueueSettingsCall;
+
+ protected:
+  bool run_step(uint32_t&) override {
+    const std::string_view fault = validate_settings(request().settings());
+    if (!check(fault.empty(), fault) || !check_no_pool()) return true;
+    existed_ = is_queue(view(), queue());
+    // Being paused is a state, which a service that creates its queue at each start must neither change nor trip over.
+    const v1::QueueSettings present = queues().settings_of(view(), queue());
+    v1::QueueSettings wanted = request().settings();
+    if (!wanted.has_paused()) wanted.set_paused(present.paused());
+    if (!existed_ && count_queues(view()) >= kQueuesMax) {
+      fail(native_error(kTooManyQueues));
+    } else if (text_without_pause(present) == kNoQueueSettings ||
+               text_without_pause(present) == text_without_pause(wanted)) {
+      store(wanted);
+    } else if (text_without_pause(wanted) == kNoQueueSettings) {
+      store(present);
     } else {
-      return request_.name();
+      fail(native_error(GrpcCode::kFailedPrecondition, "QUEUE_DIFFERS",
+                        fmt::format("the queue {} has other settings: {}", queue(), encode(present))));
     }
+    return true;
   }
-  [[nodiscard]] const Queues& queues() const { return host().sessions().queues(); }
-  // Ends the call with NO_QUEUE and returns false if the queue does not exist.
-  [[nodiscard]] bool check_queue() {
-    if (is_queue(view(), queue())) return true;
-    fail(native_error(GrpcCode::kNotFound, "NO_QUEUE",
-                      fmt::format("nobody has ever taken a task from a queue {}", queue())));
-    return false;
+  void done() override {
+    v1::QueueCreated created;
+    created.set_existed(existed_);
+    *created.mutable_settings() = stored();
+    answer(created.SerializeAsString());
   }
 
  private:
-  Request request_;
+  [[nodiscard]] static std::string text_without_pause(v1::QueueSettings settings) {
+    settings.clear_paused();
+    return encode(std::move(settings));
+  }
+
+  bool existed_ = false;
+};
+
+class UpdateQueueCall final : public QueueSettingsCall<v1::UpdateQueue> {
+ public:
+  using QueueSettingsCall::QueueSettingsCall;
+
+ protected:
+  bool run_step(uint32_t&) override {
+    if (!check_no_pool() || !check_queue()) return true;
+    v1::QueueSettings settings = queues().settings_of(view(), queue());
+    settings.MergeFrom(request().settings());
+    store(settings);
+    return true;
+  }
+  void done() override {
+    v1::QueueUpdated updated;
+    *updated.mutable_settings() = stored();
+    answer(updated.SerializeAsString());
+  }
 };
 
 class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
@@ -101,141 +166,6 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
     answer(describe(queues(), view(), host().now(), queue()).SerializeAsString());
     return true;
   }
-};
-
-class ListTasksCall final : public QueueCall<v1::ListTasks> {
- public:
-  using QueueCall::QueueCall;
-
- protected:
-  bool run_step(uint32_t& units) override {
-    const std::string prefix = item_key(queue(), {});
-    if (scan_from_.empty())
-      scan_from_ = prefix + request().after() + (request().after().empty() ? "" : std::string(1, '\0'));
-    const keyspace::KeyspaceView state = view();
-    while (units > 0) {
-      spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
-      const std::optional<std::string> next = scan_direct_children(
-          state, prefix, scan_from_, kKeysPerStep, [&](ByteView name, const keyspace::KeyValue& key) {
-            return key.lease.is_set() || !is_item_name(name) || add_to_page(state, name, key);
-          });
-      if (!next) {
-        answer(list_.SerializeAsString());
-        return true;
-      }
-      scan_from_ = *next;
-    }
-    return false;
-  }
-
- private:
-  // Adds a task to the page. Returns false if the page is already full.
-  [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView name, const keyspace::KeyValue& key) {
-    const int most = static_cast<int>(request().count() == 0 ? kPageEntriesMax : request().count());
-    if (list_.tasks_size() == most) {
-      list_.set_more(true);
-      return false;
-    }
-    v1::TaskDescription& task = *list_.add_tasks();
-    task.set_task(std::string(name));
-    const TaskRecord record = task_record(state, queue(), key);
-    task.set_attempts(record.attempts);
-    task.set_error(record.error);
-    if (const auto owner = state.get(ownership_key(queue(), name))) {
-      task.set_state(v1::RUNNING);
-      task.set_worker(std::string(owner->value));
-      task.set_token(owner->create.value());
-      task.set_session(owner->lease.value());
-      task.set_for_ms(to_milliseconds(queues().age_of(host().now(), owner->create)));
-    } else if (is_delayed(state, queue(), key)) {
-      task.set_state(v1::LATER);
-    }
-    return true;
-  }
-
-  std::string scan_from_;
-  v1::TaskList list_;
-};
-
-// Retries one task or all of them. In the latter case it works in batches, first on dead tasks and then on failed ones.
-class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
- public:
-  using QueueCall::QueueCall;
-
- protected:
-  bool run_step(uint32_t& units) override {
-    const keyspace::KeyspaceView state = view();
-    while (units > 0) {
-      spend_budget(units, kKeysPerStep * kWorkUnitsPerTask);
-      next_scan_key_.reset();
-      CommandBuilder command;
-      retries_in_flight_ = 0;
-      for (const std::string& name : next_retry_batch(state)) {
-        if (add_task_retry(state, queue(), name, command)) ++retries_in_flight_;
-      }
-      if (retries_in_flight_ > 0) {
-        write_command(command.build());
-        return true;
-      }
-      if (!advance_to_next_batch()) return true;
-    }
-    return false;
-  }
-  void done() override {
-    retried_count_ += retries_in_flight_;
-    if (advance_to_next_batch()) begin();
-  }
-
- private:
-  // Returns the next batch of task names to retry.
-  [[nodiscard]] std::vector<std::string> next_retry_batch(const keyspace::KeyspaceView& state) {
-    if (!request().task().empty()) return {request().task()};
-    std::vector<std::string> out;
-    if (is_scanning_failures_) {
-      const std::string prefix = task_record_key(queue(), {});
-      state.scan_records(prefix, scan_from_, kRetryBatchTasksMax, [&](ByteView key, const keyspace::Record&) {
-        out.emplace_back(key.substr(prefix.size()));
-        return true;
-      });
-      if (out.size() == kRetryBatchTasksMax) next_scan_key_ = prefix + out.back() + '\0';
-      return out;
-    }
-    const std::string prefix = item_key(dead_letter_queue_name(queue()), {});
-    size_t bytes = 0;
-    next_scan_key_ = scan_direct_children(state, prefix, scan_from_.empty() ? prefix : scan_from_, kKeysPerStep,
-                                          [&](ByteView name, const keyspace::KeyValue& key) {
-                                            if (bytes > kRetryBatchBytes) return false;
-                                            bytes += key.value.size();
-                                            out.emplace_back(name);
-                                            return true;
-                                          });
-    if (bytes > kRetryBatchBytes) next_scan_key_ = prefix + out.back() + '\0';
-    return out;
-  }
-  // Moves on to the next batch. If there is none, it sends the response and returns false.
-  [[nodiscard]] bool advance_to_next_batch() {
-    const bool is_one = !request().task().empty();
-    if (!is_one && (next_scan_key_ || !is_scanning_failures_)) {
-      scan_from_ = next_scan_key_.value_or(std::string());
-      if (!next_scan_key_) is_scanning_failures_ = true;
-      return true;
-    }
-    if (is_one && retried_count_ == 0) {
-      fail(native_error(GrpcCode::kNotFound, "NO_TASK",
-                        fmt::format("no task {} of {} has failed", request().task(), queue())));
-      return false;
-    }
-    v1::TasksRetried out;
-    out.set_tasks(retried_count_);
-    answer(out.SerializeAsString());
-    return false;
-  }
-
-  bool is_scanning_failures_ = false;
-  std::string scan_from_;
-  std::optional<std::string> next_scan_key_;
-  int64_t retries_in_flight_ = 0;  // the number of tasks in the command in flight
-  int64_t retried_count_ = 0;
 };
 
 class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
@@ -269,14 +199,14 @@ class ListQueuesCall final : public InspectionCall {
  protected:
   void on_request(ByteView message) override {
     if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kPageEntriesMax, "at most 1,000 queues fit into one page")) read();
+    if (check(request_.count() <= kQueuePageEntriesMax, "at most 1,000 queues fit into one page")) read();
   }
   bool run_step(uint32_t&) override {
-    const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
+    const int most = static_cast<int>(request_.count() == 0 ? kQueuePageEntriesMax : request_.count());
     const std::string from = queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
     const std::string end = claim_prefix_end(kQueueKeyPrefix);
     v1::QueueList list;
-    (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kPageEntriesMax, [&](const keyspace::KeyValue& key) {
+    (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kQueuePageEntriesMax, [&](const keyspace::KeyValue& key) {
       const std::string name(key.key.substr(kQueueKeyPrefix.size()));
       if (!host().check_caller().require_read_below(name).allows()) return true;
       if (list.queues_size() == most) {
@@ -298,8 +228,8 @@ class ListQueuesCall final : public InspectionCall {
 
 constinit const InspectionFactory kDescribeQueue = make_inspection<DescribeQueueCall>;
 constinit const InspectionFactory kListQueues = make_inspection<ListQueuesCall>;
-constinit const InspectionFactory kListTasks = make_inspection<ListTasksCall>;
-constinit const InspectionFactory kRetryTasks = make_inspection<RetryTasksCall>;
+constinit const InspectionFactory kCreateQueue = make_inspection<CreateQueueCall>;
+constinit const InspectionFactory kUpdateQueue = make_inspection<UpdateQueueCall>;
 constinit const InspectionFactory kDeleteQueue = make_inspection<DeleteQueueCall>;
 
 }  // namespace conclave::coordination

@@ -7,8 +7,15 @@ namespace conclave::coordination {
 
 extern const InspectionFactory kDescribeQueue;
 extern const InspectionFactory kListQueues;
-extern const InspectionFactory kListTasks;
-extern const InspectionFactory kRetryTasks;
+extern const InspectionFactory kCreateQueue;
+extern const InspectionFactory kUpdateQueue;
 extern const InspectionFactory kDeleteQueue;
+
+// These are in task_calls.cc.
+extern const InspectionFactory kListTasks;
+extern const InspectionFactory kDescribeTask;
+extern const InspectionFactory kCancelTask;
+extern const InspectionFactory kPurgeQueue;
+extern const InspectionFactory kRetryTasks;
 
 }  // namespace conclave::coordination

@@ -1,28 +1,121 @@
 #include "coordination/queue/queue_commands.h"
 
+#include <chrono>
+
 #include "coordination/pool/pool_records.h"
-#include "coordination/queue/queue_records.h"
+#include "coordination/recipe.h"
+#include "coordination/timer/timer_record.h"
+#include "keyspace/digest.h"
 
 namespace conclave::coordination {
+namespace {
 
-bool add_task_retry(const keyspace::View& view, ByteView queue, ByteView task, CommandBuilder& command) {
-  const std::string key = item_key(queue, task);
-  const std::string owner = ownership_key(queue, task);
-  const std::string dead = dead_letter_queue_name(queue);
-  const std::string dead_key = item_key(dead, task);
-  const std::string record = task_record_key(queue, task);
-  if (const auto buried = view.get(dead_key); buried && !buried->lease.is_set() && !view.get(key)) {
-    command.if_mod_revision(dead_key, buried->mod)
-        .if_create_revision(key, Revision())
-        .if_create_revision(ownership_key(dead, task), {});
-    command.erase(dead_key).erase_record(task_record_key(dead, task)).put(key, buried->value, {});
-    return true;
+void erase_record_if_present(const keyspace::View& view, const std::string& key, CommandBuilder& command) {
+  if (view.system_record(key) != nullptr) command.erase_record(key);
+}
+
+// Before feature level 6, a delay is a lease that the cluster grants to itself.
+void add_delay_lease(const keyspace::View& view, const TaskName& name, Revision created, uint64_t delay_ms,
+                     CommandBuilder& command) {
+  const std::string key = delay_record_key(name.queue, name.task);
+  const LeaseId lease = derive_internal_lease_id({}, view.index(), keyspace::hash_bytes(key, delay_ms));
+  command.if_no_lease(lease)
+      .grant(lease, static_cast<int64_t>(delay_ms))
+      .put_record(key, encode_delay_record(created), lease);
+}
+
+}  // namespace
+
+void add_queue_sequencer_write(CommandBuilder& command) {
+  command.put_record(kQueueSequencerRecordKey, "\1", {});
+}
+
+void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task, TaskRecord record,
+                     CommandBuilder& command) {
+  record.created = task.create;
+  record.as_of = feature_level < kTimersFeatureLevel ? Revision() : task.mod;
+  record.attempts = std::min(record.attempts, record.as_of == Revision() ? kTaskAttemptsMax : kTaskAttemptsSettingMax);
+  command.put_record(task_record_key(queue, task_name_of(queue, task)), encode(record), {});
+}
+
+void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
+                    const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command) {
+  if (feature_level < kTimersFeatureLevel) {
+    const std::optional<keyspace::KeyValue> before = view.get(item_key(name.queue, name.task));
+    add_delay_lease(view, name, before ? before->create : Revision(), delay_ms, command);
+  } else if (task == nullptr) {
+    command.put_record_with_revision(task_timer_key(name),
+                                     encode(TimerRecord{.time = std::chrono::milliseconds(delay_ms)}));
+  } else {
+    command.put_record(task_timer_key(name), encode_task_timer(std::chrono::milliseconds(delay_ms), task->mod), {});
   }
-  if (!view.get(key) || view.get(owner) || view.system_record(record) == nullptr) return false;
-  command.if_create_revision(owner, Revision()).erase_record(record);
-  const std::string later = delay_record_key(queue, task);
-  if (view.system_record(later) != nullptr) command.erase_record(later);
+}
+
+void add_task_reset(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
+  erase_record_if_present(view, task_record_key(name.queue, name.task), command);
+  erase_record_if_present(view, task_timer_key(name), command);
+  const std::string later = delay_record_key(name.queue, name.task);
+  if (const keyspace::Record* const record = view.system_record(later)) {
+    command.if_record_written_at(later, record->last_write_index).revoke(record->lease);
+  }
+}
+
+void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
+  erase_record_if_present(view, unique_mark_key(name), command);
+}
+
+void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command) {
+  command.put_record(done_timer_key(name), encode(TimerRecord{.time = std::chrono::milliseconds(unique_for_ms)}), {});
+}
+
+bool add_dead_letter(const keyspace::View& view, uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task,
+                     const std::string& error, CommandBuilder& command) {
+  const std::string dead_queue = dead_letter_queue_name(queue);
+  const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
+  const TaskName dead{.queue = dead_queue, .task = name.task};
+  const std::string dead_key = item_key(dead.queue, dead.task);
+  const std::optional<keyspace::KeyValue> there = view.get(dead_key);
+  if ((there && !is_task(there)) || view.get(pool_key(dead.queue))) return false;
+  command.if_attached_to_lease(dead_key, {}).erase(task.key).put(dead_key, task.value, {});
+  add_task_reset(view, name, command);
+  add_unique_mark_erasure(view, name, command);
+  add_task_reset(view, dead, command);
+  const std::string record_key = task_record_key(dead.queue, dead.task);
+  if (feature_level < kTimersFeatureLevel) {
+    command.put_record(record_key, encode(TaskRecord{.error = error}), {});
+  } else {
+    command.put_record_with_revision(record_key, encode_without_revision(TaskRecord{.error = error}));
+  }
   return true;
+}
+
+RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name, uint64_t unique_for_ms,
+                                CommandBuilder& command) {
+  const std::string dead_queue = dead_letter_queue_name(name.queue);
+  const std::string dead_key = item_key(dead_queue, name.task);
+  const std::optional<keyspace::KeyValue> dead = view.get(dead_key);
+  if (!is_task(dead) || view.get(pool_key(dead_queue))) return RetryResult::kNotFailed;
+  const std::string key = item_key(name.queue, name.task);
+  const std::string dead_owner = ownership_key(dead_queue, name.task);
+  if (view.get(key) || view.get(dead_owner)) return RetryResult::kBlocked;
+  command.if_mod_revision(dead_key, dead->mod).if_create_revision(key, Revision()).if_create_revision(dead_owner, {});
+  command.erase(dead_key).put(key, dead->value, {});
+  add_task_reset(view, {.queue = dead_queue, .task = name.task}, command);
+  add_task_reset(view, name, command);
+  if (unique_for_ms > 0) command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
+  return RetryResult::kRetried;
+}
+
+RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
+  const std::optional<keyspace::KeyValue> task = view.get(item_key(name.queue, name.task));
+  const std::string owner = ownership_key(name.queue, name.task);
+  if (!task || !is_task(task) || view.get(owner) || !find_task_record(view, name.queue, *task)) {
+    return RetryResult::kNotFailed;
+  }
+  // A task that is put again meanwhile keeps its new delay.
+  command.if_mod_revision_below(task->key, task->mod.next());
+  add_task_reset(view, name, command);
+  return RetryResult::kRetried;
 }
 
 std::string encode_delete_queue(const keyspace::View& view, ByteView queue) {

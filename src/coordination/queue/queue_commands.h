@@ -1,17 +1,48 @@
-// Builds the commands with which operators manage queues. Each is guarded by the state from which it was built.
+// Builds the parts of commands that change a task and its records. Below feature level 6 they write the older formats.
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 #include "base/bytes.h"
 #include "coordination/command_builder.h"
+#include "coordination/queue/queue_records.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
 
-// Appends operations that make a failed or dead task ready again and reset its attempts. Returns false if there is no
-// such task or a worker is running it.
-[[nodiscard]] bool add_task_retry(const keyspace::View& view, ByteView queue, ByteView task, CommandBuilder& command);
+// Makes the leader's assignment in flight fail, if that is applied after this command.
+void add_queue_sequencer_write(CommandBuilder& command);
+
+// The record applies until the task is put again.
+void add_task_record(uint64_t feature_level, ByteView queue, const keyspace::KeyValue& task, TaskRecord record,
+                     CommandBuilder& command);
+// Delays the task until the time has passed or the task is put again. `task` is null if this command puts it.
+void add_task_delay(const keyspace::View& view, uint64_t feature_level, const TaskName& name,
+                    const keyspace::KeyValue* task, uint64_t delay_ms, CommandBuilder& command);
+// Erases the task's failures and its delay.
+void add_task_reset(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
+// Erases the mark that makes a task unique, so that its name is not remembered as done.
+void add_unique_mark_erasure(const keyspace::View& view, const TaskName& name, CommandBuilder& command);
+// Remembers the name of a task that is done.
+void add_done_timer(const TaskName& name, uint64_t unique_for_ms, CommandBuilder& command);
+
+// Moves the task to the dead-letter queue. Returns false, and adds nothing, if the key there is a pool's item, a
+// group's member or a lock's claim. The caller must guard the task.
+[[nodiscard]] bool add_dead_letter(const keyspace::View& view, uint64_t feature_level, ByteView queue,
+                                   const keyspace::KeyValue& task, const std::string& error, CommandBuilder& command);
+
+enum class RetryResult : uint8_t {
+  kRetried,
+  kNotFailed,
+  kBlocked,  // a worker has the dead task, or the queue has a task of that name
+};
+// Moves a dead task back to its queue, where it is unique if `unique_for_ms` is not zero.
+[[nodiscard]] RetryResult add_dead_task_retry(const keyspace::View& view, const TaskName& name, uint64_t unique_for_ms,
+                                              CommandBuilder& command);
+// Makes a failed task ready at once and resets its attempts, unless it is running.
+[[nodiscard]] RetryResult add_failed_task_retry(const keyspace::View& view, const TaskName& name,
+                                                CommandBuilder& command);
 
 // The caller must have checked that the queue has no consumers.
 [[nodiscard]] std::string encode_delete_queue(const keyspace::View& view, ByteView queue);

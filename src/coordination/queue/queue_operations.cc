@@ -4,8 +4,13 @@
 
 #include "base/mark.h"
 #include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_records.h"
+#include "coordination/queue/queue_refusals.h"
+#include "coordination/queue/queue_settings.h"
 #include "coordination/recipe.h"
+#include "coordination/timer/timer_record.h"
+#include "keyspace/digest.h"
 
 namespace conclave::coordination {
 namespace {
@@ -14,27 +19,9 @@ using enum keyspace::GrpcCode;
 
 constexpr Refusal kNotOwner{kFailedPrecondition, "NOT_OWNER",
                             "the session does not have the task under that token, or not any more"};
-constexpr Refusal kFeatureNotEnabled{kFailedPrecondition, "NOT_YET", "not all servers of the cluster know queues"};
-// The delay between a failure and the next attempt doubles each time.
-constexpr uint64_t kInitialRetryDelayMs = 1000;
-constexpr uint64_t kRetryDelayMsMax = 600'000;
-
-std::string_view validate_task_name(ByteView queue, ByteView task) {
-  if (const auto why = validate_pool_name(queue)) return *why;
-  if (!is_item_name(task) || task.find('/') != std::string::npos) {
-    return "a task's name has 1 to 512 bytes of UTF-8, without slashes";
-  }
-  return {};
-}
-
-// Appends operations that keep the task from being assigned for `delay_ms`.
-void add_task_delay(CommandBuilder& command, const keyspace::View& view, SessionId by, ByteView queue, ByteView task,
-                    Revision created, uint64_t delay_ms) {
-  const LeaseId lease = derive_internal_lease_id(lease_of(by), view.index(), delay_ms);
-  command.if_no_lease(lease)
-      .grant(lease, static_cast<int64_t>(delay_ms))
-      .put_record(delay_record_key(queue, task), encode_delay_record(created), lease);
-}
+// A task that the cluster's refusal failed waits at least this long, because no limit of attempts ends its retries.
+constexpr uint64_t kRefusedTaskDelayMsMin = 1000;
+constexpr uint64_t kFullQuotaTaskDelayMsMin = 5000;
 
 // A Take is a Consume that the first assignment ends.
 v1::Consume consume_of(const v1::SessionRequest& request) {
@@ -92,16 +79,21 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   CommandBuilder command;
   if (consume.capacity() == 0) return command.erase_record(record_key);
   Refusal refusal;
-  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kFeatureNotEnabled;
-  const std::string end = claim_prefix_end(kQueueKeyPrefix);
-  auto queues = static_cast<size_t>(view.count(keyspace::KeyRange::of(kQueueKeyPrefix, end)));
+  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kQueuesNotEnabled;
+  size_t queues = count_queues(view);
   for (const std::string& queue : consume.queues()) {
-    if (view.get(pool_key(queue))) refusal = {kFailedPrecondition, "IS_A_POOL", "a pool has that name"};
-    if (!is_queue(view, queue) && ++queues > kQueuesMax) {
-      refusal = {kResourceExhausted, "TOO_MANY_QUEUES", "the limit of 1,000 queues is reached"};
-    }
+    const std::string key = queue_key(queue);
+    const std::optional<keyspace::KeyValue> declared = view.get(key);
+    if (view.get(pool_key(queue))) refusal = kIsAPool;
+    if (!declared && ++queues > kQueuesMax) refusal = kTooManyQueues;
+    command.if_create_revision(pool_key(queue), Revision())
+        .if_create_revision(key, declared ? declared->create : Revision());
     // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.
-    command.if_create_revision(pool_key(queue), Revision()).put(queue_key(queue), "{}", {});
+    if (declared) {
+      command.move(key, {});
+    } else {
+      command.put(key, kNoQueueSettings, {});
+    }
   }
   if (!refusal.reason.empty()) {
     if (!context.is_state_current) return NeedsReadRound{};
@@ -110,6 +102,11 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   ConsumerRecord record{.capacity = consume.capacity(), .once = consume.once(), .worker = consume.worker()};
   record.queues.assign(consume.queues().begin(), consume.queues().end());
   if (record.worker.empty()) record.worker = fmt::format("{:x}", context.session.value());
+  if (context.request.has_take() && backend_.feature_level() >= kTimersFeatureLevel) {
+    const Duration left = context.wait_left.value_or(wait_timeout(context.request).value_or(Duration()));
+    record.take_wait_ms =
+        std::min(static_cast<uint64_t>(std::chrono::ceil<std::chrono::milliseconds>(left).count()), kTaskDelayMsMax);
+  }
   return command.put_record(record_key, encode(record), lease);
 }
 
@@ -176,10 +173,12 @@ std::vector<std::string> EndTaskOperation::names_of(const v1::SessionRequest& re
 Plan EndTaskOperation::plan(const OperationContext& context) {
   const auto& [queue, name, token] = task_reference_of(context.request);
   const keyspace::View& view = backend_.view();
+  if (view.get(pool_key(queue))) return context.is_state_current ? Plan(kIsAPool) : Plan(NeedsReadRound{});
   const std::string owner = ownership_key(queue, name);
   const std::string key = item_key(queue, name);
   const std::string record_key = task_record_key(queue, name);
   const std::optional<keyspace::KeyValue> task = view.get(key);
+  const keyspace::Record* const record = view.system_record(record_key);
   CommandBuilder command;
   command.if_create_revision(owner, Revision(token))
       .if_attached_to_lease(owner, lease_of(context.session))
@@ -188,29 +187,60 @@ Plan EndTaskOperation::plan(const OperationContext& context) {
   command.if_mod_revision(key, task ? task->mod : Revision());
   // A task that was overwritten after it was assigned must run again with its new value.
   const bool is_same = task && !task->lease.is_set() && task->mod.value() < token;
-  if (!is_same) REACHED(queue_task_put_again);
-  if (!is_same || context.request.has_done()) {
-    if (is_same) command.erase(key);
-    if (view.system_record(record_key) != nullptr) command.erase_record(record_key);
-    return command;
+  if (!is_same) {
+    REACHED(queue_task_put_again);
+    // A record of the older format would apply to the new put as well.
+    if (record != nullptr && backend_.feature_level() < kTimersFeatureLevel) command.erase_record(record_key);
+  } else if (context.request.has_done()) {
+    if (record != nullptr) command.erase_record(record_key);
+    add_completion({.queue = queue, .task = name}, *task, command);
+  } else {
+    command.if_record_written_at(record_key, record == nullptr ? LogIndex() : record->last_write_index);
+    add_failure(context.request.failed(), *task, command);
   }
-  const v1::Failed& failed = context.request.failed();
-  const uint32_t attempts = task_record(view, queue, *task).attempts + 1;
-  TaskRecord record{.created = task->create, .attempts = attempts, .error = failed.error()};
-  if (attempts >= kTaskAttemptsMax) {
-    const std::string dead = dead_letter_queue_name(queue);
-    record = {.error = failed.error()};
-    return command.erase(key)
-        .erase_record(record_key)
-        .put(item_key(dead, name), task->value, {})
-        .put_record(task_record_key(dead, name), encode(record), {});
-  }
-  command.put_record(record_key, encode(record), {});
-  const uint64_t again_ms = failed.has_retry_after_ms()
-                                ? failed.retry_after_ms()
-                                : std::min(kInitialRetryDelayMs << (attempts - 1), kRetryDelayMsMax);
-  if (again_ms > 0) add_task_delay(command, view, context.session, queue, name, task->create, again_ms);
   return command;
+}
+
+void EndTaskOperation::add_completion(const TaskName& name, const keyspace::KeyValue& task,
+                                      CommandBuilder& command) const {
+  const keyspace::View& view = backend_.view();
+  command.erase(task.key);
+  const std::string mark_key = unique_mark_key(name);
+  const keyspace::Record* const mark = view.system_record(mark_key);
+  if (mark != nullptr) command.erase_record(mark_key);
+  // A task that an etcd client put has no mark.
+  const uint64_t unique_for_ms = mark != nullptr ? decode_unique_mark(mark->value).value_or(0)
+                                                 : queues_.settings_of(view, name.queue).unique_for_ms();
+  if (unique_for_ms > 0) add_done_timer(name, unique_for_ms, command);
+}
+
+void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::KeyValue& task,
+                                   CommandBuilder& command) const {
+  const keyspace::View& view = backend_.view();
+  const uint64_t level = backend_.feature_level();
+  const TaskName name{.queue = failed.queue(), .task = failed.task()};
+  const v1::QueueSettings settings = queues_.settings_of(view, name.queue);
+  // A command cannot say why it failed, so while the cluster refuses writes, that is taken for the reason.
+  const bool is_quota_full = backend_.is_quota_full();
+  const bool is_counted = !failed.was_refused() && (failed.do_not_retry() || !is_quota_full);
+  // The worker has survived the task, so that is no suspect any more.
+  const TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_counted ? 1 : 0),
+                          .error = failed.error()};
+  const bool is_last = is_counted && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
+  if (is_last && add_dead_letter(view, level, name.queue, task, failed.error(), command)) return;
+
+  const uint64_t seed = keyspace::hash_bytes(task.key, static_cast<uint64_t>(failed.token()));
+  uint64_t delay_ms =
+      failed.has_retry_after_ms() ? failed.retry_after_ms() : retry_delay_ms_of(settings, record.attempts, seed);
+  if (!is_counted) {
+    REACHED(queue_failure_not_counted);
+    delay_ms = std::max(delay_ms, is_quota_full ? kFullQuotaTaskDelayMsMin : kRefusedTaskDelayMsMin);
+  }
+  // The name of the dead letter belongs to something else. The task stays rather than being lost.
+  if (is_last) delay_ms = std::max(retry_delay_ms_of(settings, UINT32_MAX, seed), kFullQuotaTaskDelayMsMin);
+  add_task_reset(view, name, command);
+  add_task_record(level, name.queue, task, record, command);
+  if (delay_ms > 0) add_task_delay(view, level, name, &task, delay_ms, command);
 }
 
 Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
@@ -224,58 +254,6 @@ Outcome EndTaskOperation::on_applied(const OperationContext& context, bool) {
 
 Outcome EndTaskOperation::on_guard_failed(const OperationContext&, uint64_t guard) {
   if (guard < 2) return kNotOwner;
-  return Replan{};
-}
-
-// ---- Enqueue ----
-
-std::string_view EnqueueOperation::validate(const v1::SessionRequest& request) const {
-  const v1::Enqueue& enqueue = request.enqueue();
-  if (const std::string_view fault = validate_task_name(enqueue.queue(), enqueue.task()); !fault.empty()) return fault;
-  if (enqueue.payload().size() > kTaskBytesMax) return "a task's payload has at most 64 KiB";
-  return enqueue.delay_ms() > kTaskDelayMsMax ? "a delay is at most 30 days" : std::string_view();
-}
-
-std::vector<std::string> EnqueueOperation::names_of(const v1::SessionRequest& request) const {
-  return {request.enqueue().queue()};
-}
-
-void EnqueueOperation::require_access(access::Check& check, const OperationContext& context) const {
-  check.require_session(context.session).require_write_below(context.names.front());
-}
-
-Plan EnqueueOperation::plan(const OperationContext& context) {
-  const v1::Enqueue& enqueue = context.request.enqueue();
-  const keyspace::View& view = backend_.view();
-  const std::string key = item_key(enqueue.queue(), enqueue.task());
-  const std::optional<keyspace::KeyValue> task = view.get(key);
-  const std::string prefix = item_key(enqueue.queue(), {});
-  const std::string end = claim_prefix_end(prefix);
-  Refusal refusal;
-  if (!task && view.count(keyspace::KeyRange::of(prefix, end)) >= kTasksPerQueueMax) {
-    refusal = {kResourceExhausted, "QUEUE_FULL", "the queue has 1,000,000 tasks"};
-  }
-  if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kFeatureNotEnabled;
-  if (!refusal.reason.empty()) {
-    if (!context.is_state_current) return NeedsReadRound{};
-    return refusal;
-  }
-  CommandBuilder command;
-  if (enqueue.delay_ms() > 0) {
-    command.if_mod_revision(key, task ? task->mod : Revision());
-    add_task_delay(command, view, context.session, enqueue.queue(), enqueue.task(), task ? task->create : Revision(),
-                   enqueue.delay_ms());
-  }
-  return command.put(key, enqueue.payload(), {});
-}
-
-Outcome EnqueueOperation::on_applied(const OperationContext&, bool) {
-  v1::SessionResponse out;
-  out.mutable_enqueued()->set_revision(backend_.view().revision().value());
-  return out;
-}
-
-Outcome EnqueueOperation::on_guard_failed(const OperationContext&, uint64_t) {
   return Replan{};
 }
 

@@ -1,7 +1,8 @@
-// Implements Consume, Take, Done, Failed and Enqueue (conclave/v1/queue.proto).
+// Implements Consume, Take, Done and Failed (conclave/v1/queue.proto).
 #pragma once
 
 #include "coordination/pool/session_items.h"
+#include "coordination/queue/queues.h"
 #include "coordination/session/operation.h"
 
 namespace conclave::coordination {
@@ -40,7 +41,8 @@ class TakeOperation final : public ConsumeOperation {
 // Implements Done and Failed. Both release the task. Done also deletes it, and Failed counts an attempt.
 class EndTaskOperation final : public Operation {
  public:
-  EndTaskOperation(SessionsBackend& backend, SessionItems& items) : backend_(backend), items_(items) {}
+  EndTaskOperation(SessionsBackend& backend, SessionItems& items, const Queues& queues)
+      : backend_(backend), items_(items), queues_(queues) {}
   [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
   [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
   [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
@@ -50,24 +52,12 @@ class EndTaskOperation final : public Operation {
   [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
 
  private:
+  void add_completion(const TaskName& name, const keyspace::KeyValue& task, CommandBuilder& command) const;
+  void add_failure(const v1::Failed& failed, const keyspace::KeyValue& task, CommandBuilder& command) const;
+
   SessionsBackend& backend_;
   SessionItems& items_;
-};
-
-class EnqueueOperation final : public Operation {
- public:
-  explicit EnqueueOperation(SessionsBackend& backend) : backend_(backend) {}
-  [[nodiscard]] std::string_view validate(const v1::SessionRequest& request) const override;
-  [[nodiscard]] std::vector<std::string> names_of(const v1::SessionRequest& request) const override;
-  [[nodiscard]] bool reads_keys(const v1::SessionRequest&) const override { return true; }
-  void require_access(access::Check& check, const OperationContext& context) const override;
-  [[nodiscard]] bool may_be_given_up() const override { return true; }
-  [[nodiscard]] Plan plan(const OperationContext& context) override;
-  [[nodiscard]] Outcome on_applied(const OperationContext& context, bool repeated) override;
-  [[nodiscard]] Outcome on_guard_failed(const OperationContext& context, uint64_t guard) override;
-
- private:
-  SessionsBackend& backend_;
+  const Queues& queues_;
 };
 
 }  // namespace conclave::coordination

@@ -7,6 +7,7 @@
 
 #include "base/metric_label.h"
 #include "coordination/pool/pool_records.h"
+#include "coordination/queue/enqueue_operation.h"
 #include "coordination/queue/queue_operations.h"
 #include "coordination/recipe.h"
 
@@ -19,23 +20,29 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
       operations_(parts.operations),
       queues_(permission_check_of(backend_)),
       review_(kConsumerRecordPrefix,
-              [this](Instant, const keyspace::View& view, ByteView key) { queues_.on_record(view, key); }) {
+              [this](Instant now, const keyspace::View& view, ByteView key) { queues_.on_record(now, view, key); }) {
   parts.operations.add(v1::SessionRequest::kConsume, std::make_unique<ConsumeOperation>(parts.backend, items));
   parts.operations.add(v1::SessionRequest::kTake, std::make_unique<TakeOperation>(parts.backend, items));
-  parts.operations.add(v1::SessionRequest::kDone, std::make_unique<EndTaskOperation>(parts.backend, items));
-  parts.operations.add(v1::SessionRequest::kFailed, std::make_unique<EndTaskOperation>(parts.backend, items));
-  parts.operations.add(v1::SessionRequest::kEnqueue, std::make_unique<EnqueueOperation>(parts.backend));
+  parts.operations.add(v1::SessionRequest::kDone, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
+  parts.operations.add(v1::SessionRequest::kFailed, std::make_unique<EndTaskOperation>(parts.backend, items, queues_));
+  parts.operations.add(v1::SessionRequest::kEnqueue, std::make_unique<EnqueueOperation>(parts.backend, queues_));
+  parts.operations.add(v1::SessionRequest::kEnqueueMany, std::make_unique<EnqueueOperation>(parts.backend, queues_));
 }
 
 void QueuePrimitive::on_applied(Instant now, const keyspace::Applied& applied) {
   const keyspace::View& view = backend_.view();
   for (const keyspace::RecordChange& change : applied.effects.records) {
-    queues_.on_record(view, change.key);
+    queues_.on_record(now, view, change.key);
     review_.on_record(now, view, change.key);
   }
   queues_.record_revision_time(now, view.revision());
   follow_events(now, applied);
   queues_.after_entry(backend_.view(), options_.pool_keys_per_turn);
+  // A Take whose registration has gone without a task registers again.
+  for (const keyspace::RecordChange& change : applied.effects.records) {
+    const std::optional<LeaseId> lease = change.deleted ? parse_consumer_record_key(change.key) : std::nullopt;
+    if (lease) operations_.resume(now, session_of(*lease));
+  }
 }
 
 // Also resumes the Take of each session that has been given a task.
@@ -48,9 +55,9 @@ void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied
     queues_.begin_rebuild();
     owners = registry_.all_sessions();
   } else {
-    const bool has_ended_leases = !applied.effects.leases_ended.empty();
+    const bool has_expired_sessions = is_expiry(applied) && !applied.effects.leases_ended.empty();
     applied.events([&](const keyspace::Version& event) {
-      queues_.on_event(event, has_ended_leases);
+      queues_.on_event(now, event, has_expired_sessions);
       if (event.lease() == 0 || !event.key->bytes().starts_with(kOwnershipKeyPrefix)) return;
       const SessionId owner = session_of(LeaseId(event.lease()));
       if (owners.empty() || owners.back() != owner) owners.push_back(owner);
@@ -61,7 +68,7 @@ void QueuePrimitive::follow_events(Instant now, const keyspace::Applied& applied
 
 std::optional<Proposal> QueuePrimitive::next_proposal(Instant now) {
   if (review_.is_running()) return std::nullopt;
-  std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view());
+  std::optional<Queues::Decision> decision = queues_.next_proposal(now, backend_.view(), backend_.feature_level());
   if (!decision) return std::nullopt;
   return Proposal{.command = std::move(decision->command),
                   .on_finished = [this, number = decision->number](Instant at, ProposalOutcome outcome) {
@@ -75,7 +82,7 @@ bool QueuePrimitive::has_work() const {
 
 void QueuePrimitive::work(Instant now) {
   if (review_.is_running()) review_.work(now, backend_.view(), options_.pool_keys_per_turn);
-  if (queues_.has_work()) queues_.work(backend_.view(), options_.pool_keys_per_turn);
+  if (queues_.has_work()) queues_.work(now, backend_.view(), options_.pool_keys_per_turn);
 }
 
 // Only the leader reports queue metrics, so that summing over all servers gives the right value.
@@ -109,6 +116,9 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   });
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
+  });
+  add("paused", "Whether a queue is paused.", [&](const std::string& queue, const Summary& standing) {
+    out += fmt::format("conclave_queue_paused{{queue=\"{}\"}} {}\n", queue, standing.is_paused ? 1 : 0);
   });
   add("oldest_seconds", "How long the oldest task has waited.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));

@@ -16,9 +16,11 @@ class QueuePrimitive final : public Primitive {
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override { queues_.begin_rebuild(); }
   void on_access_changed() override { review_.begin(); }
+  void on_outage(Instant now) override { queues_.on_outage(now); }
   void set_leader_term(Term term) override { queues_.set_leader_term(term); }
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
   [[nodiscard]] Instant next_deadline() const override { return queues_.next_deadline(); }
+  void tick(Instant now) override { queues_.tick(now); }
   [[nodiscard]] bool has_work() const override;
   void work(Instant now) override;
   void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;

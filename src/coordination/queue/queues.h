@@ -1,11 +1,10 @@
-// Indexes the tasks and consumers of all queues, and assigns the oldest waiting task to the consumer with the fewest
-// tasks. Every server maintains the index, so that it can report status and take over at once. Only the leader proposes
-// commands, one at a time.
+// Indexes the tasks of all queues (queues.cc), and decides which consumer gets which (assignment.cc). Every server
+// maintains the index, so that it can report status and take over at once. Only the leader proposes commands, one at a
+// time, which is why a queue's limits are exact.
 //
 // As in pools.h, events only queue the names of changed tasks, which are read from the keyspace later.
 #pragma once
 
-#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -14,22 +13,25 @@
 #include <optional>
 #include <set>
 #include <string>
-#include <string_view>
 #include <utility>
 #include <vector>
 
 #include "base/bytes.h"
 #include "base/time.h"
 #include "base/types.h"
+#include "conclave/v1/queue.pb.h"
+#include "coordination/decision_pacer.h"
+#include "coordination/garbage.h"
 #include "coordination/pool/may_work.h"
 #include "coordination/proposal_outcome.h"
+#include "coordination/queue/backlog.h"
+#include "coordination/queue/consumers.h"
 #include "coordination/queue/queue_records.h"
+#include "coordination/queue/start_window.h"
 #include "coordination/revision_times.h"
 #include "keyspace/interface.h"
 
 namespace conclave::coordination {
-
-class CommandBuilder;
 
 class Queues {
  public:
@@ -40,14 +42,17 @@ class Queues {
   void begin_rebuild();
   [[nodiscard]] bool needs_events() const { return !queues_.empty(); }
   void record_revision_time(Instant now, Revision revision) { revision_times_.record_revision(now, revision); }
-  // Queues the task that the event changed. `ended` is true if the event's entry ended leases.
-  void on_event(const keyspace::Version& event, bool ended);
-  void on_record(const keyspace::View& view, ByteView key);
-  [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading(); }
+  // Queues the task that the event changed. `expired` is true if the event's entry expired or killed sessions.
+  void on_event(Instant now, const keyspace::Version& event, bool expired);
+  void on_record(Instant now, const keyspace::View& view, ByteView key);
+  void on_outage(Instant now) { consumers_.on_outage(now); }
+  [[nodiscard]] bool has_work() const { return !pending_changes_.empty() || is_loading() || !garbage_.empty(); }
   // Processes the queued changes after an entry. A backlog of more than `keys_max` is left to work().
   void after_entry(const keyspace::View& view, size_t keys_max);
   // Processes up to `keys_max` keys that have changed or have not been loaded yet.
-  void work(const keyspace::View& view, size_t keys_max);
+  void work(Instant now, const keyspace::View& view, size_t keys_max);
+  // Returns the settings in the view, which are parsed only if the index does not have them.
+  [[nodiscard]] v1::QueueSettings settings_of(const keyspace::View& view, ByteView queue) const;
 
   // ---- The leader's decisions ----
   void set_leader_term(Term term);
@@ -57,11 +62,12 @@ class Queues {
     std::string command;
   };
   // Returns the next command to propose, if this server is the leader and its previous command has completed.
-  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view);
+  [[nodiscard]] std::optional<Decision> next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level);
   void on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome);
-  [[nodiscard]] Instant next_deadline() const { return leader_term_ == Term() ? kNever : retry_at_; }
+  [[nodiscard]] Instant next_deadline() const;
+  void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
-    return may_propose() && retry_at_ == kNever && (!queues_to_plan_.empty() || !tasks_to_clean_up_.empty());
+    return may_propose() && (!queues_to_plan_.empty() || !owners_to_clean_up_.empty() || may_have_no_queue_);
   }
 
   // ---- Status and metrics ----
@@ -70,6 +76,7 @@ class Queues {
     size_t running = 0;
     size_t delayed = 0;
     size_t workers = 0;
+    bool is_paused = false;
     Revision oldest;                   // the create revision of the oldest waiting task; zero if none waits
     std::string longest_running_task;  // the name of the longest-running task; empty if none runs
     Revision longest_running_token{};  // the revision at which the longest-running task was assigned
@@ -80,86 +87,98 @@ class Queues {
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
 
  private:
-  struct Task {
-    Revision created;
-    std::string name;
-    friend auto operator<=>(const Task&, const Task&) = default;
-  };
+  using Task = Backlog::Task;
   struct RunningTask {
     LeaseId lease;
     Revision token;
+    uint32_t runs_among_max = 0;
+  };
+  // A task whose worker was lost. What follows from that is stored when the task is next assigned.
+  struct Loss {
+    Revision token;
+    uint32_t tasks = 0;  // how many tasks the worker had, including this one
   };
   struct Queue {
-    std::set<Task> waiting;
+    std::string settings_text;
+    v1::QueueSettings settings;
+    Backlog waiting;
     std::set<std::string, std::less<>> delayed;
     std::map<std::string, RunningTask, std::less<>> running;
     std::set<std::pair<Revision, std::string>> running_by_token;  // the running tasks, ordered by fencing token
-    // Counts the failed attempts of tasks whose worker was lost. The count is stored when the task is next assigned.
-    std::map<std::string, uint32_t, std::less<>> lost_task_attempts;
+    std::map<std::string, Loss, std::less<>> losses;
+    StartWindow starts;
+    size_t starts_in_flight = 0;
     bool is_loaded = false;
   };
-  struct Consumer {
-    ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
-    LogIndex record_written_at;
-    uint32_t running = 0;
-    uint32_t assignments_in_flight = 0;  // tasks assigned by the command in flight
-    std::optional<uint32_t> rank;        // the task count under which available_consumers_ lists this consumer
-  };
+  using QueueMap = std::map<std::string, Queue, std::less<>>;
   struct PendingChange {
     std::string queue;
-    std::string task;             // empty if the queue's declaration changed
-    Revision created;             // the task's create revision at the time of the event
-    bool is_worker_lost = false;  // the session that was running the task has ended
+    std::string task;
+    Revision created;  // the task's create revision at the time of the event
   };
   struct InFlightChange {
     std::string queue;
     std::string task;
-    LeaseId to;  // unset for a clean-up, which assigns nothing
+    LeaseId to;  // unset if the command does not assign the task
+    uint32_t runs_among_max = 0;
+    bool is_counted = false;  // in the queue's starts_in_flight and its backlog
   };
-  enum class LoadPhase : uint8_t { kTasks, kOwners, kFailures, kDelays };
+  enum class LoadPhase : uint8_t { kTasks, kOwners };
 
+  // ---- queues.cc ----
   [[nodiscard]] bool is_loading() const { return is_listing_queues_ || !queues_to_load_.empty(); }
-  [[nodiscard]] bool may_propose() const {
-    return leader_term_ != Term() && is_fully_loaded_ && !has_command_in_flight_ && pending_changes_.empty();
-  }
+  void refresh_consumer(Instant now, const keyspace::View& view, LeaseId lease, bool loaded);
   void queue_change(PendingChange changed);
   size_t process_changes(const keyspace::View& view, size_t keys_max);
   void refresh_task(const keyspace::View& view, const PendingChange& changed);
-  void refresh_queue(const keyspace::View& view, const std::string& name);
-  void list_queues(const keyspace::View& view, size_t keys_max);
+  void refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, const std::string& name,
+                     const std::optional<keyspace::KeyValue>& task, const std::optional<keyspace::KeyValue>& owner);
+  void remove_running_task(Queue& queue, const std::string& task);
+  void declare_queue(Instant now, ByteView name, ByteView settings);
+  void forget_queue(ByteView name);
+  void discard_tasks(QueueMap::value_type& entry);
+  void list_queues(Instant now, const keyspace::View& view, size_t keys_max);
   void load_next_batch(const keyspace::View& view, size_t keys_max);
   void begin_load_phase(LoadPhase phase);
-  void remove_running_task(Queue& queue, const std::string& task);
-  // Updates the consumer's rank after its counts changed. Erases a consumer that has no capacity and no tasks.
-  void reindex_consumer(LeaseId lease);
-  void remove_from_available(LeaseId lease, Consumer& consumer);
-  void set_record(LeaseId lease, Consumer& consumer, ConsumerRecord record);
 
-  [[nodiscard]] bool has_waiting_task(const std::string& queue) const;
+  // ---- assignment.cc ----
   struct Command;
-  void clean_up_deleted_tasks(const keyspace::View& view, Command& out);
-  // Assigns one task. Returns false if the queue has no waiting task or no available consumer.
-  [[nodiscard]] bool assign_task(const keyspace::View& view, const std::string& name, Command& out);
-  void move_to_dead_letter_queue(const keyspace::View& view, const std::string& name, const Task& task, Command& out);
+  struct Choice {
+    QueueMap::value_type* queue = nullptr;
+    const Task* task = nullptr;
+  };
+  [[nodiscard]] bool may_propose() const {
+    return leader_term_ != Term() && is_fully_loaded_ && pacer_.may_propose() && pending_changes_.empty();
+  }
+  [[nodiscard]] std::optional<std::string> drop_abandoned_takes(Instant now) const;
+  [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view,
+                                                             uint64_t feature_level);
+  void clean_up_owners(Command& out);
+  // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
+  [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
+  [[nodiscard]] Choice choose_task(Instant now, LeaseId lease);
+  // Assigns one task. Returns false if the queue has none that an available consumer can start.
+  [[nodiscard]] bool assign_next(const std::string& name, Command& out);
+  void assign(const Choice& choice, LeaseId lease, Command& out);
 
-  std::map<std::string, Queue, std::less<>> queues_;
-  std::map<LeaseId, Consumer> consumers_;
-  // For each queue, lists the consumers with spare capacity, ordered by their number of tasks.
-  std::map<std::string, std::set<std::pair<uint32_t, LeaseId>>, std::less<>> available_consumers_;
-  std::map<std::string, size_t, std::less<>> consumer_counts_;
+  QueueMap queues_;
+  std::set<std::string> queues_to_plan_;  // queues that gained tasks or capacity
+  Consumers consumers_{queues_to_plan_};
   std::deque<PendingChange> pending_changes_;
-  // deleted tasks whose ownership key or records must be cleaned up
-  std::set<std::pair<std::string, std::string>> tasks_to_clean_up_;
+  // The losses of the current entry by session. Their `tasks` are known only after its last event.
+  std::map<LeaseId, std::vector<Loss*>> losses_in_entry_;
+  std::set<std::pair<std::string, std::string>> owners_to_clean_up_;  // ownership keys whose task was deleted
   RevisionTimes revision_times_;
+  Garbage garbage_;
 
   WorkerPermissionCheck may_work_;
   Term leader_term_;
-  std::set<std::string> queues_to_plan_;  // queues that gained tasks or capacity
-  bool has_command_in_flight_ = false;
+  // A command's events must fit into the watchers' queues (keyspace/limits.h).
+  DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax};
   std::vector<InFlightChange> in_flight_changes_;
-  uint64_t command_number_ = 0;
-  size_t batch_events_max_ = keyspace::kQueuedRevisionEventsMax;  // the maximum number of events in the next command
-  Instant retry_at_ = kNever;
+  std::set<std::pair<Instant, std::string>> rate_deadlines_;
+  std::set<std::string> queues_behind_suspects_;  // queues that a draining consumer has passed over
+  bool may_have_no_queue_ = false;                // if so, the sequencer's record has to go
 
   // These fields track the progress of a rebuild.
   bool is_listing_queues_ = false;

@@ -1,87 +1,8 @@
 // Tests of queues through the session protocol.
-#include <gtest/gtest.h>
-
-#include "coordination/command_builder.h"
-#include "coordination/pool/pool_records.h"
-#include "coordination/queue/queue_commands.h"
-#include "coordination/queue/queue_records.h"
-#include "coordination/testing/fake_backend.h"
+#include "coordination/testing/queues_fixture.h"
 
 namespace conclave::coordination {
 namespace {
-
-using namespace std::chrono_literals;
-
-class QueuesTest : public testing::Test {
- protected:
-  QueuesTest() {
-    for (const int64_t session : {1, 2, 3}) stream_.open(session);
-    backend_.sessions().set_leading(Term(1));
-  }
-  // Writes a key with a plain etcd Put.
-  void put(const std::string& key, const std::string& value = "") {
-    std::string body;
-    keyspace::append_bytes_field(body, 1, key);
-    keyspace::append_bytes_field(body, 2, value);
-    backend_.apply({.kind = keyspace::CommandKind::kPut}, body);
-    backend_.settle();
-  }
-  void apply(const std::string& command) {
-    backend_.apply({.kind = keyspace::CommandKind::kInternal}, command);
-    backend_.settle();
-  }
-  std::string round_trip(const v1::SessionRequest& request) {
-    stream_.send_request(request);
-    return stream_.responses();
-  }
-  v1::SessionRequest operation_of(int64_t session) { return TestStream::operation_of(session, ++sequence_); }
-  std::string consume(int64_t session, uint32_t capacity, const std::vector<std::string>& queues = {"q"},
-                      bool once = false) {
-    v1::SessionRequest request = operation_of(session);
-    request.mutable_consume()->mutable_queues()->Assign(queues.begin(), queues.end());
-    request.mutable_consume()->set_capacity(capacity);
-    request.mutable_consume()->set_worker(fmt::format("w{}", session));
-    request.mutable_consume()->set_once(once);
-    return round_trip(request);
-  }
-  std::string done(int64_t session, const std::string& task, int64_t token) {
-    v1::SessionRequest request = operation_of(session);
-    request.mutable_done()->set_queue("q");
-    request.mutable_done()->set_task(task);
-    request.mutable_done()->set_token(token);
-    return round_trip(request);
-  }
-  std::string failed(int64_t session, const std::string& task, const std::string& error = "broken") {
-    v1::SessionRequest request = operation_of(session);
-    request.mutable_failed()->set_queue("q");
-    request.mutable_failed()->set_task(task);
-    request.mutable_failed()->set_token(token_of(task));
-    request.mutable_failed()->set_error(error);
-    return round_trip(request);
-  }
-  void expire_delay(const std::string& task) {
-    const keyspace::Record* const delayed = backend_.view().system_record(delay_record_key("q", task));
-    ASSERT_NE(delayed, nullptr);
-    backend_.expire(delayed->lease.value());
-    backend_.settle();
-  }
-  std::string worker_of(const std::string& task, const std::string& queue = "q") {
-    const auto found = backend_.view().get(ownership_key(queue, task));
-    return found ? std::string(found->value) : "none";
-  }
-  int64_t token_of(const std::string& task) {
-    const auto found = backend_.view().get(ownership_key("q", task));
-    return found ? found->create.value() : 0;
-  }
-  bool exists(const std::string& key) { return backend_.view().get(key).has_value(); }
-  TaskRecord record_of(const std::string& queue, const std::string& task) {
-    return task_record(backend_.view(), queue, *backend_.view().get(item_key(queue, task)));
-  }
-
-  FakeBackend backend_;
-  TestStream stream_{backend_};
-  uint64_t sequence_ = 0;
-};
 
 TEST_F(QueuesTest, ATaskIsHandedOutAndDone) {
   EXPECT_EQ(consume(1, 1), "1#1 consuming; 1 items of q whole");
@@ -167,7 +88,7 @@ TEST_F(QueuesTest, WhatALostSessionHadIsHandedOutAgain) {
   EXPECT_EQ(worker_of("a"), "w2");
   EXPECT_EQ(worker_of("b"), "w2");
   EXPECT_GT(token_of("a"), token);
-  EXPECT_EQ(record_of("q", "a").attempts, 1U);
+  EXPECT_EQ(record_of("q", "a").attempts, 0U) << "it did not run alone";
 }
 
 TEST_F(QueuesTest, WhatIsGivenBackWasNotTried) {
@@ -192,9 +113,10 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
     EXPECT_EQ(record_of("q", "a").attempts, attempt);
     EXPECT_EQ(worker_of("a"), "none");
     EXPECT_EQ(backend_.sessions().queues().summary("q")->delayed, 1U);
-    const auto lease = backend_.view().lease(backend_.view().system_record(delay_record_key("q", "a"))->lease);
-    EXPECT_EQ(lease->ttl_ms, std::min<int64_t>(1000 << (attempt - 1), 600'000));
-    expire_delay("a");
+    const std::chrono::milliseconds delay(1000 << (attempt - 1));
+    backend_.advance(delay);
+    EXPECT_EQ(worker_of("a"), "none");
+    backend_.advance(delay / 50);
     EXPECT_EQ(worker_of("a"), "w1");
     const std::string told = stream_.responses();
     EXPECT_TRUE(told.ends_with(fmt::format("=poison after {}", attempt))) << told;
@@ -206,7 +128,7 @@ TEST_F(QueuesTest, AFailureIsTriedAgainLaterAndTheTenthIsTheLast) {
   EXPECT_EQ(backend_.view().get("q.dead/a")->value, "poison");
   EXPECT_EQ(record_of("q.dead", "a").error, "no such address");
   CommandBuilder retry;
-  ASSERT_TRUE(add_task_retry(backend_.view(), "q", "a", retry));
+  ASSERT_EQ(add_dead_task_retry(backend_.view(), {.queue = "q", .task = "a"}, 0, retry), RetryResult::kRetried);
   apply(retry.build());
   EXPECT_EQ(worker_of("a"), "w1");
   EXPECT_EQ(record_of("q", "a").attempts, 0U);
@@ -236,7 +158,9 @@ TEST_F(QueuesTest, ADelayedTaskComesWhenItIsDue) {
   request.mutable_enqueue()->set_delay_ms(60'000);
   EXPECT_EQ(round_trip(request), "2#2 enqueued");
   EXPECT_EQ(worker_of("a"), "none");
-  expire_delay("a");
+  backend_.advance(60s);
+  EXPECT_EQ(worker_of("a"), "none");
+  backend_.advance(620ms);
   EXPECT_EQ(worker_of("a"), "w1");
 }
 

@@ -31,6 +31,8 @@ struct OperationContext {
   bool are_claims_loaded = false;  // the session's claims have just been loaded
   // True if another Acquire or Campaign of the session is in flight or is being withdrawn on this server.
   bool has_other_claims_in_flight = false;
+  // Set when a wait with a time limit has lost its registration and is planned again.
+  std::optional<Duration> wait_left;
 };
 
 // The local state would lead to a refusal but may be stale. Plan again after a linearizable read round.
@@ -91,6 +93,7 @@ class Operation {
 
   // ---- Only for an operation whose outcome can be Waiting ----
   // Called at once, whenever Operations::resume() is called for the session, and when wait_timeout() has passed.
+  // If the wait goes on without a registration, plan() is called again, and its command must be safe to repeat.
   [[nodiscard]] virtual WaitState wait_state(const OperationContext& /*context*/) const { UNREACHABLE(); }
   // Returns the command that removes the registration.
   [[nodiscard]] virtual std::optional<CommandBuilder> stop_waiting(SessionId /*session*/) const { return std::nullopt; }

@@ -284,6 +284,7 @@ void Operations::run_cancel(Instant now, SessionId session, uint64_t sequence, E
         propose_claim_deletion(session, sequence, entry);
         return;
       case Stage::kWaiting:
+      case Stage::kRegisteringAgain:
         abandon_wait(session, *cancelled);
         [[fallthrough]];
       default:
@@ -325,6 +326,7 @@ void Operations::on_answer(Instant now, SessionId session, uint64_t sequence, Ba
   Entry* const entry = find(session, sequence);
   if (entry == nullptr || entry->request_id != request_id) return;
   entry->request_id = 0;
+  if (entry->stage == Stage::kRegisteringAgain) return on_registered_again(now, session, sequence, *entry, answer);
   if (entry->stage == Stage::kStoppingWait) {
     if (answer.kind == RequestResult::Kind::kRefused) entry->refusal = refusal_of(answer.reason);
     if (answer.kind == RequestResult::Kind::kUnknown) entry->refusal = kUnknownOutcome;
@@ -549,7 +551,10 @@ void Operations::resume(Instant now, SessionId session) {
   for (const auto& [sequence, entry] : found->second) {
     if (entry.stage == Stage::kWaiting) waiting.push_back(sequence);
   }
-  for (const uint64_t sequence : waiting) continue_wait(now, session, sequence, *find(session, sequence));
+  for (const uint64_t sequence : waiting) {
+    Entry* const entry = find(session, sequence);
+    if (entry != nullptr && entry->stage == Stage::kWaiting) continue_wait(now, session, sequence, *entry);
+  }
 }
 
 void Operations::continue_wait(Instant now, SessionId session, uint64_t sequence, Entry& entry) {
@@ -564,7 +569,10 @@ void Operations::continue_wait(Instant now, SessionId session, uint64_t sequence
   }
   WaitState state = entry.kind->wait_state(context_of(session, sequence, entry));
   if (!entry.has_stopped_waiting) {
-    if (!state.is_satisfied && now < entry.deadline) return;
+    if (!state.is_satisfied && now < entry.deadline) {
+      if (!state.is_registered) register_again(now, session, sequence, entry);
+      return;
+    }
     const std::optional<CommandBuilder> stop = entry.kind->stop_waiting(session);
     if (state.is_registered && stop) {
       entry.stage = Stage::kStoppingWait;
@@ -579,6 +587,36 @@ void Operations::continue_wait(Instant now, SessionId session, uint64_t sequence
     finish(now, session, sequence, std::move(state.response));
   } else {
     fail(now, session, sequence, entry.refusal);
+  }
+}
+
+// The leader removes a registration whose caller may have left, and so does a cancelled attempt of the same operation.
+void Operations::register_again(Instant now, SessionId session, uint64_t sequence, Entry& entry) {
+  REACHED(session_wait_registered_again);
+  OperationContext context = context_of(session, sequence, entry);
+  context.is_state_current = true;
+  if (entry.deadline != kNever) context.wait_left = entry.deadline - now;
+  const Plan plan = entry.kind->plan(context);
+  if (const auto* refusal = std::get_if<Refusal>(&plan)) return fail(now, session, sequence, *refusal);
+  entry.stage = Stage::kRegisteringAgain;
+  const BackendRequestId request_id = entry.request_id = register_callback(session, sequence);
+  backend_.write(request_id, {.kind = CommandKind::kInternal}, std::get<CommandBuilder>(plan).build());
+}
+
+void Operations::on_registered_again(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                                     const RequestResult& answer) {
+  const bool is_applied = answer.kind == RequestResult::Kind::kApplied;
+  if (entry.is_withdrawn || answer.kind == RequestResult::Kind::kUnknown) abandon_wait(session, entry);
+  if (entry.is_withdrawn) {
+    erase(session, sequence);
+  } else if (!is_applied) {
+    const bool is_refused = answer.kind == RequestResult::Kind::kRefused;
+    fail(now, session, sequence, is_refused ? retryable_refusal_of(answer.reason) : kUnknownOutcome);
+  } else if (answer.reply->error != ErrorId::kNone && answer.reply->error != ErrorId::kGuardFailed) {
+    fail(now, session, sequence, refusal_of(answer.reply->error));
+  } else {
+    entry.stage = Stage::kWaiting;
+    continue_wait(now, session, sequence, entry);
   }
 }
 

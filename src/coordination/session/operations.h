@@ -103,6 +103,7 @@ class Operations {
     kParked,                // waits for a key to be deleted
     kQueued,                // waits for its claims to be granted
     kWaiting,               // waits until Operation::wait_state() is satisfied, or its time is up
+    kRegisteringAgain,      // waits for the command that restores its registration
     kStoppingWait,          // waits for the command that removes its registration
     // Only a Cancel goes through the remaining stages.
     kAwaitingCancelledOperation,  // waits for the result of the cancelled operation's command
@@ -154,6 +155,9 @@ class Operations {
   void on_guard_failed(Instant now, SessionId session, uint64_t sequence, Entry& entry, uint64_t guard);
 
   void continue_wait(Instant now, SessionId session, uint64_t sequence, Entry& entry);
+  void register_again(Instant now, SessionId session, uint64_t sequence, Entry& entry);
+  void on_registered_again(Instant now, SessionId session, uint64_t sequence, Entry& entry,
+                           const RequestResult& answer);
   // Removes the registration of an operation whose client no longer waits. Nobody needs the result.
   void abandon_wait(SessionId session, const Entry& entry);
 

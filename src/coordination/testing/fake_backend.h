@@ -1,6 +1,7 @@
 // A fake backend for Sessions. It applies entries only when the test says so, and records all responses.
 #pragma once
 
+#include <algorithm>
 #include <deque>
 #include <map>
 #include <set>
@@ -99,6 +100,29 @@ class FakeBackend final : public SessionsBackend {
     }
     return false;
   }
+  // Lets time pass, and runs each timer when it is due.
+  void advance(Duration time) {
+    const Instant until = now + time;
+    for (settle(); sessions_.next_deadline() <= until; settle()) {
+      now = std::max(now, sessions_.next_deadline());
+      sessions_.tick(now);
+    }
+    now = until;
+  }
+  // Makes this server forget all that is not in the state, and lead in a new term.
+  void restart() {
+    sessions_.before_state_replaced(now);
+    sessions_.set_leading(Term(++term));
+    sessions_.on_outage(now);
+    settle();
+  }
+  // Returns the keys of all system records, separated by spaces, with "|" for each zero.
+  std::string record_keys() const {
+    std::string out;
+    for (const auto& [key, record] : keyspace_.tables().records()) out += (out.empty() ? "" : " ") + key;
+    std::ranges::replace(out, '\0', '|');
+    return out;
+  }
   // Drops the oldest proposal and reports its outcome as unknown.
   void lose_write() {
     const BackendRequestId request_id = writes_.front().request_id;
@@ -165,7 +189,7 @@ class FakeBackend final : public SessionsBackend {
   bool refuses_writes = false;
   bool has_full_quota = false;
   int64_t lease_age_ms = 0;  // how much of its TTL each lease has used up
-  uint64_t level = 4;  // the cluster's feature level
+  uint64_t level = 6;        // the cluster's feature level
   std::map<StreamId, std::deque<v1::SessionResponse>> sent;
 
  private:
@@ -257,6 +281,7 @@ inline std::string describe(const v1::SessionResponse& response) {
         out += fmt::format(" +{}@{}={}", item.item(), item.token(), item.large() ? "(large)" : item.value());
         if (item.attempts() > 0) out += fmt::format(" after {}", item.attempts());
       }
+      for (const v1::OwnedItem& item : items.changed()) out += fmt::format(" ~{}={}", item.item(), item.value());
       for (const v1::OwnedItem& item : items.wanted()) out += fmt::format(" ?{}@{}", item.item(), item.token());
       for (const v1::OwnedItem& item : items.lost()) out += fmt::format(" !{}@{}", item.item(), item.token());
       return out;
@@ -268,7 +293,9 @@ inline std::string describe(const v1::SessionResponse& response) {
     case ResponseKind::kTaskEnded:
       return out + (response.task_ended().again() ? " ended, again" : " ended");
     case ResponseKind::kEnqueued:
-      return out + " enqueued";
+      out += " enqueued";
+      for (const int result : response.enqueued().results()) out += " " + v1::EnqueueResult_Name(result);
+      return out;
     case ResponseKind::kTasksTaken:
       return out + fmt::format(" taken {}", response.tasks_taken().tasks_size());
     case ResponseKind::WHAT_NOT_SET:

@@ -1,0 +1,205 @@
+// The leader's decisions for queues (queues.h).
+#include <algorithm>
+
+#include "base/mark.h"
+#include "coordination/command_builder.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/blame.h"
+#include "coordination/queue/queue_commands.h"
+#include "coordination/queue/queue_settings.h"
+#include "coordination/queue/queues.h"
+
+namespace conclave::coordination {
+namespace {
+
+// Moving a task to the dead-letter queue copies its payload, so it counts as many events to keep commands small.
+constexpr size_t kDeadLetterEventCost = keyspace::kQueuedRevisionEventsMax / 4;
+
+}  // namespace
+
+// A command under construction.
+struct Queues::Command {
+  Instant now;
+  const keyspace::View& view;
+  uint64_t feature_level = 0;
+  CommandBuilder builder;
+  size_t events_left = 0;               // the number of events that still fit
+  std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
+};
+
+void Queues::set_leader_term(Term term) {
+  if (leader_term_ == term) return;
+  leader_term_ = term;
+  may_have_no_queue_ = true;
+  for (const auto& [name, queue] : queues_) queues_to_plan_.insert(name);
+}
+
+Instant Queues::next_deadline() const {
+  if (!may_propose()) return pacer_.next_deadline();
+  const Consumers::Deadlines& takes = consumers_.take_deadlines();
+  return std::min(takes.empty() ? kNever : takes.begin()->first,
+                  rate_deadlines_.empty() ? kNever : rate_deadlines_.begin()->first);
+}
+
+std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
+  // Plan only when the index has caught up with all changes.
+  if (!may_propose()) return std::nullopt;
+  std::optional<std::string> command = drop_abandoned_takes(now);
+  if (!command) command = build_assignments(now, view, feature_level);
+  if (!command) return std::nullopt;
+  return Decision{.number = pacer_.begin(), .command = std::move(*command)};
+}
+
+// A Take whose caller has left would swallow the next task until its session ends. Its server removes the registration,
+// but cannot during an outage or after a crash. If the caller still waits, its server registers it again.
+std::optional<std::string> Queues::drop_abandoned_takes(Instant now) const {
+  const Consumers::Deadlines& takes = consumers_.take_deadlines();
+  if (takes.empty() || takes.begin()->first > now) return std::nullopt;
+  REACHED(queue_take_dropped);
+  CommandBuilder command;
+  size_t count = 0;
+  for (const auto& [abandoned_at, lease] : takes) {
+    if (abandoned_at > now || ++count > pacer_.batch_size()) break;
+    const std::string record = consumer_record_key(lease);
+    command.if_record_written_at(record, consumers_.at(lease).record_written_at).erase_record(record);
+  }
+  return command.build();
+}
+
+std::optional<std::string> Queues::build_assignments(Instant now, const keyspace::View& view, uint64_t feature_level) {
+  while (!rate_deadlines_.empty() && rate_deadlines_.begin()->first <= now) {
+    queues_to_plan_.insert(std::move(rate_deadlines_.extract(rate_deadlines_.begin()).value().second));
+  }
+  if (!has_decisions()) return std::nullopt;
+  Command command{.now = now, .view = view, .feature_level = feature_level, .events_left = pacer_.batch_size()};
+  // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
+  const keyspace::Record* const last = view.system_record(kQueueSequencerRecordKey);
+  command.builder.if_record_written_at(kQueueSequencerRecordKey, last == nullptr ? LogIndex() : last->last_write_index);
+  may_have_no_queue_ = queues_.empty() && last != nullptr;
+  if (may_have_no_queue_) return command.builder.erase_record(kQueueSequencerRecordKey).build();
+  add_queue_sequencer_write(command.builder);
+  clean_up_owners(command);
+  queues_to_plan_.merge(queues_behind_suspects_);
+  queues_behind_suspects_.clear();
+  while (command.events_left > 0 && !queues_to_plan_.empty()) {
+    const std::string name = *queues_to_plan_.begin();
+    if (!assign_next(name, command)) queues_to_plan_.erase(name);
+  }
+  if (in_flight_changes_.empty()) return std::nullopt;
+  return command.builder.build();
+}
+
+void Queues::clean_up_owners(Command& out) {
+  for (; out.events_left > 0 && !owners_to_clean_up_.empty(); --out.events_left) {
+    auto [queue, name] = std::move(owners_to_clean_up_.extract(owners_to_clean_up_.begin()).value());
+    const std::string key = ownership_key(queue, name);
+    const std::optional<keyspace::KeyValue> owner = out.view.get(key);
+    if (!owner || !queues_.contains(queue)) continue;
+    // A later task of the same name is younger than the token too, so the task needs no guard.
+    out.builder.if_create_revision(key, owner->create).erase(key);
+    in_flight_changes_.push_back({.queue = std::move(queue), .task = std::move(name), .to = {}});
+  }
+}
+
+bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
+  const auto& [name, queue] = entry;
+  if (!queue.is_loaded || queue.settings.paused()) return false;
+  if (queue.waiting.next_ordinary() == nullptr && queue.waiting.next_suspect() == nullptr) return false;
+  const size_t running_max = queue.settings.running_max();
+  if (running_max > 0 && queue.running.size() + queue.starts_in_flight >= running_max) return false;
+  const Instant opens_at = queue.starts.opens_at(queue.starts_in_flight);
+  if (opens_at <= now) return true;
+  // With starts in flight, their events make the queue be planned again.
+  if (queue.starts_in_flight == 0) rate_deadlines_.emplace(opens_at, name);
+  return false;
+}
+
+// Takes from the consumer's highest-priority queue that has a task for it. If a suspect needs a worker with fewer
+// tasks, the least loaded consumer gets nothing, so that it drains while the others go on.
+Queues::Choice Queues::choose_task(Instant now, LeaseId lease) {
+  const Consumers::Consumer& consumer = consumers_.at(lease);
+  for (const std::string& name : consumer.record.queues) {
+    const auto found = queues_.find(name);
+    if (found == queues_.end() || !may_start(now, *found)) continue;
+    const Backlog& waiting = found->second.waiting;
+    if (const Task* const suspect = waiting.next_suspect()) {
+      if (consumer.tasks < waiting.runs_among_max_of(*suspect)) return {.queue = &*found, .task = suspect};
+      if (consumers_.available_for(name)->begin()->second == lease) return {};
+    }
+    if (const Task* const task = waiting.next_ordinary()) return {.queue = &*found, .task = task};
+  }
+  return {};
+}
+
+bool Queues::assign_next(const std::string& name, Command& out) {
+  const Consumers::Available* const available = consumers_.available_for(name);
+  const auto found = queues_.find(name);
+  if (available == nullptr || found == queues_.end() || !may_start(out.now, *found)) return false;
+  for (const auto& [tasks, lease] : *available) {
+    if (const Choice choice = choose_task(out.now, lease); choice.task != nullptr) {
+      assign(choice, lease, out);
+      return true;
+    }
+    queues_behind_suspects_.insert(name);
+    if (found->second.waiting.next_ordinary() == nullptr) break;
+  }
+  return false;
+}
+
+void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
+  auto& [name, queue] = *choice.queue;
+  const Task task = *choice.task;
+  const uint32_t runs_among_max = queue.waiting.runs_among_max_of(task);
+  const std::string key = ownership_key(name, task.name);
+  const std::string task_key = item_key(name, task.name);
+  const std::optional<keyspace::KeyValue> found = out.view.get(task_key);
+  // Require that the task is unchanged, because a client may have written it again with a delay in the meantime.
+  out.builder.if_create_revision(key, Revision()).if_mod_revision(task_key, found ? found->mod : task.created);
+  if (const auto loss = queue.losses.find(task.name); found && loss != queue.losses.end()) {
+    // Records of earlier feature levels cannot mark a suspect, so there every lost task is charged.
+    const uint32_t company = out.feature_level < kTimersFeatureLevel ? 1 : loss->second.tasks;
+    const TaskRecord record = record_after_loss(task_record(out.view, name, *found), company);
+    if (company == 1 && record.attempts >= attempts_max_of(queue.settings) &&
+        add_dead_letter(out.view, out.feature_level, name, *found, record.error, out.builder)) {
+      REACHED(queue_task_buried);
+      in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
+      queue.waiting.remove(task);
+      out.events_left -= std::min(out.events_left, kDeadLetterEventCost);
+      return;
+    }
+    add_task_record(out.feature_level, name, *found, record, out.builder);
+  }
+  const Consumers::Consumer& consumer = consumers_.at(lease);
+  if (out.guarded_consumers.insert(lease).second) {
+    const std::string record = consumer_record_key(lease);
+    out.builder.if_record_written_at(record, consumer.record_written_at);
+    if (consumer.record.once) out.builder.erase_record(record);
+  }
+  out.builder.put(key, consumer.record.worker, lease);
+  in_flight_changes_.push_back(
+      {.queue = name, .task = task.name, .to = lease, .runs_among_max = runs_among_max, .is_counted = true});
+  queue.waiting.on_started(task.name, out.view.revision().next());
+  queue.waiting.remove(task);
+  ++queue.starts_in_flight;
+  consumers_.add_task(out.view, lease, runs_among_max, false);
+  --out.events_left;
+}
+
+void Queues::on_proposal_finished(Instant now, uint64_t number, ProposalOutcome outcome) {
+  if (!pacer_.finish(now, number, outcome)) return;
+  if (outcome == ProposalOutcome::kGuardFailed) REACHED(queue_steps_not_so);
+  for (InFlightChange& each : std::exchange(in_flight_changes_, {})) {
+    if (each.to.is_set()) consumers_.remove_task(each.to, each.runs_among_max);
+    if (each.is_counted) {
+      Queue& queue = queues_.find(each.queue)->second;
+      --queue.starts_in_flight;
+      queue.waiting.on_stopped(each.task);
+    }
+    // The index assumed that the command would succeed, so read its tasks again.
+    if (outcome != ProposalOutcome::kDone) {
+      pending_changes_.push_back({.queue = std::move(each.queue), .task = std::move(each.task), .created = {}});
+    }
+  }
+}
+
+}  // namespace conclave::coordination

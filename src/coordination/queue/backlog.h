@@ -1,0 +1,98 @@
+// Orders the waiting tasks of one queue. Each operation takes logarithmic time, however the tasks are spread over keys.
+//
+// Tasks wait in *lines*, oldest first. With a limit per key, each key has a line, and the lines that are below the
+// limit take turns. Without one, there is one line for ordinary tasks and one for suspects.
+#pragma once
+
+#include <compare>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+
+#include "base/types.h"
+
+namespace conclave::coordination {
+
+class Backlog {
+ public:
+  struct Task {
+    Revision created;
+    std::string name;
+    friend auto operator<=>(const Task&, const Task&) = default;
+  };
+
+  // Zero means that tasks have no keys.
+  explicit Backlog(uint32_t running_per_key_max = 0) : running_per_key_max_(running_per_key_max) {}
+  [[nodiscard]] uint32_t running_per_key_max() const { return running_per_key_max_; }
+
+  // A *suspect* has a `runs_among_max`, and so needs a worker that is nearly idle. Other tasks have zero.
+  void add(const Task& task, uint32_t runs_among_max);
+  // Adds a task that waits for its retry. It cannot start, but with a limit of 1 it holds back the younger ones of its
+  // key.
+  void add_retrying(const Task& task);
+  // Does nothing for an unknown task.
+  void remove(const Task& task);
+  // These count a running task against its key. Starting one at `revision` ends the key's turn.
+  void on_started(std::string_view task, Revision revision);
+  void on_stopped(std::string_view task);
+
+  // These return null if no such task may start. The pointers are valid until the next change.
+  [[nodiscard]] const Task* next_ordinary() const { return first_of(ordinary_turns_); }
+  [[nodiscard]] const Task* next_suspect() const { return first_of(suspect_turns_); }
+  [[nodiscard]] uint32_t runs_among_max_of(const Task& task) const;
+
+  [[nodiscard]] size_t size() const { return size_; }
+  [[nodiscard]] Revision oldest() const { return heads_.empty() ? Revision() : *heads_.begin(); }
+
+  // For Garbage.
+  [[nodiscard]] bool empty() const { return lines_.empty(); }
+  friend bool erase_some(Backlog& backlog, size_t& count);
+
+ private:
+  struct Line;
+  // A line's turn comes after those of the lines whose first task is older than its own last start.
+  struct Turn {
+    Revision revision;
+    uint64_t start_number = 0;
+    std::string_view key;
+    friend auto operator<=>(const Turn&, const Turn&) = default;
+  };
+  using Turns = std::map<Turn, const Line*>;
+  struct Line {
+    std::set<Task> waiting;
+    std::set<Task> retrying;
+    uint32_t running = 0;
+    Revision last_start;
+    uint64_t last_start_number = 0;
+    // These say how the line is filed in heads_ and in the turns.
+    Revision head;
+    std::optional<Turn> turn;
+    bool is_suspect = false;
+  };
+  using Lines = std::map<std::string, Line, std::less<>>;
+
+  [[nodiscard]] static const Task* first_of(const Turns& turns) {
+    return turns.empty() ? nullptr : &*turns.begin()->second->waiting.begin();
+  }
+  [[nodiscard]] std::string_view line_key_of(std::string_view task, bool is_suspect) const;
+  [[nodiscard]] Lines::iterator find_or_add_line(std::string_view key);
+  [[nodiscard]] bool may_start(const Line& line) const;
+  // Files the line again after a change, or erases it if it is empty.
+  void refile(Lines::iterator at);
+
+  uint32_t running_per_key_max_;
+  Lines lines_;
+  Turns ordinary_turns_;
+  Turns suspect_turns_;
+  std::multiset<Revision> heads_;      // the create revision of each line's first waiting task
+  std::map<Task, uint32_t> suspects_;  // with their runs_among_max
+  size_t size_ = 0;
+  uint64_t start_count_ = 0;
+};
+
+}  // namespace conclave::coordination

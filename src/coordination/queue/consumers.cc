@@ -1,0 +1,127 @@
+#include "coordination/queue/consumers.h"
+
+#include <algorithm>
+#include <chrono>
+
+#include "coordination/outage.h"
+
+namespace conclave::coordination {
+namespace {
+
+// The server that holds a Take gets this long to remove the registration itself.
+constexpr Duration kTakeRemovalGrace = std::chrono::milliseconds(250);
+
+}  // namespace
+
+void Consumers::clear() {
+  consumers_.clear();
+  available_.clear();
+  counts_.clear();
+  take_deadlines_.clear();
+}
+
+Consumers::Consumer& Consumers::find_or_add(const keyspace::View& view, LeaseId lease, bool loaded) {
+  const auto [found, is_new] = consumers_.try_emplace(lease);
+  Consumer& consumer = found->second;
+  if (is_new) consumer.outage_grace = outage_grace_of(view, lease);
+  if (is_new && loaded) consumer.excused_until = outage_at_ + consumer.outage_grace;
+  return consumer;
+}
+
+void Consumers::set_record(Instant now, const keyspace::View& view, LeaseId lease, ConsumerRecord record,
+                           LogIndex written_at, bool loaded) {
+  Consumer& consumer = find_or_add(view, lease, loaded);
+  remove_from_available(lease, consumer);
+  for (const std::string& queue : consumer.record.queues) {
+    const auto count = counts_.find(queue);
+    if (--count->second == 0) counts_.erase(count);
+    // A suspect may have been waiting for this consumer to drain.
+    queues_to_plan_.insert(queue);
+  }
+  consumer.record = std::move(record);
+  for (const std::string& queue : consumer.record.queues) ++counts_[queue];
+  if (written_at != std::exchange(consumer.record_written_at, written_at)) {
+    const std::optional<uint64_t> wait_ms = consumer.record.take_wait_ms;
+    Instant abandoned_at = kNever;
+    if (wait_ms && loaded) {
+      abandoned_at = now;
+    } else if (wait_ms && *wait_ms > 0) {
+      abandoned_at = now + std::chrono::milliseconds(*wait_ms) + kTakeRemovalGrace;
+    }
+    set_abandoned_at(lease, consumer, abandoned_at);
+  }
+  reindex(lease, consumer);
+}
+
+void Consumers::set_abandoned_at(LeaseId lease, Consumer& consumer, Instant at) {
+  take_deadlines_.erase({consumer.abandoned_at, lease});
+  consumer.abandoned_at = at;
+  if (at != kNever) take_deadlines_.emplace(at, lease);
+}
+
+void Consumers::add_task(const keyspace::View& view, LeaseId lease, uint32_t runs_among_max, bool loaded) {
+  Consumer& consumer = find_or_add(view, lease, loaded);
+  ++consumer.tasks;
+  if (runs_among_max > 0) consumer.task_limits.insert(runs_among_max);
+  reindex(lease, consumer);
+}
+
+void Consumers::remove_task(LeaseId lease, uint32_t runs_among_max) {
+  Consumer& consumer = consumers_.at(lease);
+  --consumer.tasks;
+  if (runs_among_max > 0) consumer.task_limits.erase(consumer.task_limits.find(runs_among_max));
+  reindex(lease, consumer);
+}
+
+void Consumers::on_outage(Instant now) {
+  outage_at_ = now;
+  for (auto& [lease, consumer] : consumers_) {
+    consumer.excused_until = now + consumer.outage_grace;
+    if (consumer.record.take_wait_ms) set_abandoned_at(lease, consumer, now);
+  }
+}
+
+const Consumers::Available* Consumers::available_for(const std::string& queue) const {
+  const auto found = available_.find(queue);
+  return found == available_.end() ? nullptr : &found->second;
+}
+
+size_t Consumers::count_for(const std::string& queue) const {
+  const auto found = counts_.find(queue);
+  return found == counts_.end() ? 0 : found->second;
+}
+
+bool Consumers::is_excused(Instant now, LeaseId lease) const {
+  const auto found = consumers_.find(lease);
+  return found == consumers_.end() || now < found->second.excused_until;
+}
+
+void Consumers::remove_from_available(LeaseId lease, Consumer& consumer) {
+  if (!consumer.rank) return;
+  for (const std::string& queue : consumer.record.queues) {
+    const auto line = available_.find(queue);
+    line->second.erase({*consumer.rank, lease});
+    if (line->second.empty()) available_.erase(line);
+  }
+  consumer.rank.reset();
+}
+
+void Consumers::reindex(LeaseId lease, Consumer& consumer) {
+  uint32_t capacity = consumer.record.capacity;
+  if (!consumer.task_limits.empty()) capacity = std::min(capacity, *consumer.task_limits.begin());
+  const bool has_room = consumer.tasks < capacity;
+  if (has_room && consumer.rank == consumer.tasks) return;
+  const bool has_gained_room = !consumer.rank || consumer.tasks < *consumer.rank;
+  remove_from_available(lease, consumer);
+  if (has_room) {
+    for (const std::string& queue : consumer.record.queues) {
+      available_[queue].emplace(consumer.tasks, lease);
+      if (has_gained_room) queues_to_plan_.insert(queue);
+    }
+    consumer.rank = consumer.tasks;
+  } else if (consumer.record.capacity == 0 && consumer.tasks == 0) {
+    consumers_.erase(lease);
+  }
+}
+
+}  // namespace conclave::coordination

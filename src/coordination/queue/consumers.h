@@ -1,0 +1,70 @@
+// Indexes the sessions that take or run tasks, and lists for each queue those that have room, least loaded first.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "base/time.h"
+#include "base/types.h"
+#include "coordination/queue/queue_records.h"
+#include "keyspace/interface.h"
+
+namespace conclave::coordination {
+
+class Consumers {
+ public:
+  struct Consumer {
+    ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
+    LogIndex record_written_at;
+    uint32_t tasks = 0;                   // including those that the command in flight assigns
+    std::multiset<uint32_t> task_limits;  // the runs_among_max of its suspects
+    Duration outage_grace{};
+    Instant excused_until = Instant::min();  // an outage explains the session's end until then
+    Instant abandoned_at = kNever;           // when the caller of its Take may have left
+    std::optional<uint32_t> rank;            // the task count under which it is listed as available
+  };
+  using Available = std::set<std::pair<uint32_t, LeaseId>>;
+  using Deadlines = std::set<std::pair<Instant, LeaseId>>;
+
+  // A queue is added to `queues_to_plan` whenever one of its consumers has gained room.
+  explicit Consumers(std::set<std::string>& queues_to_plan) : queues_to_plan_(queues_to_plan) {}
+  void clear();
+
+  // A consumer that is `loaded` from the state may be older than the last outage.
+  void set_record(Instant now, const keyspace::View& view, LeaseId lease, ConsumerRecord record, LogIndex written_at,
+                  bool loaded);
+  void add_task(const keyspace::View& view, LeaseId lease, uint32_t runs_among_max, bool loaded);
+  void remove_task(LeaseId lease, uint32_t runs_among_max);
+  void on_outage(Instant now);
+
+  [[nodiscard]] const Consumer& at(LeaseId lease) const { return consumers_.at(lease); }
+  // Returns null if no consumer of the queue has room.
+  [[nodiscard]] const Available* available_for(const std::string& queue) const;
+  [[nodiscard]] size_t count_for(const std::string& queue) const;
+  // Returns whether the session's tasks are not to blame if it has ended now.
+  [[nodiscard]] bool is_excused(Instant now, LeaseId lease) const;
+  // The consumers that Take registered, by Consumer::abandoned_at.
+  [[nodiscard]] const Deadlines& take_deadlines() const { return take_deadlines_; }
+
+ private:
+  [[nodiscard]] Consumer& find_or_add(const keyspace::View& view, LeaseId lease, bool loaded);
+  void set_abandoned_at(LeaseId lease, Consumer& consumer, Instant at);
+  void remove_from_available(LeaseId lease, Consumer& consumer);
+  // Lists the consumer again after a change, or erases it if it has no capacity and no tasks.
+  void reindex(LeaseId lease, Consumer& consumer);
+
+  std::set<std::string>& queues_to_plan_;
+  std::map<LeaseId, Consumer> consumers_;
+  std::map<std::string, Available, std::less<>> available_;
+  std::map<std::string, size_t, std::less<>> counts_;
+  Deadlines take_deadlines_;
+  Instant outage_at_ = Instant::min();
+};
+
+}  // namespace conclave::coordination

@@ -1,0 +1,204 @@
+#include "coordination/queue/enqueue_operation.h"
+
+#include <algorithm>
+#include <set>
+
+#include "base/mark.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_commands.h"
+#include "coordination/queue/queue_refusals.h"
+#include "coordination/queue/queue_settings.h"
+#include "coordination/recipe.h"
+
+namespace conclave::coordination {
+namespace {
+
+constexpr size_t kTasksPerEnqueueMax = 128;
+constexpr size_t kEnqueuePayloadBytesMax = size_t{1} << 20;
+constexpr int kEnqueueGuardsMax = 128;
+constexpr size_t kGuardKeyBytesMax = 2048;
+
+struct TaskToEnqueue {
+  ByteView name;
+  ByteView payload;
+  uint64_t delay_ms = 0;
+};
+
+std::vector<TaskToEnqueue> tasks_to_enqueue(const v1::SessionRequest& request) {
+  if (request.has_enqueue()) {
+    const v1::Enqueue& one = request.enqueue();
+    return {{.name = one.task(), .payload = one.payload(), .delay_ms = one.delay_ms()}};
+  }
+  std::vector<TaskToEnqueue> tasks;
+  for (const v1::NewTask& task : request.enqueue_many().tasks()) {
+    tasks.push_back({.name = task.task(), .payload = task.payload(), .delay_ms = task.delay_ms()});
+  }
+  return tasks;
+}
+
+const std::string& queue_to_enqueue_in(const v1::SessionRequest& request) {
+  return request.has_enqueue() ? request.enqueue().queue() : request.enqueue_many().queue();
+}
+
+std::string_view validate_guards(const v1::EnqueueMany& request) {
+  if (request.guards_size() > kEnqueueGuardsMax) return "a call has at most 128 guards";
+  for (const v1::KeyGuard& guard : request.guards()) {
+    if (guard.key().empty() || guard.key().size() > kGuardKeyBytesMax) return "a guard's key has 1 to 2,048 bytes";
+    if (guard.condition_case() == v1::KeyGuard::CONDITION_NOT_SET) {
+      return "a guard needs create_revision or mod_revision_below";
+    }
+  }
+  return {};
+}
+
+std::optional<Refusal> refusal_to_enqueue(const keyspace::View& view, const std::string& queue,
+                                          const std::vector<TaskToEnqueue>& tasks) {
+  if (view.get(pool_key(queue))) return kIsAPool;
+  int64_t added = 0;
+  for (const TaskToEnqueue& task : tasks) {
+    const std::optional<keyspace::KeyValue> there = view.get(item_key(queue, task.name));
+    if (there && !is_task(there)) return kKeyIsNoTask;
+    if (!there) ++added;
+  }
+  const std::string prefix = item_key(queue, {});
+  const std::string end = claim_prefix_end(prefix);
+  if (added > 0 && view.count(keyspace::KeyRange::of(prefix, end)) + added > kTasksPerQueueMax) {
+    return Refusal{keyspace::GrpcCode::kResourceExhausted, "QUEUE_FULL", "a queue holds at most 1,000,000 tasks"};
+  }
+  return std::nullopt;
+}
+
+void add_queue_declaration(const keyspace::View& view, const std::string& queue, CommandBuilder& command) {
+  const std::string key = queue_key(queue);
+  if (const std::optional<keyspace::KeyValue> declared = view.get(key)) {
+    command.if_value(key, declared->value);
+    return;
+  }
+  command.if_create_revision(key, Revision());
+  // At the limit the task is still wanted: a worker declares the queue when there is room again.
+  if (count_queues(view) < kQueuesMax) command.put(key, kNoQueueSettings, {});
+}
+
+// Guards the state that decides whether a task of this name is a duplicate.
+v1::EnqueueResult check_for_duplicate(const keyspace::View& view, const TaskName& name, CommandBuilder& command) {
+  const std::string key = item_key(name.queue, name.task);
+  const std::optional<keyspace::KeyValue> there = view.get(key);
+  command.if_create_revision(key, there ? there->create : Revision());
+  if (there) return v1::ALREADY_THERE;
+  // The mark of a task that a transaction completed stands in for its timer, until the leader has written that.
+  v1::EnqueueResult result = v1::ENQUEUED;
+  for (const std::string& record_key : {unique_mark_key(name), done_timer_key(name)}) {
+    const keyspace::Record* const record = view.system_record(record_key);
+    command.if_record_written_at(record_key, record == nullptr ? LogIndex() : record->last_write_index);
+    if (record != nullptr) result = v1::RECENTLY_DONE;
+  }
+  return result;
+}
+
+void add_new_task(const keyspace::View& view, uint64_t feature_level, const TaskName& name, const TaskToEnqueue& task,
+                  uint64_t unique_for_ms, CommandBuilder& command) {
+  const std::string key = item_key(name.queue, name.task);
+  if (feature_level < kTimersFeatureLevel) {
+    // Records of the older formats outlive a put, so the command must see all that it has to erase.
+    const std::optional<keyspace::KeyValue> there = view.get(key);
+    command.if_mod_revision(key, there ? there->mod : Revision());
+  }
+  command.if_attached_to_lease(key, {}).put(key, task.payload, {});
+  add_task_reset(view, name, command);
+  if (task.delay_ms > 0) add_task_delay(view, feature_level, name, nullptr, task.delay_ms, command);
+  if (unique_for_ms > 0) {
+    command.put_record(unique_mark_key(name), encode_unique_mark(unique_for_ms), {});
+  } else {
+    add_unique_mark_erasure(view, name, command);
+  }
+}
+
+}  // namespace
+
+std::string_view EnqueueOperation::validate(const v1::SessionRequest& request) const {
+  const std::vector<TaskToEnqueue> tasks = tasks_to_enqueue(request);
+  if (tasks.empty() || tasks.size() > kTasksPerEnqueueMax) return "a call enqueues 1 to 128 tasks";
+  std::set<ByteView> names;
+  size_t bytes = 0;
+  for (const TaskToEnqueue& task : tasks) {
+    const std::string_view fault = validate_task_name(queue_to_enqueue_in(request), task.name);
+    if (!fault.empty()) return fault;
+    if (task.payload.size() > kTaskBytesMax) return "a task's payload has at most 64 KiB";
+    if (task.delay_ms > kTaskDelayMsMax) return "a delay is at most 30 days";
+    if (!names.insert(task.name).second) return "a task's name is given twice";
+    bytes += task.payload.size();
+  }
+  if (bytes > kEnqueuePayloadBytesMax) return "the payloads of one call have at most 1 MiB";
+  if (request.enqueue_many().unique_for_ms() > kTaskDelayMsMax) return "unique_for_ms is at most 30 days";
+  return validate_guards(request.enqueue_many());
+}
+
+std::vector<std::string> EnqueueOperation::names_of(const v1::SessionRequest& request) const {
+  return {queue_to_enqueue_in(request)};
+}
+
+void EnqueueOperation::require_access(access::Check& check, const OperationContext& context) const {
+  check.require_session(context.session).require_write_below(context.names.front());
+  for (const v1::KeyGuard& guard : context.request.enqueue_many().guards()) {
+    check.require_read(keyspace::KeyRange::of(guard.key(), {}));
+  }
+}
+
+Plan EnqueueOperation::plan(const OperationContext& context) {
+  const keyspace::View& view = backend_.view();
+  const uint64_t level = backend_.feature_level();
+  const std::string& queue = context.names.front();
+  const std::vector<TaskToEnqueue> tasks = tasks_to_enqueue(context.request);
+  std::optional<Refusal> refusal = refusal_to_enqueue(view, queue, tasks);
+  if (context.request.has_enqueue_many() && level < kTimersFeatureLevel) refusal = kQueueControlsNotEnabled;
+  if (level < kQueuesFeatureLevel) refusal = kQueuesNotEnabled;
+  if (refusal) return context.is_state_current ? Plan(*refusal) : Plan(NeedsReadRound{});
+
+  // For an Enqueue, these options are the defaults. The caller's guards come first, for on_guard_failed().
+  const v1::EnqueueMany& options = context.request.enqueue_many();
+  CommandBuilder command;
+  for (const v1::KeyGuard& guard : options.guards()) {
+    if (guard.has_create_revision()) command.if_create_revision(guard.key(), Revision(guard.create_revision()));
+    if (guard.has_mod_revision_below())
+      command.if_mod_revision_below(guard.key(), Revision(guard.mod_revision_below()));
+  }
+  command.if_create_revision(pool_key(queue), Revision());
+  add_queue_declaration(view, queue, command);
+  const uint64_t unique_for_ms =
+      options.unique_for_ms() > 0 ? options.unique_for_ms() : queues_.settings_of(view, queue).unique_for_ms();
+  EnqueueResults results{.sequence = context.sequence};
+  for (const TaskToEnqueue& task : tasks) {
+    const TaskName name{.queue = queue, .task = task.name};
+    const bool is_conditional = options.if_absent() || unique_for_ms > 0;
+    results.results.push_back(is_conditional ? check_for_duplicate(view, name, command) : v1::ENQUEUED);
+    if (results.results.back() == v1::ENQUEUED) add_new_task(view, level, name, task, unique_for_ms, command);
+  }
+  // A retry must get the same answer, which the tasks cannot tell once they are done.
+  if (std::ranges::any_of(results.results, [](v1::EnqueueResult result) { return result != v1::ENQUEUED; })) {
+    REACHED(queue_duplicate_skipped);
+    const LeaseId lease = lease_of(context.session);
+    command.put_record(enqueue_results_key(lease, context.sequence), encode(results), lease);
+  }
+  return command;
+}
+
+Outcome EnqueueOperation::on_applied(const OperationContext& context, bool /*repeated*/) {
+  const keyspace::View& view = backend_.view();
+  v1::SessionResponse out;
+  out.mutable_enqueued()->set_revision(view.revision().value());
+  const keyspace::Record* const record =
+      view.system_record(enqueue_results_key(lease_of(context.session), context.sequence));
+  EnqueueResults stored;
+  if (record != nullptr && decode(record->value, stored) && stored.sequence == context.sequence) {
+    for (const v1::EnqueueResult result : stored.results) out.mutable_enqueued()->add_results(result);
+  }
+  return out;
+}
+
+Outcome EnqueueOperation::on_guard_failed(const OperationContext& context, uint64_t guard) {
+  if (guard >= static_cast<uint64_t>(context.request.enqueue_many().guards_size())) return Replan{};
+  return Refusal{keyspace::GrpcCode::kFailedPrecondition, "GUARD_FAILED",
+                 "a guard does not hold, so nothing was enqueued"};
+}
+
+}  // namespace conclave::coordination

@@ -1,0 +1,64 @@
+// The base of the operators' calls whose request names one queue.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "coordination/inspection_call.h"
+#include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_refusals.h"
+#include "coordination/queue/queues.h"
+#include "coordination/sessions.h"
+
+namespace conclave::coordination {
+
+inline constexpr uint32_t kQueuePageEntriesMax = 1000;
+
+template <class Request>
+class QueueCall : public ReadModifyWriteCall {
+ public:
+  using ReadModifyWriteCall::ReadModifyWriteCall;
+
+ protected:
+  void on_request(ByteView message) final {
+    if (!parse_request(message, request_)) return;
+    const std::optional<std::string_view> why = validate_pool_name(queue());
+    if (why) return fail(native_error(keyspace::GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
+    if constexpr (requires { request_.count(); }) {
+      if (!check(request_.count() <= kQueuePageEntriesMax, "at most 1,000 tasks fit into one page")) return;
+    }
+    read();
+  }
+  [[nodiscard]] const Request& request() const { return request_; }
+  [[nodiscard]] const std::string& queue() const {
+    if constexpr (requires { request_.queue(); }) {
+      return request_.queue();
+    } else {
+      return request_.name();
+    }
+  }
+  [[nodiscard]] const Queues& queues() const { return host().sessions().queues(); }
+  // Ends the call with NO_QUEUE and returns false if the queue does not exist.
+  [[nodiscard]] bool check_queue() {
+    if (is_queue(view(), queue())) return true;
+    fail(native_error(
+        keyspace::GrpcCode::kNotFound, "NO_QUEUE",
+        fmt::format("there is no queue {}: `conclave queue create`, the first enqueue or the first worker declares it",
+                    queue())));
+    return false;
+  }
+  // Ends the call with IS_A_POOL and returns false if the keys below the name are a pool's items.
+  [[nodiscard]] bool check_no_pool() {
+    const bool is_pool = view().get(pool_key(queue())).has_value();
+    if (is_pool) fail(native_error(kIsAPool));
+    return !is_pool;
+  }
+
+ private:
+  Request request_;
+};
+
+}  // namespace conclave::coordination

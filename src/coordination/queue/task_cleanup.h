@@ -1,0 +1,65 @@
+// Erases the records of tasks that were deleted or put again. Any etcd client can do that, also in a queue that is not
+// declared, so the records cannot go in the same command. Nothing depends on how soon they go: a record that does not
+// apply to its task is ignored (queue_records.h).
+//
+// Every server finds such records, so that a new leader need not search. Only the leader proposes their erasure.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "coordination/command_builder.h"
+#include "coordination/decision_pacer.h"
+#include "coordination/primitive.h"
+#include "coordination/queue/queue_records.h"
+
+namespace conclave::coordination {
+
+class TaskCleanup final : public Primitive {
+ public:
+  explicit TaskCleanup(const SessionParts& parts);
+
+  void on_applied(Instant now, const keyspace::Applied& applied) override;
+  void rebuild() override;
+  void set_leader_term(Term term) override { is_leader_ = term != Term(); }
+  [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
+  [[nodiscard]] Instant next_deadline() const override { return pacer_.next_deadline(); }
+  void tick(Instant now) override { pacer_.tick(now); }
+  [[nodiscard]] bool has_work() const override;
+  void work(Instant now) override;
+
+ private:
+  using Name = std::pair<std::string, std::string>;  // the queue and the task
+
+  [[nodiscard]] bool has_decisions() const { return is_leader_ && pacer_.may_propose() && !tasks_to_clean_.empty(); }
+  [[nodiscard]] bool is_sweeping() const;
+  void on_record(const keyspace::RecordChange& change);
+  void sweep(size_t records_max);
+  void check(const TaskName& name);
+  // Returns false if the task's records need no change.
+  [[nodiscard]] bool add_cleanup(const TaskName& name, CommandBuilder& command) const;
+
+  const SessionsOptions& options_;
+  SessionsBackend& backend_;
+  // The keys of other queues cost only a look-up here.
+  std::set<std::string, std::less<>> queues_with_records_;
+  std::set<std::string> queues_with_fewer_records_;
+  std::deque<Name> tasks_to_check_;
+  std::set<Name> tasks_to_clean_;
+
+  // A sweep checks all records, one kind after another.
+  size_t swept_kinds_ = 0;
+  std::string next_key_to_sweep_;
+  bool sweeps_with_timers_ = false;  // the cluster had feature level 6 when the sweep began
+
+  bool is_leader_ = false;
+  DecisionPacer pacer_;
+};
+
+}  // namespace conclave::coordination

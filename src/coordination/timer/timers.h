@@ -1,0 +1,92 @@
+// Runs the timers (timer_record.h) on a replicated clock of elapsed time, so that a delay is never short and survives
+// changes of the leader and restarts (docs/internals/safety.md, rule 11).
+//
+// A new timer holds only its length, and each server counts that from when it applied the record. Soon afterwards the
+// leader *starts* the timer: it replaces the length with the reading of the clock at which the timer is due. Every
+// command of the leader also writes the clock's reading, and each server counts on from the last one that it applied.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+
+#include "coordination/decision_pacer.h"
+#include "coordination/garbage.h"
+#include "coordination/primitive.h"
+#include "coordination/timer/timer_record.h"
+
+namespace conclave::coordination {
+
+class Timers final : public Primitive {
+ public:
+  explicit Timers(const SessionParts& parts);
+
+  // Returns nullopt if there is no such timer. The result is never too short, and is too long while this server lags.
+  [[nodiscard]] std::optional<Duration> time_left(Instant now, ByteView key) const;
+
+  void on_applied(Instant now, const keyspace::Applied& applied) override;
+  void rebuild() override;
+  void set_leader_term(Term term) override { is_leader_ = term != Term(); }
+  [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
+  [[nodiscard]] Instant next_deadline() const override;
+  void tick(Instant now) override { pacer_.tick(now); }
+  [[nodiscard]] bool has_work() const override { return next_key_to_load_.has_value() || !garbage_.empty(); }
+  void work(Instant now) override;
+  void add_metrics(const keyspace::Store& store, Instant now, std::string& out) const override;
+
+ private:
+  struct Timer {
+    Duration time{};              // as in TimerRecord
+    Instant applied_at = kNever;  // kNever once the timer is started
+  };
+  // The timers in the order of some time. The keys point into timers_.
+  template <class Time>
+  struct Scheduled {
+    Time time;
+    const std::string* key = nullptr;
+    friend bool operator<(const Scheduled& a, const Scheduled& b) {
+      return a.time != b.time ? a.time < b.time : *a.key < *b.key;
+    }
+  };
+  // The clock had at least this reading at this local time.
+  struct ClockSample {
+    Duration reading{};
+    Instant at{};
+  };
+
+  [[nodiscard]] static Instant local_due_of(const Timer& unstarted) {
+    return unstarted.applied_at + with_drift_margin(unstarted.time);
+  }
+  [[nodiscard]] Duration clock_at(Instant now) const { return clock_.reading + without_drift_margin(now - clock_.at); }
+  [[nodiscard]] Instant local_time_of(Duration reading) const {
+    return clock_.at + with_drift_margin(reading - clock_.reading);
+  }
+  [[nodiscard]] Instant next_command_at() const;
+  void read_clock(Instant now);
+  void refresh(Instant now, ByteView key);
+  // These two return the number of timers that they added to the command.
+  size_t end_due_timers(Instant now, size_t count_max, CommandBuilder& command) const;
+  size_t start_timers(Instant now, size_t count_max, CommandBuilder& command) const;
+
+  const SessionsOptions& options_;
+  SessionsBackend& backend_;
+  std::map<std::string, Timer, std::less<>> timers_;
+  std::set<Scheduled<Duration>> started_by_due_;
+  std::set<Scheduled<Instant>> unstarted_by_due_;
+  std::set<Scheduled<Instant>> unstarted_by_age_;
+  std::optional<std::string> next_key_to_load_;
+  Garbage garbage_;
+
+  ClockSample clock_;
+  bool is_clock_read_ = false;
+  bool has_clock_record_ = false;
+  std::optional<ClockSample> own_tick_;  // set while this server's command is being applied
+
+  bool is_leader_ = false;
+  DecisionPacer pacer_;
+};
+
+}  // namespace conclave::coordination
