@@ -83,7 +83,7 @@ TEST_F(PoolsTest, AWorkerIsToldWhatItOwns) {
   make("b");
   EXPECT_EQ(stream_.responses(), "1 items of p +b@7=");
   make("a", "nearly done");
-  EXPECT_EQ(stream_.responses(), "") << "how far the work got is its own affair";
+  EXPECT_EQ(stream_.responses(), "1 items of p ~a=nearly done");
 }
 
 TEST_F(PoolsTest, ItemsAreAskedBackAndHandedOver) {
@@ -288,13 +288,6 @@ TEST_F(PoolsTest, OutagesHoldNoItemBackAndAnOperatorCanReleaseOne) {
   backend_.apply({.kind = keyspace::CommandKind::kInternal}, encode_item_release(backend_.view(), "p", "a", "w"));
   backend_.settle();
   EXPECT_EQ(owner_of("a"), fmt::format("w on {}", session));
-}
-
-TEST_F(PoolsTest, AnOwnerIsToldOfANewValue) {
-  make("a", "small");
-  (void)round_trip(serve_of(1, 1, "w1"));
-  make("a", "large");
-  EXPECT_EQ(stream_.responses(), "1 items of p ~a=large");
 }
 
 TEST_F(PoolsTest, AGroupsMemberAndAWorkerDoNotReplaceEachOther) {
