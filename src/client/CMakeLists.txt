@@ -11,9 +11,9 @@ conclave_library(conclave_client
   SOURCES administration.cc client.cc transport/cluster_choice.cc transport/cluster_survey.cc work/consumer.cc claims/election.cc
           claims/election_observers.cc group/group.cc group/group_watch.cc claims/held.cc claims/held_claims.cc claims/held_state.cc transport/io.cc kv.cc names.cc
           claims/pending_claim.cc work/pool.cc work/queue.cc session/session.cc session/session_manager.cc session/session_stream.cc transport/unary_caller.cc
-          work/worker.cc work/working_session.cc
+          work/worker.cc work/working_session.cc work/enqueue.cc periodic/period_record.cc periodic/periodic.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
-  BATCHED APART kv.cc work/queue.cc transport/unary_caller.cc)
+  BATCHED APART kv.cc periodic/periodic.cc work/queue.cc transport/unary_caller.cc)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.

@@ -133,5 +133,34 @@ TEST_F(PoolOnAServerTest, ErrorsAreReported) {
   EXPECT_TRUE(client.delete_pool(pool));
 }
 
+TEST_F(PoolOnAServerTest, AnOwnerIsToldOfANewValue) {
+  ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
+  Recorder<std::string> told;
+  WorkerOptions curious = options("w1", told);
+  curious.changed = [&told](const WorkItem& item) { told.add("=" + item.value); };
+  const Worker worker = client.serve(pool, std::move(curious)).value();
+  ASSERT_TRUE(told.wait_for("+0"));
+  ASSERT_TRUE(client.kv().put(pool + "/0", "new"));
+  EXPECT_TRUE(told.wait_for("=new"));
+}
+
+TEST_F(PoolOnAServerTest, ItemsWaitForTheSuccessorOfAWorkerThatRestarts) {
+  ASSERT_TRUE(client.create_pool(pool, {.shards = 1}));
+  EXPECT_EQ(client.update_pool(pool, {.rejoin = 1s}).value().rejoin, 1s);
+  Recorder<std::string> first;
+  Recorder<std::string> other;
+  Recorder<std::string> successor;
+  std::optional<Worker> worker = client.serve(pool, options("w1", first)).value();
+  ASSERT_TRUE(first.wait_for("+0"));
+  const Worker bystander = client.serve(pool, options("w2", other)).value();
+  EXPECT_TRUE(worker->leave_for_restart(5min, kWaitTimeout));
+  EXPECT_TRUE(first.wait_for("?0"));
+  worker.reset();
+  EXPECT_TRUE(eventually([&] { return client.pool_items(pool).value().at(0).reason == "KEPT"; }));
+  worker.emplace(client.serve(pool, options("w1", successor)).value());
+  EXPECT_TRUE(successor.wait_for("+0"));
+  EXPECT_EQ(bystander.items(), 0U);
+}
+
 }  // namespace
 }  // namespace conclave::client

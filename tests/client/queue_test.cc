@@ -179,5 +179,53 @@ TEST_F(QueueOnAServerTest, LosingATaskLeavesThoseThatWereHandedOutWithIt) {
   EXPECT_EQ(second->token, first.token);
 }
 
+TEST_F(QueueOnAServerTest, SettingsAreChangedAndABadOneIsNamed) {
+  EXPECT_TRUE(client.create_queue(queue, {.attempts = 3, .backoff = 2s}).value());
+  EXPECT_EQ(client.create_queue(queue, {.attempts = 4}).error().reason, reason::kQueueDiffers);
+  EXPECT_EQ(client.update_queue(queue, {.paused = true}).value().attempts, 3U);
+  EXPECT_TRUE(client.update_queue(queue, {.attempts = 0, .paused = false}).error().message.contains("attempts"));
+  EXPECT_TRUE(client.update_queue(queue, {.unique_for = -1s}).error().message.contains("unique_for"));
+  const QueueSettings settings = client.describe_queue(queue).value().settings;
+  EXPECT_EQ(settings.backoff, 2s);
+  EXPECT_EQ(settings.paused, true);
+}
+
+TEST_F(QueueOnAServerTest, ManyTasksAreEnqueuedUnderAGuard) {
+  ASSERT_TRUE(client.put_task(queue, "there", "old"));
+  const auto put =
+      client.enqueue(queue, {{.value = "1"}, {.value = "2"}, {.name = "there"}}, {.if_absent = true}).value();
+  EXPECT_LT(put[0].name, put[1].name);
+  EXPECT_EQ(put[1].result, EnqueueResult::kEnqueued);
+  EXPECT_EQ(put[2].result, EnqueueResult::kAlreadyThere);
+  EXPECT_EQ(client.describe_task(queue, "there").value().value, "old");
+  EXPECT_EQ(client.enqueue(queue, {{}}, {.when = {{.key = "absent", .create_revision = 1}}}).error().reason,
+            reason::kGuardFailed);
+  EXPECT_EQ(client.enqueue(queue, {{.name = "\xff"}}).error().reason, reason::kInvalidRequest);
+  EXPECT_EQ(client.cancel_task(queue, "there").value(), "WAITING");
+  EXPECT_EQ(client.purge_queue(queue).value().tasks, 2);
+}
+
+TEST_F(QueueOnAServerTest, ATaskThatIsPutAgainIsAnnouncedAndGuardsNothing) {
+  ASSERT_TRUE(client.put_task(queue, "a", "old"));
+  Changes changes;
+  Consumer consumer = client.consume({queue}, {.on_put_again = [&](const Task&) { changes.notify(); }}).value();
+  const Task task = consumer.take(kLong).value();
+  EXPECT_TRUE(client.enqueue(queue + "-next", {{}}, {.while_running = &task}));
+  ASSERT_TRUE(client.put_task(queue, "a", "new"));
+  EXPECT_TRUE(changes.wait());
+  EXPECT_EQ(client.enqueue(queue + "-next", {{}}, {.while_running = &task}).error().reason, reason::kGuardFailed);
+}
+
+TEST_F(QueueOnAServerTest, AFailureChoosesWhatBecomesOfItsTask) {
+  for (const char* name : {"a", "b"}) ASSERT_TRUE(client.put_task(queue, name, ""));
+  Consumer consumer = client.consume({queue}).value();
+  ASSERT_TRUE(
+      consumer.fail(consumer.take(kLong).value(), {.error = "x" + std::string(150, '\xc3'), .do_not_retry = true}));
+  EXPECT_EQ(client.describe_task(queue, "a").value().state, "DEAD");
+  ASSERT_TRUE(consumer.fail(consumer.take(kLong).value(), failure_of({.reason = reason::kNoSpace})));
+  EXPECT_EQ(client.describe_task(queue, "b").value().attempts, 0U);
+  EXPECT_FALSE(failure_of({.reason = reason::kPermissionDenied}).was_refused);
+}
+
 }  // namespace
 }  // namespace conclave::client

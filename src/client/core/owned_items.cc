@@ -29,6 +29,34 @@ std::vector<OwnedItems::Change> OwnedItems::apply_update(const v1::Items& items)
   return out;
 }
 
+std::vector<PoolItem> OwnedItems::apply_new_values(const v1::Items& items) {
+  std::vector<PoolItem> out;
+  for (const auto* const list : {&items.yours(), &items.changed()}) {
+    for (const v1::OwnedItem& told : *list) {
+      const auto found = owned_items_.find(told.item());
+      if (found == owned_items_.end() || found->second.token != told.token()) continue;
+      PoolItem& item = found->second;
+      if (told.revision() <= item.revision) continue;
+      // If an older server has assigned the item, only its value shows whether a full list brings a change.
+      const bool is_new =
+          item.revision != 0 || list == &items.changed() || item.value != told.value() || item.is_large != told.large();
+      item.value = told.value();
+      item.is_large = told.large();
+      item.revision = told.revision();
+      if (is_new) out.push_back(item);
+    }
+  }
+  return out;
+}
+
+std::vector<OwnedItems::Change> OwnedItems::recall_all() {
+  std::vector<Change> out;
+  for (const auto& [name, item] : owned_items_) {
+    if (recalled_items_.insert(name).second) out.push_back({.kind = Change::Kind::kRecalled, .item = item});
+  }
+  return out;
+}
+
 void OwnedItems::add(const v1::OwnedItem& assignment, std::vector<Change>& out) {
   if (pending_returns_.contains({assignment.item(), assignment.token()}) ||
       token_of(assignment.item()) == assignment.token())
@@ -38,7 +66,8 @@ void OwnedItems::add(const v1::OwnedItem& assignment, std::vector<Change>& out) 
                       .token = assignment.token(),
                       .value = assignment.value(),
                       .is_large = assignment.large(),
-                      .attempts = assignment.attempts()};
+                      .attempts = assignment.attempts(),
+                      .revision = assignment.revision()};
   owned_items_[assignment.item()] = item;
   out.push_back({.kind = Change::Kind::kAssigned, .item = item});
 }

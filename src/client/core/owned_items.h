@@ -18,6 +18,7 @@ struct PoolItem {
   std::string value;
   bool is_large = false;  // The server omitted the value because of its size.
   uint32_t attempts = 0;  // the number of earlier failed attempts of a task
+  int64_t revision = 0;   // the mod revision of the value; zero from servers that do not report changes
 };
 
 class OwnedItems {
@@ -32,6 +33,10 @@ class OwnedItems {
     PoolItem item;
   };
   [[nodiscard]] std::vector<Change> apply_update(const v1::Items& items);
+  // Returns the items whose keys were written since they were last reported. Call it after apply_update().
+  [[nodiscard]] std::vector<PoolItem> apply_new_values(const v1::Items& items);
+  // Recalls the items that are not recalled yet, because the worker has left the pool.
+  [[nodiscard]] std::vector<Change> recall_all();
   // Drops all items, because the session has ended or has left the pool.
   [[nodiscard]] std::vector<Change> lose_all();
 

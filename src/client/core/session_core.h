@@ -93,6 +93,7 @@ struct OperationEnded {
   std::string message;            // human-readable
   std::vector<HeldClaim> claims;  // the granted claims
   bool was_held = false;
+  std::vector<v1::EnqueueResult> enqueue_results;  // as in v1::Enqueued
 };
 // A granted claim was lost although the session is alive. For a membership, `by` is the lease that took over the name,
 // or zero if none is known.
@@ -168,8 +169,9 @@ class SessionCore {
   OperationId leave(Instant now, const std::string& name, int64_t token);
   // `name` is the result of worker_name().
   OperationId stop_serving(Instant now, const std::string& name, int64_t token);
-  OperationId give_back(Instant now, const std::string& pool, const std::string& item, int64_t token);
-  // Sends a consume, done, failed or enqueue request.
+  OperationId give_back(Instant now, const std::string& pool, const std::string& item, int64_t token,
+                        uint32_t keep_ms = 0);
+  // Sends a consume, done, failed, enqueue or enqueue_many request.
   OperationId submit_queue_request(Instant now, v1::SessionRequest request);
   // Calling this again for the same name changes whether candidates are reported.
   void observe(Instant now, const std::string& name, bool candidates = false);

@@ -320,6 +320,13 @@ void SessionOperations::on_response(Instant now, const v1::SessionResponse& resp
     case ResponseKind::kReleased:
       on_done(now, response.sequence(), response.released().held());
       return;
+    case ResponseKind::kEnqueued:
+      if (const OperationId id = find_by_sequence(response.sequence()); id != 0) {
+        for (const int result : response.enqueued().results())
+          operations_.at(id).enqueue_results.push_back(static_cast<v1::EnqueueResult>(result));
+      }
+      on_done(now, response.sequence(), true);
+      return;
     case ResponseKind::kGranted:
       on_granted(now, response.granted().name(), response.granted().token());
       return;
@@ -519,7 +526,8 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
                        .outcome = outcome,
                        .reason = std::move(reason),
                        .message = std::move(message),
-                       .was_held = was_held};
+                       .was_held = was_held,
+                       .enqueue_results = std::move(operation.enqueue_results)};
   if (operation.claims && outcome == Outcome::kDone) {
     for (const std::string& name : operation.names) {
       ended.claims.push_back({.name = name, .token = operation.granted.at(name)});

@@ -83,6 +83,7 @@ class SessionOperations {
     // the meantime.
     int64_t transferred_token = 0;
     std::optional<ClaimLost> lost;
+    std::vector<v1::EnqueueResult> enqueue_results;
   };
 
   OperationId add(Instant now, Operation operation);

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/bytes.h"
 #include "client/core/owned_items.h"
 #include "client/names.h"
 #include "client/work/working_session.h"
@@ -15,6 +16,17 @@
 
 namespace conclave::client {
 namespace {
+
+// The servers reject a report beyond these limits, which would leave its task running for as long as the session lives.
+constexpr size_t kErrorBytesMax = 256;
+constexpr std::chrono::milliseconds kRetryAfterMax = std::chrono::days(30);
+
+// Returns the longest beginning of `error` that fits and is valid text.
+std::string error_text_of(std::string_view error) {
+  error = error.substr(0, kErrorBytesMax);
+  while (!is_utf8(error)) error.remove_suffix(1);
+  return std::string(error);
+}
 
 // Calls `start` with a callback, and blocks until that has been called.
 template <class Start>
@@ -26,6 +38,13 @@ std::expected<void, Error> wait_for_end(Start start) {
 }
 
 }  // namespace
+
+TaskFailure failure_of(const Error& error) {
+  constexpr std::string_view kRefusals[] = {reason::kCorrupt,   reason::kNoQuorum,      reason::kNoServer,
+                                            reason::kNoSpace,   reason::kNotYet,        reason::kOverloaded,
+                                            reason::kQueueFull, reason::kUnknownOutcome};
+  return {.error = error.message, .was_refused = std::ranges::find(kRefusals, error.reason) != std::end(kRefusals)};
+}
 
 class Consumer::State final : public WorkingSession {
  public:
@@ -86,12 +105,18 @@ class Consumer::State final : public WorkingSession {
     request.mutable_give_back()->set_token(task.token);
     return request;
   }
-  [[nodiscard]] static v1::SessionRequest make_failure_request(const Task& task, const std::string& error) {
+  [[nodiscard]] static v1::SessionRequest make_failure_request(const Task& task, const TaskFailure& failure) {
     v1::SessionRequest request;
     request.mutable_failed()->set_queue(task.queue);
     request.mutable_failed()->set_task(task.name);
     request.mutable_failed()->set_token(task.token);
-    request.mutable_failed()->set_error(error);
+    request.mutable_failed()->set_error(error_text_of(failure.error));
+    if (failure.retry_after) {
+      request.mutable_failed()->set_retry_after_ms(
+          static_cast<uint64_t>(std::min(clamp_timeout(*failure.retry_after), kRetryAfterMax).count()));
+    }
+    request.mutable_failed()->set_do_not_retry(failure.do_not_retry);
+    request.mutable_failed()->set_was_refused(failure.was_refused);
     return request;
   }
 
@@ -128,10 +153,16 @@ class Consumer::State final : public WorkingSession {
   }
 
   void handle_event(const SessionEvent& event) override {
+    std::vector<Task> put_again;
     {
       const std::lock_guard lock(mutex_);
       if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
-        apply_changes(update->items.pool(), items_by_queue_[update->items.pool()].apply_update(update->items));
+        const std::string& queue = update->items.pool();
+        OwnedItems& book = items_by_queue_[queue];
+        apply_changes(queue, book.apply_update(update->items));
+        for (const PoolItem& item : book.apply_new_values(update->items)) {
+          put_again.push_back({.queue = queue, .name = item.name, .token = item.token, .attempts = item.attempts});
+        }
       } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
         if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
         for (auto& [queue, book] : items_by_queue_) apply_changes(queue, book.lose_all());
@@ -140,6 +171,7 @@ class Consumer::State final : public WorkingSession {
       }
       changed_.notify_all();
     }
+    if (options_.on_put_again) std::ranges::for_each(put_again, std::cref(options_.on_put_again));
     if (options_.on_session_lost && std::holds_alternative<StateChanged>(event)) options_.on_session_lost();
     if (options_.changed) options_.changed();
   }
@@ -184,7 +216,9 @@ class Consumer::State final : public WorkingSession {
       const bool was_taken = !remove_ready_task(task);
       lock.unlock();
       end_task(task,
-               was_taken ? make_failure_request(task, "it ran longer than run_max") : make_give_back_request(task), {});
+               was_taken ? make_failure_request(task, {.error = "it ran longer than run_max"})
+                         : make_give_back_request(task),
+               {});
       if (options_.changed) options_.changed();
     }
     return run_deadlines_.empty() ? BootClock::time_point::max() : run_deadlines_.front().at;
@@ -268,6 +302,9 @@ std::expected<void, Error> Consumer::failed(const Task& task, const std::string&
                                             std::optional<std::chrono::milliseconds> retry_after) {
   return wait_for_end([&](EndCallback ended) { failed(task, error, retry_after, std::move(ended)); });
 }
+std::expected<void, Error> Consumer::fail(const Task& task, const TaskFailure& failure) {
+  return wait_for_end([&](EndCallback ended) { fail(task, failure, std::move(ended)); });
+}
 std::expected<void, Error> Consumer::give_back(const Task& task) {
   return wait_for_end([&](EndCallback ended) { give_back(task, std::move(ended)); });
 }
@@ -280,10 +317,10 @@ void Consumer::done(const Task& task, EndCallback ended) {
 }
 void Consumer::failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
                       EndCallback ended) {
-  v1::SessionRequest request = State::make_failure_request(task, error);
-  if (retry_after)
-    request.mutable_failed()->set_retry_after_ms(static_cast<uint64_t>(clamp_timeout(*retry_after).count()));
-  state_->post_end(task, std::move(request), std::move(ended));
+  fail(task, {.error = error, .retry_after = retry_after}, std::move(ended));
+}
+void Consumer::fail(const Task& task, const TaskFailure& failure, EndCallback ended) {
+  state_->post_end(task, State::make_failure_request(task, failure), std::move(ended));
 }
 void Consumer::give_back(const Task& task, EndCallback ended) {
   state_->post_end(task, State::make_give_back_request(task), std::move(ended));

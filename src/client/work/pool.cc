@@ -11,6 +11,7 @@
 
 #include "client/session/session_view.h"
 #include "client/transport/unary.h"
+#include "client/work/newer_calls.h"
 #include "conclave/client.h"
 #include "conclave/v1/pool.pb.h"
 
@@ -20,6 +21,11 @@ namespace {
 // The number of shards created per transaction.
 constexpr uint32_t kShardsPerTransaction = 100;
 constexpr uint32_t kShardsMax = 100'000;
+
+// A time that is too long stays so, and the server refuses it.
+uint32_t in_bounds(std::chrono::milliseconds time) {
+  return static_cast<uint32_t>(std::min<int64_t>(time.count(), UINT32_MAX));
+}
 
 PoolDescription description_of(const v1::PoolDescription& pool) {
   PoolDescription out{.name = pool.name(),
@@ -144,9 +150,6 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
   }
   v1::CreatePool request;
   request.set_name(pool);
-  const auto in_bounds = [](std::chrono::milliseconds time) {
-    return static_cast<uint32_t>(std::min<int64_t>(time.count(), UINT32_MAX));
-  };
   request.mutable_settings()->set_delay_ms(in_bounds(options.delay));
   request.mutable_settings()->set_rejoin_ms(in_bounds(options.rejoin));
   const auto created =
@@ -175,6 +178,25 @@ std::expected<bool, Error> Client::create_pool(const std::string& pool, const Po
     first = last;
   }
   return !created->existed();
+}
+
+std::expected<PoolDescription, Error> Client::update_pool(const std::string& pool, const PoolChanges& changes) {
+  const bool is_delay_negative = changes.delay && changes.delay->count() < 0;
+  if (is_delay_negative || (changes.rejoin && changes.rejoin->count() < 0)) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
+                                 fmt::format("{} must not be negative", is_delay_negative ? "delay" : "rejoin")});
+  }
+  v1::UpdatePool request;
+  request.set_name(pool);
+  if (changes.delay) request.set_delay_ms(in_bounds(*changes.delay));
+  if (changes.rejoin) request.set_rejoin_ms(in_bounds(*changes.rejoin));
+  const auto updated =
+      call_newer<v1::PoolUpdated>(*io_, "/conclave.v1.Pools/Update", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!updated) return std::unexpected(updated.error());
+  v1::PoolDescription described;
+  described.set_name(pool);
+  *described.mutable_settings() = updated->settings();
+  return description_of(described);
 }
 
 std::expected<void, Error> Client::delete_pool(const std::string& pool) {
@@ -241,6 +263,16 @@ std::expected<std::string, Error> Client::move_item(const std::string& pool, con
       call_unary<v1::ItemMoved>(*io_, "/conclave.v1.Pools/Move", request, UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!moved) return std::unexpected(moved.error());
   return moved->from();
+}
+
+std::expected<int64_t, Error> Client::retry_items(const std::string& pool, const std::string& item) {
+  v1::RetryItems request;
+  request.set_pool(pool);
+  request.set_item(item);
+  const auto retried =
+      call_newer<v1::ItemsRetried>(*io_, "/conclave.v1.Pools/Retry", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  if (!retried) return std::unexpected(retried.error());
+  return retried->items();
 }
 
 std::expected<int64_t, Error> Client::drain_worker(const std::string& pool, const std::string& worker, bool undo) {

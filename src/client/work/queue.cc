@@ -1,19 +1,47 @@
-// Implements putting tasks and the administration of queues. Consumer is in consumer.cc.
+// Implements the administration of queues. Consumer is in consumer.cc, and putting tasks in enqueue.cc.
 #include "conclave/queue.h"
 
 #include <fmt/format.h>
 
-#include "client/names.h"
-#include "client/session/session_handle.h"
-#include "client/session/session_manager.h"
 #include "client/transport/unary.h"
+#include "client/work/newer_calls.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
 
 namespace conclave::client {
 namespace {
 
-constexpr std::chrono::milliseconds kEnqueueSessionTtl{10'000};
+std::expected<void, Error> fill(v1::QueueSettings& out, const QueueSettings& settings) {
+  for (const auto& [name, time] :
+       {std::pair("backoff", settings.backoff), std::pair("backoff_max", settings.backoff_max),
+        std::pair("unique_for", settings.unique_for)}) {
+    if (!time || time->count() >= 0) continue;
+    return std::unexpected(
+        Error{ErrorKind::kRejected, reason::kInvalidRequest, fmt::format("{} must not be negative", name)});
+  }
+  if (settings.attempts) out.set_attempts(*settings.attempts);
+  if (settings.backoff) out.set_backoff_ms(static_cast<uint64_t>(settings.backoff->count()));
+  if (settings.backoff_max) out.set_backoff_max_ms(static_cast<uint64_t>(settings.backoff_max->count()));
+  if (settings.running_max) out.set_running_max(*settings.running_max);
+  if (settings.starts_per_second) out.set_starts_per_second(*settings.starts_per_second);
+  if (settings.running_per_key_max) out.set_running_per_key_max(*settings.running_per_key_max);
+  if (settings.unique_for) out.set_unique_for_ms(static_cast<uint64_t>(settings.unique_for->count()));
+  if (settings.paused) out.set_paused(*settings.paused);
+  return {};
+}
+
+QueueSettings settings_of(const v1::QueueSettings& settings) {
+  QueueSettings out;
+  if (settings.has_attempts()) out.attempts = settings.attempts();
+  if (settings.has_backoff_ms()) out.backoff = std::chrono::milliseconds(settings.backoff_ms());
+  if (settings.has_backoff_max_ms()) out.backoff_max = std::chrono::milliseconds(settings.backoff_max_ms());
+  if (settings.has_running_max()) out.running_max = settings.running_max();
+  if (settings.has_starts_per_second()) out.starts_per_second = settings.starts_per_second();
+  if (settings.has_running_per_key_max()) out.running_per_key_max = settings.running_per_key_max();
+  if (settings.has_unique_for_ms()) out.unique_for = std::chrono::milliseconds(settings.unique_for_ms());
+  if (settings.has_paused()) out.paused = settings.paused();
+  return out;
+}
 
 TaskDescription description_of(const v1::TaskDescription& task) {
   return {.name = task.task(),
@@ -23,7 +51,11 @@ TaskDescription description_of(const v1::TaskDescription& task) {
           .session = task.session(),
           .runs_for = std::chrono::milliseconds(task.for_ms()),
           .attempts = task.attempts(),
-          .error = task.error()};
+          .error = task.error(),
+          .due_in = std::chrono::milliseconds(task.due_in_ms()),
+          .runs_among_max = task.runs_among_max(),
+          .value = task.payload(),
+          .value_bytes = task.payload_bytes()};
 }
 
 QueueDescription description_of(const v1::QueueDescription& queue) {
@@ -34,36 +66,32 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
                        .dead = queue.dead(),
                        .workers = queue.workers(),
                        .oldest = std::chrono::milliseconds(queue.oldest_ms()),
-                       .longest = std::nullopt};
+                       .longest = std::nullopt,
+                       .settings = settings_of(queue.settings())};
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }
 
 }  // namespace
 
-std::expected<void, Error> Client::put_task(const std::string& queue, const std::string& task, const std::string& value,
-                                            std::chrono::milliseconds delay) {
-  const auto session =
-      open_session({.ttl = kEnqueueSessionTtl, .description = fmt::format("puts {}/{}", queue, task).substr(0, 256)});
-  if (!session) return std::unexpected(session.error());
-  v1::SessionRequest request;
-  v1::Enqueue& enqueue = *request.mutable_enqueue();
-  enqueue.set_queue(queue);
-  enqueue.set_task(task);
-  enqueue.set_payload(value);
-  enqueue.set_delay_ms(static_cast<uint64_t>(clamp_timeout(delay).count()));
-  return io_->post_and_wait<void>(
-      [id = session->handle_->id, request = std::move(request)](Io& io, Promise<void> promise) mutable {
-        io.sessions().submit(
-            id, [&](SessionCore& core, Instant now) { return core.submit_queue_request(now, std::move(request)); },
-            [promise = std::move(promise)](OperationEnded&& ended) mutable {
-              if (ended.outcome == Outcome::kDone) {
-                promise.set_value({});
-              } else {
-                promise.set_value(std::unexpected(error_of(ended)));
-              }
-            });
-      });
+std::expected<bool, Error> Client::create_queue(const std::string& queue, const QueueSettings& settings) {
+  v1::CreateQueue request;
+  request.set_name(queue);
+  if (auto filled = fill(*request.mutable_settings(), settings); !filled) return std::unexpected(filled.error());
+  const auto created =
+      call_newer<v1::QueueCreated>(*io_, "/conclave.v1.Queues/Create", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!created) return std::unexpected(created.error());
+  return !created->existed();
+}
+
+std::expected<QueueSettings, Error> Client::update_queue(const std::string& queue, const QueueSettings& changes) {
+  v1::UpdateQueue request;
+  request.set_name(queue);
+  if (auto filled = fill(*request.mutable_settings(), changes); !filled) return std::unexpected(filled.error());
+  const auto updated =
+      call_newer<v1::QueueUpdated>(*io_, "/conclave.v1.Queues/Update", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!updated) return std::unexpected(updated.error());
+  return settings_of(updated->settings());
 }
 
 std::expected<QueueDescription, Error> Client::describe_queue(const std::string& queue) {
@@ -104,13 +132,48 @@ std::expected<std::vector<TaskDescription>, Error> Client::queue_tasks(const std
 }
 
 std::expected<int64_t, Error> Client::retry_tasks(const std::string& queue, const std::string& task) {
+  const auto retried = retry_queue(queue, task);
+  if (!retried) return std::unexpected(retried.error());
+  return retried->tasks;
+}
+
+std::expected<Retried, Error> Client::retry_queue(const std::string& queue, const std::string& task) {
   v1::RetryTasks request;
   request.set_queue(queue);
   request.set_task(task);
   const auto done = call_unary<v1::TasksRetried>(*io_, "/conclave.v1.Queues/Retry", request,
                                                  UnaryCaller::RetryPolicy::kNonIdempotent);
   if (!done) return std::unexpected(done.error());
-  return done->tasks();
+  return Retried{.tasks = done->tasks(), .skipped = done->skipped()};
+}
+
+std::expected<TaskDescription, Error> Client::describe_task(const std::string& queue, const std::string& task) {
+  v1::DescribeTask request;
+  request.set_queue(queue);
+  request.set_task(task);
+  const auto described =
+      call_newer<v1::TaskDescription>(*io_, "/conclave.v1.Queues/Task", request, UnaryCaller::RetryPolicy::kIdempotent);
+  if (!described) return std::unexpected(described.error());
+  return description_of(*described);
+}
+
+std::expected<std::string, Error> Client::cancel_task(const std::string& queue, const std::string& task) {
+  v1::CancelTask request;
+  request.set_queue(queue);
+  request.set_task(task);
+  const auto cancelled = call_newer<v1::TaskCancelled>(*io_, "/conclave.v1.Queues/Cancel", request,
+                                                       UnaryCaller::RetryPolicy::kNonIdempotent);
+  if (!cancelled) return std::unexpected(cancelled.error());
+  return v1::TaskState_Name(cancelled->state());
+}
+
+std::expected<Purged, Error> Client::purge_queue(const std::string& queue) {
+  v1::PurgeQueue request;
+  request.set_queue(queue);
+  const auto purged =
+      call_newer<v1::QueuePurged>(*io_, "/conclave.v1.Queues/Purge", request, UnaryCaller::RetryPolicy::kNonIdempotent);
+  if (!purged) return std::unexpected(purged.error());
+  return Purged{.tasks = purged->tasks(), .running = purged->running()};
 }
 
 std::expected<void, Error> Client::delete_queue(const std::string& queue) {

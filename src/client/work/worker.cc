@@ -1,4 +1,5 @@
 // Implements Worker, which serves a pool through a session and reports item changes to the application.
+#include <algorithm>
 #include <map>
 #include <mutex>
 #include <utility>
@@ -15,8 +16,14 @@ namespace {
 
 using namespace std::chrono_literals;
 
+constexpr std::chrono::milliseconds kKeepMax = 10min;
+
 WorkItem work_item_of(const PoolItem& item) {
-  return {.name = item.name, .token = item.token, .value = item.value, .is_large = item.is_large};
+  return {.name = item.name,
+          .token = item.token,
+          .value = item.value,
+          .is_large = item.is_large,
+          .revision = item.revision};
 }
 
 }  // namespace
@@ -63,14 +70,44 @@ class Worker::State final : public WorkingSession {
     return changed_.wait_for(lock, clamp_timeout(timeout),
                              [this] { return is_drained_ && items_.owned().empty() && !items_.has_pending_returns(); });
   }
+  bool leave_for_restart(std::chrono::milliseconds keep, std::chrono::milliseconds timeout) {
+    post_to_worker([this, keep] {
+      if (is_leaving_) return;
+      is_leaving_ = true;
+      keep_ms_ = static_cast<uint32_t>(std::clamp(keep, 0ms, kKeepMax).count());
+      leave();
+    });
+    std::unique_lock lock(mutex_);
+    return changed_.wait_for(lock, clamp_timeout(timeout),
+                             [this] { return has_left_ && items_.owned().empty() && !items_.has_pending_returns(); });
+  }
 
  private:
   // ---- WorkingSession, on its thread ----
   void register_worker() override { serve(!is_starting()); }
 
+  // The items are given back only after this, because the cluster would otherwise assign them to this worker again.
+  void leave() {
+    if (!std::exchange(is_registered_, false)) return on_left();
+    submit([name = worker_name(pool_, options_.name), token = membership_token_](
+               SessionCore& core, Instant now) { return core.stop_serving(now, name, token); },
+           [this](const OperationEnded&) { on_left(); });
+  }
+
+  void on_left() {
+    std::unique_lock lock(mutex_);
+    has_left_ = is_drained_ = true;
+    // The cluster recalls the items too, but only some of them at a time.
+    const std::vector<OwnedItems::Change> changes = items_.recall_all();
+    changed_.notify_all();
+    lock.unlock();
+    for (const OwnedItems::Change& change : changes) apply_item_change(change);
+  }
+
   // With `if_free`, this does not evict another worker that has taken over the name.
   void serve(bool if_free) {
     cancel_registration_retry();
+    if (is_leaving_) return;
     v1::Serve request;
     request.set_pool(pool_);
     request.set_worker(options_.name);
@@ -86,8 +123,11 @@ class Worker::State final : public WorkingSession {
   }
 
   void on_serve_result(const OperationEnded& ended, bool drains) {
+    if (is_leaving_ && ended.claims.empty()) return;
     if (ended.outcome == Outcome::kDone) {
       is_registered_ = true;
+      if (!ended.claims.empty()) membership_token_ = ended.claims.front().token;
+      if (is_leaving_) return leave();
       report_status(fmt::format("serving '{}' as {}", pool_, options_.name));
       start();
       const std::lock_guard lock(mutex_);
@@ -109,9 +149,12 @@ class Worker::State final : public WorkingSession {
 
   void handle_event(const SessionEvent& event) override {
     std::vector<OwnedItems::Change> changes;
+    std::vector<PoolItem> rewritten;
     if (const auto* const update = std::get_if<ItemsUpdated>(&event)) {
+      if (update->items.pool() != pool_) return;
       const std::lock_guard lock(mutex_);
-      if (update->items.pool() == pool_) changes = items_.apply_update(update->items);
+      changes = items_.apply_update(update->items);
+      rewritten = items_.apply_new_values(update->items);
       changed_.notify_all();
     } else if (const auto* const lost = std::get_if<ClaimLost>(&event)) {
       if (lost->name != worker_name(pool_, options_.name)) return;
@@ -124,17 +167,25 @@ class Worker::State final : public WorkingSession {
       const std::lock_guard lock(mutex_);
       changes = items_.lose_all();
       is_registered_ = false;
+      has_left_ = is_leaving_;
+      changed_.notify_all();
     }
     for (const OwnedItems::Change& change : changes) apply_item_change(change);
+    for (const PoolItem& item : rewritten) {
+      const bool is_at_work = items_.token_of(item.name) == item.token && !items_.is_recalled(item.name);
+      if (is_at_work && options_.changed) options_.changed(work_item_of(item));
+    }
   }
 
   void apply_item_change(const OwnedItems::Change& change) {
     const WorkItem item = work_item_of(change.item);
     switch (change.kind) {
       case OwnedItems::Change::Kind::kAssigned:
+        if (is_leaving_) return return_item(item.name);
         if (options_.assigned) options_.assigned(item);
         return;
       case OwnedItems::Change::Kind::kRecalled:
+        if (items_.token_of(item.name) != item.token) return;  // It was returned without being announced.
         if (!options_.wanted || options_.wanted(item)) return_item(item.name);
         return;
       case OwnedItems::Change::Kind::kLost:
@@ -152,20 +203,25 @@ class Worker::State final : public WorkingSession {
       items_.begin_return(item, token);
       changed_.notify_all();
     }
-    submit(
-        [pool = pool_, item, token](SessionCore& core, Instant now) { return core.give_back(now, pool, item, token); },
-        [this, item, token](const OperationEnded&) {
-          const std::lock_guard lock(mutex_);
-          items_.end_return(item, token);
-          changed_.notify_all();
-        });
+    submit([pool = pool_, item, token, keep_ms = keep_ms_](
+               SessionCore& core, Instant now) { return core.give_back(now, pool, item, token, keep_ms); },
+           [this, item, token](const OperationEnded&) {
+             const std::lock_guard lock(mutex_);
+             items_.end_return(item, token);
+             changed_.notify_all();
+           });
   }
 
   const std::string pool_;
   WorkerOptions options_;
   OwnedItems items_;            // guarded by mutex_; written only by the worker's thread
   bool is_drained_ = false;     // The cluster has confirmed a capacity of zero. Guarded by mutex_.
-  bool is_registered_ = false;  // used only by the worker's thread
+  bool has_left_ = false;       // guarded by mutex_
+  // Only the worker's thread uses the remaining fields.
+  bool is_registered_ = false;
+  int64_t membership_token_ = 0;
+  bool is_leaving_ = false;
+  uint32_t keep_ms_ = 0;
 };
 
 Worker::Worker(std::shared_ptr<State> state) : state_(std::move(state)) {}
@@ -199,6 +255,9 @@ void Worker::set_capacity(uint32_t capacity) {
 }
 bool Worker::drain(std::chrono::milliseconds timeout) {
   return state_->drain(timeout);
+}
+bool Worker::leave_for_restart(std::chrono::milliseconds keep, std::chrono::milliseconds timeout) {
+  return state_->leave_for_restart(keep, timeout);
 }
 
 std::expected<Worker, Error> Client::serve(const std::string& pool, WorkerOptions options) {

@@ -12,6 +12,7 @@
 
 #include "conclave/describe.h"
 #include "conclave/kv.h"
+#include "conclave/periodic.h"
 #include "conclave/pool.h"
 #include "conclave/queue.h"
 #include "conclave/session.h"
@@ -79,6 +80,20 @@ class [[nodiscard]] Client {
   // token they have seen. The result may be outdated as soon as it is returned.
   [[nodiscard]] std::expected<bool, Error> owns(const std::string& name, int64_t token);
 
+  // ---- Once per period ----
+  // Runs `body` on the calling thread under the lock `name`, unless a run has succeeded in the period in which this
+  // call began. `body` returns whether it has succeeded. The success is recorded at the key NAME.once/last; if that
+  // fails, or the process dies first, the run may be repeated. Fails with kRejected (FUTURE_RECORD), or with the errors
+  // of Session::lock() and Kv::commit().
+  [[nodiscard]] std::expected<OncePerResult, Error> once_per(const std::string& name, std::chrono::milliseconds period,
+                                                             const OncePerOptions& options,
+                                                             const std::function<bool(Hold& hold)>& body);
+  // Enqueues `value` exactly once in each period, beginning with the current one, however many processes call this.
+  // Periods in which none of them reached the cluster are skipped. It returns only with kCancelled when it is stopped,
+  // or with a permanent error.
+  [[nodiscard]] std::expected<void, Error> every(std::chrono::milliseconds period, const std::string& queue,
+                                                 const std::string& value, const EveryOptions& options = {});
+
   // ---- Groups ----
   // Asks the cluster for the current members.
   [[nodiscard]] std::expected<GroupView, Error> view_group(const std::string& group);
@@ -96,6 +111,8 @@ class [[nodiscard]] Client {
   // Returns false if the pool already exists with the same settings; missing shards are still created. Fails with
   // kRejected (POOL_DIFFERS) if its settings differ.
   [[nodiscard]] std::expected<bool, Error> create_pool(const std::string& pool, const PoolOptions& options = {});
+  // Returns the pool's name and all its settings after the change.
+  [[nodiscard]] std::expected<PoolDescription, Error> update_pool(const std::string& pool, const PoolChanges& changes);
   // Asks the workers to give back all items, and then deletes the pool. The items' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_pool(const std::string& pool);
   [[nodiscard]] std::expected<PoolDescription, Error> describe_pool(const std::string& pool);
@@ -103,9 +120,12 @@ class [[nodiscard]] Client {
   // If `unsettled` is true, lists only items that have no owner or are being recalled from one.
   [[nodiscard]] std::expected<std::vector<PoolItemStanding>, Error> pool_items(const std::string& pool,
                                                                                bool unsettled = false);
-  // Asks an item's owner to give it back, so that worker `to` gets it. Returns the current owner.
+  // Asks an item's owner to give it back, so that worker `to` gets it. Returns the current owner, or an empty name if
+  // the item was held back.
   [[nodiscard]] std::expected<std::string, Error> move_item(const std::string& pool, const std::string& item,
                                                             const std::string& to);
+  // Releases an item that is held back, or all of them if `item` is empty. Returns the number of items.
+  [[nodiscard]] std::expected<int64_t, Error> retry_items(const std::string& pool, const std::string& item = {});
   // Recalls all items of a worker and assigns it no more; `undo` reverses this. Returns the number of items it has.
   [[nodiscard]] std::expected<int64_t, Error> drain_worker(const std::string& pool, const std::string& worker,
                                                            bool undo = false);
@@ -119,6 +139,16 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<void, Error> put_task(const std::string& queue, const std::string& task,
                                                     const std::string& value,
                                                     std::chrono::milliseconds delay = std::chrono::milliseconds(0));
+  // Enqueues up to 128 tasks at one revision, or none of them, and tells for each what happened. Fails with kRejected
+  // (GUARD_FAILED, IS_A_POOL, NAME_TAKEN, QUEUE_FULL, NOT_YET).
+  [[nodiscard]] std::expected<std::vector<Enqueued>, Error> enqueue(const std::string& queue,
+                                                                    std::vector<NewTask> tasks,
+                                                                    const EnqueueOptions& options = {});
+  // Returns false if the queue already exists. Fails with kRejected (QUEUE_DIFFERS) if it has other settings.
+  [[nodiscard]] std::expected<bool, Error> create_queue(const std::string& queue, const QueueSettings& settings = {});
+  // Changes the given settings, and returns all of them. `{.paused = true}` pauses the queue.
+  [[nodiscard]] std::expected<QueueSettings, Error> update_queue(const std::string& queue,
+                                                                 const QueueSettings& changes);
   [[nodiscard]] std::expected<QueueDescription, Error> describe_queue(const std::string& queue);
   [[nodiscard]] std::expected<std::vector<QueueDescription>, Error> list_queues();
   // Lists the first `count` tasks by name. Dead tasks are in the queue QUEUE.dead.
@@ -127,6 +157,14 @@ class [[nodiscard]] Client {
   // Makes a failed or dead task due immediately and resets its attempts. An empty `task` selects all of them. Returns
   // the number of tasks.
   [[nodiscard]] std::expected<int64_t, Error> retry_tasks(const std::string& queue, const std::string& task = {});
+  // Like retry_tasks(), but also tells how many dead tasks could not be moved back.
+  [[nodiscard]] std::expected<Retried, Error> retry_queue(const std::string& queue, const std::string& task = {});
+  // Describes a task in any state, with its value. Fails with kRejected (NO_TASK).
+  [[nodiscard]] std::expected<TaskDescription, Error> describe_task(const std::string& queue, const std::string& task);
+  // Deletes a task, or else its dead letter, and returns the state that it was in. A consumer that runs it loses it.
+  [[nodiscard]] std::expected<std::string, Error> cancel_task(const std::string& queue, const std::string& task);
+  // Deletes the tasks that are not running. Dead tasks are in the queue QUEUE.dead.
+  [[nodiscard]] std::expected<Purged, Error> purge_queue(const std::string& queue);
   // Deletes a queue that has no consumers. The tasks' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_queue(const std::string& queue);
 

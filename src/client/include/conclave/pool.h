@@ -27,6 +27,7 @@ struct WorkItem {
   int64_t token = 0;  // the fencing token, which grows with each owner
   std::string value{};
   bool is_large = false;  // The value exceeds 4 KiB and must be read separately.
+  int64_t revision = 0;   // the mod revision of the value; zero from servers that do not report changes
 };
 
 // Returns the key that exists while the item has an owner. Its create revision is the token, so a transaction can use
@@ -52,6 +53,9 @@ struct WorkerOptions {
   std::function<void(const std::string& text)> told{};
   // Called if access control refuses the user after a successful start, which ends the worker. It owns no item by then.
   std::function<void(const Error& error)> on_error{};
+  // Called with the new value when an item's key was written again, also by this worker. The token stays the same.
+  // Several writes may be reported as one.
+  std::function<void(const WorkItem& item)> changed{};
 };
 
 // Serves a pool until it is destroyed, opening a new session whenever one is lost. Destroying it frees all items at
@@ -83,6 +87,9 @@ class [[nodiscard]] Worker {
   void set_capacity(uint32_t capacity);
   // Stops accepting items and has all current ones recalled. Returns false if some remain after `timeout`.
   [[nodiscard]] bool drain(std::chrono::milliseconds timeout);
+  // Like drain(), but leaves the pool for good, and has the items reserved for the next worker of the same name, for
+  // `keep` (at most ten minutes). Calling it again only waits again.
+  [[nodiscard]] bool leave_for_restart(std::chrono::milliseconds keep, std::chrono::milliseconds timeout);
 
  private:
   friend class Client;
@@ -120,10 +127,17 @@ class [[nodiscard]] Router {
 // ---- For operators ----
 
 struct PoolOptions {
-  // The number of items to create, named POOL/000 and so on. With zero, the application puts the item keys itself.
+  // The number of items to create, numbered from zero with equal width: 16 gives POOL/00 to POOL/15. With zero, the
+  // application puts the item keys itself.
   uint32_t shards = 0;
   std::chrono::milliseconds delay{0};   // how long items stay unassigned after their worker's session expires
   std::chrono::milliseconds rejoin{0};  // how long a lost worker's items are reserved for one of the same name
+};
+
+// Settings that are left empty stay as they are.
+struct PoolChanges {
+  std::optional<std::chrono::milliseconds> delay{};
+  std::optional<std::chrono::milliseconds> rejoin{};
 };
 
 struct PoolWorker {

@@ -34,6 +34,17 @@ struct Task {
   uint32_t attempts = 0;  // the number of earlier failed attempts
 };
 
+// Describes a failed attempt. See Consumer::fail().
+struct TaskFailure {
+  std::string error{};                                     // for operators; the first 256 bytes are kept
+  std::optional<std::chrono::milliseconds> retry_after{};  // replaces the queue's back-off for this attempt
+  bool do_not_retry = false;                               // The task moves to QUEUE.dead now.
+  bool was_refused = false;                                // The cluster was at fault, so no attempt is counted.
+};
+// Describes work that failed because a call of this library did. It sets `was_refused` if the cluster was full,
+// overloaded or unavailable.
+[[nodiscard]] TaskFailure failure_of(const Error& error);
+
 struct ConsumerOptions {
   std::string name{};  // shown to operators; defaults to the host, the pid and four random letters
   uint32_t capacity = 1;
@@ -51,6 +62,9 @@ struct ConsumerOptions {
   std::chrono::milliseconds run_max{0};
   // Called on the consumer's own thread when its session has ended. Other consumers may have its tasks already.
   std::function<void()> on_session_lost{};
+  // Called on the consumer's own thread when one of its tasks was put again. The task will run again with the new value
+  // however this attempt ends, so the work may as well stop. Task::value is left empty.
+  std::function<void(const Task& task)> on_put_again{};
 };
 
 // Receives tasks until it is destroyed, opening a new session whenever one is lost. Destroying it passes its tasks to
@@ -79,10 +93,12 @@ class [[nodiscard]] Consumer {
   // Completes the task and removes it from its queue. Fails with NOT_OWNER if it was reassigned, or already completed
   // by a transaction.
   [[nodiscard]] std::expected<void, Error> done(const Task& task);
-  // Schedules a retry after `retry_after`, or by default after a backoff that starts at one second and doubles. The
-  // tenth failure moves the task to the queue QUEUE.dead.
+  // Schedules a retry after `retry_after`, or by default after the queue's back-off. The last attempt that the queue
+  // allows moves the task to the queue QUEUE.dead.
   [[nodiscard]] std::expected<void, Error> failed(const Task& task, const std::string& error,
                                                   std::optional<std::chrono::milliseconds> retry_after = {});
+  // Like failed(), with all choices.
+  [[nodiscard]] std::expected<void, Error> fail(const Task& task, const TaskFailure& failure);
   // Returns the task to its queue without counting an attempt.
   [[nodiscard]] std::expected<void, Error> give_back(const Task& task);
   // These overloads do not block. `ended` is called once with the outcome, on any thread, and must not block either.
@@ -90,6 +106,7 @@ class [[nodiscard]] Consumer {
   void done(const Task& task, EndCallback ended);
   void failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
               EndCallback ended);
+  void fail(const Task& task, const TaskFailure& failure, EndCallback ended);
   void give_back(const Task& task, EndCallback ended);
   // Stops accepting tasks and gives back those not taken yet. Returns false if some taken tasks are unfinished after
   // `timeout`.
@@ -101,17 +118,61 @@ class [[nodiscard]] Consumer {
   std::shared_ptr<State> state_;
 };
 
+// ---- For producers ----
+
+struct NewTask {
+  std::string
+      name{};  // If it is empty, the task gets `prefix` and random letters, which sort in the order of the call.
+  std::string value{};
+  std::chrono::milliseconds delay{0};
+  std::string prefix{};  // such as "acme:", for a queue with a limit per key
+};
+struct EnqueueOptions {
+  // Skips each task whose name is in the queue, or is still remembered as done.
+  bool if_absent = false;
+  // Implies `if_absent`, and has each name remembered this long after its task is done.
+  std::chrono::milliseconds unique_for{0};
+  // Nothing is enqueued unless these hold, such as the guards() of a lock.
+  std::vector<Guard> when{};
+  // Nothing is enqueued unless this task still runs under its token, and has not been put again.
+  const Task* while_running = nullptr;
+};
+enum class EnqueueResult : uint8_t { kEnqueued, kAlreadyThere, kRecentlyDone };
+struct Enqueued {
+  std::string name{};
+  EnqueueResult result = EnqueueResult::kEnqueued;
+};
+
 // ---- For operators ----
+
+// A setting that is left empty has its default, or stays as it is. Zero removes a limit. queue.proto has the details.
+struct QueueSettings {
+  std::optional<uint32_t> attempts{};                      // the failure that makes a task dead; by default the tenth
+  std::optional<std::chrono::milliseconds> backoff{};      // the first delay, which doubles; by default one second
+  std::optional<std::chrono::milliseconds> backoff_max{};  // by default ten minutes
+  std::optional<uint32_t> running_max{};
+  std::optional<double> starts_per_second{};
+  std::optional<uint32_t> running_per_key_max{};  // A task's key is the part of its name before the first ":".
+  std::optional<std::chrono::milliseconds> unique_for{};
+  std::optional<bool> paused{};
+};
 
 struct TaskDescription {
   std::string name{};
-  std::string state{};   // WAITING, RUNNING or LATER (queue.proto)
+  std::string state{};   // WAITING, RUNNING or LATER; from describe_task() also DEAD or DONE (queue.proto)
   std::string worker{};  // set while the task is running
   int64_t token = 0;
   int64_t session = 0;
   std::chrono::milliseconds runs_for{0};
   uint32_t attempts = 0;
   std::string error{};
+  // For LATER, the time until the task is due. For DONE, the time until its name can be enqueued again.
+  std::chrono::milliseconds due_in{0};
+  // If it is not zero, the task was lost together with others, and its worker runs at most this many tasks at a time.
+  uint32_t runs_among_max = 0;
+  // Only describe_task() sets these. A value of more than 64 KiB is left out.
+  std::string value{};
+  int64_t value_bytes = 0;
 };
 struct QueueDescription {
   std::string name{};
@@ -122,6 +183,15 @@ struct QueueDescription {
   int64_t workers = 0;
   std::chrono::milliseconds oldest{0};     // how long the oldest waiting task has waited
   std::optional<TaskDescription> longest;  // the task that has been running the longest
+  QueueSettings settings{};
+};
+struct Retried {
+  int64_t tasks = 0;
+  int64_t skipped = 0;  // dead tasks that stayed, because a worker has them or the queue has a task of the same name
+};
+struct Purged {
+  int64_t tasks = 0;
+  int64_t running = 0;  // the tasks that stayed
 };
 
 }  // namespace conclave::client

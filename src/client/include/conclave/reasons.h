@@ -106,6 +106,8 @@ inline constexpr char kForeignWaiters[] = "FOREIGN_WAITERS";
 inline constexpr char kHoldsOthers[] = "HOLDS_OTHERS";
 // The target of a transfer is not a candidate in the election.
 inline constexpr char kNoCandidate[] = "NO_CANDIDATE";
+// The record of a periodic job's last success is from a later period than the caller's clock shows. One clock is wrong.
+inline constexpr char kFutureRecord[] = "FUTURE_RECORD";
 // The lock or election has no holder.
 inline constexpr char kNotHeld[] = "NOT_HELD";
 // The token no longer owns the term, item or task.
@@ -121,7 +123,7 @@ inline constexpr char kWouldBlock[] = "WOULD_BLOCK";
 
 // The session has already joined under that name, or is waiting to join.
 inline constexpr char kAlreadyMember[] = "ALREADY_MEMBER";
-// The name is in use by a plain key, a lock or an election.
+// The name is in use by something of another kind: a plain key, a lock, an election or a group's member.
 inline constexpr char kNameTaken[] = "NAME_TAKEN";
 // The session is not a member under that name.
 inline constexpr char kNotMember[] = "NOT_MEMBER";
@@ -134,7 +136,9 @@ inline constexpr char kTooManyGroups[] = "TOO_MANY_GROUPS";
 
 // The session already serves the pool under another name.
 inline constexpr char kAlreadyServes[] = "ALREADY_SERVES";
-// The queue cannot be deleted while it is in use.
+// A guard of the call does not hold, so nothing was enqueued.
+inline constexpr char kGuardFailed[] = "GUARD_FAILED";
+// The queue has workers and cannot be deleted, or a dead task cannot be retried while a worker or a task has its name.
 inline constexpr char kInUse[] = "IN_USE";
 // The name belongs to a pool, not to a queue.
 inline constexpr char kIsAPool[] = "IS_A_POOL";
@@ -144,14 +148,18 @@ inline constexpr char kIsAQueue[] = "IS_A_QUEUE";
 inline constexpr char kNoPool[] = "NO_POOL";
 // The queue does not exist.
 inline constexpr char kNoQueue[] = "NO_QUEUE";
-// The queue has no failed task of that name.
+// The queue has no task of that name or, for a retry, none that has failed.
 inline constexpr char kNoTask[] = "NO_TASK";
 // No worker serves the pool under that name.
 inline constexpr char kNoWorker[] = "NO_WORKER";
+// The item is not held back.
+inline constexpr char kNotHeldBack[] = "NOT_HELD_BACK";
 // The item has no owner.
 inline constexpr char kNotOwned[] = "NOT_OWNED";
 // The pool already exists with a different definition.
 inline constexpr char kPoolDiffers[] = "POOL_DIFFERS";
+// The queue already exists with different settings.
+inline constexpr char kQueueDiffers[] = "QUEUE_DIFFERS";
 // The queue has reached its limit of tasks.
 inline constexpr char kQueueFull[] = "QUEUE_FULL";
 // The cluster has reached its limit of pools.

@@ -1,0 +1,135 @@
+// Implements putting tasks. Each call has a session of its own, whose sequence number makes it safe to retry.
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "base/bytes.h"
+#include "client/names.h"
+#include "client/session/session_handle.h"
+#include "client/session/session_manager.h"
+#include "client/work/newer_calls.h"
+#include "conclave/client.h"
+#include "conclave/v1/queue.pb.h"
+#include "env/posix/random.h"
+
+namespace conclave::client {
+namespace {
+
+constexpr std::chrono::milliseconds kEnqueueSessionTtl{10'000};
+// A server that does not know an operation sees a request without one.
+constexpr std::string_view kUnknownOperationMessage = "the request is empty";
+
+uint64_t wire_time(std::chrono::milliseconds time) {
+  return static_cast<uint64_t>(clamp_timeout(time).count());
+}
+
+// The tasks of one call start in the order of their names.
+void name_unnamed(std::vector<NewTask>& tasks) {
+  env::PosixRandom random;
+  const uint64_t batch = random.next();
+  for (size_t i = 0; i < tasks.size(); ++i) {
+    if (!tasks[i].name.empty()) continue;
+    tasks[i].name = fmt::format("{}{:016x}", tasks[i].prefix, batch);
+    if (tasks.size() > 1) tasks[i].name += fmt::format("{:02x}", i);
+  }
+}
+
+v1::SessionRequest enqueue_request(const std::string& queue, const std::vector<NewTask>& tasks,
+                                   const EnqueueOptions& options) {
+  v1::SessionRequest request;
+  const bool has_options =
+      options.if_absent || options.unique_for.count() > 0 || !options.when.empty() || options.while_running != nullptr;
+  // Older servers know only the plain operation.
+  if (tasks.size() == 1 && !has_options) {
+    v1::Enqueue& one = *request.mutable_enqueue();
+    one.set_queue(queue);
+    one.set_task(tasks.front().name);
+    one.set_payload(tasks.front().value);
+    one.set_delay_ms(wire_time(tasks.front().delay));
+    return request;
+  }
+  v1::EnqueueMany& many = *request.mutable_enqueue_many();
+  many.set_queue(queue);
+  many.set_if_absent(options.if_absent);
+  many.set_unique_for_ms(wire_time(options.unique_for));
+  for (const NewTask& task : tasks) {
+    v1::NewTask& added = *many.add_tasks();
+    added.set_task(task.name);
+    added.set_payload(task.value);
+    added.set_delay_ms(wire_time(task.delay));
+  }
+  const auto add_guard = [&](const std::string& key) -> v1::KeyGuard& {
+    v1::KeyGuard& guard = *many.add_guards();
+    guard.set_key(key);
+    return guard;
+  };
+  for (const Guard& guard : options.when) add_guard(guard.key).set_create_revision(guard.create_revision);
+  if (const Task* const task = options.while_running) {
+    add_guard(owner_key(task->queue, task->name)).set_create_revision(task->token);
+    add_guard(fmt::format("{}/{}", task->queue, task->name)).set_mod_revision_below(task->token);
+  }
+  return request;
+}
+
+// A request that a server cannot parse would break the stream of all sessions, again and again.
+std::expected<void, Error> check_sendable(const std::string& queue, const std::vector<NewTask>& tasks) {
+  constexpr size_t kTasksMax = 128;
+  constexpr size_t kBatchBytesMax = size_t{1} << 20;
+  size_t bytes = 0;
+  bool is_text = is_utf8(queue);
+  for (const NewTask& task : tasks) {
+    bytes += task.value.size();
+    is_text = is_text && is_utf8(task.name);
+  }
+  if (!is_text)
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest, "names must be valid UTF-8"});
+  if (tasks.size() > 1 && (tasks.size() > kTasksMax || bytes > kBatchBytesMax)) {
+    return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest,
+                                 "one call enqueues at most 128 tasks, with at most 1 MiB of values"});
+  }
+  return {};
+}
+
+EnqueueResult result_of(v1::EnqueueResult result) {
+  if (result == v1::ENQUEUED) return EnqueueResult::kEnqueued;
+  return result == v1::RECENTLY_DONE ? EnqueueResult::kRecentlyDone : EnqueueResult::kAlreadyThere;
+}
+
+}  // namespace
+
+std::expected<void, Error> Client::put_task(const std::string& queue, const std::string& task, const std::string& value,
+                                            std::chrono::milliseconds delay) {
+  if (task.empty()) return std::unexpected(Error{ErrorKind::kRejected, reason::kInvalidRequest, "a task needs a name"});
+  const auto enqueued = enqueue(queue, {{.name = task, .value = value, .delay = delay}});
+  if (!enqueued) return std::unexpected(enqueued.error());
+  return {};
+}
+
+std::expected<std::vector<Enqueued>, Error> Client::enqueue(const std::string& queue, std::vector<NewTask> tasks,
+                                                            const EnqueueOptions& options) {
+  std::vector<Enqueued> out;
+  if (tasks.empty()) return out;
+  name_unnamed(tasks);
+  if (auto sendable = check_sendable(queue, tasks); !sendable) return std::unexpected(sendable.error());
+  std::string description = fmt::format("puts {}/{}", queue, tasks.front().name).substr(0, 256);
+  while (!is_utf8(description)) description.pop_back();
+  const auto session = open_session({.ttl = kEnqueueSessionTtl, .description = std::move(description)});
+  if (!session) return std::unexpected(session.error());
+  const auto ended = io_->post_and_wait<OperationEnded>([id = session->handle_->id,
+                                                         request = enqueue_request(queue, tasks, options)](
+                                                            Io& io, Promise<OperationEnded> promise) mutable {
+    io.sessions().submit(
+        id, [&](SessionCore& core, Instant now) { return core.submit_queue_request(now, std::move(request)); },
+        [promise = std::move(promise)](OperationEnded&& outcome) mutable { promise.set_value(std::move(outcome)); });
+  });
+  if (!ended) return std::unexpected(ended.error());
+  if (ended->message.ends_with(kUnknownOperationMessage)) return std::unexpected(older_server_error());
+  if (ended->outcome != Outcome::kDone) return std::unexpected(error_of(*ended));
+  for (size_t i = 0; i < tasks.size(); ++i) {
+    out.push_back({.name = std::move(tasks[i].name),
+                   .result = result_of(i < ended->enqueue_results.size() ? ended->enqueue_results[i] : v1::ENQUEUED)});
+  }
+  return out;
+}
+
+}  // namespace conclave::client

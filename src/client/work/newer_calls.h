@@ -1,0 +1,37 @@
+// Makes the calls that came with feature level 6, which a cluster may not know yet.
+#pragma once
+
+#include <chrono>
+#include <string_view>
+#include <thread>
+
+#include <fmt/format.h>
+
+#include "client/transport/unary.h"
+#include "conclave/clock.h"
+
+namespace conclave::client {
+
+[[nodiscard]] inline Error older_server_error() {
+  return {ErrorKind::kRejected, reason::kNotYet,
+          "NOT_YET: the server is too old for this call; upgrade all servers of the cluster"};
+}
+
+// Like call_unary(). A server that does not know the call also yields NOT_YET.
+template <class Response, class Request>
+[[nodiscard]] std::expected<Response, Error> call_newer(Io& io, std::string_view path, const Request& request,
+                                                        UnaryCaller::RetryPolicy retry_policy) {
+  using namespace std::chrono_literals;
+  // A new cluster takes a moment to raise its feature level.
+  const auto give_up_at = BootClock::now() + std::min<Duration>(3s, io.request_timeout());
+  while (true) {
+    auto response = call_unary<Response>(io, path, request, retry_policy);
+    if (response) return response;
+    if (response.error().reason == fmt::format("GRPC_{}", net::grpc_code::kUnimplemented))
+      return std::unexpected(older_server_error());
+    if (response.error().reason != reason::kNotYet || BootClock::now() >= give_up_at) return response;
+    std::this_thread::sleep_for(100ms);
+  }
+}
+
+}  // namespace conclave::client
