@@ -19,8 +19,9 @@ conclave_binary(conclave
           calls/cluster_queries.cc help/completion.cc operate/debug.cc dev/dev.cc dev/dev_cluster.cc
           dev/dev_control.cc dev/dev_faults.cc operate/diagnosis.cc operate/doctor.cc coordinate/group.cc coordinate/group_join.cc help/help.cc import/import.cc
           import/import_changes.cc import/import_comparison.cc import/import_connection.cc import/import_leases.cc import/import_writer.cc operate/init.cc
-          operate/inspect.cc coordinate/key_reader.cc kv/kv.cc kv/kv_txn.cc coordinate/list_commands.cc output/listing_format.cc coordinate/lock.cc main.cc help/manual.cc
-          operate/member.cc coordinate/operator_commands.cc coordinate/pool.cc coordinate/pool_serve.cc coordinate/queue.cc coordinate/queue_work.cc output/quoting.cc operate/recover.cc output/screen.cc
+          operate/inspect.cc coordinate/key_reader.cc kv/kv.cc kv/kv_txn.cc coordinate/list_commands.cc output/listing_format.cc coordinate/lock.cc coordinate/once_per.cc main.cc help/manual.cc
+          operate/member.cc coordinate/operator_commands.cc coordinate/pool.cc coordinate/pool_serve.cc coordinate/queue.cc coordinate/queue_admin.cc coordinate/queue_status.cc
+          coordinate/queue_take.cc coordinate/queue_work.cc output/quoting.cc operate/recover.cc output/screen.cc
           operate/setting.cc operate/snapshot.cc operate/start.cc operate/status.cc operate/top.cc coordinate/value_passing.cc coordinate/worker.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB)
 add_test(NAME conclave.inspect

@@ -39,9 +39,9 @@ void add_kv(const Command& top);
 void add_lock(const Command& top, std::vector<std::string> after_dashes, std::vector<std::string> before_dashes);
 // `conclave group join|leave|view|watch|wait` manages group membership.
 void add_group(const Command& top, std::vector<std::string> after_dashes);
-// `conclave pool create|serve|status|move|drain|delete` distributes items over workers.
+// `conclave pool create|set|serve|status|move|retry|drain|delete` distributes items over workers.
 void add_pool(const Command& top, std::vector<std::string> after_dashes);
-// `conclave queue put|work|take|done|failed|status|retry|delete` manages task queues.
+// `conclave queue ...` puts and processes tasks, and manages their queues.
 void add_queue(const Command& top, std::vector<std::string> after_dashes);
 // `conclave status` shows each server and whether the cluster has a quorum.
 void add_status(const Command& top);

@@ -263,7 +263,8 @@ Row queue_row(const v1::QueueDescription& queue) {
           number_field("later", queue.later()),
           number_field("dead", queue.dead()),
           number_field("workers", queue.workers()),
-          duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt)};
+          duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt),
+          text_field("state", queue.settings().paused() ? "paused" : "active")};
 }
 
 Row task_row(const v1::TaskDescription& task) {
@@ -277,7 +278,9 @@ Row task_row(const v1::TaskDescription& task) {
           duration_field("running_for_ms", is_running ? std::optional(task.for_ms()) : std::nullopt),
           number_field("failures", task.attempts()),
           text_field("error", task.error()),
-          only_in_json(id_field("session", task.session()))};
+          only_in_json(id_field("session", task.session())),
+          only_in_json(
+              duration_field("due_in_ms", task.state() == v1::LATER ? std::optional(task.due_in_ms()) : std::nullopt))};
 }
 
 Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const Query& query) {
@@ -466,7 +469,7 @@ Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {
   if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
   Listing listing = listing_of(section_of("queues", queues, queue_row), query);
-  if (queues.entries.empty()) listing.notice += "; a queue is listed once it has had a worker";
+  if (queues.entries.empty()) listing.notice += "; a queue is listed after `conclave queue create`, `put` or `work`";
   return listing;
 }
 

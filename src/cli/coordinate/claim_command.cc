@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdlib>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -20,6 +21,7 @@
 
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
+#include "cli/coordinate/once_per.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
@@ -92,7 +94,9 @@ class ClaimCommand {
         guardian_(guardian),
         connect_deadline_(now() + (arguments.wait < Duration::zero() ? arguments.common.timeout
                                                                      : std::max(arguments.wait, kOpenAttemptTimeout))),
-        client_(std::move(client)) {}
+        client_(std::move(client)) {
+    if (arguments.once_per > Duration::zero()) once_per_.emplace(arguments.name, arguments.once_per, client_.kv());
+  }
   ClaimCommand(const ClaimCommand&) = delete;
   ClaimCommand& operator=(const ClaimCommand&) = delete;
 
@@ -121,7 +125,9 @@ class ClaimCommand {
     const client::Held& hold = acquired->held();
     // Wake the main thread when the lock is lost.
     const std::stop_callback lost(hold.stop_token(), [this] { waiter_.notify(); });
-    const int code = arguments_.command.empty() ? hold_until_stopped(hold) : run_command(hold);
+    const int code = arguments_.command.empty() ? hold_until_stopped(hold)
+                     : once_per_                ? run_if_due(hold)
+                                                : run_command(hold);
     // If the command was killed along with its guardian process, its last requests may still reach other systems. The
     // lock delay protects the next holder from those, but a release would skip it. So let the session expire instead.
     if (has_guardian_died() && arguments_.lock_delay > Duration::zero()) std::_Exit(code);
@@ -164,6 +170,8 @@ class ClaimCommand {
   std::expected<void, Failure> wait_for_renewal(const client::Held& hold);
   int hold_until_stopped(const client::Held& hold);
   int run_command(const client::Held& hold);
+  Outcome<> pause_until(Instant give_up_at, const client::Error& error);
+  int run_if_due(const client::Held& hold);
   void release(Claim& claim);
 
   const ClaimArguments& arguments_;
@@ -180,6 +188,7 @@ class ClaimCommand {
   std::atomic<bool> is_release_forced_ = false;  // set on the client's thread
   client::Client client_;
   std::optional<client::Session> session_;
+  std::optional<OncePer> once_per_;
 };
 
 std::string ClaimCommand::describe_current_holder() {
@@ -281,6 +290,11 @@ std::expected<Claim, Failure> ClaimCommand::acquire() {
     if (!session_) {
       if (auto opened = open_session(); !opened) return std::unexpected(std::move(opened).error());
     }
+    // Callers that come too late leave without the lock. They would otherwise make each other fail with --try.
+    if (once_per_) {
+      const Instant give_up_at = std::max(acquire_deadline_, now() + arguments_.common.timeout);
+      RETURN_IF_ERROR(once_per_->check_due(false, std::bind_front(&ClaimCommand::pause_until, this, give_up_at)));
+    }
     std::optional<Failure> ended;
     auto answer = request_claim(ended);
     if (ended) return std::unexpected(std::move(*ended));
@@ -341,7 +355,8 @@ int ClaimCommand::run_command(const client::Held& hold) {
       name, {.arguments = arguments_.command,
              .environment = {fmt::format("CONCLAVE_TOKEN={}", hold.token()), fmt::format("CONCLAVE_RESOURCE={}", name),
                              fmt::format("CONCLAVE_SESSION={:x}", static_cast<uint64_t>(session_->id())),
-                             fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000)},
+                             fmt::format("CONCLAVE_DEADLINE_MS={}", to_nanoseconds(deadline_of(hold)) / 1'000'000),
+                             once_per_ ? once_per_->variable() : "CONCLAVE_PERIOD_MS"},
              .is_foreground = true});
   SupervisorEvents events;
   while (events.ended.empty()) {
@@ -355,6 +370,28 @@ int ClaimCommand::run_command(const client::Held& hold) {
   if (!end.start_error.empty()) return report({static_cast<ExitCode>(end.code), end.start_error, ""});
   was_lost_ = end.was_evicted;
   return was_lost_ ? report({kLost, fmt::format("'{}' was lost", name), ""}) : end.code;
+}
+
+// Waits a moment after `error`. Fails if it is too late for another attempt, or if a signal arrives.
+Outcome<> ClaimCommand::pause_until(Instant give_up_at, const client::Error& error) {
+  if (now() >= give_up_at) return failed(kUnavailable, error.message);
+  if (auto ended = failure_if_interrupted(waiter_.wait(now() + kRetryDelay))) return std::unexpected(std::move(*ended));
+  return {};
+}
+
+int ClaimCommand::run_if_due(const client::Held& hold) {
+  Instant give_up_at = std::max(acquire_deadline_, now() + arguments_.common.timeout);
+  const auto pause = [&](const client::Error& error) {
+    return pause_until(std::min(give_up_at, deadline_of(hold)), error);
+  };
+  if (const auto due = once_per_->check_due(true, pause); !due) return exit_code_of(due);
+  if (const auto fresh = wait_for_renewal(hold); !fresh) return exit_code_of(fresh);
+  if (const int code = run_command(hold); code != kOk) return code;
+  give_up_at = kNever;  // The record is worth waiting for as long as the lock may be held.
+  // Many programs exit with 0 on SIGTERM without having finished.
+  if (!got_termination_signal_) return exit_code_of(once_per_->record_success(hold, pause));
+  print_progress("the command was told to stop, so its run does not count as a success");
+  return kOk;
 }
 
 void ClaimCommand::release(Claim& claim) {
@@ -391,6 +428,11 @@ int run_claim_command(const ClaimArguments& arguments) {
   }
   if (arguments.note.size() > kNoteBytesMax || !is_utf8(arguments.note)) {
     return report({kUsage, "--note must be text of at most 256 bytes", ""});
+  }
+  if (arguments.once_per >= Duration::zero()) {
+    if (const auto valid = client::check_period(milliseconds_of(arguments.once_per)); !valid)
+      return report({kUsage, "--once-per: " + valid.error().message, ""});
+    if (arguments.command.empty()) return report({kUsage, "--once-per needs a command after --", ""});
   }
   auto endpoints = load_endpoints(arguments.common);
   if (!endpoints) return report(usage_failure(endpoints.error()));

@@ -37,6 +37,7 @@ struct ClaimArguments {
   bool try_once = false;
   bool is_shared = false;
   uint32_t at_once = 1;
+  Duration once_per{-1};  // negative if the command runs each time
 };
 
 // Returns the exit code. Call it before starting any thread.

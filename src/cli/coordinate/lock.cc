@@ -46,6 +46,11 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
                   "the maximum number of simultaneous holders, up to 1000 (default 1)");
   verb.add_switch("--shared", claim.is_shared, "share the lock with any number of other --shared holders");
   verb.forbid_together("--shared", "--at-once");
+  add_duration_flag(verb, "--once-per", claim.once_per,
+                    "exit with 0 without running the command if it has succeeded in this period, counted from 1970 in "
+                    "UTC; the command finds the period's start in CONCLAVE_PERIOD_MS");
+  verb.forbid_together("--once-per", "--shared");
+  verb.forbid_together("--once-per", "--at-once");
   add_grace_flag(verb, claim.grace);
   add_duration_flag(verb, "--lock-delay", claim.lock_delay,
                     "keep the lock unavailable for this long if the holder's session expires (default 0s)");

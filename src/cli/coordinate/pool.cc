@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -23,15 +24,19 @@ namespace {
 
 constexpr char kPoolHelp[] = "the pool; its items are the keys without a lease directly under this name";
 
+constexpr Duration kDelayMax = std::chrono::minutes(1);
+constexpr Duration kKeepMax = std::chrono::minutes(10);
+
 struct Arguments {
   ConnectionFlags common;
   std::string pool;
   std::string item;
   std::string worker;
   client::PoolOptions options;
-  Duration delay{};
-  Duration rejoin{};
+  Duration delay{-1};  // negative if the flag was not given
+  Duration rejoin{-1};
   bool undo = false;
+  bool all = false;
   bool json = false;
 };
 
@@ -43,16 +48,40 @@ int with_pool(const Arguments& arguments, Use use) {
   return with_client(arguments.common, arguments.common.timeout, use);
 }
 
-// ---- create, delete, move, drain ----
+// ---- create, set, delete, move, retry, drain ----
+
+Outcome<client::PoolChanges> settings_of(const Arguments& arguments) {
+  if (arguments.delay > kDelayMax) return failed(kUsage, "--delay must be at most 1m");
+  if (arguments.rejoin > kKeepMax) return failed(kUsage, "--rejoin must be at most 10m");
+  const auto if_given = [](Duration time) {
+    return time < Duration::zero() ? std::nullopt : std::optional(milliseconds_of(time));
+  };
+  return client::PoolChanges{.delay = if_given(arguments.delay), .rejoin = if_given(arguments.rejoin)};
+}
 
 int run_create(const Arguments& arguments) {
+  const auto settings = settings_of(arguments);
+  if (!settings) return report(settings.error());
   client::PoolOptions options = arguments.options;
-  options.delay = milliseconds_of(arguments.delay);
-  options.rejoin = milliseconds_of(arguments.rejoin);
+  options.delay = settings->delay.value_or(options.delay);
+  options.rejoin = settings->rejoin.value_or(options.rejoin);
   return with_pool(arguments, [&](client::Client& client) {
     const auto created = client.create_pool(arguments.pool, options);
     if (!created) return report_pool_error(created.error());
     fmt::print("pool '{}' {}\n", escape_controls(arguments.pool), *created ? "is made" : "was there");
+    return static_cast<int>(kOk);
+  });
+}
+
+int run_set(const Arguments& arguments) {
+  const auto changes = settings_of(arguments);
+  if (!changes) return report(changes.error());
+  if (!changes->delay && !changes->rejoin) return report({kUsage, "give --delay or --rejoin", ""});
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto pool = client.update_pool(arguments.pool, *changes);
+    if (!pool) return report_pool_error(pool.error());
+    fmt::print("pool '{}' has --delay {} --rejoin {}\n", escape_controls(arguments.pool),
+               format_duration_flag(pool->delay), format_duration_flag(pool->rejoin));
     return static_cast<int>(kOk);
   });
 }
@@ -74,12 +103,25 @@ int run_move(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto from = client.move_item(arguments.pool, arguments.item, arguments.worker);
     if (!from) return report_pool_error(from.error());
-    if (*from == arguments.worker) {
+    if (from->empty()) {
+      fmt::print("'{}' was held back, and goes to {}\n", escape_controls(arguments.item),
+                 escape_controls(arguments.worker));
+    } else if (*from == arguments.worker) {
       fmt::print("{} has '{}'\n", escape_controls(*from), escape_controls(arguments.item));
     } else {
       fmt::print("{} is asked for '{}', for {}\n", escape_controls(*from), escape_controls(arguments.item),
                  escape_controls(arguments.worker));
     }
+    return static_cast<int>(kOk);
+  });
+}
+
+int run_retry(const Arguments& arguments) {
+  if (arguments.item.empty() != arguments.all) return report({kUsage, "name an item, or pass --all", ""});
+  return with_pool(arguments, [&](client::Client& client) {
+    const auto items = client.retry_items(arguments.pool, arguments.item);
+    if (!items) return report_pool_error(items.error());
+    fmt::print("{} items are no longer held back\n", *items);
     return static_cast<int>(kOk);
   });
 }
@@ -107,7 +149,7 @@ std::string reason_text(const std::string& reason) {
       {"NO_ROOM", "all workers have as many as they take"},
       {"BEING_PLACED", "it is being given to a worker"},
       {"DELAYED", "its worker was lost, and the pool's delay is not over"},
-      {"KEPT", "kept for the worker that had it (--rejoin)"},
+      {"KEPT", "kept for the worker that had it (--rejoin or --keep)"},
       {"HELD_BACK", "held back: three workers in a row were lost, or gave it back, soon after they got it"},
       {"NOT_SERVABLE", "its name is no text or too long, or the pool has more than 100,000 items"},
       {"BEING_LOOKED_AT", "the server has just begun, and reads the pool"}};
@@ -199,6 +241,10 @@ int run_status(const Arguments& arguments) {
     }
     fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,
                pool->ends ? "; the pool is being deleted" : "");
+    if (pool->delay.count() > 0 || pool->rejoin.count() > 0) {
+      fmt::print("settings: --delay {} --rejoin {}\n", format_duration_flag(pool->delay),
+                 format_duration_flag(pool->rejoin));
+    }
     print_workers(*pool);
     if (items->empty()) return static_cast<int>(kOk);
     Table table({"ITEM", "WORKER", "WHY"});
@@ -225,12 +271,21 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
   serve.add_bounded("--capacity", worker.capacity, {0, 4000}, "the maximum number of items (default 100)");
   serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
   add_duration_flag(serve, "--ttl", worker.ttl, "how long items stay with a worker that is gone (default 10s)");
+  add_duration_flag(serve, "--keep", arguments->keep,
+                    "when told to end, have the items reserved this long for the next worker of the same --name, "
+                    "instead of handing them over (default 0s)");
+  serve.add_choice("--on-change", arguments->on_change, {"ignore", "restart", "hup"},
+                   "when an item's key is written again: do nothing, restart its command with the new value, or send "
+                   "it SIGHUP (default ignore)");
   add_value_flag(serve, worker.value);
   serve.add_string_list(
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
       "SIGTERM asks it to end when another worker is to have the item");
   serve.on_run([arguments, command = std::move(after_dashes)] {
+    if (arguments->keep > kKeepMax) return report({kUsage, "--keep must be at most 10m", ""});
+    if (arguments->keep > Duration::zero() && arguments->worker.name.empty())
+      return report({kUsage, "--keep needs --name, by which the next worker is recognised", ""});
     arguments->pool = strip_trailing_slashes(arguments->pool);
     arguments->worker.command.insert(arguments->worker.command.end(), command.begin(), command.end());
     return run_pool_serve(*arguments);
@@ -256,12 +311,16 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   };
   const Command create = add("create", "declare a pool", &run_create);
   create.add_bounded("--shards", arguments->options.shards, {0, 100'000},
-                     "create this many items, named POOL/0 and so on");
-  add_duration_flag(
-      create, "--delay", arguments->delay,
-      "how long a lost worker's items stay unassigned, for resources that cannot check tokens (default 0s)");
-  add_duration_flag(create, "--rejoin", arguments->rejoin,
-                    "how long a lost worker's items are reserved for a worker of the same name (default 0s)");
+                     "create this many items, numbered from zero with equal width: 16 gives POOL/00 to POOL/15");
+  const auto add_settings = [&](const Command& verb, const std::string& fallback) {
+    add_duration_flag(
+        verb, "--delay", arguments->delay,
+        "how long a lost worker's items stay unassigned, for resources that cannot check tokens" + fallback);
+    add_duration_flag(verb, "--rejoin", arguments->rejoin,
+                      "how long a lost worker's items are reserved for a worker of the same name" + fallback);
+  };
+  add_settings(create, " (default 0s)");
+  add_settings(add("set", "change a pool's settings, also while workers run", &run_set), "");
   add_serve(pool, std::move(after_dashes));
   add_output_flag(
       add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
@@ -269,6 +328,9 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   const Command move = add("move", "move an item to a specific worker", &run_move);
   move.add_required("ITEM", arguments->item, "the item's name, without the pool prefix");
   move.add_required("WORKER", arguments->worker, "the worker that gets the item");
+  const Command retry = add("retry", "release items that are held back", &run_retry);
+  retry.add_string("ITEM", "TEXT", arguments->item, "the item's name, without the pool prefix");
+  retry.add_switch("--all", arguments->all, "release all items that are held back");
   const Command drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
   drain.add_required("WORKER", arguments->worker, "its name");
   drain.add_switch("--undo", arguments->undo, "assign items to the worker again");

@@ -1,5 +1,7 @@
 #include "cli/coordinate/pool_serve.h"
 
+#include <signal.h>
+
 #include <map>
 #include <optional>
 #include <utility>
@@ -33,7 +35,7 @@ class PoolServer {
       context_.mailbox.run_posted();
       start_waiting_items();
       const bool is_ending = is_draining_ && running_.empty();
-      if (is_ending && (is_hurried_ || worker_->items() == 0 || boot_clock_now() >= deadline())) return exit_code_;
+      if (is_ending && (is_hurried_ || is_all_returned() || boot_clock_now() >= deadline())) return exit_code_;
       const bool polls = is_ending || !waiting_.empty();
       const SupervisorEvents events = supervisor_.wait(polls ? boot_clock_now() + kWorkerPollInterval : kNever);
       supervisor_.crash_if_guardian_died();
@@ -44,6 +46,11 @@ class PoolServer {
 
  private:
   [[nodiscard]] Instant deadline() const { return Instant(worker_->deadline().time_since_epoch()); }
+
+  // Closing the session also returns the items, but does not have them reserved.
+  [[nodiscard]] bool is_all_returned() {
+    return is_restarting_ ? worker_->leave_for_restart(milliseconds_of(arguments_.keep), {}) : worker_->items() == 0;
+  }
 
   [[nodiscard]] client::WorkerOptions worker_options() {
     const auto on_main_thread = [this](void (PoolServer::*handle)(const client::WorkItem&)) {
@@ -62,7 +69,8 @@ class PoolServer {
             .lost = on_main_thread(&PoolServer::on_lost),
             .told = [](const std::string& text) { print_progress(text); },
             .on_error = [this, &mailbox = context_.mailbox](
-                            const client::Error&) { mailbox.post([this] { on_access_denied(); }); }};
+                            const client::Error&) { mailbox.post([this] { on_access_denied(); }); },
+            .changed = on_main_thread(&PoolServer::on_changed)};
   }
 
   void on_assigned(const client::WorkItem& item) {
@@ -75,19 +83,34 @@ class PoolServer {
 
   void on_value(const client::WorkItem& item, KeyReader::Keys keys) {
     const auto found = waiting_.find(item.name);
-    if (found == waiting_.end() || found->second.token != item.token) return;
+    if (found == waiting_.end() || found->second.token != item.token || found->second.revision != item.revision) return;
     if (keys && keys->front()) {
       found->second.value = std::move(keys->front()->value);
       found->second.is_large = false;
       return;
     }
     if (!keys) print_progress(fmt::format("the value of '{}' cannot be read: {}", item.name, keys.error().message));
-    waiting_.erase(found);
-    worker_->give_back(item.name, item.token);
+    on_recalled(item);
+  }
+
+  [[nodiscard]] bool is_running(const client::WorkItem& item) const {
+    const auto found = running_.find(item.name);
+    return found != running_.end() && found->second == item.token;
+  }
+
+  // During a restart, the item waits while its old command still runs.
+  void on_changed(const client::WorkItem& item) {
+    if (waiting_.contains(item.name)) return on_assigned(item);
+    if (!is_running(item)) return;
+    if (arguments_.on_change == "hup") supervisor_.signal(item.name, SIGHUP);
+    if (arguments_.on_change != "restart") return;
+    print_progress(fmt::format("'{}' has changed, and is restarted", item.name));
+    supervisor_.stop(item.name);
+    on_assigned(item);
   }
 
   void on_recalled(const client::WorkItem& item) {
-    if (waiting_.erase(item.name) > 0) {
+    if (waiting_.erase(item.name) > 0 && !is_running(item)) {
       worker_->give_back(item.name, item.token);
     } else {
       supervisor_.stop(item.name);
@@ -145,12 +168,14 @@ class PoolServer {
         drain();
       }
     }
-    worker_->give_back(end.name, running_.extract(end.name).mapped());
+    const int64_t token = running_.extract(end.name).mapped();
+    const auto next = waiting_.find(end.name);
+    if (next == waiting_.end() || next->second.token != token) worker_->give_back(end.name, token);
   }
 
   // The first signal drains the worker gracefully, and a second one kills the commands.
   void on_termination_signal() {
-    if (!std::exchange(was_signalled_, true)) return drain();
+    if (!std::exchange(was_signalled_, true)) return arguments_.keep > Duration::zero() ? leave_for_restart() : drain();
     is_hurried_ = true;
     supervisor_.kill_all();
   }
@@ -161,12 +186,20 @@ class PoolServer {
     print_progress(fmt::format("handing over {} items", worker_->items()));
   }
 
+  void leave_for_restart() {
+    if (std::exchange(is_draining_, true)) return;
+    is_restarting_ = true;
+    print_progress(fmt::format("leaving {} items for the next {}", worker_->items(), worker_->name()));
+    (void)worker_->leave_for_restart(milliseconds_of(arguments_.keep), {});
+  }
+
   const ServeArguments& arguments_;
   const WorkerContext& context_;
   std::map<std::string, client::WorkItem> waiting_;  // `is_large` is set while the value is being read
   std::map<std::string, int64_t> running_;           // the token under which each command was started
   bool was_signalled_ = false;
   bool is_draining_ = false;
+  bool is_restarting_ = false;
   bool is_hurried_ = false;  // Exit as soon as the commands have ended, without waiting for the cluster.
   int exit_code_ = kOk;
   KeyReader reader_;

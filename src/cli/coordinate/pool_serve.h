@@ -13,6 +13,8 @@ struct ServeArguments {
   std::string pool{};
   std::string address{};
   uint32_t weight = 1;
+  Duration keep{};  // With zero, a signal hands the items over to the other workers.
+  std::string on_change = "ignore";
 };
 
 // Returns the exit code. Call it before starting any thread.

@@ -21,7 +21,7 @@ using client::Task;
 
 // A deletion may be the command's own completion of its task, so the command gets this long to end by itself.
 constexpr Duration kDeletionGrace = 2s;
-// The cluster does not announce that a running task was overwritten, so the worker reads the revisions this often.
+// Older servers do not announce that a running task was overwritten, so the worker also reads the revisions this often.
 constexpr Duration kOverwriteCheckInterval = 1s;
 // The servers limit the operations of one transaction to this number.
 constexpr size_t kKeysPerReadMax = 128;
@@ -77,7 +77,8 @@ class QueueWorker {
             .changed = [&waiter = context_.waiter] { waiter.notify(); },
             .told = [](const std::string& text) { print_progress(text); },
             .on_error = [this, &mailbox](const client::Error&) { mailbox.post([this] { on_access_denied(); }); },
-            .on_session_lost = [this, &mailbox] { mailbox.post([this] { on_session_lost(); }); }};
+            .on_session_lost = [this, &mailbox] { mailbox.post([this] { on_session_lost(); }); },
+            .on_put_again = [this, &mailbox](const Task& task) { mailbox.post([this, task] { on_put_again(task); }); }};
   }
 
   // owns() is also false while the session is in jeopardy, from which it may recover.
@@ -193,9 +194,15 @@ class QueueWorker {
       // A key that was created after the assignment follows a deletion, which the cluster does announce.
       const int64_t token = found->second.task.token;
       if (key->create_revision > token || key->mod_revision < token) continue;
-      found->second.is_overwritten = true;
-      supervisor_.evict(found->first, "was put again");
+      on_put_again(found->second.task);
     }
+  }
+
+  void on_put_again(const Task& task) {
+    const auto found = running_.find(key_of(task));
+    if (found == running_.end() || found->second.task.token != task.token) return;
+    found->second.is_overwritten = true;
+    supervisor_.evict(found->first, "was put again");
   }
 
   // The first signal lets the running tasks finish, and a second one kills their commands.
@@ -231,16 +238,19 @@ class QueueWorker {
       // The exit code says nothing here, because many programs exit with 0 on SIGTERM without having finished.
       give_back(task);
     } else if (end.code != 0) {
-      fail(task, fmt::format("exit code {}", end.code));
+      const auto rule = arguments_.failure_by_code.find(end.code);
+      fail(task, fmt::format("exit code {}", end.code),
+           rule == arguments_.failure_by_code.end() ? client::TaskFailure() : rule->second);
     } else {
       if (end.left_processes) print_progress(fmt::format("'{}' left processes behind, which were ended", end.name));
       consumer_->done(task, await_confirmation(task));
     }
   }
 
-  void fail(const Task& task, const std::string& error) {
+  void fail(const Task& task, const std::string& error, client::TaskFailure failure = {}) {
     print_progress(fmt::format("'{}' has failed: {}", key_of(task), error));
-    consumer_->failed(task, error, std::nullopt, await_confirmation(task));
+    failure.error = error;
+    consumer_->fail(task, failure, await_confirmation(task));
   }
 
   // If this fails, the session has ended, which returns the task as well.
@@ -285,8 +295,7 @@ class QueueWorker {
 
 int report_queue_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_error(
-      error, is_none ? "tasks are keys under the queue's name; `conclave queue work` starts processing them" : "");
+  return report_error(error, is_none ? "`conclave queue create` makes one, `conclave queue status` lists them" : "");
 }
 
 int run_queue_work(const WorkArguments& arguments) {

@@ -1,6 +1,7 @@
 // Implements `conclave queue work`, a consumer that runs one command for each task.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -12,6 +13,8 @@ struct WorkArguments {
   WorkerFlags worker{.capacity = 1};
   std::vector<std::string> queues{};
   Duration run_max{};  // zero means no limit
+  // What --retry-after and --no-retry make of an exit code.
+  std::map<int, client::TaskFailure> failure_by_code{};
 };
 
 // Returns the exit code. Call it before starting any thread.

@@ -152,7 +152,11 @@ class Doctor {
                         count.items() == 1 ? "1 item" : fmt::format("{} items", count.items()),
                         describe_unserved(count.why())),
             needs_worker ? fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_quote(pool.name()))
-                         : fmt::format("`conclave pools {}` shows which.", name));
+            : count.why() == v1::HELD_BACK
+                ? fmt::format(
+                      "`conclave pools {0}` shows which. Once the cause is fixed: `conclave pool retry --all {0}`.",
+                      name)
+                : fmt::format("`conclave pools {}` shows which.", name));
       }
     }
     diagnosis_.checked.push_back(fmt::format("pools: {}", pools.entries.size()));
@@ -168,13 +172,20 @@ class Doctor {
             fmt::format("`conclave queue status {}` shows why they failed. Then: `conclave queue retry --all {}`.",
                         quote_final_argument(queue.name()), quote_final_argument(queue.name())));
       }
-      if (queue.waiting() > 0 && queue.oldest_ms() >= long_wait_ms_) {
-        add(kWarning, "tasks_wait",
-            fmt::format("a task has waited {} in the queue '{}', which has {}",
-                        format_short_duration(queue.oldest_ms()), queue.name(),
-                        queue.workers() == 0 ? "no worker" : "too few workers"),
-            fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
-      }
+      if (queue.waiting() == 0 || queue.settings().paused()) continue;
+      if (queue.workers() > 0 && queue.oldest_ms() < long_wait_ms_) continue;
+      const v1::QueueSettings& settings = queue.settings();
+      const bool may_be_limited =
+          queue.workers() > 0 &&
+          (settings.running_max() > 0 || settings.starts_per_second() > 0 || settings.running_per_key_max() > 0);
+      const std::string cause = queue.workers() == 0 ? "no worker" : "too few workers";
+      add(kWarning, "tasks_wait",
+          fmt::format("a task has waited {} in the queue '{}', which has {}{}",
+                      format_short_duration(queue.oldest_ms()), queue.name(), cause,
+                      may_be_limited ? " or is at one of its limits" : ""),
+          may_be_limited
+              ? fmt::format("`conclave queue status {}` shows the limits.", quote_final_argument(queue.name()))
+              : fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
     }
     diagnosis_.checked.push_back(fmt::format("queues: {}", queues.entries.size()));
     return {};

@@ -1,0 +1,204 @@
+// Implements the subcommands with which an operator changes a queue or its tasks.
+#include <charconv>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "cli/coordinate/queue_verbs.h"
+#include "cli/coordinate/queue_work.h"
+#include "cli/framework/durations.h"
+#include "cli/output/quoting.h"
+#include "conclave/reasons.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments : QueueArguments {
+  client::QueueSettings settings;
+  bool paused = false;
+  bool all = false;
+  bool dead = false;
+};
+
+// The servers name a setting by its field in queue.proto. This adds the flag.
+int report_settings_error(const client::Error& error, const std::string& queue) {
+  if (error.reason == client::reason::kQueueDiffers) {
+    return report_error(error, fmt::format("`conclave queue status {}` shows its settings, and `conclave queue set` "
+                                           "changes them",
+                                           escape_controls(quote_final_argument(queue))));
+  }
+  if (error.reason == client::reason::kInvalidRequest && error.message.contains("backoff"))
+    return report_error(error, "see --backoff and --backoff-max; nothing was changed");
+  return report_queue_error(error);
+}
+
+// ---- create, set, pause, resume ----
+
+template <class Number>
+void add_number_setting(const Command& verb, const std::string& name, std::optional<Number>& target,
+                        bool (*is_valid)(Number), const std::string& range, const std::string& text) {
+  verb.add_parsed(name, "NUMBER", text, [name, &target, is_valid, range](const std::string& word) {
+    Number number{};
+    const auto [rest, error] = std::from_chars(word.data(), word.data() + word.size(), number);
+    if (error != std::errc() || rest != word.data() + word.size() || !is_valid(number))
+      throw UsageError(name, fmt::format("'{}' is not {}", word, range));
+    target = number;
+  });
+}
+
+void add_settings_flags(const Command& verb, client::QueueSettings& settings) {
+  add_number_setting<uint32_t>(
+      verb, "--attempts", settings.attempts, [](uint32_t number) { return number >= 1 && number <= 1000; },
+      "a whole number from 1 to 1000", "the failure that moves a task to QUEUE.dead (default 10)");
+  add_task_time_flag(verb, "--backoff", settings.backoff,
+                     "the delay after the first failure, which doubles with each further one (default 1s)");
+  add_task_time_flag(verb, "--backoff-max", settings.backoff_max, "the longest such delay (default 10m)");
+  const auto is_limit = [](uint32_t) { return true; };
+  const std::string limit = "a whole number, or 0 for no limit";
+  add_number_setting<uint32_t>(verb, "--running-max", settings.running_max, is_limit, limit,
+                               "the most tasks that run at a time, across all workers; 0 means no limit");
+  add_number_setting<double>(
+      verb, "--starts-per-second", settings.starts_per_second,
+      [](double rate) { return rate == 0 || (rate >= 0.01 && rate <= 1e6); },
+      "a number from 0.01 to 1000000, or 0 for no limit",
+      "the most tasks that start in a second, across all workers, such as 50 or 0.1; 0 means no limit");
+  add_number_setting<uint32_t>(verb, "--running-per-key-max", settings.running_per_key_max, is_limit, limit,
+                               "the most tasks of one key that run at a time; the key is the part of a task's name "
+                               "before the first colon; 0 means no limit");
+  add_task_time_flag(verb, "--unique-for", settings.unique_for,
+                     "skip a task that is put while one of its name is there, or within this time after that was "
+                     "done; 0 turns this off");
+}
+
+int run_create(const Arguments& arguments, client::Client& client) {
+  client::QueueSettings settings = arguments.settings;
+  if (arguments.paused) settings.paused = true;
+  const auto created = client.create_queue(arguments.queue, settings);
+  if (!created) return report_settings_error(created.error(), arguments.queue);
+  fmt::print("queue '{}' {}\n", escape_controls(arguments.queue), *created ? "is made" : "was there");
+  return kOk;
+}
+
+int run_set(const Arguments& arguments, client::Client& client) {
+  const client::QueueSettings& given = arguments.settings;
+  if (!given.attempts && !given.backoff && !given.backoff_max && !given.running_max && !given.starts_per_second &&
+      !given.running_per_key_max && !given.unique_for) {
+    return report({kUsage, "give a setting to change", "`conclave queue set --help` lists them"});
+  }
+  const auto settings = client.update_queue(arguments.queue, given);
+  if (!settings) return report_settings_error(settings.error(), arguments.queue);
+  const std::string flags = describe_settings(*settings);
+  fmt::print("queue '{}' has {}\n", escape_controls(arguments.queue), flags.empty() ? "no settings" : flags);
+  return kOk;
+}
+
+int set_paused(const Arguments& arguments, client::Client& client, bool paused) {
+  const auto settings = client.update_queue(arguments.queue, {.paused = paused});
+  if (!settings) return report_queue_error(settings.error());
+  fmt::print("queue '{}' {}\n", escape_controls(arguments.queue),
+             paused ? "is paused; running tasks go on" : "hands out tasks again");
+  return kOk;
+}
+
+int run_pause(const Arguments& arguments, client::Client& client) {
+  return set_paused(arguments, client, true);
+}
+
+int run_resume(const Arguments& arguments, client::Client& client) {
+  return set_paused(arguments, client, false);
+}
+
+// ---- retry, cancel, purge, delete ----
+
+int run_retry(const Arguments& arguments, client::Client& client) {
+  if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or pass --all", ""});
+  const auto retried = client.retry_queue(arguments.queue, arguments.task);
+  if (!retried) return report_queue_error(retried.error());
+  fmt::print("{} tasks are due again\n", retried->tasks);
+  if (retried->skipped > 0) {
+    fmt::print("{} stay dead, because a worker of '{}.dead' has them or the queue has a task of the same name\n",
+               retried->skipped, escape_controls(arguments.queue));
+  }
+  return kOk;
+}
+
+int run_cancel(const Arguments& arguments, client::Client& client) {
+  const auto state = client.cancel_task(arguments.queue, arguments.task);
+  if (!state) return report_queue_error(state.error());
+  const char* result = "is cancelled";
+  if (*state == "RUNNING") result = "is cancelled, and its worker is told to stop";
+  if (*state == "DEAD") result = "was dead, and is deleted";
+  if (*state == "DONE") result = "was done already";
+  fmt::print("'{}' {}\n", escape_controls(arguments.task), result);
+  return kOk;
+}
+
+int run_purge(const Arguments& arguments, client::Client& client) {
+  const auto purged = client.purge_queue(arguments.dead ? arguments.queue + ".dead" : arguments.queue);
+  if (!purged) return report_queue_error(purged.error());
+  fmt::print("{} {}tasks are deleted{}\n", purged->tasks, arguments.dead ? "dead " : "",
+             purged->running == 0 ? "" : fmt::format("; {} that run are left alone", purged->running));
+  return kOk;
+}
+
+int run_delete(const Arguments& arguments, client::Client& client) {
+  if (const auto done = client.delete_queue(arguments.queue); !done) return report_queue_error(done.error());
+  fmt::print("queue '{}' is forgotten; its tasks stay, as keys\n", escape_controls(arguments.queue));
+  return kOk;
+}
+
+Command add_verb(const Command& queue, const std::shared_ptr<Arguments>& arguments, const char* name, const char* text,
+                 int (*run)(const Arguments&, client::Client&)) {
+  return add_queue_verb(queue, name, text, arguments,
+                        [arguments, run](client::Client& client) { return run(*arguments, client); });
+}
+
+}  // namespace
+
+std::string describe_settings(const client::QueueSettings& settings) {
+  std::vector<std::string> flags;
+  const auto add_number = [&](const char* flag, const auto& number) {
+    if (number && *number != 0) flags.push_back(fmt::format("{} {}", flag, *number));
+  };
+  const auto add_time = [&](const char* flag, const std::optional<std::chrono::milliseconds>& time) {
+    if (time) flags.push_back(fmt::format("{} {}", flag, format_duration_flag(*time)));
+  };
+  add_number("--attempts", settings.attempts);
+  add_time("--backoff", settings.backoff);
+  add_time("--backoff-max", settings.backoff_max);
+  add_number("--running-max", settings.running_max);
+  add_number("--starts-per-second", settings.starts_per_second);
+  add_number("--running-per-key-max", settings.running_per_key_max);
+  if (settings.unique_for != std::chrono::milliseconds(0)) add_time("--unique-for", settings.unique_for);
+  return fmt::format("{}", fmt::join(flags, " "));
+}
+
+void add_queue_settings_verbs(const Command& queue) {
+  const auto arguments = std::make_shared<Arguments>();
+  const Command create = add_verb(queue, arguments, "create", "declare a queue, with or without settings", &run_create);
+  add_settings_flags(create, arguments->settings);
+  create.add_switch("--paused", arguments->paused, "hand out no task until `conclave queue resume`");
+  add_settings_flags(add_verb(queue, arguments, "set", "change a queue's settings, also while workers run", &run_set),
+                     arguments->settings);
+  add_verb(queue, arguments, "pause", "start no more tasks; running ones go on, and tasks can still be put",
+           &run_pause);
+  add_verb(queue, arguments, "resume", "end a pause", &run_resume);
+}
+
+void add_queue_cleanup_verbs(const Command& queue) {
+  const auto arguments = std::make_shared<Arguments>();
+  const char* const task = "the task's name, without the queue prefix";
+  const Command retry = add_verb(queue, arguments, "retry", "retry failed or dead tasks now", &run_retry);
+  retry.add_string("TASK", "TEXT", arguments->task, task);
+  retry.add_switch("--all", arguments->all, "retry all failed and dead tasks");
+  add_verb(queue, arguments, "cancel", "delete one task in any state, and stop it if it runs", &run_cancel)
+      .add_required("TASK", arguments->task, task);
+  add_verb(queue, arguments, "purge", "delete all tasks of this queue that are not running", &run_purge)
+      .add_switch("--dead", arguments->dead, "delete the dead tasks instead");
+  add_verb(queue, arguments, "delete", "delete a queue that has no workers; the tasks' keys are kept", &run_delete);
+}
+
+}  // namespace conclave::cli

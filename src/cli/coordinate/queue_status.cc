@@ -1,0 +1,163 @@
+// Implements `conclave queue status` and `show`.
+#include <memory>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "cli/coordinate/queue_verbs.h"
+#include "cli/coordinate/queue_work.h"
+#include "cli/framework/durations.h"
+#include "cli/output/json.h"
+#include "cli/output/listing_format.h"
+#include "cli/output/table.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments : QueueArguments {
+  bool json = false;
+};
+
+constexpr uint32_t kDeadTasksShownMax = 20;
+
+Json task_json(const client::TaskDescription& task) {
+  return Json::object({json_bytes("task", task.name),
+                       {"state", task.state},
+                       json_bytes("worker", task.worker),
+                       {"session", json_number(task.session)},
+                       {"token", json_number(task.token)},
+                       {"runs_for_ms", json_number(task.runs_for.count())},
+                       {"attempts", json_number(task.attempts)},
+                       json_bytes("error", task.error),
+                       {"due_in_ms", json_number(task.due_in.count())},
+                       {"runs_among_max", json_number(task.runs_among_max)}});
+}
+
+Json settings_json(const client::QueueSettings& settings) {
+  Json fields = Json::object({});
+  if (settings.attempts) fields.set({"attempts", json_number(*settings.attempts)});
+  if (settings.backoff) fields.set({"backoff_ms", json_number(settings.backoff->count())});
+  if (settings.backoff_max) fields.set({"backoff_max_ms", json_number(settings.backoff_max->count())});
+  if (settings.running_max) fields.set({"running_max", json_number(*settings.running_max)});
+  if (settings.starts_per_second) fields.set({"starts_per_second", json_number(*settings.starts_per_second)});
+  if (settings.running_per_key_max) fields.set({"running_per_key_max", json_number(*settings.running_per_key_max)});
+  if (settings.unique_for) fields.set({"unique_for_ms", json_number(settings.unique_for->count())});
+  return fields;
+}
+
+bool is_paused(const client::QueueDescription& queue) {
+  return queue.settings.paused.value_or(false);
+}
+
+Json queue_json(const client::QueueDescription& queue) {
+  Json fields = Json::object({json_bytes("name", queue.name),
+                              {"waiting", json_number(queue.waiting)},
+                              {"running", json_number(queue.running)},
+                              {"later", json_number(queue.later)},
+                              {"dead", json_number(queue.dead)},
+                              {"workers", json_number(queue.workers)},
+                              {"oldest_ms", json_number(queue.oldest.count())},
+                              {"paused", is_paused(queue)},
+                              {"settings", settings_json(queue.settings)}});
+  if (queue.longest) fields.set({"longest", task_json(*queue.longest)});
+  return fields;
+}
+
+int list(const Arguments& arguments, client::Client& client) {
+  const auto queues = client.list_queues();
+  if (!queues) return report_queue_error(queues.error());
+  if (arguments.json) {
+    print_json(json_array(*queues, queue_json));
+    return kOk;
+  }
+  Table table({"QUEUE", ">WAIT", ">RUN", ">LATER", ">DEAD", ">WORKERS", ">OLDEST", ""});
+  for (const client::QueueDescription& queue : *queues) {
+    table.add({queue.name, fmt::format("{}", queue.waiting), fmt::format("{}", queue.running),
+               fmt::format("{}", queue.later), fmt::format("{}", queue.dead), fmt::format("{}", queue.workers),
+               queue.waiting == 0 ? "-" : describe(queue.oldest), is_paused(queue) ? "paused" : ""});
+  }
+  fmt::print("{}", table.text());
+  return kOk;
+}
+
+// Exits with 1 if there are dead tasks, or waiting tasks without a consumer in a queue that is not paused.
+int run_status(const Arguments& arguments, client::Client& client) {
+  if (arguments.queue.empty()) return list(arguments, client);
+  const auto queue = client.describe_queue(arguments.queue);
+  if (!queue) return report_queue_error(queue.error());
+  const auto dead = client.queue_tasks(arguments.queue + ".dead", kDeadTasksShownMax);
+  if (!dead) return report_queue_error(dead.error());
+  const bool is_healthy = queue->dead == 0 && (queue->waiting == 0 || queue->workers > 0 || is_paused(*queue));
+  if (arguments.json) {
+    print_json(Json::object({{"queue", queue_json(*queue)}, {"dead", json_array(*dead, task_json)}}));
+    return is_healthy ? kOk : kNegativeResult;
+  }
+  fmt::print("{} wait, {} run, {} are to be tried later, {} are dead; {} workers\n", queue->waiting, queue->running,
+             queue->later, queue->dead, queue->workers);
+  if (is_paused(*queue)) fmt::print("the queue is paused\n");
+  if (const std::string settings = describe_settings(queue->settings); !settings.empty())
+    fmt::print("settings: {}\n", settings);
+  if (queue->waiting > 0) fmt::print("the oldest waits for {}\n", describe(queue->oldest));
+  if (queue->longest) {
+    fmt::print("{} has had '{}' for {}\n", escape_controls(queue->longest->worker),
+               escape_controls(queue->longest->name), describe(queue->longest->runs_for));
+  }
+  if (dead->empty()) return is_healthy ? kOk : kNegativeResult;
+  Table table({"DEAD", "WHY"});
+  for (const client::TaskDescription& task : *dead) table.add({task.name, task.error});
+  fmt::print("\n{}", table.text());
+  if (queue->dead > static_cast<int64_t>(dead->size())) fmt::print("and more\n");
+  return kNegativeResult;
+}
+
+std::string state_text(const client::TaskDescription& task) {
+  const std::string due_in = format_short_duration(task.due_in.count());
+  if (task.state == "RUNNING") {
+    return fmt::format("running at {} for {}, with token {}", task.worker, format_short_duration(task.runs_for.count()),
+                       task.token);
+  }
+  if (task.state == "LATER") return fmt::format("due in {}", due_in);
+  if (task.state == "DONE") return fmt::format("done; its name stays taken for {}", due_in);
+  return task.state == "DEAD" ? "dead" : "waiting";
+}
+
+int run_show(const Arguments& arguments, client::Client& client) {
+  const auto task = client.describe_task(arguments.queue, arguments.task);
+  if (!task) return report_queue_error(task.error());
+  const bool has_value = static_cast<int64_t>(task->value.size()) == task->value_bytes && task->state != "DONE";
+  if (arguments.json) {
+    Json fields = task_json(*task);
+    fields.set({"value_bytes", json_number(task->value_bytes)});
+    if (has_value) fields.set(json_bytes("value", task->value));
+    print_json(fields);
+    return kOk;
+  }
+  const auto line = [](const char* name, const std::string& text) {
+    fmt::print("{:<10}{}\n", name, escape_controls(text));
+  };
+  line("state", state_text(*task));
+  if (task->attempts > 0) line("failures", fmt::format("{}", task->attempts));
+  if (!task->error.empty()) line("error", task->error);
+  if (task->runs_among_max > 0)
+    line("suspect", fmt::format("it was lost with others, and runs among at most {} tasks", task->runs_among_max));
+  if (task->state != "DONE")
+    line("value",
+         has_value ? task->value : fmt::format("({} bytes; `conclave kv get` prints them)", task->value_bytes));
+  return kOk;
+}
+
+}  // namespace
+
+void add_queue_status_verbs(const Command& queue) {
+  const auto arguments = std::make_shared<Arguments>();
+  const Command status = add_queue_verb(
+      queue, "status", "count the waiting, running and dead tasks; without QUEUE, list all queues", arguments,
+      [arguments](client::Client& client) { return run_status(*arguments, client); }, false);
+  add_output_flag(status, arguments->json);
+  const Command show = add_queue_verb(queue, "show", "show one task's state, last error and value", arguments,
+                                      [arguments](client::Client& client) { return run_show(*arguments, client); });
+  show.add_required("TASK", arguments->task, "the task's name, without the queue prefix");
+  add_output_flag(show, arguments->json);
+}
+
+}  // namespace conclave::cli

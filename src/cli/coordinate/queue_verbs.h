@@ -1,0 +1,39 @@
+// What the subcommands of `conclave queue` share, and the functions that declare them.
+#pragma once
+
+#include <chrono>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "cli/calls/with_client.h"
+
+namespace conclave::cli {
+
+// The servers' limit for delays, back-offs and uniqueness.
+inline constexpr Duration kTaskTimeMax = std::chrono::days(30);
+
+// The arguments of a subcommand about one queue.
+struct QueueArguments {
+  ConnectionFlags common;
+  std::string queue;
+  std::string task;
+};
+
+// Adds a subcommand that has the connection flags and the argument QUEUE, and that calls `run` with a client.
+Command add_queue_verb(const Command& queue, const char* name, const char* text,
+                       const std::shared_ptr<QueueArguments>& arguments, std::function<int(client::Client&)> run,
+                       bool needs_queue = true);
+// Adds a flag that takes a duration of up to 30 days.
+void add_task_time_flag(const Command& verb, const std::string& name, std::optional<std::chrono::milliseconds>& target,
+                        const std::string& text);
+// Returns the settings as the flags that would set them, apart from the pause. It is empty if there are none.
+[[nodiscard]] std::string describe_settings(const client::QueueSettings& settings);
+
+void add_queue_settings_verbs(const Command& queue);  // create, set, pause and resume (queue_admin.cc)
+void add_queue_cleanup_verbs(const Command& queue);   // retry, cancel, purge and delete (queue_admin.cc)
+void add_queue_status_verbs(const Command& queue);    // status and show (queue_status.cc)
+void add_queue_take_verbs(const Command& queue);      // take, done and failed (queue_take.cc)
+
+}  // namespace conclave::cli
