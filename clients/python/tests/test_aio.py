@@ -200,3 +200,38 @@ def test_the_end_of_the_event_loop_gives_running_tasks_back(site):
 
     assert asyncio.run(main()).cancelled()
     assert site.tasks("q") == [{"task": "t"}] and site.sessions() == []
+
+
+@asynchronous
+async def test_tasks_of_one_client_read_together(site, monkeypatch):
+    async def read():
+        async with client.lock("a", wait=0, shared=True) as held:
+            await together.wait()
+            return held.token
+
+    monkeypatch.setattr(conclave._engine, "SPARE_SESSION_TIMEOUT", 0.1)
+    together = asyncio.Barrier(10)
+    async with aio.connect() as client:
+        assert len(set(await asyncio.gather(*(read() for _ in range(10))))) == 10
+        eventually(lambda: len(site.sessions()) == 1)
+
+
+@asynchronous
+async def test_the_controls_of_queues_and_pools(site):
+    async def serve(item):
+        await client.put(item.key, "new")
+        assert await item.wait_for_change() and not await item.wait_for_change(0)
+        await client.enqueue("q", item.value, name="t", guard=item)
+        await item.wait()
+
+    async def hang(_):
+        client.drain(keep=60)
+        await for_ever()
+
+    async with aio.connect() as client:
+        assert await client.create_queue("q", attempts=1) and await client.create_pool("p", shards=1)
+        assert [await client.once_per("job", 366 * 86400, lambda _: asyncio.sleep(0)) for _ in range(2)] == [True, False]
+        await asyncio.gather(client.serve("p", serve, name="w"), client.work("q", hang, run_max=0.1), client.every(3600, "ticks", ""))
+        task = await client.describe_task("q", "t")
+        assert (task.state, task.value) == ("DEAD", b"new") and "run_max" in task.error
+        eventually(lambda: site.ask("pool/items", pool="p")["items"][0].get("why") == "KEPT")

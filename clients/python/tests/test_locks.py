@@ -4,6 +4,7 @@ import os
 import queue
 import signal
 import socket
+import threading
 
 import pytest
 from support import LIMIT, background, eventually, raises, run_python
@@ -81,6 +82,49 @@ def test_several_hold_a_lock_together(client, other, options):
         assert take(other, wait=0, **options)
         with raises(NotAcquired, "WOULD_BLOCK"):
             take(other, wait=0)
+
+
+def test_threads_of_one_client_share_a_counted_lock(site, client, other):
+    def hold():
+        with client.lock("a", at_once=3) as held:
+            tokens.put(held.token)
+            assert may_leave.acquire(timeout=LIMIT)
+
+    tokens, may_leave = queue.Queue(), threading.Semaphore(0)
+    threads = [background(hold) for _ in range(6)]
+    seen = [tokens.get(timeout=LIMIT) for _ in range(3)]
+    for caller in client, other:
+        with raises(NotAcquired, "WOULD_BLOCK"):
+            take(caller, wait=0, at_once=3)
+    assert tokens.empty() and len(site.claims("a")) == 3
+    for _ in range(3):
+        may_leave.release()
+        seen.append(tokens.get(timeout=LIMIT))
+    may_leave.release(3)
+    assert [thread.result(LIMIT) for thread in threads] == [None] * 6 and len(set(seen)) == 6
+    client.close()
+    eventually(lambda: len(site.sessions()) == 1)
+
+
+def test_a_reader_does_not_overtake_a_writer_of_its_client(client):
+    def is_refused():
+        try:
+            return not take(client, wait=0, shared=True)
+        except NotAcquired:
+            return True
+
+    with client.lock("a", shared=True):
+        assert not is_refused()
+        writing = background(take, client)
+        eventually(is_refused)
+    assert writing.result(LIMIT)
+
+
+def test_a_block_whose_lock_was_broken_holds_up_no_other_thread(site, client):
+    with raises(Lost, "FORCED"), client.lock("a") as held:
+        waiting = background(take, client)
+        site.revoke(held)
+        assert waiting.result(LIMIT) > held.token
 
 
 def test_only_a_hold_that_rides_out_survives_an_outage(site):

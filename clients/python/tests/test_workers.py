@@ -181,3 +181,34 @@ def test_mistakes_are_named(site, client):
     with pytest.raises(TypeError, match="conclave.aio"):
         client.work("q", asynchronous)
     assert site.sessions() == []
+
+
+def test_pools_are_administered(client):
+    assert client.create_pool("p", shards=101, rejoin=5) and not client.create_pool("p", shards=101, rejoin=5)
+    client.update_pool("p", delay=0.5)
+    with raises(conclave.Rejected, "INVALID_OPTIONS", match="delay"):
+        client.update_pool("p", delay=61, rejoin=1)
+    eventually(lambda: client.describe_pool("p").unserved == {"NO_WORKERS": 101})
+    assert [(pool.name, pool.delay, pool.rejoin) for pool in client.list_pools()] == [("p", 0.5, 5)]
+    assert [item.name for item in client.pool_items("p")][::100] == ["000", "100"] and client.retry_items("p") == 0
+    client.delete_pool("p")
+
+
+def test_an_owner_is_told_of_new_values(site, client, proxy):
+    def function(item):
+        values.put(item.value)
+        while item.wait_for_change():
+            values.put(item.value)
+
+    values = queue.Queue()
+    client.create_pool("p", shards=1)
+    with conclave.connect(proxy.endpoint) as worker:
+        serving = background(worker.serve, "p", function)
+        assert values.get(timeout=LIMIT) == b""
+        for value, meanwhile in (b"small", None), (b"large" * 1000, None), (b"missed", proxy.cut):
+            if meanwhile:
+                meanwhile()
+            client.put("p/0", value)
+            assert values.get(timeout=LIMIT) == value
+    serving.result(LIMIT)
+    assert values.empty()

@@ -5,16 +5,30 @@
         client.put("last-backup", "today", guard=held)
 """
 from . import aio
+from ._administration import (
+    ItemDescription,
+    PoolDescription,
+    Purged,
+    QueueDescription,
+    QueueSettings,
+    Retried,
+    TaskDescription,
+    WorkerDescription,
+)
 from ._claims import Leader
+from ._enqueue import Enqueued, NewTask
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
+from ._failures import DoNotRetry, RetryAfter
 from ._groups import Member, View
 from ._handles import Guard
 from ._keys import KeyValue, TxnResult
 from ._threads import Client, Held, Item, Membership, Task, connect
 
-__all__ = ["Client", "Error", "Guard", "Held", "Item", "KeyValue", "Leader", "Lost", "Member", "Membership", "NotAcquired", "NotApplied",
-           "Rejected", "Task", "TxnResult", "Unknown", "View", "aio", "connect"]
+__all__ = ["Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader", "Lost", "Member",
+           "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged", "QueueDescription", "QueueSettings",
+           "Rejected", "Retried", "RetryAfter", "Task", "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "aio",
+           "connect"]
 
 # Tracebacks then show the names that a program can catch.
-for _kind in (Error, Lost, NotAcquired, NotApplied, Rejected, Unknown):
+for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Rejected, RetryAfter, Unknown):
     _kind.__module__ = __name__

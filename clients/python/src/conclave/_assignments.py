@@ -16,6 +16,8 @@ class Changes(NamedTuple):
     lost: list[AssignmentId]
     assigned: dict[AssignmentId, Message]
     wanted: list[AssignmentId]
+    # The newest values of earlier assignments. Those from a full list may be unchanged.
+    values: dict[AssignmentId, Message]
 
 
 class Assignments:
@@ -42,4 +44,5 @@ class Assignments:
         assigned = {assignment: item for assignment, item in owned.items() if assignment not in self._known}
         self._known.difference_update(lost)
         self._known.update(assigned)
-        return Changes(lost, assigned, list(listed("wanted")))
+        values = {assignment: item for assignment, item in owned.items() if assignment not in assigned} | listed("changed")
+        return Changes(lost, assigned, list(listed("wanted")), values)

@@ -10,11 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
-from ._errors import Error, Lost, NotAcquired, Rejected
+from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
 from ._operations import RETRY_DELAY, Ended, Operation, Stage
-from ._runtime import now
+from ._runtime import io_loop, now
 from ._session import Session
+from ._turns import Turn
 from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
 
 ANY_NUMBER_OF_HOLDERS = 2**32 - 1
@@ -73,12 +74,12 @@ class Claim:
             session.wake()
         return released
 
-    async def _wait_for_grant(self, deadline: float) -> Grant:
+    async def _wait_for_grant(self, deadline: float, session_number: int = 0) -> Grant:
         self._engine.add(self)
         started_at = now()
         while True:
             self._withdraw()
-            session = self._engine.session()
+            session = self._engine.session(session_number)
             operation = session.operations.claim(self._kind, self._body, (self._name, ""), deadline)
             self._attempt = (session, operation)
             ended = await session.start(operation)
@@ -123,18 +124,68 @@ class LockClaim(Claim):
         super().__init__(engine, "acquire", name, {field: value for field, value in fields.items() if value}, ride_out)
         self._caller = caller
         self._deadline = math.inf if wait is None else now() + (wait or engine.options.timeout)
+        self._turn: Turn | None = None
+        self._may_claim = asyncio.Event()
+
+    def stop(self) -> None:
+        super().stop()
+        self._may_claim.set()
+
+    async def release(self) -> Lost | None:
+        if self.grant:
+            self.grant.listeners.discard(self._on_change)
+        try:
+            return await super().release()
+        finally:
+            if not self._engine.is_inherited:
+                self._end_turn()
 
     async def acquire(self) -> Grant:
-        holder = self._engine.session().grant_on(self._name)
-        if holder and holder.caller is self._caller and self._deadline == math.inf:
+        self._engine.check_open()
+        holders = (session.grant_on(self._name) for session in self._engine.sessions.values())
+        if self._deadline == math.inf and any(holder and holder.caller is self._caller for holder in holders):
             raise Rejected("ALREADY_HELD", f"the caller already holds {self._name!r} and would wait for ever: locks are not re-entrant")
         try:
-            grant = await self._wait_for_grant(self._deadline)
+            grant = await self._wait_for_grant(self._deadline, await self._wait_for_turn())
         except Error as error:
             kind = Rejected if isinstance(error, Rejected) and error.reason != "WOULD_BLOCK" else NotAcquired
             raise kind(error.reason, f"cannot acquire {self._name!r}: {error.message}") from None
         grant.caller = self._caller
+        grant.listeners.add(self._on_change)
         return grant
+
+    async def _wait_for_turn(self) -> int:
+        """Returns the number of the session to claim with."""
+        def on_start(session: int) -> None:
+            self._engine.keep_session(session)
+            self._may_claim.set()
+
+        self._engine.add(self)
+        turn = self._turn = Turn(self._name, self._body["at_once"], on_start)
+        self._engine.turns.enter(turn)
+        if turn.session is None:
+            if self._body.get("try"):
+                raise Rejected("WOULD_BLOCK", "this client already holds or waits for the lock")
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if self._deadline == math.inf else self._deadline - now()):
+                    await self._may_claim.wait()
+            self._engine.check_open()
+        if turn.session is None:
+            raise NotApplied("TIMED_OUT", "the wait has timed out, behind another caller of this client")
+        return turn.session
+
+    def _end_turn(self) -> None:
+        turn, self._turn = self._turn, None
+        if turn:
+            self._engine.turns.leave(turn)
+            if turn.session is not None:
+                self._engine.let_go_of_session(turn.session)
+
+    def _on_change(self) -> None:
+        # A block that hangs must not hold up this client's other callers after its lock was taken away.
+        attempt = self._attempt
+        if attempt and attempt[1].stage is Stage.FINISHED and not self._engine.is_inherited:
+            io_loop().call_soon_threadsafe(self._end_turn)
 
     def check_before_block(self, grant: Grant) -> Grant:
         """Runs on the caller's thread, which may have been paused or busy since the grant."""

@@ -34,6 +34,9 @@ _REASON_BY_TEXT = {
     "etcdserver: too many requests": "OVERLOADED",
     "etcdserver: user name is empty": "UNAUTHENTICATED",
 }
+# These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help.
+_NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry",
+                *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge")))
 # Another server may be able to handle a request that was refused for one of these reasons.
 SERVER_TROUBLE = ("NO_QUORUM", "OVERLOADED")
 
@@ -221,6 +224,8 @@ def _error_of(path: str, status: int, response: Message) -> Rejected | NoAnswer:
             return Rejected(reason, text.removeprefix(f"{reason}: "))
     if text in _REASON_BY_TEXT:
         return Rejected(_REASON_BY_TEXT[text], text.removeprefix("etcdserver: "))
+    if status == 404 and "code" not in response and path in _NEWER_PATHS:
+        return Rejected("NOT_YET", f"the server is too old for {path}; upgrade all servers of the cluster")
     if status == 404 and "code" not in response:
         return NoAnswer(f"it does not serve {path}, so it is an older Conclave or another program")
     if not 400 <= status < 499 or status == 408 or (status == 429 and "code" not in response):

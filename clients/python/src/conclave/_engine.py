@@ -1,17 +1,23 @@
-"""The part of a client that lives on the IO thread. It owns the session, and knows what must end before that is closed."""
+"""The part of a client that lives on the IO thread. It owns the sessions, and knows what must end before they are closed."""
 import asyncio
 import atexit
 import concurrent.futures
 import contextlib
 import os
 import weakref
-from typing import Protocol
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Protocol, TypeVar
 
 from ._cluster import Cluster
 from ._errors import Error, Rejected, closed_error
+from ._operations import RETRY_DELAY
 from ._options import Options
-from ._runtime import io_loop, log, spawn, submit
+from ._runtime import io_loop, log, now, spawn, submit
 from ._session import Session
+from ._turns import Turns
+
+T = TypeVar("T")
 
 # A long-running activity waits this many seconds before it tries again.
 RESTART_DELAY = 0.5
@@ -19,6 +25,8 @@ RESTART_DELAY = 0.5
 EXIT_TIMEOUT = 5.0
 # NOT_YET is retried for this many seconds, because a new cluster takes a moment to raise its feature level.
 FEATURE_LEVEL_TIMEOUT = 3.0
+# A session that was opened for a further holder of a lock is closed when it has been unused for this many seconds.
+SPARE_SESSION_TIMEOUT = 10.0
 
 _engines: weakref.WeakSet["Engine"] = weakref.WeakSet()
 
@@ -37,7 +45,11 @@ class Engine:
         self.is_closed = False
         self.is_draining = False
         self.activities: set[Activity] = set()
-        self._session: Session | None = None
+        self.turns = Turns()
+        # A session can have one claim on a name. Everything uses session zero, except for further holders of one lock.
+        self.sessions: dict[int, Session] = {}
+        self._session_users: Counter[int] = Counter()
+        self._session_timers: dict[int, asyncio.TimerHandle] = {}
         self._shutdown: asyncio.Task[None] | None = None
         self._is_idle = asyncio.Event()
         self._pid = os.getpid()
@@ -48,12 +60,27 @@ class Engine:
         """A forked child must leave its parent's engine alone."""
         return self._pid != os.getpid()
 
-    def session(self) -> Session:
+    def session(self, number: int = 0) -> Session:
         """Returns the current session, or a new one if that has ended."""
         self.check_open()
-        if self._session is None or self._session.core.has_ended:
-            self._session = Session(self.cluster)
-        return self._session
+        if number not in self.sessions or self.sessions[number].core.has_ended:
+            self.sessions[number] = Session(self.cluster)
+        return self.sessions[number]
+
+    def keep_session(self, number: int) -> None:
+        self._session_users[number] += 1
+        if timer := self._session_timers.pop(number, None):
+            timer.cancel()
+
+    def let_go_of_session(self, number: int) -> None:
+        self._session_users[number] -= 1
+        if number and not self._session_users[number]:
+            self._session_timers[number] = asyncio.get_running_loop().call_later(SPARE_SESSION_TIMEOUT, self._close_spare_session, number)
+
+    def _close_spare_session(self, number: int) -> None:
+        del self._session_timers[number]
+        if session := self.sessions.pop(number, None):
+            spawn(session.close())
 
     def check_open(self) -> None:
         if self.is_closed:
@@ -86,8 +113,11 @@ class Engine:
         if self.is_closed and not self.activities and not self._shutdown:
             self.cluster.close()
             self._is_idle.set()
-            if self._session:
-                self._shutdown = spawn(self._session.close())
+            if self.sessions:
+                self._shutdown = spawn(self._close_sessions())
+
+    async def _close_sessions(self) -> None:
+        await asyncio.gather(*(session.close() for session in self.sessions.values()))
 
 
 class EngineHandle:
@@ -127,6 +157,28 @@ class Retries:
         if isinstance(error, Rejected) and error.reason not in ("CORRUPT", "NOT_YET", "NOT_MEMBER"):
             raise error
         await self.pause(error)
+
+
+async def once_supported(attempt: Callable[[], Awaitable[T]]) -> T:
+    """Repeats a call that is refused because a new cluster has not raised its feature level yet."""
+    give_up_at = now() + FEATURE_LEVEL_TIMEOUT
+    while True:
+        try:
+            return await attempt()
+        except Rejected as error:
+            if error.reason != "NOT_YET" or now() >= give_up_at:
+                raise
+        await asyncio.sleep(RETRY_DELAY)
+
+
+@contextlib.contextmanager
+def logging_errors(activity: str) -> Iterator[None]:
+    """Long-running calls are often started in a task or an executor, whose result nobody looks at."""
+    try:
+        yield
+    except Exception as error:
+        log.error("Conclave: cannot %s: %s", activity, error)
+        raise
 
 
 def _start_closing(engine: Engine) -> None:

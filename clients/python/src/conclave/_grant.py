@@ -36,6 +36,8 @@ class Grant:
         # A task's key, and whether the application is completing the task by deleting that key itself.
         self.task_key = ""
         self.is_completing = False
+        # An item's value and its mod revision, once the key has been written again.
+        self.new_value: tuple[bytes, int] | None = None
         self._ride_out = ride_out
         self._pid = os.getpid()
         self._was_in_jeopardy = False

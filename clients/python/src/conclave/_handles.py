@@ -40,6 +40,21 @@ class Assigned(Guard):
         return json.loads(self.value)
 
 
+class AssignedItem(Assigned):
+    _revision_seen = 0
+
+    def _has_new_value(self) -> bool:
+        new = self._grant.new_value
+        return new is not None and new[1] > self._revision_seen
+
+    def _take_new_value(self) -> bool:
+        new = self._grant.new_value
+        if new is None or new[1] <= self._revision_seen:
+            return False
+        self.value, self._revision_seen = new
+        return True
+
+
 class AssignedTask(Assigned):
     def __init__(self, work: Work) -> None:
         super().__init__(work)

@@ -84,10 +84,16 @@ class Transaction:
             response = await engine.cluster.call(TXN_PATH, request, is_read=self._is_read)
             if response.get("succeeded"):
                 return _result_of(response, response["responses"][0]["response_txn"])
-            guard.lose("DELETED", "the cluster has refused its token")
-        loss = guard.loss()
-        assert loss
-        raise Lost(loss.reason, f"{loss.message}; nothing was changed")
+        raise refusal_by_guard(guard)
+
+
+def refusal_by_guard(guard: Grant) -> Lost:
+    """Records that the guard has failed, and returns the error of the call that it guarded."""
+    if not guard.is_inherited:
+        guard.lose("DELETED", "the cluster has refused its token")
+    loss = guard.loss()
+    assert loss
+    return Lost(loss.reason, f"{loss.message}; nothing was changed")
 
 
 def _encode_keys(keys: Key | Iterable[Key]) -> list[str]:

@@ -253,7 +253,7 @@ class Operations:
             # A call can be refused before the server looks at its sequence number, so an earlier attempt may have made a claim.
             self._report(Ended(operation, "rejected", reason, message))
             self.cancel(now, operation)
-        elif operation.kind == "enqueue" and operation.attempts_in_doubt:
+        elif operation.kind in ("enqueue", "enqueue_many") and operation.attempts_in_doubt:
             self._finish(operation, "outcome unknown", reason, message)
         else:
             self._finish(operation, "rejected", reason, message)

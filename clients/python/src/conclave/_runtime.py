@@ -1,4 +1,5 @@
 """The clock, and the one thread on which all clients of a process do their IO."""
+import _thread
 import asyncio
 import concurrent.futures
 import logging
@@ -93,10 +94,16 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
         except BaseException as error:
             future.set_exception(error)
 
-    try:
-        threading.Thread(target=run, name=name, daemon=True).start()
-    except RuntimeError as error:
-        future.set_exception(OSError(f"cannot start a thread: {error}"))
+    def start(how: Callable[[], object]) -> None:
+        try:
+            how()
+        except RuntimeError as error:
+            future.set_exception(OSError(f"cannot start a thread: {error}"))
+
+    # Thread.start() waits until the new thread runs. Among threads that compute, a few dozen such waits would keep the IO thread from
+    # renewing its sessions, so a short-lived thread does the waiting.
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    start(lambda: _thread.start_new_thread(start, (thread.start,)))
     return future
 
 

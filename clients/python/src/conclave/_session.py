@@ -26,7 +26,7 @@ CONNECTION_TRIES = 32
 
 _SERVICES = {"session": ("open", "keep_alive", "close", "cancel"), "lock": ("acquire", "release"), "election": ("campaign", "resign"),
              "group": ("join", "update", "leave"), "pool": ("serve", "stop_serving", "give_back"),
-             "queue": ("consume", "done", "failed", "enqueue")}
+             "queue": ("consume", "done", "failed", "enqueue", "enqueue_many")}
 _PATHS = {kind: f"/v1/{service}/{kind}" for service, kinds in _SERVICES.items() for kind in kinds}
 # A session that ends for any other reason was refused, and a new one would be refused too.
 _ORDINARY_ENDS = ("SESSION_EXPIRED", "JEOPARDY", "TAKEN_OVER", "PLACE_UNKNOWN", "CLOSED")

@@ -1,26 +1,31 @@
 """The interface for threads. Each call waits for a coroutine on the IO thread."""
 import concurrent.futures
 import contextlib
+import functools
 import inspect
 import math
 import threading
 import time
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
 from queue import Empty, SimpleQueue
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
+from . import _administration
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
-from ._engine import EngineHandle
+from ._engine import Engine, EngineHandle, logging_errors
+from ._enqueue import Batch, Enqueued, NewTask
 from ._errors import Error, Lost
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
-from ._handles import Assigned, AssignedTask, Guard, check_finished, grant_of
+from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
+from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._runtime import io_loop, now, run_in_thread, submit
 from ._wire import Key, Value, checked_seconds, encode
-from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, add_task, drain_workers
+from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -39,7 +44,7 @@ class Held(Guard):
         """Sleeps and returns True, or returns False as soon as the work must stop."""
         return self._wait(math.inf if seconds is None else checked_seconds("the time to wait", seconds)) is None
 
-    def _wait(self, seconds: float) -> Lost | None:
+    def _wait(self, seconds: float, is_over: Callable[[], bool] = lambda: False) -> Lost | None:
         grant, until = self._grant, now() + seconds
         changes: SimpleQueue[None] = SimpleQueue()
 
@@ -48,7 +53,7 @@ class Held(Guard):
 
         grant.listeners.add(listener)
         try:
-            while (pause := grant.pause_before(until)) is not None:
+            while (pause := grant.pause_before(-math.inf if is_over() else until)) is not None:
                 with contextlib.suppress(Empty):
                     changes.get(timeout=pause)
         finally:
@@ -56,8 +61,16 @@ class Held(Guard):
         return grant.tell(grant.ending())
 
 
-class Item(Assigned, Held):
+class Item(AssignedItem, Held):
     """An item of a pool. It turns false when it is wanted elsewhere or lost."""
+
+    def wait_for_change(self, seconds: float | None = None) -> bool:
+        """Returns True once the item's key has been written again, with the new value in `value`.
+
+        Returns False after `seconds`, or as soon as the work must stop. With zero it only looks.
+        """
+        seconds = math.inf if seconds is None else checked_seconds("the time to wait", seconds)
+        return self._wait(seconds, self._has_new_value) is None and self._take_new_value()
 
 
 class Task(AssignedTask, Held):
@@ -75,6 +88,14 @@ class Membership:
 
     def update(self, value: Value) -> None:
         _run(self._registration.update(encode(value)))
+
+
+def _as_method(call: Callable[Concatenate[Engine, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
+    def method(client: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
+        return _run(call(client._engine.get(), *arguments, **options))
+
+    functools.update_wrapper(method, call)
+    return method
 
 
 class Client:
@@ -105,6 +126,30 @@ class Client:
             loss = submit(claim.release()).result()
         if loss:
             raise loss
+
+    def once_per(self, name: str, period: float, function: Callable[[Held], object], *, wait: float | None = None,
+                 lock_delay: float = 0, note: str = "", ride_out: bool = False) -> bool:
+        """Calls `function` under the lock `name`, unless a call has succeeded in this period. Returns whether it was called.
+
+        It has succeeded if it returns without having been told to stop. If it raises, another caller may try.
+        """
+        _check_function(function)
+        record = PeriodRecord(self._engine.get(), name, checked_period_ms(period))
+        if _run(record.is_done()):
+            return False
+        was_called: bool | None = None
+        try:
+            with self.lock(name, wait, lock_delay=lock_delay, note=note, ride_out=ride_out) as held:
+                is_due = not _run(record.is_done_before_run())
+                if is_due:
+                    _call(function, held, held._grant)
+                    _run(record.record_success(held._grant))
+                was_called = is_due
+        except Lost:
+            # A loss after the record was written changes nothing.
+            if was_called is None:
+                raise
+        return bool(was_called)
 
     def elect(self, name: str, lead: Callable[[Held], object], *, value: Value = b"", priority: int = 0, ride_out: bool = False) -> None:
         """Calls `lead` on this thread for each term that the client wins, until close() or until `lead` raises."""
@@ -146,17 +191,62 @@ class Client:
     def serve(self, pool: str, function: Callable[[Item], object], *, capacity: int = 100, name: str | None = None,
               address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
         """Calls `function` on a new thread for each assigned item, and gives the item back when it ends. Returns after drain()."""
-        _run_worker(PoolWorker(self._engine.get(), pool, _in_threads(function, Item), name=name, address=address, capacity=capacity,
-                               weight=weight, ride_out=ride_out))
+        with logging_errors(f"serve {pool!r}"):
+            _run_worker(PoolWorker(self._engine.get(), pool, _in_threads(function, Item), name=name, address=address,
+                                   capacity=capacity, weight=weight, ride_out=ride_out))
 
-    def work(self, queues: str | Sequence[str], function: Callable[[Task], object], *, at_once: int = 1, name: str | None = None,
-             ride_out: bool = False) -> None:
-        """Calls `function` on a new thread for each task, which is done if it returns and retried if it raises. Returns after drain()."""
-        _run_worker(QueueWorker(self._engine.get(), queues, _in_threads(function, Task), name=name, at_once=at_once, ride_out=ride_out))
+    def work(self, queues: str | Sequence[str], function: Callable[[Task], object], *, at_once: int = 1,
+             name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
+        """Calls `function` on a new thread for each task, which is done if it returns and retried if it raises. Returns after drain().
 
-    def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0) -> str:
-        """Adds a task, which is not handed out for `delay` seconds. Returns its name, which is random by default."""
-        return _run(add_task(self._engine.get(), queue, encode(value), name, delay))
+        After `run_max` seconds the function is told to stop, and the attempt has failed.
+        """
+        with logging_errors(f"work on {queues!r}"):
+            _run_worker(QueueWorker(self._engine.get(), queues, _in_threads(function, Task), name=name, at_once=at_once,
+                                    ride_out=ride_out, run_max=run_max))
+
+    def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
+                if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None) -> Enqueued:
+        """Adds a task, which is not handed out for `delay` seconds. Returns its name, which is `prefix` and random letters by default.
+
+        `if_absent` skips the task if the queue has one of that name, and `unique_for` also for that long after it is done.
+        """
+        task = NewTask(value, name=name, prefix=prefix, delay=delay)
+        return self.enqueue_many(queue, [task], if_absent=if_absent, unique_for=unique_for, guard=guard)[0]
+
+    def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: float = 0,
+                     guard: Guard | None = None) -> list[Enqueued]:
+        """Adds up to 128 tasks atomically. Raises Lost, and adds nothing, unless `guard` is held."""
+        return _run(Batch(queue, tasks, if_absent, unique_for, grant_of(guard)).enqueue(self._engine.get()))
+
+    def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
+        """Enqueues `value` exactly once in each period, however many processes call this. Returns after drain().
+
+        `name` identifies the schedule. By default it is derived from the period and the value.
+        """
+        with logging_errors(f"enqueue a periodic task to {queue!r}"):
+            _run_worker(Schedule(self._engine.get(), period, queue, value, name))
+
+    # The operators' calls
+    create_pool = _as_method(_administration.create_pool)
+    update_pool = _as_method(_administration.update_pool)
+    describe_pool = _as_method(_administration.describe_pool)
+    list_pools = _as_method(_administration.list_pools)
+    pool_items = _as_method(_administration.pool_items)
+    move_item = _as_method(_administration.move_item)
+    retry_items = _as_method(_administration.retry_items)
+    drain_worker = _as_method(_administration.drain_worker)
+    delete_pool = _as_method(_administration.delete_pool)
+    create_queue = _as_method(_administration.create_queue)
+    update_queue = _as_method(_administration.update_queue)
+    describe_queue = _as_method(_administration.describe_queue)
+    list_queues = _as_method(_administration.list_queues)
+    queue_tasks = _as_method(_administration.queue_tasks)
+    describe_task = _as_method(_administration.describe_task)
+    retry_tasks = _as_method(_administration.retry_tasks)
+    cancel_task = _as_method(_administration.cancel_task)
+    purge_queue = _as_method(_administration.purge_queue)
+    delete_queue = _as_method(_administration.delete_queue)
 
     def get(self, key: Key, *, guard: Guard | None = None) -> KeyValue | None:
         return self.txn(get=[key], guard=guard).read[0]
@@ -174,9 +264,12 @@ class Client:
         """Writes atomically if the keys of `when` are as expected. Raises Lost, and changes nothing, unless `guard` is held."""
         return _run(Transaction(when, put, delete, get, grant_of(guard)).commit(self._engine.get()))
 
-    def drain(self) -> None:
-        """Makes serve() hand over its items and work() finish its tasks. It does not wait, and a signal handler may call it."""
-        submit(drain_workers(self._engine.get()))
+    def drain(self, *, keep: float = 0) -> None:
+        """Makes serve() hand over its items and work() finish its tasks. It does not wait, and a signal handler may call it.
+
+        For a restart, `keep` has the items reserved for that many seconds for the next worker of the same name.
+        """
+        drain_workers(self._engine.get(), keep)
 
     def close(self) -> None:
         """Tells all work to stop, without waiting for it. Each lock is released when its block has ended."""
@@ -200,7 +293,7 @@ def _run(coroutine: Coroutine[Any, Any, T]) -> T:
         future.cancel()
 
 
-def _run_worker(worker: Worker) -> None:
+def _run_worker(worker: Worker | Schedule) -> None:
     running = submit(worker.run())
     try:
         running.result()

@@ -1,6 +1,7 @@
 """Converts between Python's values and protobuf's JSON mapping."""
 import base64
 import json
+import math
 import numbers
 from collections.abc import Mapping
 from typing import Any
@@ -15,6 +16,10 @@ Value = str | bytes | Mapping[str, Any] | list[Any]
 
 
 def encode(value: Value) -> str:
+    return base64.b64encode(as_bytes(value)).decode()
+
+
+def as_bytes(value: Value) -> bytes:
     if isinstance(value, Mapping):
         value = json.dumps(dict(value))
     elif isinstance(value, list):
@@ -23,7 +28,11 @@ def encode(value: Value) -> str:
         value = value.encode()
     if not isinstance(value, bytes | bytearray | memoryview):
         raise TypeError(f"expected str, bytes, a mapping or a list, not {type(value).__name__}")
-    return base64.b64encode(value).decode()
+    return bytes(value)
+
+
+def seconds_field(message: Message, field: str) -> float:
+    return int_field(message, field) / 1000
 
 
 def bytes_field(message: Message, field: str) -> bytes:
@@ -55,7 +64,14 @@ def checked_seconds(option: str, seconds: float) -> float:
     return seconds
 
 
-def checked_count(option: str, count: int, most: int) -> int:
-    if not isinstance(count, int) or not 1 <= count <= most:
-        raise Rejected("INVALID_OPTIONS", f"{option} must be a whole number from 1 to {most}, not {count!r}")
+def checked_milliseconds(option: str, seconds: float, most: float) -> int:
+    if isinstance(seconds, bool) or not 0 <= checked_seconds(option, seconds) <= most:
+        raise Rejected("INVALID_OPTIONS", f"{option} is in seconds, from 0 to {most:,}, not {seconds}")
+    # Rounding first keeps 1.1 seconds from becoming 1,101 milliseconds.
+    return math.ceil(round(seconds * 1000, 3))
+
+
+def checked_count(option: str, count: int, most: int, least: int = 1) -> int:
+    if not isinstance(count, int) or not least <= count <= most:
+        raise Rejected("INVALID_OPTIONS", f"{option} must be a whole number from {least} to {most}, not {count!r}")
     return int(count)

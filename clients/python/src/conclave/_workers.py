@@ -8,26 +8,29 @@ import asyncio
 import concurrent.futures
 import contextlib
 import functools
-import math
 import os
 import re
 import secrets
 import socket
-import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from ._assignments import AssignmentId, Assignments
-from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
-from ._errors import Error, Lost, NotApplied, Rejected
+from ._engine import Engine, Retries
+from ._errors import Error, Rejected
+from ._failures import TASK_DELAY_MAX, DoNotRetry, RetryAfter, release_frames, report_of
 from ._grant import Grant
 from ._keys import Transaction
-from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Stage
-from ._runtime import log, now, spawn
+from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
+from ._periods import Schedule
+from ._runtime import io_loop, log, spawn
 from ._session import Session
-from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
+from ._starvation import StarvationWatch
+from ._wire import Message, Value, bytes_field, checked_count, checked_milliseconds, checked_name, encode, int_field
 
-TASK_DELAY_MAX = 30 * 24 * 3600
+KEEP_MAX = 600
+# A function that has exceeded its time limit gets this many seconds to end. Then the worker goes on without it.
+RUN_MAX_GRACE = 1.0
 
 
 @dataclass(frozen=True)
@@ -53,6 +56,7 @@ class Job:
     item: Message
     grant: Grant | None = None  # This is set once the work starts.
     is_called_off: bool = False
+    new_value: tuple[bytes, int] | None = None  # see Grant
 
     @property
     def key(self) -> str:
@@ -82,6 +86,8 @@ class Worker(abc.ABC):
         self._session: Session | None = None
         self._registrar: asyncio.Task[None] | None = None
         self._is_draining = False
+        self._keep_ms = 0
+        self._run_max: float | None = None
 
     @abc.abstractmethod
     async def _register(self, session: Session) -> None:
@@ -95,6 +101,13 @@ class Worker(abc.ABC):
     def _report_of(self, job: Job, failure: BaseException | None) -> tuple[str, Message]:
         """Returns the operation that ends a job whose function has returned or failed by itself."""
 
+    @abc.abstractmethod
+    def _on_value(self, job: Job, item: Message) -> None:
+        """Handles the newest value of an assignment's key, which may be unchanged."""
+
+    def _give_back(self, job: Job) -> tuple[str, Message]:
+        return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
+
     def _grant_of(self, job: Job) -> Grant:
         return Grant(job.session.core, job.id.name, job.id.token, f"/.conclave/owned/{job.key}", self._ride_out)
 
@@ -104,7 +117,9 @@ class Worker(abc.ABC):
             return
         self._engine.add(self)
         self._registrar = spawn(self._stay_registered())
+        watch = spawn(StarvationWatch(self._engine.options.ttl).run())
         await asyncio.wait([self._registrar])
+        watch.cancel()
         error = None if self._registrar.cancelled() else self._registrar.exception()
         if error:
             self.stop()
@@ -118,8 +133,9 @@ class Worker(abc.ABC):
         if error:
             raise error
 
-    def drain(self) -> None:
-        self._is_draining = True
+    def drain(self, keep_ms: int = 0) -> None:
+        if not self._is_draining:
+            self._is_draining, self._keep_ms = True, keep_ms
         if self._registrar:
             self._registrar.cancel()
         if self._session:
@@ -148,6 +164,8 @@ class Worker(abc.ABC):
             self._jobs[assignment].call_off("NOT_OWNER", "this worker no longer owns it", is_lost=True)
         for assignment in self._jobs.keys() & changes.wanted:
             self._jobs[assignment].call_off("WANTED", "it is to be handed over")
+        for assignment in self._jobs.keys() & changes.values.keys():
+            self._on_value(self._jobs[assignment], changes.values[assignment])
 
     async def _run_job(self, job: Job, previous_run: asyncio.Task[None] | None, assignments: Assignments) -> None:
         def on_reported(result: asyncio.Future[Ended]) -> None:
@@ -175,26 +193,42 @@ class Worker(abc.ABC):
         def is_too_late() -> bool:
             return job.is_called_off or self._is_draining or session.core.has_ended
 
-        value = await self._value_of(job)
+        value = await self._value_of(job, job.item)
         await session.wait_until(lambda: session.may_work() or is_too_late())
         if value is None or is_too_late():
-            return _give_back(job)
+            return self._give_back(job)
         grant = session.grants[job] = job.grant = self._grant_of(job)
+        grant.new_value = job.new_value
         result = asyncio.wrap_future(self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"))))
-        await asyncio.wait([result])
+        await asyncio.wait([result], timeout=self._run_max)
+        ran_too_long = not result.done()
+        if ran_too_long:
+            grant.stop("TIMED_OUT", "it has run longer than run_max")
+            await asyncio.wait([result], timeout=RUN_MAX_GRACE)
+            if result.cancel():
+                log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
         del session.grants[job]
         failure = None if result.cancelled() else result.exception()
         was_interrupted = result.cancelled() or (grant.was_told_to_stop if failure is None else grant.explains(failure))
         grant.lose("RELEASED", "its function has ended")
-        if was_interrupted:
-            return _give_back(job)
-        if failure is not None:
-            log.error("Conclave: the work on %r has failed", job.key, exc_info=failure)
-        return self._report_of(job, failure)
+        try:
+            if ran_too_long:
+                log.error("Conclave: the work on %r has failed: it ran longer than run_max", job.key, exc_info=failure)
+                return self._report_of(job, TimeoutError("it ran longer than run_max"))
+            if was_interrupted:
+                return self._give_back(job)
+            if isinstance(failure, RetryAfter | DoNotRetry):
+                log.warning("Conclave: the work on %r has failed: %s: %s", job.key, type(failure).__name__, failure)
+            elif failure is not None:
+                log.error("Conclave: the work on %r has failed", job.key, exc_info=failure)
+            return self._report_of(job, failure)
+        finally:
+            if failure is not None:
+                release_frames(failure)
 
-    async def _value_of(self, job: Job) -> bytes | None:
-        if not job.item.get("large"):
-            return bytes_field(job.item, "value")
+    async def _value_of(self, job: Job, item: Message) -> bytes | None:
+        if not item.get("large"):
+            return bytes_field(item, "value")
         try:
             found = (await Transaction(get=job.key).commit(self._engine)).read[0]
         except Error as error:
@@ -210,14 +244,18 @@ class PoolWorker(Worker):
         self._serve: Message = {"pool": checked_name(pool), "worker": self._name, "address": encode(address), "capacity": capacity,
                                 "weight": checked_count("weight", weight, 1000)}
         self._has_served = False
+        self._has_own_name = name is not None
+        self._claim: Operation | None = None
 
     async def _register(self, session: Session) -> None:
         pool = self._serve["pool"]
         # After the first time, a successor may have taken the name, and must not be evicted.
-        claim = session.operations.claim("serve", {**self._serve, "if_free": self._has_served}, (f"{pool}.workers", self._name))
+        claim = self._claim = session.operations.claim("serve", {**self._serve, "if_free": self._has_served},
+                                                       (f"{pool}.workers", self._name))
         ended = await session.start(claim)
         if ended.reason == "NO_POOL":
-            raise Rejected("NO_POOL", f"the pool {pool!r} does not exist or is being deleted; `conclave pool create` makes one")
+            raise Rejected("NO_POOL", f"the pool {pool!r} does not exist or is being deleted; "
+                                      "create_pool() or `conclave pool create` makes one")
         if ended.outcome != "done":
             raise session.error_of(ended)
         self._has_served = True
@@ -225,7 +263,18 @@ class PoolWorker(Worker):
         await session.wait_until(lambda: claim.stage is not Stage.HELD)
         log.warning("Conclave: the pool %r has lost its worker %r, which serves again once the name is free", pool, self._name)
 
+    def drain(self, keep_ms: int = 0) -> None:
+        # No successor would ever come under a name that was made up.
+        super().drain(keep_ms if self._has_own_name else 0)
+
     async def _unregister(self, session: Session) -> None:
+        if self._keep_ms and self._claim:
+            # The items are given back only after this, because the cluster would otherwise assign them to this worker again.
+            if left := session.withdraw(self._claim):
+                await asyncio.wait([left], timeout=self._engine.options.timeout)
+            for job in self._jobs.values():
+                job.call_off("WANTED", "the worker is restarting")
+            return
         try:
             # The cluster then recalls each item for its next owner.
             await session.perform("serve", {**self._serve, "capacity": 0, "update": True})
@@ -235,15 +284,43 @@ class PoolWorker(Worker):
     def _report_of(self, job: Job, failure: BaseException | None) -> tuple[str, Message]:
         if failure is None and not job.is_called_off:
             log.warning("Conclave: the function for %r returned while it still owned the item, so the item is given back", job.key)
-        return _give_back(job)
+        return self._give_back(job)
+
+    def _give_back(self, job: Job) -> tuple[str, Message]:
+        kind, body = super()._give_back(job)
+        return kind, {**body, "keep_ms": self._keep_ms} if self._keep_ms else body
+
+    def _on_value(self, job: Job, item: Message) -> None:
+        known = job.item
+        if int_field(item, "revision") <= int_field(known, "revision"):
+            return
+        job.item = item
+        # If an older server has assigned the item, only the value shows whether a full list brings a change.
+        if "revision" in known or item.get("large") or item.get("value") != known.get("value"):
+            spawn(self._pass_on_value(job, item))
+
+    async def _pass_on_value(self, job: Job, item: Message) -> None:
+        while job.item is item and job.id in self._jobs and not job.is_called_off:
+            value = await self._value_of(job, item)
+            if value is None:
+                await asyncio.sleep(RETRY_DELAY)
+            elif job.item is item:
+                job.new_value = (value, int_field(item, "revision"))
+                if job.grant:
+                    job.grant.new_value = job.new_value
+                    job.grant.notify()
+                return
 
 
 class QueueWorker(Worker):
     def __init__(self, engine: Engine, queues: str | Sequence[str], start_work: StartWork, *, name: str | None, at_once: int,
-                 ride_out: bool) -> None:
+                 ride_out: bool, run_max: float | None) -> None:
         super().__init__(engine, f"work on {queues!r}", start_work, name, checked_count("at_once", at_once, 1000), ride_out)
         names = [checked_name(queue) for queue in ([queues] if isinstance(queues, str) else queues)]
         self._consume: Message = {"queues": names, "worker": self._name, "capacity": at_once}
+        if run_max is not None and not checked_milliseconds("run_max", run_max, TASK_DELAY_MAX):
+            raise Rejected("INVALID_OPTIONS", "run_max must be above zero, or None for no limit")
+        self._run_max = run_max
 
     async def _register(self, session: Session) -> None:
         ended = await session.start(session.operations.submit("consume", self._consume))
@@ -268,38 +345,24 @@ class QueueWorker(Worker):
         task = {"queue": job.id.source, "task": job.id.name, "token": job.id.token}
         if failure is None:
             return "done", task
-        return "failed", {**task, "error": shorten("".join(traceback.format_exception_only(failure)).strip(), 256)}
+        return "failed", task | report_of(failure)
+
+    def _on_value(self, job: Job, item: Message) -> None:
+        """The function may have put its task again itself, so it is not disturbed. Its guard fails from now on."""
 
 
-async def add_task(engine: Engine, queue: str, encoded_value: str, name: str | None, delay: float) -> str:
-    if not 0 <= checked_seconds("delay", delay) <= TASK_DELAY_MAX:
-        raise Rejected("INVALID_OPTIONS", f"delay is in seconds, from zero to 30 days, not {delay}")
-    name = secrets.token_hex(12) if name is None else checked_name(name)
-    body = {"queue": checked_name(queue), "task": name, "payload": encoded_value, "delay_ms": math.ceil(delay * 1000)}
-    started_at = now()
-    while True:
-        try:
-            await engine.session().perform("enqueue", body)
-            return name
-        except (Lost, NotApplied) as error:
-            # The session ended before the task was stored, so a new one can try again.
-            if now() >= started_at + engine.options.timeout:
-                raise NotApplied(error.reason, error.message) from None
-        except Rejected as error:
-            if error.reason != "NOT_YET" or now() >= started_at + FEATURE_LEVEL_TIMEOUT:
-                raise
-            await asyncio.sleep(RETRY_DELAY)
+def drain_workers(engine: Engine, keep: float) -> None:
+    """Any thread may call this."""
+    def drain() -> None:
+        engine.is_draining = True
+        for activity in list(engine.activities):
+            if isinstance(activity, Worker):
+                activity.drain(keep_ms)
+            elif isinstance(activity, Schedule):
+                activity.stop()
 
-
-async def drain_workers(engine: Engine) -> None:
-    engine.is_draining = True
-    for activity in engine.activities:
-        if isinstance(activity, Worker):
-            activity.drain()
-
-
-def _give_back(job: Job) -> tuple[str, Message]:
-    return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
+    keep_ms = checked_milliseconds("keep", keep, KEEP_MAX)
+    io_loop().call_soon_threadsafe(drain)
 
 
 def _name_of_this_process() -> str:

@@ -4,26 +4,43 @@ Sessions are renewed on the library's own thread, so a busy event loop loses not
 """
 import asyncio
 import contextlib
+import functools
 import inspect
 import math
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
+from . import _administration
+from ._administration import (
+    ItemDescription,
+    PoolDescription,
+    Purged,
+    QueueDescription,
+    QueueSettings,
+    Retried,
+    TaskDescription,
+    WorkerDescription,
+)
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
-from ._engine import EngineHandle
+from ._engine import Engine, EngineHandle, logging_errors
+from ._enqueue import Batch, Enqueued, NewTask
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
+from ._failures import DoNotRetry, RetryAfter
 from ._grant import Grant
 from ._groups import GroupWatch, Member, Registration, View
-from ._handles import Assigned, AssignedTask, Guard, check_finished, grant_of
+from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
+from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._runtime import io_loop, now, submit
 from ._wire import Key, Value, checked_seconds, encode
-from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, add_task, drain_workers
+from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
-__all__ = ["Client", "Error", "Guard", "Held", "Item", "KeyValue", "Leader", "Lost", "Member", "Membership", "NotAcquired", "NotApplied",
-           "Rejected", "Task", "TxnResult", "Unknown", "View", "connect"]
+__all__ = ["Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader", "Lost", "Member",
+           "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged", "QueueDescription", "QueueSettings",
+           "Rejected", "Retried", "RetryAfter", "Task", "TaskDescription", "TxnResult", "Unknown", "View", "WorkerDescription", "connect"]
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -40,11 +57,14 @@ class Held(Guard):
 
     async def wait(self, seconds: float | None = None) -> bool:
         """Sleeps and returns True, or returns False as soon as the work must stop."""
+        return await self._wait(seconds, lambda: False)
+
+    async def _wait(self, seconds: float | None, is_over: Callable[[], bool]) -> bool:
         grant, until = self._grant, math.inf if seconds is None else now() + checked_seconds("the time to wait", seconds)
         changed = asyncio.Event()
         with _listening(grant, changed.set):
             await asyncio.sleep(0)
-            while (pause := grant.pause_before(until)) is not None:
+            while (pause := grant.pause_before(-math.inf if is_over() else until)) is not None:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(pause):
                         await changed.wait()
@@ -55,8 +75,11 @@ class Held(Guard):
         return self._grant.tell(self._grant.ending() or self._grant.doubt())
 
 
-class Item(Assigned, Held):
+class Item(AssignedItem, Held):
     """An item of a pool. When it is wanted elsewhere it turns false, and its function is cancelled half a TTL later."""
+
+    async def wait_for_change(self, seconds: float | None = None) -> bool:
+        return await self._wait(seconds, self._has_new_value) and self._take_new_value()
 
 
 class Task(AssignedTask, Held):
@@ -74,6 +97,15 @@ class Membership:
 
     async def update(self, value: Value) -> None:
         await _run(self._registration.update(encode(value)))
+
+
+def _as_method(call: Callable[Concatenate[Engine, P], Coroutine[Any, Any, T]],
+               ) -> Callable[Concatenate["Client", P], Coroutine[Any, Any, T]]:
+    async def method(client: "Client", /, *arguments: P.args, **options: P.kwargs) -> T:
+        return await _run(call(client._engine.get(), *arguments, **options))
+
+    functools.update_wrapper(method, call)
+    return method
 
 
 class Client:
@@ -102,6 +134,25 @@ class Client:
             loss = await _run_to_end(claim.release())
         if loss:
             raise loss
+
+    async def once_per(self, name: str, period: float, function: Callable[[Held], Awaitable[object]], *, wait: float | None = None,
+                       lock_delay: float = 0, note: str = "", ride_out: bool = False) -> bool:
+        record = PeriodRecord(self._engine.get(), name, checked_period_ms(period))
+        if await _run(record.is_done()):
+            return False
+        was_called: bool | None = None
+        try:
+            async with self.lock(name, wait, lock_delay=lock_delay, note=note, ride_out=ride_out) as held:
+                is_due = not await _run(record.is_done_before_run())
+                if is_due:
+                    await _await_call(function, held, held._grant)
+                    await _run(record.record_success(held._grant))
+                was_called = is_due
+        except Lost:
+            # A loss after the record was written changes nothing.
+            if was_called is None:
+                raise
+        return bool(was_called)
 
     async def elect(self, name: str, lead: Callable[[Held], Awaitable[object]], *, value: Value = b"", priority: int = 0,
                     ride_out: bool = False) -> None:
@@ -139,15 +190,49 @@ class Client:
 
     async def serve(self, pool: str, function: Callable[[Item], Awaitable[object]], *, capacity: int = 100, name: str | None = None,
                     address: Value = b"", weight: int = 1, ride_out: bool = False) -> None:
-        await _run_worker(PoolWorker(self._engine.get(), pool, _in_tasks(function, Item), name=name, address=address,
-                                     capacity=capacity, weight=weight, ride_out=ride_out))
+        with logging_errors(f"serve {pool!r}"):
+            await _run_worker(PoolWorker(self._engine.get(), pool, _in_tasks(function, Item), name=name, address=address,
+                                         capacity=capacity, weight=weight, ride_out=ride_out))
 
     async def work(self, queues: str | Sequence[str], function: Callable[[Task], Awaitable[object]], *, at_once: int = 1,
-                   name: str | None = None, ride_out: bool = False) -> None:
-        await _run_worker(QueueWorker(self._engine.get(), queues, _in_tasks(function, Task), name=name, at_once=at_once, ride_out=ride_out))
+                   name: str | None = None, ride_out: bool = False, run_max: float | None = None) -> None:
+        with logging_errors(f"work on {queues!r}"):
+            await _run_worker(QueueWorker(self._engine.get(), queues, _in_tasks(function, Task), name=name, at_once=at_once,
+                                          ride_out=ride_out, run_max=run_max))
 
-    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0) -> str:
-        return await _run(add_task(self._engine.get(), queue, encode(value), name, delay))
+    async def enqueue(self, queue: str, value: Value, *, name: str | None = None, delay: float = 0, prefix: str = "",
+                      if_absent: bool = False, unique_for: float = 0, guard: Guard | None = None) -> Enqueued:
+        task = NewTask(value, name=name, prefix=prefix, delay=delay)
+        return (await self.enqueue_many(queue, [task], if_absent=if_absent, unique_for=unique_for, guard=guard))[0]
+
+    async def enqueue_many(self, queue: str, tasks: Iterable[Value | NewTask], *, if_absent: bool = False, unique_for: float = 0,
+                           guard: Guard | None = None) -> list[Enqueued]:
+        return await _run(Batch(queue, tasks, if_absent, unique_for, grant_of(guard)).enqueue(self._engine.get()))
+
+    async def every(self, period: float, queue: str, value: Value, *, name: str | None = None) -> None:
+        with logging_errors(f"enqueue a periodic task to {queue!r}"):
+            await _run_worker(Schedule(self._engine.get(), period, queue, value, name))
+
+    # The operators' calls
+    create_pool = _as_method(_administration.create_pool)
+    update_pool = _as_method(_administration.update_pool)
+    describe_pool = _as_method(_administration.describe_pool)
+    list_pools = _as_method(_administration.list_pools)
+    pool_items = _as_method(_administration.pool_items)
+    move_item = _as_method(_administration.move_item)
+    retry_items = _as_method(_administration.retry_items)
+    drain_worker = _as_method(_administration.drain_worker)
+    delete_pool = _as_method(_administration.delete_pool)
+    create_queue = _as_method(_administration.create_queue)
+    update_queue = _as_method(_administration.update_queue)
+    describe_queue = _as_method(_administration.describe_queue)
+    list_queues = _as_method(_administration.list_queues)
+    queue_tasks = _as_method(_administration.queue_tasks)
+    describe_task = _as_method(_administration.describe_task)
+    retry_tasks = _as_method(_administration.retry_tasks)
+    cancel_task = _as_method(_administration.cancel_task)
+    purge_queue = _as_method(_administration.purge_queue)
+    delete_queue = _as_method(_administration.delete_queue)
 
     async def get(self, key: Key, *, guard: Guard | None = None) -> KeyValue | None:
         return (await self.txn(get=[key], guard=guard)).read[0]
@@ -162,9 +247,9 @@ class Client:
                   get: Key | Iterable[Key] = (), guard: Guard | None = None) -> TxnResult:
         return await _run(Transaction(when, put, delete, get, grant_of(guard)).commit(self._engine.get()))
 
-    def drain(self) -> None:
+    def drain(self, *, keep: float = 0) -> None:
         """This is an ordinary function, so it can be passed to add_signal_handler()."""
-        submit(drain_workers(self._engine.get()))
+        drain_workers(self._engine.get(), keep)
 
     async def close(self) -> None:
         await _run_to_end(self._engine.get().close())
@@ -190,7 +275,7 @@ async def _run_to_end(coroutine: Coroutine[Any, Any, T]) -> T:
     return await asyncio.shield(asyncio.wrap_future(submit(coroutine)))
 
 
-async def _run_worker(worker: Worker) -> None:
+async def _run_worker(worker: Worker | Schedule) -> None:
     running = asyncio.wrap_future(submit(worker.run()))
     try:
         await asyncio.shield(running)
@@ -217,13 +302,17 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
 
 
 async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
+    with _cancelling(grant):
+        await _await_call(function, argument, grant)
+
+
+async def _await_call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
     # The event loop may have been busy for a long time since the grant.
     if loss := grant.loss():
         raise loss
-    with _cancelling(grant):
-        # An ordinary function has done its work by the time it returns. Failing it would only repeat that work.
-        result = function(argument)
-        check_finished(await result if inspect.isawaitable(result) else result)
+    # An ordinary function has done its work by the time it returns. Failing it would only repeat that work.
+    result = function(argument)
+    check_finished(await result if inspect.isawaitable(result) else result)
 
 
 @contextlib.contextmanager

@@ -1,0 +1,305 @@
+"""The operators' calls for pools and queues. They run on the IO thread, and both interfaces have them as methods of Client."""
+import json
+import numbers
+from dataclasses import dataclass
+from typing import Any, Literal, TypedDict, Unpack, cast
+
+from ._engine import Engine, once_supported
+from ._errors import Rejected
+from ._failures import TASK_DELAY_MAX
+from ._keys import Transaction
+from ._wire import Message, bytes_field, checked_count, checked_milliseconds, checked_name, int_field, seconds_field
+
+SHARDS_PER_TRANSACTION = 100
+PAGE_SIZE = 1000
+
+TaskState = Literal["WAITING", "RUNNING", "LATER", "DEAD", "DONE"]
+
+
+async def _call(engine: Engine, path: str, request: Message, *, is_repeatable: bool = True) -> Message:
+    engine.check_open()
+    return await once_supported(lambda: engine.cluster.call(f"/v1/{path}", request, is_read=is_repeatable))
+
+
+async def _list(engine: Engine, path: str, request: Message, field: str, name: str, limit: int | None = None) -> list[Message]:
+    found: list[Message] = []
+    while True:
+        count = PAGE_SIZE if limit is None else min(limit - len(found), PAGE_SIZE)
+        page = await _call(engine, path, {**request, "count": count, "after": found[-1][name] if found else ""})
+        found += page.get(field, ())
+        if not page.get("more") or not page.get(field) or len(found) == limit:
+            return found
+
+
+def _name_or_all(name: str | None) -> str:
+    """The servers take an empty name for all, which must not happen by mistake."""
+    if name == "":
+        raise Rejected("INVALID_NAME", "the name is empty; pass None for all")
+    return "" if name is None else checked_name(name)
+
+
+# ---- Pools ----
+
+@dataclass(frozen=True)
+class WorkerDescription:
+    name: str
+    session: int
+    items: int
+    asked_back: int
+    capacity: int
+    weight: int
+    is_drained: bool
+    has_left: bool
+
+
+@dataclass(frozen=True)
+class PoolDescription:
+    name: str
+    delay: float
+    rejoin: float
+    is_being_deleted: bool
+    items: int
+    asked_back: int
+    unserved: dict[str, int]  # The items without an owner are counted by their reason, such as NO_WORKERS.
+    workers: tuple[WorkerDescription, ...]
+
+
+@dataclass(frozen=True)
+class ItemDescription:
+    name: str
+    worker: str | None
+    token: int
+    next_worker: str | None  # This is set during a recall, and is "-" if no worker is to get the item.
+    reason: str | None  # why the item has no owner
+    free_in: float  # how much longer it is held back, delayed or kept
+
+
+def _pool_of(pool: Message) -> PoolDescription:
+    settings = pool.get("settings", {})
+    workers = tuple(WorkerDescription(worker["name"], int_field(worker, "session"), int_field(worker, "items"),
+                                      int_field(worker, "asked_back"), int_field(worker, "capacity"), int_field(worker, "weight"),
+                                      worker.get("is_drained", False), worker.get("has_left", False)) for worker in pool.get("workers", ()))
+    return PoolDescription(pool["name"], seconds_field(settings, "delay_ms"), seconds_field(settings, "rejoin_ms"),
+                           settings.get("ends", False), int_field(pool, "items"), int_field(pool, "asked_back"),
+                           {count["why"]: int_field(count, "items") for count in pool.get("unserved", ())}, workers)
+
+
+def _pool_settings(delay: float | None, rejoin: float | None) -> Message:
+    return {f"{name}_ms": checked_milliseconds(name, seconds, most)
+            for name, seconds, most in (("delay", delay, 60), ("rejoin", rejoin, 600)) if seconds is not None}
+
+
+async def create_pool(engine: Engine, pool: str, *, shards: int = 0, delay: float = 0, rejoin: float = 0) -> bool:
+    """Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created."""
+    digits = len(str(checked_count("shards", shards, 100_000, least=0) - 1))
+    created = await _call(engine, "pool/create", {"name": checked_name(pool), "settings": _pool_settings(delay, rejoin)})
+    for first in range(0, shards, SHARDS_PER_TRANSACTION):
+        keys = [f"{pool}/{shard:0{digits}}" for shard in range(first, min(first + SHARDS_PER_TRANSACTION, shards))]
+        # Another client may be creating the same shards.
+        while missing := [key for key, found in zip(keys, (await Transaction(get=keys).commit(engine)).read, strict=True) if not found]:
+            if await Transaction(when=dict.fromkeys(missing), put=dict.fromkeys(missing, b"")).commit(engine):
+                break
+    return not created.get("existed")
+
+
+async def update_pool(engine: Engine, pool: str, *, delay: float | None = None, rejoin: float | None = None) -> None:
+    """Changes the settings that are given."""
+    await _call(engine, "pool/update", {"name": checked_name(pool), **_pool_settings(delay, rejoin)})
+
+
+async def describe_pool(engine: Engine, pool: str) -> PoolDescription:
+    return _pool_of(await _call(engine, "pool/describe", {"name": checked_name(pool)}))
+
+
+async def list_pools(engine: Engine) -> list[PoolDescription]:
+    """The descriptions leave out the workers."""
+    return [_pool_of(pool) for pool in await _list(engine, "pool/list", {}, "pools", "name")]
+
+
+async def pool_items(engine: Engine, pool: str, *, unsettled: bool = False) -> list[ItemDescription]:
+    """Lists the items by name. With `unsettled`, it lists only those that have no owner or are being recalled."""
+    items = await _list(engine, "pool/items", {"pool": checked_name(pool), "unsettled": bool(unsettled)}, "items", "item")
+    return [ItemDescription(item["item"], item.get("worker"), int_field(item, "token"), item.get("next"), item.get("why"),
+                            seconds_field(item, "for_ms")) for item in items]
+
+
+async def move_item(engine: Engine, pool: str, item: str, to: str) -> None:
+    """Has an item handed over to the worker `to`, even if it is held back."""
+    await _call(engine, "pool/move", {"pool": checked_name(pool), "item": checked_name(item), "to": checked_name(to)}, is_repeatable=False)
+
+
+async def retry_items(engine: Engine, pool: str, item: str | None = None) -> int:
+    """Releases an item that is held back, or all of them. Returns their number."""
+    retried = await _call(engine, "pool/retry", {"pool": checked_name(pool), "item": _name_or_all(item)}, is_repeatable=False)
+    return int_field(retried, "items")
+
+
+async def drain_worker(engine: Engine, pool: str, worker: str, *, undo: bool = False) -> int:
+    """Recalls a worker's items and assigns it no more. Returns the number of items that it still has."""
+    drained = await _call(engine, "pool/drain", {"pool": checked_name(pool), "worker": checked_name(worker), "undo": bool(undo)})
+    return int_field(drained, "items")
+
+
+async def delete_pool(engine: Engine, pool: str) -> None:
+    """Recalls all items, and then deletes the pool. The items' keys stay."""
+    await _call(engine, "pool/delete", {"name": checked_name(pool)})
+
+
+# ---- Queues ----
+
+class QueueSettings(TypedDict, total=False):
+    """The keyword arguments of create_queue() and update_queue(). Limits hold across all workers, and zero removes one."""
+
+    attempts: int  # The tenth failure makes a task dead, by default.
+    backoff: float  # The delay after the first failure doubles with each further one. It is one second by default.
+    backoff_max: float  # This is ten minutes by default.
+    running_max: int
+    starts_per_second: float
+    running_per_key_max: int  # A task's key is the part of its name before the first colon.
+    unique_for: float
+    paused: bool
+
+
+@dataclass(frozen=True)
+class TaskDescription:
+    name: str
+    state: TaskState
+    worker: str | None
+    token: int
+    runs_for: float
+    attempts: int  # the number of failed attempts
+    error: str
+    due_in: float  # For DONE, this is the time until the name can be enqueued again.
+    runs_among_max: int  # Unless it is zero, the task was lost with others, and its worker runs at most this many tasks.
+    value: bytes | None  # Only describe_task() gives this, and only up to 64 KiB.
+
+    def json(self) -> Any:
+        if self.value is None:
+            raise ValueError("this description has no value; describe_task() gives values of up to 64 KiB")
+        return json.loads(self.value)
+
+
+@dataclass(frozen=True)
+class QueueDescription:
+    name: str
+    waiting: int
+    running: int
+    later: int
+    dead: int
+    workers: int
+    oldest: float  # how long the oldest waiting task has waited
+    longest: TaskDescription | None  # the task that has been running longest
+    settings: QueueSettings  # Those that were never set are absent.
+
+
+@dataclass(frozen=True)
+class Retried:
+    tasks: int
+    skipped: int  # These stay dead, because a worker has them or the queue has a task of the same name.
+
+
+@dataclass(frozen=True)
+class Purged:
+    tasks: int
+    running: int  # These were left alone.
+
+
+_TIME_SETTINGS = ("backoff", "backoff_max", "unique_for")
+
+
+def _wire_settings(settings: QueueSettings) -> Message:
+    fields: Message = {}
+    given: Message = dict(settings)
+    for name, value in given.items():
+        if name in _TIME_SETTINGS:
+            fields[f"{name}_ms"] = checked_milliseconds(name, value, TASK_DELAY_MAX)
+        elif name == "attempts":
+            fields[name] = checked_count(name, value, 1000)
+        elif name in ("running_max", "running_per_key_max"):
+            fields[name] = checked_count(name, value, 2**32 - 1, least=0)
+        elif name == "starts_per_second":
+            if not isinstance(value, numbers.Real) or not (value == 0 or 0.01 <= float(value) <= 1e6):
+                raise Rejected("INVALID_OPTIONS", f"{name} must be from 0.01 to 1,000,000, or 0 for no limit, not {value!r}")
+            fields[name] = float(value)
+        elif name == "paused":
+            if not isinstance(value, bool):
+                raise Rejected("INVALID_OPTIONS", f"{name} must be True or False, not {value!r}")
+            fields[name] = value
+        else:
+            raise TypeError(f"a queue has no setting {name!r}; it has {', '.join(QueueSettings.__annotations__)}")
+    return fields
+
+
+def _settings_of(answer: Message) -> QueueSettings:
+    fields = answer.get("settings", {})
+    settings = {name: fields[name] for name in QueueSettings.__annotations__ if name in fields}
+    settings |= {name: seconds_field(fields, f"{name}_ms") for name in _TIME_SETTINGS if f"{name}_ms" in fields}
+    return cast(QueueSettings, settings)
+
+
+def _task_of(task: Message, has_value: bool = False) -> TaskDescription:
+    value = bytes_field(task, "payload")
+    state = task.get("state", "WAITING")
+    has_value = has_value and state != "DONE" and len(value) == int_field(task, "payload_bytes")
+    return TaskDescription(task["task"], state, task.get("worker"), int_field(task, "token"), seconds_field(task, "for_ms"),
+                           int_field(task, "attempts"), task.get("error", ""), seconds_field(task, "due_in_ms"),
+                           int_field(task, "runs_among_max"), value if has_value else None)
+
+
+def _queue_of(queue: Message) -> QueueDescription:
+    return QueueDescription(queue["name"], int_field(queue, "waiting"), int_field(queue, "running"), int_field(queue, "later"),
+                            int_field(queue, "dead"), int_field(queue, "workers"), seconds_field(queue, "oldest_ms"),
+                            _task_of(queue["longest"]) if "longest" in queue else None, _settings_of(queue))
+
+
+async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> bool:
+    """Declares a queue, and returns whether it is new. Raises Rejected (QUEUE_DIFFERS) if it exists with other settings."""
+    return not (await _call(engine, "queue/create", {"name": checked_name(queue), "settings": _wire_settings(settings)})).get("existed")
+
+
+async def update_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> QueueSettings:
+    """Changes the settings that are given, and returns all of them. `paused=True` pauses the queue."""
+    return _settings_of(await _call(engine, "queue/update", {"name": checked_name(queue), "settings": _wire_settings(settings)}))
+
+
+async def describe_queue(engine: Engine, queue: str) -> QueueDescription:
+    return _queue_of(await _call(engine, "queue/describe", {"name": checked_name(queue)}))
+
+
+async def list_queues(engine: Engine) -> list[QueueDescription]:
+    return [_queue_of(queue) for queue in await _list(engine, "queue/list", {}, "queues", "name")]
+
+
+async def queue_tasks(engine: Engine, queue: str, *, limit: int | None = None) -> list[TaskDescription]:
+    """Lists the tasks by name, without their values. Dead tasks are in the queue QUEUE.dead."""
+    limit = None if limit is None else checked_count("limit", limit, 2**32 - 1)
+    return [_task_of(task) for task in await _list(engine, "queue/tasks", {"queue": checked_name(queue)}, "tasks", "task", limit)]
+
+
+async def describe_task(engine: Engine, queue: str, task: str) -> TaskDescription:
+    """Describes a task in any state. Raises Rejected (NO_TASK) if there is none."""
+    return _task_of(await _call(engine, "queue/task", {"queue": checked_name(queue), "task": checked_name(task)}), has_value=True)
+
+
+async def retry_tasks(engine: Engine, queue: str, task: str | None = None) -> Retried:
+    """Makes a failed or dead task due at once, or all of them, and resets the attempts."""
+    retried = await _call(engine, "queue/retry", {"queue": checked_name(queue), "task": _name_or_all(task)}, is_repeatable=False)
+    return Retried(int_field(retried, "tasks"), int_field(retried, "skipped"))
+
+
+async def cancel_task(engine: Engine, queue: str, task: str) -> TaskState:
+    """Deletes a task, or else its dead letter, and returns the state that it was in. A worker that runs it loses it."""
+    cancelled = await _call(engine, "queue/cancel", {"queue": checked_name(queue), "task": checked_name(task)}, is_repeatable=False)
+    state: TaskState = cancelled.get("state", "WAITING")
+    return state
+
+
+async def purge_queue(engine: Engine, queue: str) -> Purged:
+    """Deletes the tasks that are not running. Dead tasks are in the queue QUEUE.dead."""
+    purged = await _call(engine, "queue/purge", {"queue": checked_name(queue)}, is_repeatable=False)
+    return Purged(int_field(purged, "tasks"), int_field(purged, "running"))
+
+
+async def delete_queue(engine: Engine, queue: str) -> None:
+    """Deletes a queue that has no workers. The tasks' keys stay."""
+    await _call(engine, "queue/delete", {"name": checked_name(queue)}, is_repeatable=False)

@@ -1,0 +1,104 @@
+"""Puts tasks into a queue."""
+import secrets
+from collections.abc import Iterable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from typing import Literal, Self
+
+from ._engine import Engine, once_supported
+from ._errors import Lost, NotApplied, Rejected
+from ._failures import TASK_DELAY_MAX
+from ._grant import Grant
+from ._keys import refusal_by_guard
+from ._runtime import now
+from ._wire import Message, Value, checked_milliseconds, checked_name, encode
+
+TASKS_PER_CALL_MAX = 128
+BYTES_PER_CALL_MAX = 1 << 20
+
+Result = Literal["ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"]
+
+
+@dataclass(frozen=True)
+class NewTask:
+    """A task for enqueue_many(). Without a name, it gets `prefix` and random letters."""
+
+    value: Value
+    _: KW_ONLY
+    name: str | None = None
+    prefix: str = ""
+    delay: float = 0
+
+
+class Enqueued(str):
+    """A task's name, which also tells what happened to the task."""
+
+    result: Result
+
+    def __new__(cls, name: str, result: Result = "ENQUEUED") -> Self:
+        self = super().__new__(cls, name)
+        self.result = result
+        return self
+
+    @property
+    def is_new(self) -> bool:
+        """This is false if the task was skipped, because its name was taken."""
+        return self.result == "ENQUEUED"
+
+
+class Batch:
+    """The constructor runs on the caller's thread, so that the caller's iterables and mistakes stay off the IO thread."""
+
+    def __init__(self, queue: str, tasks: Iterable[Value | NewTask], if_absent: bool, unique_for: float, guard: Grant | None) -> None:
+        if isinstance(tasks, str | bytes | Mapping):
+            raise TypeError(f"expected a list of values or of NewTask, not one {type(tasks).__name__}")
+        listed = [task if isinstance(task, NewTask) else NewTask(task) for task in tasks]
+        if (if_absent or unique_for) and any(task.name is None for task in listed):
+            raise Rejected("INVALID_OPTIONS", "if_absent and unique_for need the task's name, because a random name is always new")
+        # The tasks of one call start in the order of their names.
+        stem = secrets.token_hex(11)
+        self._tasks: list[Message] = [{"task": checked_name(f"{task.prefix}{stem}{index:02x}" if task.name is None else task.name),
+                                       "payload": encode(task.value), "delay_ms": checked_milliseconds("delay", task.delay, TASK_DELAY_MAX)}
+                                      for index, task in enumerate(listed)]
+        size = sum(len(task["payload"].rstrip("=")) * 3 // 4 for task in self._tasks)
+        if len(listed) > TASKS_PER_CALL_MAX or (len(listed) > 1 and size > BYTES_PER_CALL_MAX):
+            raise Rejected("INVALID_REQUEST", f"one call enqueues at most {TASKS_PER_CALL_MAX} tasks with 1 MiB of values, all or none, "
+                                              f"not {len(listed)} with {size:,} bytes")
+        self._queue = checked_name(queue)
+        self._guard = guard
+        options = {"if_absent": bool(if_absent), "unique_for_ms": checked_milliseconds("unique_for", unique_for, TASK_DELAY_MAX),
+                   "guards": _key_guards(guard) if guard else []}
+        self._options = {name: value for name, value in options.items() if value}
+
+    async def enqueue(self, engine: Engine) -> list[Enqueued]:
+        if not self._tasks:
+            return []
+        if self._guard and self._guard.is_inherited:
+            raise refusal_by_guard(self._guard)
+        try:
+            answer = await once_supported(lambda: self._perform(engine))
+        except Rejected as error:
+            if error.reason == "GUARD_FAILED" and self._guard:
+                raise refusal_by_guard(self._guard) from None
+            raise
+        results = answer.get("results") or ["ENQUEUED"] * len(self._tasks)
+        return [Enqueued(task["task"], result) for task, result in zip(self._tasks, results, strict=True)]
+
+    async def _perform(self, engine: Engine) -> Message:
+        started_at = now()
+        while True:
+            try:
+                # Older servers know only the plain operation.
+                if len(self._tasks) == 1 and not self._options:
+                    return await engine.session().perform("enqueue", {"queue": self._queue, **self._tasks[0]})
+                return await engine.session().perform("enqueue_many", {"queue": self._queue, "tasks": self._tasks, **self._options})
+            except (Lost, NotApplied) as error:
+                # The session ended before the tasks were stored, so a new one can try again.
+                if now() >= started_at + engine.options.timeout:
+                    raise NotApplied(error.reason, error.message) from None
+
+
+def _key_guards(guard: Grant) -> list[Message]:
+    """A KeyGuard cannot ask that a task exists, but the cluster takes a deleted task away from its worker at once."""
+    return [{"key": compare["key"], "create_revision": compare["create_revision"]} if compare["target"] == "CREATE"
+            else {"key": compare["key"], "mod_revision_below": compare["mod_revision"]}
+            for compare in guard.compares if compare.get("result") != "GREATER"]

@@ -1,0 +1,67 @@
+"""How a task's function fails: what it can ask for, and what is reported to the cluster."""
+import traceback
+from collections.abc import Iterator
+
+from ._errors import Error, Unknown
+from ._wire import Message, checked_milliseconds, shorten
+
+TASK_DELAY_MAX = 30 * 24 * 3600
+
+# These errors are the cluster's fault, and no reason to use up a task's attempts.
+_REFUSALS = ("CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL")
+
+
+class RetryAfter(Exception):
+    """Raise this in a task's function to fail the attempt, and to choose the delay before the next one."""
+
+    def __init__(self, seconds: float, why: str = "") -> None:
+        super().__init__(seconds, why)
+        checked_milliseconds("the delay of RetryAfter", seconds, TASK_DELAY_MAX)
+        self.seconds = seconds
+        self.why = why
+
+    def __str__(self) -> str:
+        return self.why or f"{self.seconds} seconds"
+
+
+class DoNotRetry(Exception):
+    """Raise this in a task's function to move the task to the queue QUEUE.dead at once."""
+
+
+def report_of(failure: BaseException) -> Message:
+    """Returns the fields of the operation Failed."""
+    report: Message = {"error": shorten("".join(traceback.format_exception_only(failure)).strip(), 256)}
+    # A task group wraps what its tasks raise.
+    while isinstance(failure, BaseExceptionGroup) and len(failure.exceptions) == 1:
+        failure = failure.exceptions[0]
+    if isinstance(failure, RetryAfter):
+        report["retry_after_ms"] = checked_milliseconds("the delay of RetryAfter", failure.seconds, TASK_DELAY_MAX)
+    elif isinstance(failure, DoNotRetry):
+        report["do_not_retry"] = True
+    elif any(_is_refusal(each) for each in _related(failure, with_context=False)):
+        report["was_refused"] = True
+    return report
+
+
+def release_frames(failure: BaseException) -> None:
+    """An exception and its frames refer to each other, so their variables would stay until a full garbage collection."""
+    for each in _related(failure, with_context=True):
+        each.__traceback__ = None
+
+
+def _is_refusal(error: BaseException) -> bool:
+    return isinstance(error, Unknown) or (isinstance(error, Error) and error.reason in _REFUSALS)
+
+
+def _related(failure: BaseException, with_context: bool) -> Iterator[BaseException]:
+    """Yields the exception, its causes and its parts. The context is what was being handled when it was raised."""
+    pending: list[BaseException | None] = [failure]
+    seen: set[int] = set()
+    while pending:
+        each = pending.pop()
+        if each is not None and id(each) not in seen:
+            seen.add(id(each))
+            yield each
+            pending += [each.__cause__, each.__context__ if with_context else None]
+            if isinstance(each, BaseExceptionGroup):
+                pending += each.exceptions

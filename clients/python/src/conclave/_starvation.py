@@ -1,0 +1,39 @@
+"""Warns before functions that compute in Python keep the IO thread from renewing the sessions.
+
+A thread gives up the interpreter's lock for each system call, and then waits for it behind all threads that compute. A renewal
+makes about ten such calls, and has a third of the TTL.
+"""
+import asyncio
+import sys
+import time
+
+from ._runtime import log, now
+
+# The warning comes at a fraction of the delay at which renewals begin to fail.
+_DELAY_PER_TTL_MAX = 1 / 125
+_SAMPLES = 3
+
+
+class StarvationWatch:
+    def __init__(self, ttl: float) -> None:
+        self._ttl = ttl
+        self._late_samples = 0
+        self._has_warned = False
+
+    async def run(self) -> None:
+        pause = min(self._ttl / 50, 1.0)
+        while not self._has_warned:
+            started_at, cpu_before = now(), time.process_time()
+            await asyncio.sleep(pause)
+            self._on_sample(now() - started_at - pause, time.process_time() - cpu_before)
+
+    def _on_sample(self, delay: float, cpu_seconds: float) -> None:
+        # A process that was paused, or is short of a processor, is late too, but has not computed meanwhile.
+        is_late = min(delay, cpu_seconds) > max(self._ttl * _DELAY_PER_TTL_MAX, 4 * sys.getswitchinterval())
+        self._late_samples = self._late_samples + 1 if is_late else max(self._late_samples - 1, 0)
+        if self._late_samples >= _SAMPLES:
+            self._has_warned = True
+            log.warning("Conclave: threads that compute in Python delay each step of a renewal by about %d ms, so the session may expire "
+                        "and its work be lost. Python computes on one core anyway: run fewer functions at once in more processes, or "
+                        "use a ProcessPoolExecutor. Otherwise call sys.setswitchinterval(0.0005), or raise ttl from %g.",
+                        delay * 1000, self._ttl)
