@@ -54,6 +54,8 @@ class Batch:
         listed = [task if isinstance(task, NewTask) else NewTask(task) for task in tasks]
         if (if_absent or unique_for) and any(task.name is None for task in listed):
             raise Rejected("INVALID_OPTIONS", "if_absent and unique_for need the task's name, because a random name is always new")
+        if any(task.name is not None and task.prefix for task in listed):
+            raise Rejected("INVALID_OPTIONS", "prefix is for a random name, so a task has either a name or a prefix")
         # The tasks of one call start in the order of their names.
         stem = secrets.token_hex(11)
         self._tasks: list[Message] = [{"task": checked_name(f"{task.prefix}{stem}{index:02x}" if task.name is None else task.name),

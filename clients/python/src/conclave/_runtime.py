@@ -21,6 +21,10 @@ log = logging.getLogger("conclave")
 # A forked child closes its copies of these sockets, so that it can never disturb its parent's connections.
 sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
+# Starting a thread counts as slow from this many seconds.
+SLOW_START = 0.01
+
+_last_start_seconds = 0.0
 _loop: asyncio.AbstractEventLoop | None = None
 _start_lock = threading.RLock()
 # An event loop refers to its tasks only weakly.
@@ -94,16 +98,21 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
         except BaseException as error:
             future.set_exception(error)
 
-    def start(how: Callable[[], object]) -> None:
+    def start() -> None:
+        global _last_start_seconds
+        started_at = now()
+        threading.Thread(target=run, name=name, daemon=True).start()
+        _last_start_seconds = now() - started_at
+
+    def attempt(step: Callable[[], object]) -> None:
         try:
-            how()
+            step()
         except RuntimeError as error:
             future.set_exception(OSError(f"cannot start a thread: {error}"))
 
     # Thread.start() waits until the new thread runs. Among threads that compute, a few dozen such waits would keep the IO thread from
-    # renewing its sessions, so a short-lived thread does the waiting.
-    thread = threading.Thread(target=run, name=name, daemon=True)
-    start(lambda: _thread.start_new_thread(start, (thread.start,)))
+    # renewing its sessions, so a short-lived thread then does the waiting.
+    attempt(start if _last_start_seconds < SLOW_START else lambda: _thread.start_new_thread(attempt, (start,)))
     return future
 
 

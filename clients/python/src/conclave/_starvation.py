@@ -10,14 +10,15 @@ import time
 from ._runtime import log, now
 
 # The warning comes at a fraction of the delay at which renewals begin to fail.
-_DELAY_PER_TTL_MAX = 1 / 125
-_SAMPLES = 3
+_DELAY_PER_TTL_MAX = 1 / 200
+# The delays vary widely, so they are averaged. Each new one has this weight.
+_WEIGHT = 0.2
 
 
 class StarvationWatch:
     def __init__(self, ttl: float) -> None:
         self._ttl = ttl
-        self._late_samples = 0
+        self._mean_delay = 0.0
         self._has_warned = False
 
     async def run(self) -> None:
@@ -28,12 +29,12 @@ class StarvationWatch:
             self._on_sample(now() - started_at - pause, time.process_time() - cpu_before)
 
     def _on_sample(self, delay: float, cpu_seconds: float) -> None:
-        # A process that was paused, or is short of a processor, is late too, but has not computed meanwhile.
-        is_late = min(delay, cpu_seconds) > max(self._ttl * _DELAY_PER_TTL_MAX, 4 * sys.getswitchinterval())
-        self._late_samples = self._late_samples + 1 if is_late else max(self._late_samples - 1, 0)
-        if self._late_samples >= _SAMPLES:
+        limit = max(self._ttl * _DELAY_PER_TTL_MAX, 4 * sys.getswitchinterval())
+        # A process that was paused is late too, but has not computed meanwhile. And no single delay is enough for a warning.
+        self._mean_delay += _WEIGHT * (min(delay, cpu_seconds, 3 * limit) - self._mean_delay)
+        if self._mean_delay > limit:
             self._has_warned = True
-            log.warning("Conclave: threads that compute in Python delay each step of a renewal by about %d ms, so the session may expire "
+            log.warning("Conclave: threads that compute in Python delay each step of a renewal by %d ms or more, so the session may expire "
                         "and its work be lost. Python computes on one core anyway: run fewer functions at once in more processes, or "
                         "use a ProcessPoolExecutor. Otherwise call sys.setswitchinterval(0.0005), or raise ttl from %g.",
-                        delay * 1000, self._ttl)
+                        self._mean_delay * 1000, self._ttl)

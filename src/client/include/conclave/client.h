@@ -135,7 +135,8 @@ class [[nodiscard]] Client {
   // kRejected (IS_A_POOL, INVALID_REQUEST).
   [[nodiscard]] std::expected<Consumer, Error> consume(std::vector<std::string> queues, ConsumerOptions options = {});
   // Puts the key QUEUE/TASK, which is not handed out before `delay` has passed. Task names are unique within a queue.
-  // If the task is already running, it runs again with the new value.
+  // If the task is already running, it runs again with the new value. In a queue with the setting `unique_for`, the
+  // task may be skipped instead, which only enqueue() tells.
   [[nodiscard]] std::expected<void, Error> put_task(const std::string& queue, const std::string& task,
                                                     const std::string& value,
                                                     std::chrono::milliseconds delay = std::chrono::milliseconds(0));
