@@ -1,6 +1,6 @@
 # The helpers of the commands are a separate library, so that they can be tested.
 conclave_library(conclave_cli
-  SOURCES framework/closest_match.cc framework/command_line.cc framework/common.cc framework/config.cc framework/durations.cc calls/endpoints.cc framework/event_waiter.cc framework/failure.cc
+  SOURCES framework/closest_match.cc framework/command_line.cc framework/common.cc framework/config.cc framework/confirmation.cc framework/durations.cc calls/endpoints.cc framework/event_waiter.cc framework/failure.cc
           framework/files.cc help/help_texts.cc bench/histogram.cc output/json.cc framework/password.cc calls/prefix.cc process/guardian.cc process/keeper.cc
           process/process_table.cc process/supervisor.cc output/table.cc calls/watch_feed.cc calls/with_client.cc
   DEPENDS conclave_base conclave_client conclave_env conclave_json conclave_net conclave_proto CLI11::CLI11 Threads::Threads)

@@ -96,7 +96,8 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
                           .secret = random_secret(random),
                           .ttl = options.ttl,
                           .description = options.description,
-                          .jeopardy_max = clamp_timeout(options.jeopardy_max)};
+                          .jeopardy_max = clamp_timeout(options.jeopardy_max),
+                          .request_timeout = io->request_timeout()};
   const auto handle =
       std::make_shared<SessionHandle>(SessionHandle{.io = io, .id = core.id, .view = std::make_shared<SessionView>()});
   auto opened = io->post_and_wait<void>([core = std::move(core), options = std::move(options), view = handle->view](

@@ -208,6 +208,22 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
   if (answer.status.message.starts_with(client::reason::kWrongCluster)) {
     return {kUnavailable, text, "Check CONCLAVE_CLUSTER_ID and the endpoints. A restored cluster has a new id."};
   }
+  const std::shared_ptr<const net::Credentials>& credentials = endpoints_[answer.endpoint].credentials;
+  if (credentials && client::is_unauthenticated(answer.status)) {
+    return {kPermission,
+            fmt::format("{}: authentication failed: there is no user '{}' with this password",
+                        endpoints_[answer.endpoint].text(), credentials->user),
+            "Check --user and the password, which comes from --password-file, CONCLAVE_PASSWORD or the terminal."};
+  }
+  if (credentials && answer.status.code == net::grpc_code::kDeadlineExceeded) {
+    return {kUnavailable, fmt::format("{} ({})", text, client::kLoginDelayHint),
+            "Nothing was changed. If a password was mistyped just now, wait or raise --timeout."};
+  }
+  if (client::reason_of_temporary_failure(answer.status.message) == client::reason::kNoSpace) {
+    return {kUnavailable, text,
+            "The quota or the leader's disk is full; nothing was done. `conclave status` says which. Delete keys, or "
+            "raise the quota with `conclave setting quota`."};
+  }
   if (client::is_access_refusal(answer.status)) return access_failure(client::reason_of(answer.status), text);
   if (answer.status.message.find("does not speak TLS") != std::string::npos) {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
@@ -218,6 +234,11 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
   if (answer.status.message.starts_with("TLS:")) {
     return {kUnavailable, text,
             "The server is reachable. --cacert names the CA to trust, and --cert and --key identify the client."};
+  }
+  if (answer.status.message.ends_with("etcdserver: not capable")) {
+    return {answer.status.code == net::grpc_code::kUnavailable ? kUnavailable : kNegativeResult, text,
+            "The cluster's feature level is too low. Upgrade all servers and, if the level is held, run `conclave "
+            "setting feature-level raise`."};
   }
   if (answer.status.message.ends_with("unhealthy cluster")) {
     return {kNegativeResult, text,
@@ -243,6 +264,9 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
     case net::grpc_code::kDeadlineExceeded:
     case net::grpc_code::kUnavailable:
       if (answer.status.message.starts_with(client::kPeersMissingPrefix)) return {kUnavailable, text, ""};
+      if (client::reason_of_temporary_failure(answer.status.message) == client::reason::kNoQuorum) {
+        return {kUnavailable, text, "The server has no quorum; nothing was changed. See `conclave status`."};
+      }
       return {kUnavailable, text,
               size() == 1 ? "Is a server running there? --endpoints or CONCLAVE_ENDPOINTS name the servers to ask."
                           : "No server could handle the request; nothing was changed."};

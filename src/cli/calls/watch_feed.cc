@@ -10,6 +10,9 @@ namespace {
 
 // The delay before reopening a broken watch. It limits load during an election, and is too short for users to notice.
 constexpr Duration kReopenPause = std::chrono::milliseconds(50);
+// A quiet key has no events that would advance the start revision. Without progress, the watch could not resume once
+// that revision is compacted, although it has missed nothing.
+constexpr Duration kProgressInterval = std::chrono::seconds(1);
 
 }  // namespace
 
@@ -19,9 +22,11 @@ WatchFeed::WatchFeed(Endpoints& endpoints, etcdserverpb::WatchCreateRequest requ
       callbacks_(std::move(events)),
       endpoint_index_(endpoints.calls().preferred_endpoint()) {
   open();
+  request_progress_later();
 }
 
 WatchFeed::~WatchFeed() {
+  endpoints_.loop().cancel(progress_timer_);
   endpoints_.loop().cancel(reopen_timer_);
 }
 
@@ -63,6 +68,15 @@ void WatchFeed::reopen_later() {
   });
 }
 
+void WatchFeed::request_progress_later() {
+  progress_timer_ = endpoints_.loop().call_at(endpoints_.loop().now() + kProgressInterval, [this] {
+    etcdserverpb::WatchRequest request;
+    request.mutable_progress_request();
+    if (call_ && !has_ended_ && reopen_timer_ == 0) call_->send(request.SerializeAsString());
+    request_progress_later();
+  });
+}
+
 void WatchFeed::on_message(ByteView message) {
   if (has_ended_) return;
   etcdserverpb::WatchResponse response;
@@ -88,6 +102,10 @@ void WatchFeed::on_message(ByteView message) {
     }
     if (response.watch_id() == -1) return failed(kUsage, response.cancel_reason());
     return reopen_later();
+  }
+  // Progress never overtakes an event.
+  if (!response.created() && response.events_size() == 0 && request_.start_revision() != 0) {
+    request_.set_start_revision(std::max(request_.start_revision(), response.header().revision() + 1));
   }
   for (const mvccpb::Event& event : response.events()) {
     request_.set_start_revision(std::max(request_.start_revision(), event.kv().mod_revision() + 1));

@@ -31,6 +31,7 @@ class WatchFeed {
   void open_stream();
   void on_message(ByteView message);
   void reopen_later();
+  void request_progress_later();
 
   Endpoints& endpoints_;
   etcdserverpb::WatchCreateRequest request_;  // Its start revision advances as events arrive.
@@ -38,6 +39,7 @@ class WatchFeed {
   size_t endpoint_index_;
   std::unique_ptr<net::ClientCall> call_;
   net::TimerId reopen_timer_ = 0;
+  net::TimerId progress_timer_ = 0;
   bool has_ended_ = false;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

@@ -3,7 +3,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <iostream>
 #include <limits>
 
 #include <fmt/format.h>
@@ -11,6 +10,7 @@
 #include "base/bytes.h"
 #include "cli/coordinate/claim_command.h"
 #include "cli/coordinate/list_commands.h"
+#include "cli/framework/confirmation.h"
 #include "cli/output/quoting.h"
 
 namespace conclave::cli {
@@ -29,14 +29,7 @@ struct Arguments {
 
 Outcome<> confirm(const Arguments& arguments, const std::string& question) {
   if (arguments.skips_confirmation) return {};
-  if (::isatty(STDIN_FILENO) != 1) {
-    return failed(kUsage, question, "Nothing was changed. Outside a terminal, answer with --yes.");
-  }
-  fmt::print(stderr, "{} [y/N] ", escape_controls(question));
-  std::string answer;
-  std::getline(std::cin, answer);
-  if (answer == "y" || answer == "Y" || answer == "yes") return {};
-  return failed(kNegativeResult, "nothing was changed");
+  return ask_for_confirmation(question);
 }
 
 void print_result(const std::string& text) {

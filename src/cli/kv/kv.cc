@@ -15,6 +15,7 @@
 #include "cli/calls/watch_feed.h"
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/confirmation.h"
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/files.h"
@@ -37,6 +38,7 @@ struct Arguments {
   bool prefix = false;
   bool serializable = false;
   bool keys_only = false;
+  bool skips_confirmation = false;
   [[nodiscard]] bool json() const { return output == "json"; }
 };
 
@@ -142,6 +144,11 @@ int get(const Arguments& arguments) {
 int del(const Arguments& arguments) {
   auto endpoints = open_endpoints(arguments.common);
   if (!endpoints) return report(endpoints.error());
+  // An unset variable in the shell leaves the prefix empty. Scripts are not asked, because they could not answer.
+  if (arguments.prefix && arguments.key.empty() && !arguments.skips_confirmation && can_ask_for_confirmation()) {
+    const Outcome<> confirmed = ask_for_confirmation("Delete every key of the cluster, with all locks and tasks?");
+    if (!confirmed) return report(confirmed.error());
+  }
   etcdserverpb::DeleteRangeRequest request;
   set_range(arguments, request);
   const auto answer = endpoints->write<etcdserverpb::DeleteRangeResponse>("/etcdserverpb.KV/DeleteRange", request);
@@ -255,6 +262,7 @@ void add_kv(const Command& top) {
   const Command deleting = verb("del", "delete keys; exit code 1 if there were none", {"table", "json", "value"});
   deleting.add_required("KEY", arguments->key, "");
   deleting.add_switch("--prefix", arguments->prefix, "all keys that begin with KEY");
+  deleting.add_switch("--yes", arguments->skips_confirmation, "do not ask in a terminal before deleting every key");
   deleting.on_run([arguments] { return del(*arguments); });
 
   const Command watching =

@@ -76,6 +76,10 @@ class SessionCore::Impl {
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
 
+  [[nodiscard]] Instant request_deadline(Instant now) const {
+    return options_.request_timeout > Duration() ? now + options_.request_timeout : kNever;
+  }
+
   const SessionCoreOptions options_;
   SessionStatus status_;
   Instant safe_until_ = Instant::min();
@@ -373,7 +377,8 @@ OperationId SessionCore::acquire(Instant now, AcquireOptions options) {
       static_cast<uint32_t>(std::clamp<int64_t>(to_milliseconds(options.lock_delay), 0, UINT32_MAX)));
   acquire.set_note(options.note);
   acquire.set_while_holding(options.while_holding);
-  const Instant deadline = options.timeout > Duration() ? now + options.timeout : kNever;
+  Instant deadline = options.try_once ? impl_->request_deadline(now) : kNever;
+  if (options.timeout > Duration()) deadline = now + options.timeout;
   return impl_->operations_.claim(now, std::move(request), std::move(options.names), deadline);
 }
 OperationId SessionCore::campaign(Instant now, std::string name, std::string value, int32_t priority) {
@@ -409,7 +414,7 @@ OperationId SessionCore::proclaim(Instant now, const std::string& name, int64_t 
   proclaim.set_name(name);
   proclaim.set_token(token);
   proclaim.set_value(std::move(value));
-  return impl_->operations_.submit(now, std::move(request), {name});
+  return impl_->operations_.submit(now, std::move(request), {name}, impl_->request_deadline(now));
 }
 OperationId SessionCore::resign(Instant now, const std::string& name, int64_t token) {
   v1::SessionRequest request;
@@ -428,7 +433,7 @@ OperationId SessionCore::update_member(Instant now, const std::string& name, std
   update.set_group(membership->group());
   update.set_member(membership->member());
   update.set_value(std::move(value));
-  return impl_->operations_.submit(now, std::move(request), {name});
+  return impl_->operations_.submit(now, std::move(request), {name}, impl_->request_deadline(now));
 }
 OperationId SessionCore::leave(Instant now, const std::string& name, int64_t token) {
   const std::optional<v1::Membership> membership = parse_member_name(name);
@@ -461,7 +466,8 @@ OperationId SessionCore::give_back(Instant now, const std::string& pool, const s
   return impl_->operations_.submit(now, std::move(request));
 }
 OperationId SessionCore::submit_queue_request(Instant now, v1::SessionRequest request) {
-  return impl_->operations_.submit(now, std::move(request));
+  const bool enqueues = request.has_enqueue() || request.has_enqueue_many();
+  return impl_->operations_.submit(now, std::move(request), {}, enqueues ? impl_->request_deadline(now) : kNever);
 }
 void SessionCore::observe(Instant, const std::string& name, bool candidates) {
   impl_->elections_.observe(name, candidates);

@@ -51,6 +51,9 @@ struct SessionCoreOptions {
   std::string description;
   // A session that stays in jeopardy for this long is treated as expired.
   Duration jeopardy_max = std::chrono::seconds(45);
+  // Limits the operations that neither wait for others nor give something up, such as a try-lock or an enqueue. Zero
+  // means no limit.
+  Duration request_timeout{};
 };
 
 // Identifies an operation to its caller. It is not the sequence number on the wire.

@@ -76,8 +76,9 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   return id;
 }
 
-OperationId SessionOperations::submit(Instant now, v1::SessionRequest request, std::vector<std::string> names) {
-  return add(now, {.request = std::move(request), .names = std::move(names)});
+OperationId SessionOperations::submit(Instant now, v1::SessionRequest request, std::vector<std::string> names,
+                                      Instant deadline) {
+  return add(now, {.request = std::move(request), .names = std::move(names), .deadline = deadline});
 }
 
 OperationId SessionOperations::claim(Instant now, v1::SessionRequest request, std::vector<std::string> names,
@@ -359,9 +360,16 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     operation.in_doubt = operation.request.again();
     operation.stage = Stage::kReadyToSend;
     operation.retry_at = now + kSessionRetryDelay;
+    operation.refusal_reason = reason;
+    operation.refusal_message = error.message();
+    // Another attempt could not be answered in time, and would only make the outcome unknown.
+    if (operation.deadline != kNever && operation.retry_at + kSessionRetryDelay > operation.deadline) {
+      operation.retry_at = std::max(operation.retry_at, operation.deadline);
+    }
     return false;
   }
-  if (reason == reason::kNotYet && !operation.claims && now < operation.started_at + kFeatureLevelTimeout) {
+  if (reason == reason::kNotYet && !operation.claims && now < operation.started_at + kFeatureLevelTimeout &&
+      now + 2 * kSessionRetryDelay < operation.deadline) {
     // The refusal is final for this sequence number, so retry with a new one.
     reset_sequence(operation);
     operation.in_doubt = false;
@@ -398,6 +406,7 @@ void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Cla
   Operation& operation = operations_.at(id);
   if (!operation.claims || operation.cancel != 0) return;
   operation.in_doubt = false;
+  operation.refusal_reason.clear();
   unanswered_sequences_.erase(sequence);
   operation.stage = Stage::kQueuedAtServer;
   bool lost = false;
@@ -420,6 +429,7 @@ void SessionOperations::on_joined(Instant now, uint64_t sequence, const v1::Join
   if (!operation.claims) return on_done(now, sequence, true);
   if (operation.cancel != 0) return;
   operation.in_doubt = false;
+  operation.refusal_reason.clear();
   unanswered_sequences_.erase(sequence);
   operation.stage = Stage::kQueuedAtServer;
   if (!joined.waits()) {
@@ -610,15 +620,36 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
 
 // ---- Timeouts ----
 
+// TIMED_OUT means that a wait was too long. An operation that never came to wait reports what kept it from that.
+void SessionOperations::time_out(Instant now, OperationId id) {
+  Operation& operation = operations_.at(id);
+  const bool was_refused = !operation.refusal_reason.empty();
+  const bool is_wait = operation.claims && !operation.request.acquire().try_();
+  const bool had_no_effect = operation.stage == Stage::kReadyToSend && !operation.in_doubt;
+  std::string reason = was_refused ? operation.refusal_reason : is_wait ? reason::kTimedOut : reason::kNoServer;
+  std::string message = was_refused ? operation.refusal_message : "no server answered in time";
+  if (had_no_effect && (was_refused || !is_wait)) {
+    finish_operation(now, id, Outcome::kNotApplied, std::move(reason), std::move(message));
+  } else if (operation.claims) {
+    REACHED(client_acquire_timed_out);
+    begin_cancel(now, id, Outcome::kNotApplied, std::move(reason));
+  } else {
+    operation.deadline = kNever;
+    report_outcome(operation, {.operation = id,
+                               .outcome = Outcome::kUnknown,
+                               .reason = reason::kUnknownOutcome,
+                               .message = "the request may or may not take effect: " + message});
+  }
+}
+
 void SessionOperations::tick(Instant now) {
   std::vector<OperationId> late;
   for (const auto& [id, operation] : operations_) {
-    if (operation.claims && operation.cancel == 0 && operation.deadline <= now) late.push_back(id);
+    if (operation.cancel == 0 && operation.deadline <= now) late.push_back(id);
   }
-  for (const OperationId id : late) {
-    REACHED(client_acquire_timed_out);
-    begin_cancel(now, id, Outcome::kNotApplied, reason::kTimedOut);
-  }
+  // Ending one operation sends the others, which must not happen to those whose time is up too.
+  for (const OperationId id : late) operations_.at(id).retry_at = now + kSessionRetryDelay;
+  for (const OperationId id : late) time_out(now, id);
   for (auto& [id, operation] : operations_) {
     if (operation.cancel == 0 || operation.cancel_deadline > now || operation.suppress_outcome) continue;
     REACHED(client_cancel_unanswered);

@@ -24,8 +24,10 @@ class SessionOperations {
  public:
   SessionOperations(const SessionStatus& session, SessionOutbox& outbox) : session_status_(session), outbox_(outbox) {}
 
-  // Starts an operation that does not acquire a claim.
-  OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {});
+  // Starts an operation that does not acquire a claim. If its outcome is unknown at `deadline`, it is reported as that
+  // and continues in the background.
+  OperationId submit(Instant now, v1::SessionRequest request, std::vector<std::string> names = {},
+                     Instant deadline = kNever);
   // Starts an acquire or a campaign, which is cancelled at `deadline`.
   OperationId claim(Instant now, v1::SessionRequest request, std::vector<std::string> names, Instant deadline);
   OperationId join(Instant now, v1::SessionRequest request, const std::string& name);
@@ -70,6 +72,9 @@ class SessionOperations {
     Instant started_at{};
     Instant deadline = kNever;
     Instant retry_at = Instant::min();
+    // Why a server refused the last attempt, until one is accepted.
+    std::string refusal_reason;
+    std::string refusal_message;
     // Set while the operation is being cancelled: the cancel operation, the outcome to report, and when to stop waiting
     // for the server.
     OperationId cancel = 0;
@@ -95,6 +100,7 @@ class SessionOperations {
                         bool was_held = false);
   void report_outcome(Operation& operation, OperationEnded ended);
   void begin_cancel(Instant now, OperationId id, Outcome outcome, std::string reason);
+  void time_out(Instant now, OperationId id);
   void release_orphaned_claim(Instant now, const std::string& name, int64_t token);
 
   void on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed);

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "client/claims/held_claims.h"
+#include "client/core/session_operations.h"
 #include "conclave/reasons.h"
 
 namespace conclave::client {
@@ -68,6 +69,7 @@ struct SessionManager::ManagedSession {
   ElectionObservers observers;
   OpenCallback opened;
   std::string open_refusal_message;  // the message to report if opening is refused
+  std::optional<Error> open_failure;  // the last temporary refusal, which explains a timeout
   bool was_opened = false;           // The session has been safe at least once.
   std::move_only_function<void(bool)> closed;
   net::TimerId timer = 0;  // the timeout for opening or closing
@@ -109,9 +111,10 @@ void SessionManager::open(SessionCoreOptions core, const SessionOptions& options
   managed.timer = loop_.call_at(now + timeout, [this, id] {
     ManagedSession* const late = find(id);
     if (late == nullptr || !late->opened) return;
+    if (late->open_failure) return give_up_opening(*late, Error(*late->open_failure));
     const std::string& failure = stream_.last_failure();
     give_up_opening(*late,
-                    {ErrorKind::kNotApplied, reason::kNoServer,
+                    {ErrorKind::kNotApplied, stream_.last_failure_reason(),
                      fmt::format("no server opened the session in time{}{}", failure.empty() ? "" : ": ", failure)});
   });
   sessions_.emplace(id, std::move(made));
@@ -451,6 +454,10 @@ void SessionManager::on_response(Instant now, const v1::SessionResponse& respons
   }
   if (response.sequence() == 0 && response.error().reason() == reason::kCorrupt) {
     managed->open_refusal_message = "the cluster has the CORRUPT alarm; see `conclave status`";
+  }
+  if (managed->opened && is_transient(response.error().reason())) {
+    managed->open_failure = Error{ErrorKind::kNotApplied, response.error().reason(),
+                                  fmt::format("the session was not opened: {}", response.error().message())};
   }
   managed->core.on_response(now, response);
   process_output(*managed);

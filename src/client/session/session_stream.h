@@ -62,6 +62,8 @@ class SessionStream {
   [[nodiscard]] Instant next_deadline() const;
   // Returns a human-readable description of why the last stream ended.
   [[nodiscard]] const std::string& last_failure() const { return last_failure_; }
+  // Returns the stable reason of that failure: NO_SERVER, unless a server refused the stream or the login.
+  [[nodiscard]] std::string last_failure_reason() const { return reason_of_temporary_failure(last_failure_); }
 
  private:
   struct SentKeepAlive {

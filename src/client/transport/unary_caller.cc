@@ -32,6 +32,11 @@ constexpr Duration kBackoffMax = 200ms;
 
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
+  // Every server enforces these limits alike, and waiting frees nothing.
+  if (status.message.starts_with("QUEUE_FULL") || status.message.starts_with("TOO_MANY_QUEUES") ||
+      status.message.starts_with("TOO_MANY_POOLS")) {
+    return true;
+  }
   if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthyMessage) return true;
   return status.code != net::grpc_code::kCancelled && status.code != net::grpc_code::kDeadlineExceeded &&
          status.code != net::grpc_code::kInternal && status.code != net::grpc_code::kUnavailable &&
@@ -78,6 +83,12 @@ std::string reason_of(const net::GrpcStatus& status) {
     if (word.size() > 2) return word;
   }
   return fmt::format("GRPC_{}", status.code);
+}
+
+std::string reason_of_temporary_failure(std::string_view text) {
+  if (text.contains(reason::kNoSpace) || text.contains("database space exceeded")) return reason::kNoSpace;
+  if (text.contains(reason::kOverloaded) || text.contains("too many requests")) return reason::kOverloaded;
+  return text.contains(reason::kNoQuorum) || text.contains(kNoLeaderMessage) ? reason::kNoQuorum : reason::kNoServer;
 }
 
 struct UnaryCaller::Call {
@@ -127,10 +138,11 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
              [this, done = std::move(done)](Answer answer) mutable {
                if (is_shut_down_) return done(std::unexpected(client_closed()));
                if (answer.status.ok()) return done(std::move(answer.message));
-               Error error{
-                   ErrorKind::kNotApplied,
-                   answer.status.code == net::grpc_code::kResourceExhausted ? reason::kOverloaded : reason::kNoServer,
-                   fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+               Error error{ErrorKind::kNotApplied, reason_of_temporary_failure(answer.status.message),
+                           fmt::format("{}: {}", endpoints_[answer.endpoint].text(), answer.status.message)};
+               if (error.reason == reason::kNoServer && answer.status.code == net::grpc_code::kResourceExhausted) {
+                 error.reason = reason::kOverloaded;
+               }
                if (answer.may_have_applied) {
                  error.kind = ErrorKind::kOutcomeUnknown;
                  error.reason = reason::kUnknownOutcome;
@@ -199,6 +211,8 @@ void UnaryCaller::log_in(size_t endpoint, Duration timeout, AnswerCallback on_re
                  set_token(response.token());
                } else if (answer.status.ok()) {
                  answer.status = {net::grpc_code::kInternal, "the answer to a login contains no token"};
+               } else if (answer.status.code == net::grpc_code::kDeadlineExceeded) {
+                 answer.status.message += fmt::format(" ({})", kLoginDelayHint);
                }
                on_result(std::move(answer));
              });
@@ -229,6 +243,7 @@ void UnaryCaller::forget_token(const std::string& refused) {
 
 void UnaryCaller::authorize_with(const std::string& header) {
   credentials_ = nullptr;
+  sends_password_ = true;
   for (const auto& channel : channels_) channel->set_metadata("authorization", header);
 }
 
@@ -244,7 +259,8 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
   channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
     // A second attempt with a wrong password would only lengthen the delay that follows it.
-    if (is_wrong_password(status)) return on_answer(call, status, response);
+    if (is_wrong_password(status) || (sends_password_ && is_unauthenticated(status)))
+      return on_answer(call, status, response);
     const bool is_cut_off = status.ok() && has_no_leader(response);
     if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
     try_next_endpoint(
@@ -282,7 +298,9 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
 void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error) {
   cluster_choice_.on_call_failed(error);
   // The order of the endpoints must not decide whether the call is retried, or which error it reports.
-  if (call->servers_tried == 0 || significance_of(error) >= significance_of(call->failure.status)) {
+  // An attempt that was cut short by the call's own end says nothing new either.
+  const bool is_cut_short = error.code == net::grpc_code::kDeadlineExceeded && loop_.now() >= call->end;
+  if ((call->servers_tried == 0 && !is_cut_short) || significance_of(error) >= significance_of(call->failure.status)) {
     call->failure = {.status = error, .message = {}, .endpoint = call->endpoint};
   }
   call->endpoint = (call->endpoint + 1) % endpoints_.size();
@@ -291,7 +309,11 @@ void UnaryCaller::try_next_endpoint(const std::shared_ptr<Call>& call, const net
     return finish(call, std::move(call->failure));
   call->servers_tried = 0;
   call->has_surveyed = false;
-  loop_.call_at(std::min(loop_.now() + call->backoff, call->end), [this, call] { attempt(call); });
+  // A write that is sent just before the end would have an unknown outcome, although all others were refused.
+  const Instant next = loop_.now() + call->backoff;
+  const bool is_too_late =
+      next >= call->end || (is_not_applied(call->failure.status) && next + kBackoffMax > call->end);
+  loop_.call_at(is_too_late ? call->end : next, [this, call] { attempt(call); });
   call->backoff = std::min(2 * call->backoff, kBackoffMax);
 }
 

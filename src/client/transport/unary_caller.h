@@ -27,6 +27,12 @@ inline constexpr std::string_view kPeersMissingPrefix = "no answer from ";
 // Returns the reason at the start of a conclave.v1 error message, or "GRPC_" and the status code.
 [[nodiscard]] std::string reason_of(const net::GrpcStatus& status);
 
+// Returns NO_QUORUM, NO_SPACE or OVERLOADED if the text contains such a refusal of either API, and otherwise NO_SERVER.
+[[nodiscard]] std::string reason_of_temporary_failure(std::string_view text);
+
+// Explains a timeout of a call that had to have its password checked.
+inline constexpr std::string_view kLoginDelayHint = "after wrong passwords, a login is delayed by up to 30 s";
+
 class UnaryCaller {
  public:
   enum class RetryPolicy : uint8_t {
@@ -96,6 +102,7 @@ class UnaryCaller {
   ClusterChoice cluster_choice_;
   std::shared_ptr<const net::Credentials> credentials_;
   std::string token_;
+  bool sends_password_ = false;
   bool is_access_control_off_ = false;  // according to the last login
   size_t preferred_endpoint_ = 0;
   bool is_shut_down_ = false;

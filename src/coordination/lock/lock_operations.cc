@@ -105,7 +105,8 @@ Plan AcquireOperation::plan(const OperationContext& context) {
   const LeaseId lease = lease_of(context.session);
   if (acquire.at_once() > 1 && backend_.feature_level() < kSharedLocksFeatureLevel) {
     return Refusal{kFailedPrecondition, "NOT_YET",
-                   "the cluster is being upgraded: locks that several may hold work once all its servers know them"};
+                   "shared locks need feature level 2: upgrade all servers and, if the level is held, run `conclave "
+                   "setting feature-level raise`"};
   }
   if (context.names.size() > 1 && !acquire.while_holding()) {
     const bool holds_others = context.has_other_claims_in_flight || claims_.count_of(context.session) > 0;

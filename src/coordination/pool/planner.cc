@@ -599,6 +599,7 @@ void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t 
   while (steps.size() < steps_max && recalled_count_ < moving_max && !over_capacity_workers_.empty()) {
     WorkerState& member = workers_.at(*over_capacity_workers_.begin());
     if (member.movable_items.empty()) clear_recall_backoff(member);
+    if (!member.is_registered) leavers_return_by_ = now + kRecallTimeout;
     WorkerState* const heir = find_serving_worker(member.name);
     const bool inherits = heir != nullptr && heir != &member && has_room(*heir);
     recall(now, *member.movable_items.back(), inherits ? heir : least_loaded_worker(), steps);
@@ -617,6 +618,10 @@ Planner::Entry* Planner::pick_item_to_move(const WorkerState& member) {
 
 void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max) {
   if (!over_capacity_workers_.empty() || !free_items_.empty() || !reserved_items_.empty()) return;
+  // A worker that leaves for a restart keeps its items from the workers that they are counted for. Until it has
+  // returned them all, the loads only look uneven.
+  const auto has_left = [](const auto& each) { return !each.second.is_registered && each.second.owned_items > 0; };
+  if (now < leavers_return_by_ && std::ranges::any_of(workers_, has_left)) return;
   const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
   while (steps.size() < steps_max && recalled_count_ < moving_max && !available_workers_.empty() &&
          !donor_workers_.empty()) {

@@ -262,6 +262,7 @@ class Planner {
 
   Settings settings_;
   Instant loaded_at_{};
+  Instant leavers_return_by_{};  // when the last recall from a worker that has left times out
   Items items_;
   std::unordered_map<const Entry*, ItemHistory> histories_;
   ItemList free_items_;

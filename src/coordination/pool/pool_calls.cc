@@ -116,7 +116,7 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
     } else if (host().feature_level() < kPoolsFeatureLevel) {
       fail(native_error(GrpcCode::kFailedPrecondition, "NOT_YET",
                         "pools need feature level 3: upgrade all servers and, if the level is held, run `conclave "
-                        "feature-level raise`"));
+                        "setting feature-level raise`"));
     } else if (is_queue(view(), pool())) {
       fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {

@@ -266,6 +266,29 @@ TEST_F(PoolsTest, AnItemWaitsForAWorkerThatRestarts) {
   EXPECT_EQ(owner_of("a"), "w1 on 3");
 }
 
+TEST_F(PoolsTest, AWorkerThatRestartsMovesNoItemOfTheOthers) {
+  for (const int64_t session : {1, 2, 3}) (void)round_trip(serve_of(session, 1, fmt::format("w{}", session)));
+  for (int i = 0; i < 30; ++i) make(std::to_string(i));
+  v1::SessionRequest stop = TestStream::operation_of(2, 2);
+  stop.mutable_stop_serving()->set_pool("p");
+  stop.mutable_stop_serving()->set_worker("w2");
+  (void)round_trip(stop);
+  uint64_t sequence = 2;
+  for (const char* recalled : {"w2 w1 on 2", "w2 w3 on 2"}) {
+    for (int i = 0; i < 30; ++i) {
+      const std::string item = std::to_string(i);
+      if (owner_of(item) != recalled) continue;
+      v1::SessionRequest back = TestStream::operation_of(2, ++sequence);
+      back.mutable_give_back()->set_pool("p");
+      back.mutable_give_back()->set_item(item);
+      back.mutable_give_back()->set_token(token_of(item));
+      back.mutable_give_back()->set_keep_ms(30'000);
+      EXPECT_EQ(round_trip(back).find('?'), std::string::npos);
+    }
+  }
+  EXPECT_EQ(sequence, 12U);
+}
+
 TEST_F(PoolsTest, OutagesHoldNoItemBackAndAnOperatorCanReleaseOne) {
   make("a");
   int64_t session = 10;

@@ -5,12 +5,12 @@
 
 namespace conclave::coordination {
 
-inline constexpr Refusal kQueuesNotEnabled{
-    keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
-    "queues need feature level 4: upgrade all servers and, if the level is held, run `conclave feature-level raise`"};
-inline constexpr Refusal kQueueControlsNotEnabled{
-    keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
-    "this needs feature level 6: upgrade all servers and, if the level is held, run `conclave feature-level raise`"};
+inline constexpr Refusal kQueuesNotEnabled{keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
+                                           "queues need feature level 4: upgrade all servers and, if the level is "
+                                           "held, run `conclave setting feature-level raise`"};
+inline constexpr Refusal kQueueControlsNotEnabled{keyspace::GrpcCode::kFailedPrecondition, "NOT_YET",
+                                                  "this needs feature level 6: upgrade all servers and, if the level "
+                                                  "is held, run `conclave setting feature-level raise`"};
 inline constexpr Refusal kIsAPool{keyspace::GrpcCode::kFailedPrecondition, "IS_A_POOL",
                                   "a pool has that name, so its keys are items and not tasks"};
 inline constexpr Refusal kKeyIsNoTask{keyspace::GrpcCode::kFailedPrecondition, "NAME_TAKEN",

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator
 from ._choice import ClusterChoice
 from ._errors import NotApplied, Rejected, Unknown
 from ._http import ConnectionPool, NoAnswer, NotSent, describe
-from ._operations import RETRY_DELAY
+from ._operations import RETRY_DELAY, TRANSIENT_REASONS
 from ._options import Endpoint, Options
 from ._runtime import log, now, spawn
 from ._wire import Message
@@ -49,6 +49,7 @@ class Failover:
         self._index = random.SystemRandom().randrange(len(options.endpoints))
         self._failures = 0
         self._causes: dict[Endpoint, str] = {}
+        self._reasons: dict[Endpoint, str] = {}
         self.pool = ConnectionPool(options.endpoints[self._index], options)
 
     def advance(self) -> None:
@@ -59,6 +60,7 @@ class Failover:
     def on_success(self) -> None:
         self._failures = 0
         self._causes.clear()
+        self._reasons.clear()
 
     def on_failure(self, pool: ConnectionPool, error: Exception) -> float:
         """Moves to the next server, and returns how long to wait before trying it."""
@@ -66,11 +68,16 @@ class Failover:
         # Concurrent calls fail together, and only the first of them counts.
         if pool is self.pool:
             self._causes[pool.endpoint] = error.message if isinstance(error, Rejected) else describe(error)
+            self._reasons[pool.endpoint] = error.reason if isinstance(error, Rejected) else "NO_SERVER"
             self._failures += 1
             if self._failures == servers + 2:
                 log.warning("Conclave: %s; still trying", self.trouble())
             self.advance()
         return 0 if self._failures <= servers else min(RETRY_DELAY, self._options.ttl / 10)
+
+    def reason(self) -> str:
+        """A server that refuses says more about the cluster than one that does not answer."""
+        return next((reason for reason in self._reasons.values() if reason in TRANSIENT_REASONS), "NO_SERVER")
 
     def trouble(self) -> str:
         causes = self._causes or {self.pool.endpoint: "no answer in time"}
@@ -94,7 +101,6 @@ class Cluster:
     async def call(self, path: str, request: Message, *, is_read: bool) -> Message:
         """Makes a call on any server. A write is repeated only if it certainly had no effect."""
         deadline = now() + self.options.timeout
-        reason = "NO_SERVER"
         async with self._call_slots:
             while now() < deadline:
                 pool = self._failover.pool
@@ -112,14 +118,13 @@ class Cluster:
                     delay = self._failover.on_failure(pool, error)
                     if not is_repeatable and not isinstance(error, NotSent | Rejected):
                         raise Unknown("UNKNOWN_OUTCOME", f"the write may have been applied: {pool.endpoint}: {error}") from None
-                    reason = error.reason if isinstance(error, Rejected) else "NO_SERVER"
                     await asyncio.sleep(delay)
                 else:
                     self._trusted_until = now() + PROBE_AFTER
                     if not is_probe:
                         self._failover.on_success()
                         return response
-        raise NotApplied(reason, self._failover.trouble())
+        raise NotApplied(self._failover.reason(), self._failover.trouble())
 
     async def post(self, pool: ConnectionPool, path: str, request: Message, timeout: float) -> Message:
         """Makes a call on one server. Raises Rejected or NoAnswer."""
@@ -173,7 +178,8 @@ class Cluster:
         try:
             token: str = (await self._post(pool, "/v3/auth/authenticate", credentials, "", self.options.timeout / 2)).get("token", "")
         except NoAnswer as error:
-            raise NotSent(f"cannot log in: {error}") from None
+            hint = "" if isinstance(error, NotSent) else " (after wrong passwords, a login is delayed by up to 30 s)"
+            raise NotSent(f"cannot log in: {error}{hint}") from None
         except Rejected as error:
             if error.reason != "AUTH_NOT_ENABLED":
                 raise

@@ -48,7 +48,9 @@ class Operation:
     sequence: int = 0
     retry_at: float = -math.inf
     attempts_in_doubt: int = 0
+    # Why a server refused the last attempt.
     last_refusal: str = ""
+    last_refusal_reason: str = ""
     is_reported: bool = False
     # For a release or cancel, this is the claim that it withdraws.
     target: "Operation | None" = None
@@ -169,6 +171,13 @@ class Operations:
         self._set_deadline(claim, now + CANCEL_TIMEOUT)
         self._withdraw(claim, "cancel", {"operation": claim.sequence, "names": [claim.name[0]], "member": claim.name[1]}).is_reported = True
 
+    def abandon(self, operation: Operation) -> bool:
+        """Ends an operation that has certainly had no effect so far, and returns whether it could."""
+        if operation.stage is not Stage.READY or operation.attempts_in_doubt or operation.kind in _GIVING_BACK:
+            return False
+        self._finish(operation, "not applied", "TIMED_OUT")
+        return True
+
     def _withdraw(self, claim: Operation, kind: str, body: Message) -> Operation:
         claim.stage = Stage.WITHDRAWING
         operation = self.submit(kind, body)
@@ -245,6 +254,7 @@ class Operations:
         operation.attempts_in_doubt -= 1
         if reason in TRANSIENT_REASONS or (operation.kind in _GIVING_BACK and reason not in _NOTHING_TO_GIVE_BACK):
             operation.stage, operation.retry_at, operation.last_refusal = Stage.READY, now + RETRY_DELAY, message
+            operation.last_refusal_reason = reason
         elif reason == "NOT_MEMBER" and operation.target:
             self._finish(operation, "done")
         elif reason == "CLAIM_LOST":

@@ -64,13 +64,19 @@ class Session:
         return result
 
     async def perform(self, kind: str, body: Message) -> Message:
-        """Returns the answer to an operation. After a timeout, the operation continues in the background."""
+        """Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background."""
         operation = self.operations.submit(kind, body)
-        try:
-            async with asyncio.timeout(self._cluster.options.timeout):
-                ended = await self.start(operation)
-        except TimeoutError:
-            raise Unknown("TIMED_OUT", operation.last_refusal or self._failover.trouble()) from None
+        result = self.start(operation)
+        await asyncio.wait([result], timeout=self._cluster.options.timeout)
+        # An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
+        give_up_at = now() + (2 * RETRY_DELAY if operation.last_refusal else 0)
+        while not result.done():
+            if self.operations.abandon(operation):
+                self._advance()
+            elif now() >= give_up_at:
+                raise Unknown("TIMED_OUT", operation.last_refusal or self._failover.trouble())
+            await asyncio.wait([result], timeout=RETRY_DELAY / 20)
+        ended = result.result()
         if ended.outcome != "done":
             raise self.error_of(ended)
         return ended.answer
@@ -114,10 +120,12 @@ class Session:
 
     def error_of(self, ended: Ended) -> Error:
         if ended.reason == "TIMED_OUT":
+            operation = ended.operation
+            if operation.last_refusal and not operation.was_queued:
+                return NotApplied(operation.last_refusal_reason, operation.last_refusal)
             if self.core.is_attached:
-                refusal = "" if ended.operation.was_queued else ended.operation.last_refusal
-                return NotApplied("TIMED_OUT", refusal or "the wait has timed out")
-            return NotApplied("NO_SERVER", self._failover.trouble())
+                return NotApplied("TIMED_OUT", "the wait has timed out")
+            return NotApplied(self._failover.reason(), self._failover.trouble())
         if ended.outcome == "rejected" or (ended.reason == self.core.end_reason and ended.reason not in _ORDINARY_ENDS):
             return Rejected(ended.reason, ended.message)
         kind = {"lost": Lost, "outcome unknown": Unknown}.get(ended.outcome, NotApplied)

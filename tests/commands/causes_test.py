@@ -1,0 +1,206 @@
+#!/usr/bin/python3
+"""The verbs of the command line and the calls of the C++ and Python libraries, against each kind of trouble. Each must end
+by itself and name the cause.
+
+causes_test.py [--conclave BINARY] [unittest's arguments], with EACH_CALL naming the program client_each_call
+"""
+import concurrent.futures
+import logging
+import os
+import re
+import shlex
+import subprocess
+import sys
+
+import shell
+from overloaded_server import overloaded_servers
+from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, cluster, wait_until
+
+sys.path.insert(0, str(ROOT / "clients/python/src"))
+import conclave  # noqa: E402
+
+TIMEOUT = 2
+# A call that needs much longer than its timeout has none. This is no measure of speed.
+HANG = 40
+PASSWORD = "a long password"
+
+# Left out are the verbs that need no cluster, and those that are meant to wait for one: kv watch, group watch and top.
+ADDING = ["kv put key value", "kv txn --put key=value", "queue put queue value", "queue put queue value --delay 1h"]
+NEWEST = ["queue put queue value --if-absent", "queue create other --attempts 3", "queue set queue --running-max 2",
+          "queue pause paused", "pool retry pool --all"]
+NAMED = ["kv get key", "kv ls key", "kv del other", "lock a --try -- true", "lock b --wait 2s -- true",
+         "lock c --wait 2s --once-per 1h -- true", "elect d --wait 2s -- true", "group view e", "group leave e member",
+         "locks a", "locks ask f", "locks break f --yes", "elections d", "elections transfer g 1 --yes", "groups e",
+         "pool create other-pool", "pool set pool --delay 1s", "pool status pool", "pool move pool item worker",
+         "pool drain pool worker", "pool delete none", "pools pool", "queue take idle --wait 1s", "queue status queue",
+         "queue resume resumed", "queue show queue task", "queue cancel queue task", "queue purge none --yes",
+         "queue retry queue --all", "queue delete none", "queues queue"]
+OF_ROOT = ["user list", "user get bob", "user add eve --no-password", "user delete none", "user grant none role",
+           "user revoke none role", "user sign-out none", "role list", "role add role", "role get role", "role delete none",
+           "role grant none read a/", "role revoke none a/", "auth why bob read key", "setting clock-lease-reads off",
+           "member promote none", "member rm none --yes", "leader transfer none", "snapshot save backup"]
+OF_ANY_USER = ["locks", "elections", "groups", "pools", "queues", "sessions", "sessions 1", "sessions kill 1 --yes", "auth status"]
+# These need no quorum, because they explain its loss.
+DIAGNOSTIC = ["status", "doctor", "members", "member ls", "settings"]
+# These would wait for a cluster that they have reached.
+WORKERS = ["pool serve pool -- true", "queue work idle -- true", "group join e member -- true"]
+ONE_SHOT = ADDING + NEWEST + NAMED + OF_ROOT + OF_ANY_USER
+
+
+def python_calls(client):
+    def lock(name, **options):
+        with client.lock(name, **options):
+            pass
+    return {"try_lock": lambda: lock("py/a", wait=0), "lock": lambda: lock("py/b", wait=TIMEOUT),
+            "put": lambda: client.put("py/key", "value"), "get": lambda: client.get("py/key"),
+            "erase": lambda: client.delete("py/other"), "leader": lambda: client.leader("py/c"),
+            "create_pool": lambda: client.create_pool("py/pool"), "describe_pool": lambda: client.describe_pool("pool"),
+            "put_task": lambda: client.enqueue("py/tasks", "value"),
+            "enqueue_if_absent": lambda: client.enqueue("py/tasks", "value", name="u", if_absent=True),
+            "create_queue": lambda: client.create_queue("py/queue", attempts=3),
+            "describe_queue": lambda: client.describe_queue("queue"), "purge_queue": lambda: client.purge_queue("py/none")}
+
+
+def reason_of(call):
+    try:
+        call()
+    except conclave.Error as error:
+        return error.reason
+    return "OK"
+
+
+class Causes(shell.Shell):
+    maxDiff = None
+
+    def setUp(self):
+        super().setUp()
+        logging.getLogger("conclave").setLevel(logging.ERROR)
+
+    def start_with_names(self, nodes=1):
+        servers = self.start_cluster(nodes)
+        self.create_names()
+        return servers
+
+    def create_names(self):
+        self.conclave("pool", "create", "pool")
+        for queue in "queue", "paused", "resumed":
+            self.conclave("queue", "create", queue)
+
+    def expect_verbs(self, verbs, code, cause, environment=lambda _: {}, at_once=64):
+        def run(number, verb):
+            words = shlex.split(verb)
+            own = words.index("--") if "--" in words else len(words)
+            command = [*shell.TIED, CONCLAVE, *words[:own], "--timeout", f"{TIMEOUT}s", *words[own:]]
+            try:
+                done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=HANG, check=False,
+                                      env={**self.environment, **environment(number)}, cwd=self.directory)
+            except subprocess.TimeoutExpired:
+                return f"{verb}: it hangs"
+            is_right = done.returncode in code and re.search(cause, done.stdout + done.stderr, re.IGNORECASE)
+            return None if is_right else f"{verb}: exit code {done.returncode}: {done.stdout}{done.stderr}"
+        with concurrent.futures.ThreadPoolExecutor(at_once) as threads:
+            wrong = [each for each in threads.map(run, range(len(verbs)), verbs) if each]
+        with self.subTest("the command line"):
+            self.assertFalse(wrong, "\n" + "\n".join(wrong))
+
+    def expect_calls(self, reason, cause, only=None, json_endpoints=None, login=()):
+        """With `only`, those calls must fail so and all others must succeed."""
+        endpoints = self.environment["CONCLAVE_ENDPOINTS"]
+        printed = subprocess.run([os.environ["EACH_CALL"], endpoints, str(TIMEOUT * 1000), *login], capture_output=True, text=True,
+                                 timeout=HANG, check=True, env=self.environment).stdout
+        results = [("C++", *line.split("\t")) for line in printed.splitlines()]
+        self.assertGreater(len(results), 15)
+
+        def run(name, call):
+            try:
+                call()
+            except conclave.Error as error:
+                return "Python", name, "UNKNOWN" if isinstance(error, conclave.Unknown) else error.reason, error.message
+            return "Python", name, "OK", ""
+        credentials = dict(zip(("user", "password"), login, strict=False))
+        with conclave.connect(json_endpoints or endpoints, timeout=TIMEOUT, **credentials) as client, \
+                concurrent.futures.ThreadPoolExecutor(32) as threads:
+            calls = python_calls(client)
+            results += threads.map(run, calls, calls.values(), timeout=HANG)
+        wrong = [" ".join(result) for result in results
+                 if (result[2] != "OK" if only and result[1] not in only else result[2] != reason or not re.search(cause, result[3]))]
+        with self.subTest("the libraries"):
+            self.assertFalse(wrong, "\n" + "\n".join(wrong))
+
+    def test_no_server(self):
+        self.environment["CONCLAVE_ENDPOINTS"] = f"127.0.0.1:{cluster.free_ports(1)[0]}"
+        self.expect_verbs(ONE_SHOT + DIAGNOSTIC + WORKERS, (UNAVAILABLE,), "refused")
+        self.expect_calls("NO_SERVER", "refused")
+
+    def test_no_quorum(self):
+        servers = self.start_with_names(3)
+        for server in servers.servers[1:]:
+            server.kill()
+        self.environment["CONCLAVE_ENDPOINTS"] = servers.servers[0].endpoint
+        # A server first waits a few election timeouts for a new leader.
+        with conclave.connect(servers.servers[0].endpoint, timeout=0.5) as client:
+            wait_until("the server refuses", lambda: reason_of(client.list_queues) == "NO_QUORUM")
+        self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "quorum|no leader|majority")
+        self.expect_calls("NO_QUORUM", "leader")
+
+    def test_overload(self):
+        with overloaded_servers() as (rpc, web):
+            self.environment["CONCLAVE_ENDPOINTS"] = rpc
+            self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "overloaded|too many requests", at_once=24)
+            self.expect_calls("OVERLOADED", "overloaded|too many requests", json_endpoints=web)
+
+    def test_a_full_quota(self):
+        self.start_with_names()
+        for number in range(12):
+            self.conclave("kv", "put", f"ballast/{number}", "x" * 100_000)
+        self.conclave("setting", "quota", "1MiB")
+        self.expect_verbs([*ADDING, NEWEST[0]], (UNAVAILABLE,), "quota")
+        self.expect_verbs(NEWEST[1:] + NAMED + OF_ANY_USER, (OK, FALSE), "")
+        self.expect_calls("NO_SPACE", "quota|space", only=("put", "put_task", "enqueue_if_absent"))
+
+    def test_a_held_feature_level(self):
+        servers = cluster.make(shell.OPTIONS, 1)
+        self.addCleanup(servers.close)
+        # 207e9a1 saved this snapshot after `setting feature-level hold`.
+        self.conclave("snapshot", "restore", str(ROOT / "tests/commands/held-at-level-5.snapshot"), "--name", "n1",
+                      "--data", str(servers.servers[0].data))
+        servers.start()
+        self.environment["CONCLAVE_ENDPOINTS"] = servers.endpoints
+        self.create_names()
+        self.expect_verbs(NEWEST, (FALSE,), "setting feature-level raise")
+        self.expect_calls("NOT_YET", "setting feature-level raise", only=("enqueue_if_absent", "create_queue"))
+        self.conclave("setting", "feature-level", "raise")
+        self.expect_verbs(NEWEST, (OK,), "")
+
+    def enable_access_control(self):
+        self.start_with_names()
+        (self.directory / "password").write_text(PASSWORD)
+        self.conclave("user", "add", "bob", "--new-password-file", "password")
+        self.conclave("auth", "init", "--new-password-file", "password")
+
+    def test_a_wrong_password(self):
+        self.enable_access_control()
+        # Each verb is another user's, or the delay for guessers would be all that this test sees.
+        self.expect_verbs(ONE_SHOT + DIAGNOSTIC + WORKERS, (PERMISSION,), "password", at_once=3,
+                          environment=lambda number: {"CONCLAVE_USER": f"user{number}", "CONCLAVE_PASSWORD": "typo"})
+        self.expect_calls("UNAUTHENTICATED", "password", login=("bob", "typo"))
+
+    def test_a_mistyped_password_is_one_guess_and_the_delay_is_explained(self):
+        self.enable_access_control()
+        self.environment.update(CONCLAVE_USER="bob", CONCLAVE_PASSWORD="typo")
+        for _ in range(4):
+            self.assertIn("password", self.refusal("kv", "put", "key", "value", "--timeout", "20s", code=PERMISSION).splitlines()[0])
+        self.environment["CONCLAVE_PASSWORD"] = PASSWORD
+        self.assertIn("wrong passwords", self.refusal("kv", "put", "key", "value", "--timeout", "500ms", code=UNAVAILABLE))
+
+    def test_a_missing_permission(self):
+        self.enable_access_control()
+        self.environment.update(CONCLAVE_USER="bob", CONCLAVE_PASSWORD=PASSWORD)
+        self.conclave("auth", "status")
+        own = ("user get bob", "auth why bob read key")
+        self.expect_verbs([verb for verb in ADDING + NEWEST + NAMED + OF_ROOT + WORKERS if verb not in own], (PERMISSION,), "permission")
+        self.expect_calls("PERMISSION_DENIED", "permission", login=("bob", PASSWORD))
+
+
+if __name__ == "__main__":
+    shell.main()
