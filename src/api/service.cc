@@ -136,6 +136,8 @@ void Service::on_role_changed(const raft::Status& status) {
 void Service::turn_end(Instant now) {
   claim_history_.turn_end(now);
   sessions_.turn_end(now);
+  // The other servers need the alarm at once, because a task that fails while the quota is full is not charged.
+  if (alarms().is_full() && !alarms().is_active(AlarmKind::kNoSpace)) context_.timers().set(alarm_keeper_, now);
   context_.turn_end(now);
   group_feeds_.turn_end();
 }

@@ -2,6 +2,7 @@
 // compaction, session deduplication, automatic compaction and error texts.
 #include "keyspace/keyspace.h"
 
+#include <algorithm>
 #include <memory>
 #include <string>
 #include <vector>
@@ -233,6 +234,49 @@ TEST(Keyspace, RecordsEndWithTheirLease) {
   ASSERT_EQ(driver.keyspace.effects().records.size(), 1u);
   EXPECT_EQ(driver.keyspace.effects().records[0].key, "claim/1");
   EXPECT_TRUE(driver.keyspace.effects().records[0].deleted);
+}
+
+TEST(Keyspace, ARecordCanHoldTheRevisionOfItsCommand) {
+  Driver driver;
+  using enum InternalOperation::Kind;
+  const auto value_written_by = [&driver](std::vector<InternalOperation> operations) {
+    std::string body;
+    encode(InternalCommand{.operations = std::move(operations)}, body);
+    EXPECT_EQ(driver.apply({.kind = CommandKind::kInternal}, body).error, ErrorId::kNone);
+    return driver.keyspace.system_record("r")->value;
+  };
+  const InternalOperation record{.kind = kRecordPutWithRevision, .key = "r", .value = "at"};
+  EXPECT_EQ(value_written_by({record}), "at\1") << "a command without keys leaves the revision as it is";
+  EXPECT_EQ(value_written_by({record, {.kind = kPut, .key = "k"}}), "at\2") << "even if the put comes later";
+  EXPECT_EQ(value_written_by({{.kind = kDelete, .key = "k"}, record}), "at\3");
+  while (driver.keyspace.revision() < Revision(299)) driver.put("k", "v");
+  EXPECT_EQ(value_written_by({{.kind = kPut, .key = "k"}, record}), "at\xac\2") << "300 as a varint";
+}
+
+TEST(Keyspace, LiveBytesEqualARecount) {
+  const auto recount = [](Keyspace& keyspace) {
+    uint64_t bytes = 0;
+    const etcdserverpb::RangeResponse all = read_all_keys(keyspace);
+    for (const mvccpb::KeyValue& key : all.kvs()) bytes += Store::live_bytes_of(key.key().size(), key.value().size());
+    return bytes;
+  };
+  Random random(1);
+  ScriptGenerator writer([&random](uint64_t bound) { return random.below(bound); });
+  ModelComparison comparison;
+  uint64_t most = 0;
+  for (int i = 1; i <= 1000; ++i) {
+    ASSERT_EQ(comparison.run(writer.next(comparison.model())), std::nullopt);
+    Keyspace& keyspace = comparison.implementation();
+    ASSERT_EQ(keyspace.store().live_bytes(), recount(keyspace)) << "step " << i;
+    most = std::max(most, keyspace.store().live_bytes());
+    if (i % 100 != 0) continue;
+    Keyspace loaded;
+    SnapshotLoader loader(loaded);
+    ASSERT_TRUE(loader.feed(snapshot_of(keyspace)).has_value());
+    ASSERT_TRUE(loader.finish().has_value());
+    ASSERT_EQ(loaded.store().live_bytes(), keyspace.store().live_bytes()) << "step " << i;
+  }
+  EXPECT_GT(most, 0U);
 }
 
 TEST(Keyspace, CompactionFreesWhatNobodyCanRead) {

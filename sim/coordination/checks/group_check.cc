@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <set>
 #include <tuple>
 
 #include "client/core/session_core.h"
@@ -91,6 +90,36 @@ GroupCheck::Members GroupCheck::members_at(const std::string& group, int64_t num
   return members;
 }
 
+// The message must contain exactly the changes since the watcher's previous view. They must come in the order in which
+// they happened, whichever of the message's lists a client reads first.
+void GroupCheck::check_changes_in_order(const Watcher& watcher, const v1::GroupChange& change) {
+  using Entry = std::tuple<int64_t, char, std::string>;
+  for (const std::string_view reading_order : {"-+=", "=+-"}) {
+    std::vector<Entry> happened;
+    for (const Change& one : changes_by_group_[watcher.group]) {
+      if (one.revision > watcher.number && one.revision <= change.number())
+        happened.emplace_back(one.revision, one.kind_symbol, one.name);
+    }
+    std::ranges::stable_sort(happened, {}, [&](const Entry& entry) {
+      return std::pair(std::get<0>(entry), reading_order.find(std::get<1>(entry)));
+    });
+    std::vector<Entry> told;
+    std::map<std::string, int64_t> revision_by_member;
+    for (const char kind : reading_order) {
+      for (const v1::GroupMember& member : kind == '-' ? change.left() : kind == '+' ? change.joined() : change.changed()) {
+        told.emplace_back(member.changed(), kind, member.name());
+        if (revision_by_member.try_emplace(member.name(), member.changed()).first->second == member.changed()) continue;
+        check_.report_violation(
+            fmt::format("a watcher of {} was told of {} twice in one message", watcher.group, member.name()));
+      }
+    }
+    if (told == happened) continue;
+    check_.report_violation(fmt::format("a watcher of {} was told of {} changes between {} and {}, and there were {}{}",
+                                        watcher.group, told.size(), watcher.number, change.number(), happened.size(),
+                                        std::ranges::is_permutation(told, happened) ? " in another order" : ""));
+  }
+}
+
 void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) {
   ++delivered_change_count_;
   const int64_t before = watcher.number;
@@ -101,20 +130,7 @@ void GroupCheck::note_received(Watcher& watcher, const v1::GroupChange& change) 
       check_.report_violation(
           fmt::format("a watcher of {} at number {} was told of {}", watcher.group, before, change.number()));
     }
-    // The update must contain exactly the changes since the watcher's previous view.
-    std::multiset<std::tuple<int64_t, char, std::string>> happened;
-    for (const Change& one : changes_by_group_[watcher.group]) {
-      if (one.revision > before && one.revision <= change.number())
-        happened.emplace(one.revision, one.kind_symbol, one.name);
-    }
-    std::multiset<std::tuple<int64_t, char, std::string>> told;
-    for (const v1::GroupMember& member : change.joined()) told.emplace(member.changed(), '+', member.name());
-    for (const v1::GroupMember& member : change.changed()) told.emplace(member.changed(), '=', member.name());
-    for (const v1::GroupMember& member : change.left()) told.emplace(member.changed(), '-', member.name());
-    if (told != happened) {
-      check_.report_violation(fmt::format("a watcher of {} was told of {} changes between {} and {}, and there were {}",
-                                          watcher.group, told.size(), before, change.number(), happened.size()));
-    }
+    check_changes_in_order(watcher, change);
   }
   for (const v1::GroupMember& member : change.left()) watcher.members.erase(member.name());
   for (const auto* members : {&change.joined(), &change.changed()}) {

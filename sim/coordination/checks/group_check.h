@@ -61,6 +61,7 @@ class GroupCheck final : public NodeCheck::Observer {
     Member member;
   };
   void check_member_change_allowed(const std::string& key, int64_t before, int64_t now);
+  void check_changes_in_order(const Watcher& watcher, const v1::GroupChange& change);
   [[nodiscard]] Members members_at(const std::string& group, int64_t number) const;
 
   NodeCheck& check_;

@@ -7,7 +7,9 @@
 namespace conclave::api {
 namespace {
 
-// The alarm is cleared only when an eighth of the quota is free, so that it does not flap.
+// The alarm is cleared when the largest request fits again, so that it does not flap. A small quota needs an eighth
+// free.
+constexpr uint64_t kHeadroomBytesMax = uint64_t{4} << 20;
 constexpr uint64_t kHeadroomDivisor = 8;
 
 }  // namespace
@@ -29,16 +31,19 @@ void AlarmKeeper::on_timer(Instant now) {
 
 void AlarmKeeper::check_quota() {
   Alarms& alarms = context_.alarms();
-  if (alarms.take_quota_exceeded()) {
+  // The refusal is remembered until the proposal has ended, so that is_full() holds in between.
+  if (alarms.is_full() && !alarms.is_active(AlarmKind::kNoSpace)) {
     REACHED(alarm_raised);
     const std::string key = alarm_record_key(AlarmKind::kNoSpace, context_.options().self);
     write({.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = key, .value = kRaisedByServer});
     return;
   }
+  (void)alarms.take_quota_exceeded();
   // The leader clears the alarm, because the server that raised it may be down.
   if (!context_.role().is_leader()) return;
   const uint64_t quota = alarms.quota_bytes();
-  if (quota != 0 && live_bytes(context_.keyspace()) > quota - quota / kHeadroomDivisor) return;
+  const uint64_t headroom = std::min(quota / kHeadroomDivisor, kHeadroomBytesMax);
+  if (quota != 0 && live_bytes(context_.keyspace()) + headroom > quota) return;
   const auto over = std::ranges::find_if(
       alarms.active(), [](const Alarm& alarm) { return alarm.kind == AlarmKind::kNoSpace && alarm.raised_by_server; });
   if (over == alarms.active().end()) return;
@@ -52,15 +57,18 @@ void AlarmKeeper::write(const keyspace::InternalOperation& operation) {
   command.operations.push_back(operation);
   request_id_ = context_.requests().register_waiter(*this);
   context_.requests().write(request_id_, Permit::of_cluster(), command);
+  context_.request_turn();
 }
 
 void AlarmKeeper::on_applied(node::RequestId, const keyspace::Reply&) {
   request_id_ = 0;
+  (void)context_.alarms().take_quota_exceeded();
 }
 
-// The next periodic check proposes the change again if it is still needed.
+// The next refused write raises the alarm again, and the next periodic check clears it again.
 void AlarmKeeper::on_refused(node::RequestId, keyspace::ErrorId) {
   request_id_ = 0;
+  (void)context_.alarms().take_quota_exceeded();
 }
 
 }  // namespace conclave::api

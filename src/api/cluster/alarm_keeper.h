@@ -1,5 +1,5 @@
-// Raises and clears the NOSPACE alarm (alarms.h). Checking once a second is enough, because writes that exceed the
-// quota are refused whether or not the alarm is active.
+// Raises and clears the NOSPACE alarm (alarms.h). It checks once a second, and Service makes it check at once after a
+// refused write.
 #pragma once
 
 #include "api/call/context.h"

@@ -1,10 +1,10 @@
 // Enforces alarms and the storage quota. Both are system records, which each server checks before it proposes a
 // command. Commands that are already in flight when an alarm is raised are still applied.
 //
-// The quota counts live data, not history. The first server to refuse a write raises NOSPACE, and the leader clears it
-// when there is room again (alarm_keeper.h). An alarm that a client raised stays until a client clears it. NOSPACE
-// blocks only commands that add more data than they remove; sessions, locks and elections have a reserve beyond the
-// quota. CORRUPT blocks all writes of clients.
+// The quota counts live data, not history, and refuses a command whose net growth does not fit (growth.h). Sessions,
+// locks and elections have a reserve beyond it. The first server to refuse a write raises NOSPACE, and the leader
+// clears it when there is room again (alarm_keeper.h). An alarm that a client raised stays until a client clears it,
+// and blocks all puts of data. CORRUPT blocks all writes of clients.
 #pragma once
 
 #include <cstddef>

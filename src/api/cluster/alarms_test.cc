@@ -1,5 +1,7 @@
+#include "api/cluster/growth.h"
 #include "api/testing/cluster.h"
 #include "conclave/v1/cluster.pb.h"
+#include "coordination/command_builder.h"
 #include "etcd/election.pb.h"
 #include "etcd/lock.pb.h"
 
@@ -74,19 +76,44 @@ class AlarmsTest : public ::testing::Test {
     EXPECT_GT(live_bytes(cluster_.keyspace(at)), kQuotaBytesMin - 100'000);
   }
 
+  // Leaves no room even for the smallest write.
+  void fill_completely() {
+    fill(1);
+    const uint64_t room = kQuotaBytesMin - live_bytes(cluster_.keyspace(1));
+    ASSERT_EQ(put("rest", room - keyspace::Store::live_bytes_of(4, 0)), "OK");
+    ASSERT_EQ(live_bytes(cluster_.keyspace(1)), kQuotaBytesMin);
+  }
+  using Operations = google::protobuf::RepeatedPtrField<etcdserverpb::RequestOp>;
+  static void add_put(Operations* operations, const std::string& key, size_t bytes) {
+    etcdserverpb::PutRequest& request = *operations->Add()->mutable_request_put();
+    request.set_key(key);
+    request.set_value(std::string(bytes, 'v'));
+  }
+  static void add_delete(Operations* operations, const std::string& key, const std::string& range_end = "") {
+    etcdserverpb::DeleteRangeRequest& request = *operations->Add()->mutable_request_delete_range();
+    request.set_key(key);
+    request.set_range_end(range_end);
+  }
+  std::string run(const etcdserverpb::TxnRequest& txn) { return outcome("/etcdserverpb.KV/Txn", txn); }
+  // Returns whether the quota admits an internal command of a session.
+  bool admits(const coordination::CommandBuilder& command) {
+    Alarms alarms;
+    alarms.refresh(cluster_.keyspace(1));
+    return alarms.refusal_of(cluster_.keyspace(1), keyspace::CommandKind::kInternal, command.build(),
+                             QuotaClass::kCoordination) == keyspace::ErrorId::kNone;
+  }
+
   Cluster cluster_;
   std::string full_;  // the key that did not fit
 };
 
 TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
   fill(2);
-  EXPECT_EQ(put("small", 10, 2), "OK") << "it fits still";
-  EXPECT_EQ(alarms(), "");
-  cluster_.advance(1s);
-  EXPECT_EQ(alarms(), "2:NOSPACE") << "of the server that refused it";
+  EXPECT_EQ(alarms(), "2:NOSPACE") << "at once, and of the server that refused it";
   EXPECT_EQ(alarms(3), "2:NOSPACE");
   for (uint64_t at = 1; at <= 3; ++at) {
-    EXPECT_EQ(put("small", 10, at), kNoSpaceError) << "while the alarm stands, on every server";
+    EXPECT_EQ(put("small", 10, at), "OK") << "it still fits";
+    EXPECT_EQ(put("large", 50'000, at), kNoSpaceError);
     EXPECT_EQ(status(at).errors(0), "memberID:2 alarm:NOSPACE ");
     EXPECT_EQ(status(at).dbsizequota(), 1 << 20);
     EXPECT_EQ(http("/health", at).body, R"({"health":"false","reason":"ALARM NOSPACE"})");
@@ -96,7 +123,11 @@ TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
     EXPECT_NE(metrics.find("conclave_alarms{kind=\"NOSPACE\"} 1\n"), std::string::npos);
     EXPECT_NE(metrics.find("etcd_server_quota_backend_bytes 1048576\n"), std::string::npos);
   }
+  EXPECT_EQ(alarms(), "2:NOSPACE") << "one alarm is enough";
+}
 
+TEST_F(AlarmsTest, AFullQuotaRefusesOnlyWhatAdds) {
+  fill_completely();
   etcdserverpb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_key("t");
   EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", txn), kNoSpaceError);
@@ -112,6 +143,98 @@ TEST_F(AlarmsTest, WhatGoesBeyondTheQuotaIsRefusedAndAnAlarmRaised) {
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(2);
   EXPECT_EQ(outcome("/etcdserverpb.KV/Compact", compact), "OK");
+}
+
+TEST_F(AlarmsTest, WhatFreesSpacePassesAFullQuota) {
+  fill_completely();
+  EXPECT_EQ(put("fill0", 50'001), kNoSpaceError);
+  EXPECT_EQ(put("fill0", 50'000), "OK");
+  etcdserverpb::TxnRequest either_way;
+  add_put(either_way.mutable_success(), "fill0", 50'000);
+  add_put(either_way.mutable_failure(), "fill0", 50'000);
+  EXPECT_EQ(run(either_way), "OK") << "each branch has its own credit";
+  etcdserverpb::TxnRequest merge;
+  add_delete(merge.mutable_success(), "fill2", "fill4");
+  add_put(merge.mutable_success(), "merged", 100'000);
+  EXPECT_EQ(run(merge), "OK");
+  etcdserverpb::TxnRequest completion;
+  add_delete(completion.mutable_success(), "fill0");
+  add_put(completion.mutable_success(), "result", 2);
+  EXPECT_EQ(run(completion), "OK");
+  EXPECT_EQ(put("next", 40'000), "OK") << "deleting is enough, without a compaction";
+  EXPECT_NE(alarms(), "");
+}
+
+TEST_F(AlarmsTest, ATransactionIsCreditedOnlyWithWhatItIsSureToFree) {
+  fill_completely();
+  etcdserverpb::TxnRequest other_branch;
+  add_delete(other_branch.mutable_success(), "fill0");
+  add_put(other_branch.mutable_failure(), "new", 1);
+  EXPECT_EQ(run(other_branch), kNoSpaceError);
+  etcdserverpb::TxnRequest nested;
+  add_delete(nested.add_success()->mutable_request_txn()->mutable_success(), "fill0");
+  add_put(nested.mutable_success(), "new", 1);
+  EXPECT_EQ(run(nested), kNoSpaceError);
+  etcdserverpb::TxnRequest twice;
+  add_delete(twice.mutable_success(), "fill9");
+  add_delete(twice.mutable_success(), "fill9", "fillz");
+  add_put(twice.mutable_success(), "new", 60'000);
+  EXPECT_EQ(run(twice), kNoSpaceError);
+  cluster_.remove("fill9");
+  etcdserverpb::TxnRequest gone;
+  add_delete(gone.mutable_success(), "fill9");
+  add_put(gone.mutable_success(), "new", 60'000);
+  EXPECT_EQ(run(gone), kNoSpaceError);
+}
+
+TEST_F(AlarmsTest, InternalCommandsMayMoveDataButNotAddAny) {
+  using coordination::CommandBuilder;
+  fill_completely();
+  const std::string payload(50'000, 'v');
+  const std::string error(256, 'e');
+  EXPECT_TRUE(admits(CommandBuilder().erase("fill0").put("fill0.dead", payload, {}).put_record("task/", error, {})));
+  EXPECT_TRUE(admits(CommandBuilder().erase("owner").put_record("task/", error, {})));
+  EXPECT_TRUE(admits(CommandBuilder().put("fill0", "smaller", {})));
+  EXPECT_TRUE(admits(CommandBuilder().put("/.conclave/queues/q", "{}", {}))) << "it may use the reserve";
+  EXPECT_FALSE(admits(CommandBuilder().put("new", "", {})));
+  EXPECT_FALSE(admits(CommandBuilder().erase_record("task/").put("new", "", {})));
+  EXPECT_FALSE(admits(CommandBuilder().erase("missing").put("new", "", {})));
+  EXPECT_FALSE(admits(CommandBuilder().erase("fill0").put("new", payload + "more", {})));
+}
+
+TEST(Growth, TheEstimateIsBoundedAndSeesAPartlyAppliedEntry) {
+  keyspace::Keyspace keyspace;
+  uint64_t index = 0;
+  const auto apply = [&](keyspace::CommandKind kind, const auto& request) {
+    return keyspace.apply(LogIndex(++index), Term(1),
+                          keyspace::encode_command({.kind = kind}, request.SerializeAsString()));
+  };
+  constexpr int kKeys = 5000;
+  for (int i = 0; i < kKeys; ++i) {
+    etcdserverpb::PutRequest put;
+    put.set_key(fmt::format("k/{:04}", i));
+    ASSERT_TRUE(apply(keyspace::CommandKind::kPut, put));
+  }
+  const auto key_bytes = static_cast<int64_t>(keyspace::Store::live_bytes_of(6, 0));
+  const auto growth_of_replacing = [&](const std::string& key, const std::string& range_end) {
+    etcdserverpb::TxnRequest txn;
+    etcdserverpb::DeleteRangeRequest& remove = *txn.add_success()->mutable_request_delete_range();
+    remove.set_key(key);
+    remove.set_range_end(range_end);
+    etcdserverpb::PutRequest& put = *txn.add_success()->mutable_request_put();
+    put.set_key("j/0000");
+    put.set_value(std::string(static_cast<size_t>((kKeys - 1) * key_bytes), 'v'));
+    return estimate_growth(keyspace, keyspace::CommandKind::kTxn, txn.SerializeAsString()).bytes;
+  };
+  EXPECT_EQ(growth_of_replacing("k/0000", "k/0500"), (kKeys - 500) * key_bytes);
+  EXPECT_GE(growth_of_replacing("k/", "k0"), (kKeys - int64_t{keyspace::kWorkUnitsPerSlice}) * key_bytes);
+
+  etcdserverpb::DeleteRangeRequest remove_all;
+  remove_all.set_key("k/");
+  remove_all.set_range_end("k0");
+  ASSERT_FALSE(apply(keyspace::CommandKind::kDeleteRange, remove_all));
+  ASSERT_LT(keyspace.store().live_bytes(), static_cast<uint64_t>(kKeys * key_bytes));
+  EXPECT_EQ(growth_of_replacing("k/0000", ""), kKeys * key_bytes) << "live_bytes() has credited this key already";
 }
 
 TEST_F(AlarmsTest, WhatGivesOrderHasAReserveBeyondTheQuota) {
@@ -149,7 +272,6 @@ TEST_F(AlarmsTest, TheAlarmIsOverByItselfOnceThereIsRoom) {
   EXPECT_EQ(alarms(), "");
   EXPECT_EQ(put("small", 10), "OK");
   EXPECT_EQ(put("much", 500'000), kNoSpaceError);
-  cluster_.advance(1s);
   EXPECT_NE(alarms(), "");
   EXPECT_EQ(set_quota(0), "OK") << "none";
   cluster_.advance(1s);
@@ -158,14 +280,29 @@ TEST_F(AlarmsTest, TheAlarmIsOverByItselfOnceThereIsRoom) {
   EXPECT_EQ(set_quota(1), "3 a quota is 1 MiB at least, or 0 for none");
 }
 
+TEST_F(AlarmsTest, TheAlarmOfALargeQuotaIsOverOnceAnyRequestFits) {
+  constexpr uint64_t kQuota = uint64_t{40} << 20;
+  ASSERT_EQ(set_quota(kQuota), "OK");
+  int keys = 0;
+  while (put(std::to_string(keys), 1 << 20) == "OK") ++keys;
+  for (int i = 0; i < 3; ++i) cluster_.remove(std::to_string(i));
+  cluster_.advance(2s);
+  EXPECT_NE(alarms(), "");
+  cluster_.remove("3");
+  cluster_.advance(2s);
+  EXPECT_EQ(alarms(), "");
+  EXPECT_GT(live_bytes(cluster_.keyspace(1)), kQuota - kQuota / 8);
+}
+
 TEST_F(AlarmsTest, AnAlarmRaisedByAClientStaysUntilItIsTakenBack) {
   using Request = etcdserverpb::AlarmRequest;
   const auto raise = alarm_request(Request::ACTIVATE, etcdserverpb::NOSPACE, 3);
+  ASSERT_EQ(put("a", 100), "OK");
   EXPECT_EQ(alarms(raise), "3:NOSPACE");
   EXPECT_EQ(alarms(raise), "3:NOSPACE") << "twice is once";
   EXPECT_EQ(alarms(alarm_request(Request::ACTIVATE, etcdserverpb::NOSPACE, 77)), "5 etcdserver: member not found");
   EXPECT_EQ(alarms(alarm_request(Request::ACTIVATE)), "");
-  EXPECT_EQ(put("a", 1), kNoSpaceError);
+  EXPECT_EQ(put("a", 1), kNoSpaceError) << "although it frees space, as in etcd";
   cluster_.advance(5s);
   EXPECT_EQ(alarms(2), "3:NOSPACE") << "though there is room";
   EXPECT_EQ(alarms(alarm_request(Request::GET, etcdserverpb::CORRUPT)), "");

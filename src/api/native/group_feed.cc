@@ -61,18 +61,25 @@ void GroupChanges::add(const mvccpb::Event& event) {
   if (now != 0) revision_changes_.emplace_back(before == now ? Kind::kChanged : Kind::kJoined, member_of(key, prefix_));
 }
 
-// A revision is never split. It starts a new message if it changes a member that the current message mentions.
+// A revision is never split. It starts a new message if it changes a member that the current message mentions. Revisions
+// also share a message only if all their changes are in one of its lists, because there is no order between the lists.
 void GroupChanges::end_revision() {
+  const auto list_of = [this](Kind kind) {
+    return kind == Kind::kJoined    ? message_.mutable_joined()
+           : kind == Kind::kChanged ? message_.mutable_changed()
+                                    : message_.mutable_left();
+  };
+  const auto is_in_other_list = [&](const auto& change) {
+    return list_of(change.first)->size() != message_.joined_size() + message_.changed_size() + message_.left_size();
+  };
+  if (std::ranges::any_of(revision_changes_, is_in_other_list)) close(last_revision_);
   const auto is_named = [this](const auto& change) { return mentioned_members_.contains(change.second.name()); };
   if (std::ranges::any_of(revision_changes_, is_named)) close(last_revision_);
   if (message_bytes_ >= kMessageBytesMax) close(last_revision_);
   for (auto& [what, member] : revision_changes_) {
     mentioned_members_.insert(member.name());
     message_bytes_ += member.ByteSizeLong();
-    auto& members = what == Kind::kJoined    ? *message_.mutable_joined()
-                    : what == Kind::kChanged ? *message_.mutable_changed()
-                                             : *message_.mutable_left();
-    *members.Add() = std::move(member);
+    *list_of(what)->Add() = std::move(member);
   }
   if (!revision_changes_.empty()) last_revision_ = revision_;
   revision_changes_.clear();

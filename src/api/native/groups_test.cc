@@ -103,7 +103,7 @@ TEST_F(GroupsTest, WatchersAreToldTheWholeAndThenEachChange) {
   EXPECT_EQ(leave("w1"), "OK");
   EXPECT_EQ(received_changes(*first), "4 w2=c; 5 -w1");
   const auto second = watch(3);
-  EXPECT_EQ(received_changes(*second), "5 -w1 w2=c") << "it goes on from where it was";
+  EXPECT_EQ(received_changes(*second), "4 w2=c; 5 -w1") << "it goes on from where it was";
   UnaryClient other(cluster_, 8);
   ASSERT_EQ(other.open(), "OK");
   v1::JoinRequest request;
@@ -112,6 +112,23 @@ TEST_F(GroupsTest, WatchersAreToldTheWholeAndThenEachChange) {
   EXPECT_EQ(other.send_operation("Groups/Join", request)->outcome(), "OK");
   EXPECT_EQ(received_changes(*first), "6 -w2 +w2=") << "a new session under a name";
   EXPECT_EQ(received_changes(*second), "6 -w2 +w2=");
+}
+
+// Each server batches at its own times, and a resuming watcher gets one large batch.
+TEST_F(GroupsTest, BatchingKeepsTheOrderOfChanges) {
+  EXPECT_EQ(join("w1", "a"), "OK");
+  EXPECT_EQ(join("w2", "a"), "OK");
+  const auto live = watch();
+  EXPECT_EQ(received_changes(*live), "3 whole +w1=a +w2=a");
+  EXPECT_EQ(join("w5", "a"), "OK");
+  EXPECT_EQ(join("w4", "a"), "OK");
+  EXPECT_EQ(join("w2", "b"), "OK");
+  EXPECT_EQ(join("w3", "a"), "OK");
+  EXPECT_EQ(leave("w1"), "OK");
+  EXPECT_EQ(leave("w5"), "OK");
+  EXPECT_EQ(received_changes(*live), "4 +w5=a; 5 +w4=a; 6 w2=b; 7 +w3=a; 9 -w1 -w5");
+  const auto resumed = watch(3);
+  EXPECT_EQ(received_changes(*resumed), "5 +w5=a +w4=a; 6 w2=b; 7 +w3=a; 9 -w1 -w5");
 }
 
 TEST_F(GroupsTest, WhereHistoryIsGoneTheWholeComesAgain) {
