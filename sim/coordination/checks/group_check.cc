@@ -106,7 +106,9 @@ void GroupCheck::check_changes_in_order(const Watcher& watcher, const v1::GroupC
     std::vector<Entry> told;
     std::map<std::string, int64_t> revision_by_member;
     for (const char kind : reading_order) {
-      for (const v1::GroupMember& member : kind == '-' ? change.left() : kind == '+' ? change.joined() : change.changed()) {
+      for (const v1::GroupMember& member : kind == '-'   ? change.left()
+                                           : kind == '+' ? change.joined()
+                                                         : change.changed()) {
         told.emplace_back(member.changed(), kind, member.name());
         if (revision_by_member.try_emplace(member.name(), member.changed()).first->second == member.changed()) continue;
         check_.report_violation(

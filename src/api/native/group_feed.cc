@@ -61,8 +61,9 @@ void GroupChanges::add(const mvccpb::Event& event) {
   if (now != 0) revision_changes_.emplace_back(before == now ? Kind::kChanged : Kind::kJoined, member_of(key, prefix_));
 }
 
-// A revision is never split. It starts a new message if it changes a member that the current message mentions. Revisions
-// also share a message only if all their changes are in one of its lists, because there is no order between the lists.
+// A revision is never split. It starts a new message if it changes a member that the current message mentions.
+// Revisions also share a message only if all their changes are in one of its lists, because there is no order between
+// the lists.
 void GroupChanges::end_revision() {
   const auto list_of = [this](Kind kind) {
     return kind == Kind::kJoined    ? message_.mutable_joined()
