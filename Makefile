@@ -59,6 +59,7 @@ upgrade:
 	$(call release,test,conclave client_holder)
 	@tests/upgrade/upgrade.py
 	@tests/upgrade/upgrade.py --from 207e9a1
+	@tests/upgrade/delays.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
 arm64-test: build
