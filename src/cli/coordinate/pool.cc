@@ -242,7 +242,7 @@ int run_status(const Arguments& arguments) {
     fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,
                pool->ends ? "; the pool is being deleted" : "");
     if (pool->delay.count() > 0 || pool->rejoin.count() > 0) {
-      fmt::print("settings: --delay {} --rejoin {}\n", format_duration_flag(pool->delay),
+      fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool->delay),
                  format_duration_flag(pool->rejoin));
     }
     print_workers(*pool);
