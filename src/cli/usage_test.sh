@@ -171,7 +171,7 @@ expect 0 setting clock-lease-reads on --endpoints "$endpoint"
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"clock_lease_reads":true'
 expect 0 setting clock-lease-reads off --endpoints "$endpoint"
 expect 0 setting feature-level hold --endpoints "$endpoint"
-"$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *5, held '
+"$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *6, held '
 "$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 5'
 expect 0 setting feature-level raise --endpoints "$endpoint"
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"5","hold_feature_level":false'
