@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -88,8 +89,8 @@ v1::SessionIdentity identity_of(const TaskReceipt& receipt, uint64_t sequence) {
 
 // A failure does not matter, because the session also expires.
 void close_session(Endpoints& endpoints, const TaskReceipt& receipt) {
-  (void)endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
-                                           RetryPolicy::kIdempotent, endpoints.timeout());
+  std::ignore = endpoints.ask<v1::SessionResponse>("/conclave.v1.Sessions/Close", identity_of(receipt, 0),
+                                                   RetryPolicy::kIdempotent, endpoints.timeout());
 }
 
 // The response to a Take omits a large value, which must then be read from the task's key.
