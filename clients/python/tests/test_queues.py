@@ -164,10 +164,11 @@ def test_functions_that_compute_cause_a_warning_with_the_remedy(client):
         class Stop(logging.Handler):
             def emit(self, record):
                 print(record.getMessage())
-                client.close()
+                warned.append(True)
         logging.getLogger("conclave").addHandler(Stop())
         def function(task):
-            while task: sum(range(10_000))
-        client = conclave.connect()
+            while not warned: sum(range(10_000))
+            client.drain()
+        client, warned = conclave.connect(), []
         client.work("q", function, at_once=32)"""
     assert "setswitchinterval" in run_python(program, {}).splitlines()[0]
