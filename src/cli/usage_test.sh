@@ -172,9 +172,9 @@ expect 0 setting clock-lease-reads on --endpoints "$endpoint"
 expect 0 setting clock-lease-reads off --endpoints "$endpoint"
 expect 0 setting feature-level hold --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^feature-level *6, held '
-"$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 5'
+"$conclave" status --endpoints "$endpoint" | grep -q '^note: the feature level is held at 6'
 expect 0 setting feature-level raise --endpoints "$endpoint"
-"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"5","hold_feature_level":false'
+"$conclave" settings -o json --endpoints "$endpoint" | grep -q '"feature_level":"6","hold_feature_level":false'
 expect 0 setting quota 3GiB --endpoints "$endpoint"
 "$conclave" settings --endpoints "$endpoint" | grep -q '^quota *3GiB '
 "$conclave" settings -o json --endpoints "$endpoint" | grep -q '"quota_bytes":"3221225472"'
