@@ -14,6 +14,7 @@ import json
 import logging
 import signal
 import sys
+import time
 
 import conclave
 
@@ -71,7 +72,8 @@ def main() -> None:
                  threads.submit(client.every, REPORT_SECONDS, "reports", "", name="report"),
                  threads.submit(client.work, "reports", report)]
         # They all outlast outages. If one of them ends for another reason, the others follow.
-        concurrent.futures.wait(parts, return_when=concurrent.futures.FIRST_COMPLETED)
+        while not any(part.done() for part in parts):
+            time.sleep(0.2)  # A wait without an end could miss a signal that another thread has received.
         client.drain()
     for part in parts:
         part.result()

@@ -212,3 +212,14 @@ def test_an_owner_is_told_of_new_values(site, client, proxy):
             assert values.get(timeout=LIMIT) == value
     serving.result(LIMIT)
     assert values.empty()
+
+
+def test_a_signal_that_another_thread_receives_still_drains(client):
+    client.put("q/t", "")
+    program = """if True:
+        import conclave, signal, threading
+        client = conclave.connect()
+        signal.signal(signal.SIGTERM, lambda *_: client.drain())
+        client.work("q", lambda _: signal.pthread_kill(threading.get_ident(), signal.SIGTERM))
+        print("drained")"""
+    assert run_python(program, {}) == "drained\n"

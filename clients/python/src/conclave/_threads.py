@@ -28,6 +28,8 @@ from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_wo
 P = ParamSpec("P")
 T = TypeVar("T")
 
+SIGNAL_CHECK_INTERVAL = 0.5
+
 
 class Held(Guard):
     """A held lock or a term. It is true while the work may go on. With `ride_out`, asking waits out an outage."""
@@ -296,6 +298,10 @@ def _run(coroutine: Coroutine[Any, Any, T]) -> T:
 def _run_worker(worker: Worker | Schedule) -> None:
     running = submit(worker.run())
     try:
+        # A thread that is just starting can receive a signal that was meant for the main thread. Its Python handler then runs only
+        # when the main thread wakes up.
+        while not concurrent.futures.wait([running], SIGNAL_CHECK_INTERVAL).done:
+            pass
         running.result()
     finally:
         # After Ctrl-C the functions are told to stop. A second Ctrl-C ends the wait for them.
