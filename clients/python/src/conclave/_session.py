@@ -12,7 +12,7 @@ from ._cluster import CONCURRENT_CALLS_MAX, Cluster, Failover
 from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant, work_until
 from ._http import NoAnswer
-from ._operations import ClaimLost, Ended, Event, ItemsUpdated, Operation, Request, Stage, waits_for_name
+from ._operations import RETRY_DELAY, ClaimLost, Ended, Event, ItemsUpdated, Operation, Request, Stage, waits_for_name
 from ._runtime import Alarm, log, now
 from ._session_core import SessionCore
 from ._wire import Message, encode, shorten
