@@ -18,7 +18,7 @@ endif()
 
 # The assignment of pool items to workers.
 if(TARGET conclave_coordination)
-  conclave_binary(bench_queues SOURCES bench_queues.cc DEPENDS conclave_coordination)
+  conclave_binary(bench_queues SOURCES bench_queues.cc DEPENDS conclave_coordination conclave_allocator)
   conclave_binary(bench_planner SOURCES bench_planner.cc DEPENDS conclave_coordination CLI11::CLI11)
 endif()
 

@@ -2,6 +2,7 @@
 // the entries that were proposed in the turn before, and then does one slice of background work.
 //
 // bench_queues [TASKS]
+#include <cstdio>
 #include <ctime>
 
 #include <algorithm>
@@ -80,8 +81,8 @@ class Server {
   }
   void report(std::string_view phase) {
     std::ranges::sort(turns_);
-    fmt::print("{}: {} turns, 99.9 % within {:.2f} ms, the longest {:.2f} ms\n", phase, turns_.size(),
-               turns_[turns_.size() * 999 / 1000], turns_.back());
+    fmt::print("{}: {} turns, median {:.2f} ms, 99.9 % within {:.2f} ms, the longest {:.2f} ms\n", phase, turns_.size(),
+               turns_[turns_.size() / 2], turns_[turns_.size() * 999 / 1000], turns_.back());
     turns_.clear();
   }
 
@@ -122,6 +123,7 @@ void measure_delays(size_t tasks) {
 
 int main(int argc, char** argv) {
   const size_t tasks = argc > 1 ? std::stoul(argv[1]) : 1'000'000;
+  (void)std::setvbuf(stdout, nullptr, _IOLBF, 0);
   measure_delays(tasks);
   for (const size_t keys : {size_t{10}, tasks / 10}) {
     Server server(R"({"running_per_key_max":1})");

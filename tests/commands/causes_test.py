@@ -19,31 +19,36 @@ from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, cluster, w
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 import conclave  # noqa: E402
 
+UNKNOWN = 79
 TIMEOUT = 2
 # A call that needs much longer than its timeout has none. This is no measure of speed.
-HANG = 40
+HANG = 120
+# Passwords are checked at a low priority, which is slow on a busy machine.
+LOGIN_TIMEOUT = 60
 PASSWORD = "a long password"
 
-# Left out are the verbs that need no cluster, and those that are meant to wait for one: kv watch, group watch and top.
-ADDING = ["kv put key value", "kv txn --put key=value", "queue put queue value", "queue put queue value --delay 1h"]
-NEWEST = ["queue put queue value --if-absent", "queue create other --attempts 3", "queue set queue --running-max 2",
+# Left out are the verbs that need no cluster, and those that are meant to wait for one: kv watch, group watch,
+# group join and top.
+ADDING = ["kv put key value", "kv txn --put key=value", "queue put queue value", "queue put queue value --delay 1h",
+          "lock c --wait 2s --once-per 1h -- true"]
+NEWEST = ["queue put queue value --task t --if-absent", "queue create other --attempts 3", "queue set queue --running-max 2",
           "queue pause paused", "pool retry pool --all"]
 NAMED = ["kv get key", "kv ls key", "kv del other", "lock a --try -- true", "lock b --wait 2s -- true",
-         "lock c --wait 2s --once-per 1h -- true", "elect d --wait 2s -- true", "group view e", "group leave e member",
-         "locks a", "locks ask f", "locks break f --yes", "elections d", "elections transfer g 1 --yes", "groups e",
+         "elect d --wait 2s -- true", "group view e", "group leave e member",
+         "locks a", "locks ask f", "locks break f --yes", "elections d", "elections transfer g --to 1 --yes", "groups e",
          "pool create other-pool", "pool set pool --delay 1s", "pool status pool", "pool move pool item worker",
          "pool drain pool worker", "pool delete none", "pools pool", "queue take idle --wait 1s", "queue status queue",
-         "queue resume resumed", "queue show queue task", "queue cancel queue task", "queue purge none --yes",
+         "queue resume resumed", "queue show queue task", "queue cancel queue task", "queue purge none",
          "queue retry queue --all", "queue delete none", "queues queue"]
 OF_ROOT = ["user list", "user get bob", "user add eve --no-password", "user delete none", "user grant none role",
            "user revoke none role", "user sign-out none", "role list", "role add role", "role get role", "role delete none",
            "role grant none read a/", "role revoke none a/", "auth why bob read key", "setting clock-lease-reads off",
-           "member promote none", "member rm none --yes", "leader transfer none", "snapshot save backup"]
+           "member add n9=127.0.0.1:1 --learner", "leader transfer n1", "snapshot save backup"]
 OF_ANY_USER = ["locks", "elections", "groups", "pools", "queues", "sessions", "sessions 1", "sessions kill 1 --yes", "auth status"]
 # These need no quorum, because they explain its loss.
 DIAGNOSTIC = ["status", "doctor", "members", "member ls", "settings"]
 # These would wait for a cluster that they have reached.
-WORKERS = ["pool serve pool -- true", "queue work idle -- true", "group join e member -- true"]
+WORKERS = ["pool serve pool -- true", "queue work idle -- true"]
 ONE_SHOT = ADDING + NEWEST + NAMED + OF_ROOT + OF_ANY_USER
 
 
@@ -86,11 +91,11 @@ class Causes(shell.Shell):
         for queue in "queue", "paused", "resumed":
             self.conclave("queue", "create", queue)
 
-    def expect_verbs(self, verbs, code, cause, environment=lambda _: {}, at_once=64):
+    def expect_verbs(self, verbs, code, cause, environment=lambda _: {}, at_once=64, timeout=TIMEOUT):
         def run(number, verb):
             words = shlex.split(verb)
             own = words.index("--") if "--" in words else len(words)
-            command = [*shell.TIED, CONCLAVE, *words[:own], "--timeout", f"{TIMEOUT}s", *words[own:]]
+            command = [*shell.TIED, CONCLAVE, *words[:own], "--timeout", f"{timeout}s", *words[own:]]
             try:
                 done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=HANG, check=False,
                                       env={**self.environment, **environment(number)}, cwd=self.directory)
@@ -106,7 +111,8 @@ class Causes(shell.Shell):
     def expect_calls(self, reason, cause, only=None, json_endpoints=None, login=()):
         """With `only`, those calls must fail so and all others must succeed."""
         endpoints = self.environment["CONCLAVE_ENDPOINTS"]
-        printed = subprocess.run([os.environ["EACH_CALL"], endpoints, str(TIMEOUT * 1000), *login], capture_output=True, text=True,
+        timeout = LOGIN_TIMEOUT if login else TIMEOUT
+        printed = subprocess.run([os.environ["EACH_CALL"], endpoints, str(timeout * 1000), *login], capture_output=True, text=True,
                                  timeout=HANG, check=True, env=self.environment).stdout
         results = [("C++", *line.split("\t")) for line in printed.splitlines()]
         self.assertGreater(len(results), 15)
@@ -118,7 +124,7 @@ class Causes(shell.Shell):
                 return "Python", name, "UNKNOWN" if isinstance(error, conclave.Unknown) else error.reason, error.message
             return "Python", name, "OK", ""
         credentials = dict(zip(("user", "password"), login, strict=False))
-        with conclave.connect(json_endpoints or endpoints, timeout=TIMEOUT, **credentials) as client, \
+        with conclave.connect(json_endpoints or endpoints, timeout=timeout, **credentials) as client, \
                 concurrent.futures.ThreadPoolExecutor(32) as threads:
             calls = python_calls(client)
             results += threads.map(run, calls, calls.values(), timeout=HANG)
@@ -146,7 +152,8 @@ class Causes(shell.Shell):
     def test_overload(self):
         with overloaded_servers() as (rpc, web):
             self.environment["CONCLAVE_ENDPOINTS"] = rpc
-            self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "overloaded|too many requests", at_once=24)
+            # A write whose last attempt is still unanswered at the end has an unknown outcome.
+            self.expect_verbs(ONE_SHOT, (UNAVAILABLE, UNKNOWN), "overloaded|too many requests", at_once=24)
             self.expect_calls("OVERLOADED", "overloaded|too many requests", json_endpoints=web)
 
     def test_a_full_quota(self):
@@ -181,7 +188,8 @@ class Causes(shell.Shell):
     def test_a_wrong_password(self):
         self.enable_access_control()
         # Each verb is another user's, or the delay for guessers would be all that this test sees.
-        self.expect_verbs(ONE_SHOT + DIAGNOSTIC + WORKERS, (PERMISSION,), "password", at_once=3,
+        verbs = [verb for verb in ONE_SHOT + DIAGNOSTIC + WORKERS if verb != "auth status"]  # which needs no login
+        self.expect_verbs(verbs, (PERMISSION,), "password", at_once=3, timeout=LOGIN_TIMEOUT,
                           environment=lambda number: {"CONCLAVE_USER": f"user{number}", "CONCLAVE_PASSWORD": "typo"})
         self.expect_calls("UNAUTHENTICATED", "password", login=("bob", "typo"))
 
@@ -198,7 +206,8 @@ class Causes(shell.Shell):
         self.environment.update(CONCLAVE_USER="bob", CONCLAVE_PASSWORD=PASSWORD)
         self.conclave("auth", "status")
         own = ("user get bob", "auth why bob read key")
-        self.expect_verbs([verb for verb in ADDING + NEWEST + NAMED + OF_ROOT + WORKERS if verb not in own], (PERMISSION,), "permission")
+        self.expect_verbs([verb for verb in ADDING + NEWEST + NAMED + OF_ROOT + WORKERS if verb not in own], (PERMISSION,), "permission",
+                          at_once=3, timeout=LOGIN_TIMEOUT)
         self.expect_calls("PERMISSION_DENIED", "permission", login=("bob", PASSWORD))
 
 

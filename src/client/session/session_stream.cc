@@ -118,7 +118,8 @@ void SessionStream::choose_cluster() {
 
 void SessionStream::log_in() {
   if (std::exchange(is_logging_in_, true)) return;
-  last_failure_ = fmt::format("{}: the login was not answered", endpoints_[endpoint_index_].text());
+  last_failure_ =
+      fmt::format("{}: the login was not answered ({})", endpoints_[endpoint_index_].text(), kLoginDelayHint);
   unary_caller_.log_in(endpoint_index_, std::max(2 * response_timeout_, kLoginTimeoutMin),
                        [this](const UnaryCaller::Answer& answer) { on_login(answer); });
 }

@@ -29,6 +29,7 @@ constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
 constexpr Duration kBackoffMin = 20ms;
 constexpr Duration kBackoffMax = 200ms;
+constexpr std::string_view kEtcdNoSpace = "database space exceeded";
 
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
@@ -86,7 +87,7 @@ std::string reason_of(const net::GrpcStatus& status) {
 }
 
 std::string reason_of_temporary_failure(std::string_view text) {
-  if (text.contains(reason::kNoSpace) || text.contains("database space exceeded")) return reason::kNoSpace;
+  if (text.contains(reason::kNoSpace) || text.contains(kEtcdNoSpace)) return reason::kNoSpace;
   if (text.contains(reason::kOverloaded) || text.contains("too many requests")) return reason::kOverloaded;
   return text.contains(reason::kNoQuorum) || text.contains(kNoLeaderMessage) ? reason::kNoQuorum : reason::kNoServer;
 }
@@ -143,6 +144,7 @@ void UnaryCaller::call(std::string_view path, std::string request, RetryPolicy r
                if (error.reason == reason::kNoServer && answer.status.code == net::grpc_code::kResourceExhausted) {
                  error.reason = reason::kOverloaded;
                }
+               if (answer.status.message.ends_with(kEtcdNoSpace)) error.message += " (the quota or a disk is full)";
                if (answer.may_have_applied) {
                  error.kind = ErrorKind::kOutcomeUnknown;
                  error.reason = reason::kUnknownOutcome;
@@ -292,6 +294,9 @@ void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcSt
   }
   if (call->retry_policy == RetryPolicy::kIdempotent || is_not_applied(status)) return try_next_endpoint(call, status);
   answer.may_have_applied = true;
+  if (is_not_applied(call->failure.status)) {
+    answer.status.message += fmt::format("; the attempt before it was refused: {}", call->failure.status.message);
+  }
   finish(call, std::move(answer));
 }
 

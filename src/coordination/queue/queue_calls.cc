@@ -22,6 +22,8 @@ using keyspace::GrpcCode;
 
 // A new cluster reaches the feature level within moments, so CreateQueue polls for it.
 constexpr int kQueueLevelPollsMax = 40;
+// Clients that know settings also wait by themselves, and must hear the cause before their own timeout.
+constexpr int kSettingsLevelPollsMax = 10;
 constexpr Duration kQueueLevelPollInterval = std::chrono::milliseconds(50);
 
 v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
@@ -71,7 +73,7 @@ class QueueSettingsCall : public QueueCall<Request> {
     if (declared && declared->value == text) return this->done();
     const bool has_settings = text != kNoQueueSettings;
     if (this->host().feature_level() < (has_settings ? kTimersFeatureLevel : kQueuesFeatureLevel)) {
-      if (++level_polls_ > kQueueLevelPollsMax) {
+      if (++level_polls_ > (has_settings ? kSettingsLevelPollsMax : kQueueLevelPollsMax)) {
         return this->fail(native_error(has_settings ? kQueueControlsNotEnabled : kQueuesNotEnabled));
       }
       return this->host().set_timer(this->host().now() + kQueueLevelPollInterval);
