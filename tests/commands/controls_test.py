@@ -81,6 +81,18 @@ class Queues(OnOneServer):
         for flags in ("--no-retry", "0"), ("--retry-after", "75"), ("--retry-after", "75=1s", "--no-retry", "75"):
             self.assertIn(flags[-2], self.refusal("queue", "work", "q", *flags, "--", "true", code=USAGE))
 
+    def test_dead_tasks_of_a_key_are_retried_in_their_order(self):
+        self.conclave("queue", "set", "q", "--running-per-key-max", "1")
+        tasks = ["order:created", "order:paid", "order:shipped", "order:closed", "order:archived"]
+        for task in tasks:
+            self.put(task)
+        for flags in ["failed", "--no-retry"], ["done"]:
+            for task in tasks:
+                ticket = self.json("queue", "take", "q")["ticket"]
+                self.wait_for_state(task, "RUNNING")
+                self.conclave("queue", *flags, ticket)
+            self.conclave("queue", "retry", "q", "--all", code=None)
+
     def test_cancel_stops_a_running_task(self):
         self.put("a")
         worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'echo stopped; exit' TERM; echo on; sleep 600 & wait")

@@ -1,6 +1,11 @@
 // The operators' calls for the tasks of a queue (conclave/v1/queue.proto).
+#include <deque>
+#include <functional>
+#include <map>
 #include <optional>
+#include <queue>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include <fmt/format.h>
@@ -302,17 +307,34 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
       if (out.size() == kTasksPerStep) next_ = prefix + out.back() + '\0';
       return out;
     }
+    if (!has_listed_dead_tasks_) list_dead_tasks(state);
+    if (has_listed_dead_tasks_) out = oldest_dead_tasks(state);
+    if (!dead_tasks_.empty() && !next_) next_.emplace();
+    return out;
+  }
+  // Dead tasks return in the order in which they died, which takes a list of all of them. This adds one slice to it.
+  void list_dead_tasks(const keyspace::KeyspaceView& state) {
     const std::string prefix = item_key(dead_letter_queue_name(queue()), {});
-    size_t bytes = 0;
     next_ = scan_direct_children(state, prefix, from_.empty() ? prefix : from_, kTasksPerStep,
                                  [&](ByteView name, const keyspace::KeyValue& key) {
-                                   if (bytes > kRetryBatchBytes) return false;
-                                   if (!is_item_name(name)) return true;
-                                   bytes += key.value.size();
-                                   out.emplace_back(name);
+                                   if (is_item_name(name)) dead_tasks_.emplace(key.mod, name);
                                    return true;
                                  });
-    if (bytes > kRetryBatchBytes) next_ = prefix + out.back() + '\0';
+    has_listed_dead_tasks_ = !next_;
+  }
+  [[nodiscard]] std::vector<std::string> oldest_dead_tasks(const keyspace::KeyspaceView& state) {
+    const bool has_keys = queues().settings_of(state, queue()).running_per_key_max() > 0;
+    std::vector<std::string> out;
+    std::map<std::string, std::string> last_of_key;
+    for (size_t bytes = 0; !dead_tasks_.empty() && out.size() < kTasksPerStep && bytes <= kRetryBatchBytes;) {
+      const std::string& task = dead_tasks_.top().second;
+      // The tasks of one command are ordered by name, so one that would overtake another of its key starts the next.
+      if (has_keys && std::exchange(last_of_key[task.substr(0, task.find(':'))], task) > task) break;
+      const std::string key = item_key(dead_letter_queue_name(queue()), task);
+      if (const auto dead = state.get(key)) bytes += dead->value.size();
+      out.push_back(task);
+      dead_tasks_.pop();
+    }
     return out;
   }
   // Moves on to the next batch. If there is none, it ends the call and returns false.
@@ -339,7 +361,11 @@ class RetryTasksCall final : public QueueCall<v1::RetryTasks> {
     return false;
   }
 
+  using DeadTask = std::pair<Revision, std::string>;
+
   bool is_at_dead_tasks_ = false;
+  bool has_listed_dead_tasks_ = false;
+  std::priority_queue<DeadTask, std::deque<DeadTask>, std::greater<>> dead_tasks_;
   std::string from_;
   std::optional<std::string> next_;
   v1::TasksRetried batch_;
