@@ -16,7 +16,7 @@ constexpr Duration kClockTickInterval = std::chrono::milliseconds(500);
 // timer that is short or is replaced at once needs none.
 constexpr Duration kTimerStartAge = std::chrono::milliseconds(250);
 // A command with this many timers is applied and indexed in about a millisecond, even among a million.
-constexpr size_t kTimersPerCommandMax = 64;
+constexpr size_t kTimersPerCommandMax = 32;
 
 }  // namespace
 
