@@ -18,10 +18,17 @@ conclave_library(conclave_sim_raft
 
 # The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
-  SOURCES coordination/checks/candidate_check.cc coordination/checks/claim_history.cc coordination/checks/group_check.cc coordination/group_watcher.cc coordination/checks/leader_check.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc node/node_check.cc
-    node/node_cluster.cc node/node_server.cc node/node_suite.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc coordination/pool_worker.cc coordination/checks/queue_check.cc coordination/queue_worker.cc coordination/checks/layers_check.cc coordination/layers_suite.cc
-    coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc coordination/session_owner.cc coordination/session_process.cc node/upkeep_suite.cc
-    node/service_host.cc access/access_check.cc access/access_clients.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc access/access_suite.cc
+  SOURCES access/access_check.cc access/access_clients.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc
+    access/access_rules.cc access/access_suite.cc coordination/checks/candidate_check.cc coordination/checks/claim_history.cc
+    coordination/checks/group_check.cc coordination/checks/layers_check.cc coordination/checks/leader_check.cc
+    coordination/checks/operator_check.cc coordination/checks/blame_check.cc coordination/checks/enqueue_check.cc
+    coordination/checks/idle_check.cc coordination/checks/pool_check.cc coordination/checks/pool_delay_check.cc
+    coordination/checks/queue_check.cc coordination/checks/queue_history.cc coordination/checks/queue_limits_check.cc
+    coordination/checks/service_time.cc coordination/checks/task_delay_check.cc coordination/group_watcher.cc
+    coordination/layers_suite.cc coordination/pool_operator.cc coordination/pool_worker.cc coordination/queue_operator.cc
+    coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
+    coordination/session_owner.cc coordination/session_process.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc
+    node/node_check.cc node/node_cluster.cc node/node_server.cc node/node_suite.cc node/service_host.cc node/upkeep_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
   BATCHED APART node/lock_clients.cc coordination/queue_worker.cc)
 
@@ -43,7 +50,7 @@ conclave_test(sim_raft_test
 
 conclave_test(sim_node_test
   SOURCES coordination/checks/candidate_check_test.cc coordination/checks/claim_history_test.cc coordination/checks/leader_check_test.cc node/lease_lateness_test.cc node/lock_check_test.cc
-    coordination/checks/operator_check_test.cc coordination/checks/layers_check_test.cc
+    coordination/checks/operator_check_test.cc coordination/checks/layers_check_test.cc coordination/checks/service_time_test.cc
   DEPENDS conclave_sim_node)
 
 # Tests the command line: exit codes, --shrink and --replay.

@@ -48,7 +48,7 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   if (focus == WorkloadFocus::kPools || random.chance(1, 4)) {
     knobs.pools = 1 + random.below(2);
     knobs.items = 2 + random.below(40);
-    if (random.coin()) knobs.pool_delay = milliseconds(random.below(3000));
+    if (random.coin()) knobs.pool_delay = milliseconds(random.below(6000));
     if (random.coin()) knobs.pool_rejoin_delay = milliseconds(random.below(5000));
     if (random.coin()) knobs.sessions.pool_keys_per_turn = 1 + random.below(8);
     if (random.chance(1, 4)) knobs.sessions.pool_events_per_entry_max = 1 + random.below(4);
@@ -61,6 +61,15 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   }
   // Start with upgraded servers, because shared locks, pools and queues are rejected until all servers support them.
   if (focus != WorkloadFocus::kAll && focus != WorkloadFocus::kGroups) knobs.upgrade_at_boot = 1;
+  knobs.changes_settings = random.chance(3, 4);
+  if (knobs.queues > 0 && knobs.client_fault_interval != Duration()) {
+    knobs.fills_quota = random.chance(1, 3);
+    knobs.has_crashing_task = random.coin();
+  }
+  // Without changes of the membership, because an old server could join after the feature level was raised.
+  if (!is_fault_free && knobs.upgrade_at_boot == 1 && knobs.membership_per_thousand == 0 && random.chance(1, 3)) {
+    knobs.rolling_upgrade_after = random.between(seconds(5), Duration(seconds(15)));
+  }
   return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
 }
 

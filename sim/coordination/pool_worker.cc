@@ -45,6 +45,11 @@ void PoolWorker::do_random_action(uint64_t pools) {
     const std::string name = client::worker_name(pool_name_, worker_name_);
     owner_.note_pool_operation(
         owner_.session_core().stop_serving(owner_.now(), name, std::exchange(membership_token_, 0)), name);
+    if (random_.coin()) return;
+    // Leave for a restart, so that the items wait for the next worker of this name.
+    const auto keep_ms = static_cast<uint32_t>(1 + random_.below(6000));
+    const std::map<std::string, client::PoolItem> owned = items_.owned();
+    for (const auto& [item, state] : owned) give_back(item, state.token, keep_ms);
   } else if (!items_.owned().empty() && random_.chance(1, 8)) {
     const client::PoolItem item = items_.owned().begin()->second;
     give_back(item.name, item.token);
@@ -126,11 +131,17 @@ void PoolWorker::work_on_item(const client::PoolItem& item) {
   owner_.schedule(random_.exponential(10 * kMeanWorkTime), [this, item] { work_on_item(item); });
 }
 
-void PoolWorker::give_back(const std::string& item, int64_t token) {
+void PoolWorker::give_back(const std::string& item, int64_t token, uint32_t keep_ms) {
   if (items_.token_of(item) != token) return;
   items_.begin_return(item, token);
   check_.note_work_stopped(pool_name_, item, token);
-  const uint64_t operation = owner_.session_core().give_back(owner_.now(), pool_name_, item, token);
+  v1::SessionRequest request;
+  v1::GiveBack& back = *request.mutable_give_back();
+  back.set_pool(pool_name_);
+  back.set_item(item);
+  back.set_token(token);
+  back.set_keep_ms(keep_ms);
+  const uint64_t operation = owner_.session_core().submit_queue_request(owner_.now(), std::move(request));
   pending_returns_[operation] = {item, token};
   owner_.note_pool_operation(operation, client::worker_name(pool_name_, worker_name_));
 }

@@ -27,6 +27,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
     [[nodiscard]] virtual Instant now() = 0;
     // Runs `step` after the delay, once the process is not paused. It is dropped if the process has ended.
     virtual void schedule(Duration after, std::function<void()> step) = 0;
+    virtual void crash() = 0;
     virtual void note_pool_operation(uint64_t operation, const std::string& name) = 0;
   };
 
@@ -50,7 +51,7 @@ class PoolWorker final : public OwnershipBeliefs::ClientView {
   void serve(const std::string& pool, const std::string& worker, bool if_free);
   void apply_item_changes(const std::vector<client::OwnedItems::Change>& changes);
   void work_on_item(const client::PoolItem& item);
-  void give_back(const std::string& item, int64_t token);
+  void give_back(const std::string& item, int64_t token, uint32_t keep_ms = 0);
 
   World& world_;
   PoolCheck& check_;

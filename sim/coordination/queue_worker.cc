@@ -1,9 +1,12 @@
 #include "sim/coordination/queue_worker.h"
 
+#include <set>
+
 #include <fmt/format.h>
 
 #include "coordination/pool/pool_records.h"
 #include "etcd/rpc.pb.h"
+#include "sim/coordination/queue_workload.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -12,15 +15,16 @@ namespace {
 using std::chrono::milliseconds;
 
 constexpr Duration kMeanWorkTime = milliseconds(300);
-// The task with this name always fails.
-constexpr std::string_view kPoisonTask = "t0";
+constexpr Duration kMeanCooperativeWorkTime = milliseconds(30);
+// A timer of this length outlasts the run, so it stays behind unless it is cleaned up.
+constexpr uint64_t kEndlessMs = 3'600'000;
 
 }  // namespace
 
 QueueWorker::~QueueWorker() {
   // The process has ended, so it stops working on all its tasks.
   for (const auto& [queue, book] : tasks_by_queue_) {
-    for (const auto& [name, item] : book.owned()) check_.note_work_stopped(queue, name, item.token);
+    for (const auto& [name, item] : book.owned()) checks_.ownership.note_work_stopped(queue, name, item.token);
   }
 }
 
@@ -33,41 +37,103 @@ void QueueWorker::submit_request(v1::SessionRequest request, const std::string& 
                              client::worker_name(queue, "w"));
 }
 
-void QueueWorker::do_random_action(uint64_t queues, uint64_t tasks) {
-  if (random_.chance(1, 3)) {
-    subscribe_to_queues(queues);
-    return;
+void QueueWorker::do_random_action() {
+  const uint64_t draw = random_.below(16);
+  if (draw < 5) {
+    subscribe_to_queues();
+  } else if (draw < 7) {
+    take_tasks();
+  } else if (draw < 11) {
+    enqueue();
+  } else if (draw < 14) {
+    enqueue_many();
+  } else {
+    enqueue_lasting_task();
   }
-  if (random_.chance(1, 5)) {
-    take_tasks(queues);
-    return;
-  }
+}
+
+void QueueWorker::enqueue() {
   v1::SessionRequest request;
   v1::Enqueue& enqueue = *request.mutable_enqueue();
-  enqueue.set_queue(fmt::format("queue{}", random_.below(queues)));
-  enqueue.set_task(fmt::format("t{}", random_.below(tasks)));
+  enqueue.set_queue(draw_queue(knobs_, random_));
+  enqueue.set_task(draw_task(knobs_, random_));
   enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
   if (random_.chance(1, 3)) enqueue.set_delay_ms(random_.below(3000));
   submit_request(request, enqueue.queue());
 }
 
-void QueueWorker::subscribe_to_queues(uint64_t queues) {
+void QueueWorker::enqueue_many() {
+  v1::SessionRequest request;
+  v1::EnqueueMany& enqueue = *request.mutable_enqueue_many();
+  enqueue.set_queue(draw_queue(knobs_, random_));
+  std::set<std::string> names;
+  for (uint64_t count = 1 + random_.below(4); count > 0; --count) {
+    const std::string name = draw_task(knobs_, random_);
+    if (!names.insert(name).second) continue;
+    v1::NewTask& task = *enqueue.add_tasks();
+    task.set_task(name);
+    task.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
+    if (random_.chance(1, 4)) task.set_delay_ms(random_.below(3000));
+  }
+  enqueue.set_if_absent(random_.chance(1, 3));
+  if (random_.coin()) enqueue.set_unique_for_ms(random_.chance(1, 16) ? kEndlessMs : random_.below(8000));
+  if (random_.chance(1, 3)) add_guard(enqueue);
+  submit_request(request, enqueue.queue());
+}
+
+// Guards the call with a running task, or with the absence of another.
+void QueueWorker::add_guard(v1::EnqueueMany& enqueue) {
+  v1::KeyGuard& guard = *enqueue.add_guards();
+  const std::map<std::string, client::PoolItem>& owned = tasks_by_queue_[enqueue.queue()].owned();
+  if (owned.empty()) {
+    guard.set_key(coordination::item_key(enqueue.queue(), draw_task(knobs_, random_)));
+    guard.set_create_revision(0);
+    return;
+  }
+  const client::PoolItem& task = owned.begin()->second;
+  guard.set_key(coordination::ownership_key(enqueue.queue(), task.name));
+  guard.set_create_revision(task.token);
+  v1::KeyGuard& is_same = *enqueue.add_guards();
+  is_same.set_key(coordination::item_key(enqueue.queue(), task.name));
+  is_same.set_mod_revision_below(task.token);
+}
+
+void QueueWorker::enqueue_lasting_task() {
+  const std::string queue = draw_queue(knobs_, random_);
+  const std::string task = draw_lasting_task(random_);
+  if (checks_.history.tasks().contains({queue, task})) return;
+  v1::SessionRequest request;
+  v1::Enqueue& enqueue = *request.mutable_enqueue();
+  enqueue.set_queue(queue);
+  enqueue.set_task(task);
+  enqueue.set_payload(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
+  // Before the upgrade a delay is a lease, which the end of the run would have to wait for.
+  const bool is_endless = checks_.history.feature_level() >= kTimersLevel && random_.chance(1, 16);
+  if (task != kFailingTask && task != kCrashingTask)
+    enqueue.set_delay_ms(is_endless ? kEndlessMs : random_.below(12'000));
+  submit_request(request, queue);
+}
+
+void QueueWorker::draw_queues(google::protobuf::RepeatedPtrField<std::string>& queues) {
+  const uint64_t first = random_.below(knobs_.queues);
+  const uint64_t count = 1 + random_.below(knobs_.queues);
+  for (uint64_t i = 0; i < count; ++i) queues.Add(fmt::format("queue{}", (first + i) % knobs_.queues));
+  if (random_.chance(1, 8)) queues.Add(fmt::format("queue{}.dead", first));
+}
+
+void QueueWorker::subscribe_to_queues() {
   v1::SessionRequest request;
   v1::Consume& consume = *request.mutable_consume();
-  const uint64_t first = random_.below(queues);
-  const uint64_t count = 1 + random_.below(queues);
-  for (uint64_t i = 0; i < count; ++i) consume.add_queues(fmt::format("queue{}", (first + i) % queues));
+  draw_queues(*consume.mutable_queues());
   consume.set_capacity(static_cast<uint32_t>(random_.below(5)));
   consume.set_once(random_.chance(1, 8));
   submit_request(request, consume.queues(0));
 }
 
-void QueueWorker::take_tasks(uint64_t queues) {
+void QueueWorker::take_tasks() {
   v1::SessionRequest request;
   v1::Take& take = *request.mutable_take();
-  const uint64_t first = random_.below(queues);
-  const uint64_t count = 1 + random_.below(queues);
-  for (uint64_t i = 0; i < count; ++i) take.add_queues(fmt::format("queue{}", (first + i) % queues));
+  draw_queues(*take.mutable_queues());
   take.set_count(static_cast<uint32_t>(random_.below(4)));
   if (random_.coin()) take.set_up_to_ms(1 + random_.below(400));
   submit_request(request, take.queues(0));
@@ -93,45 +159,64 @@ void QueueWorker::handle_event(const client::SessionEvent& event) {
 void QueueWorker::apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes) {
   for (const auto& [kind, item] : changes) {
     if (kind == client::OwnedItems::Change::Kind::kLost) {
-      check_.note_work_stopped(queue, item.name, item.token);
+      checks_.ownership.note_work_stopped(queue, item.name, item.token);
       continue;
     }
-    check_.note_work_started(queue, item.name, item.token, owner_.session_core().id(), *this);
+    if (kind != client::OwnedItems::Change::Kind::kAssigned) continue;
+    checks_.ownership.note_work_started(queue, item.name, item.token, owner_.session_core().id(), *this);
     // Occasionally simulate a hung worker that never finishes the task.
     if (!is_cooperative_ && random_.chance(1, 20)) continue;
-    owner_.schedule(random_.exponential(kMeanWorkTime),
+    owner_.schedule(random_.exponential(is_cooperative_ ? kMeanCooperativeWorkTime : kMeanWorkTime),
                     [this, task = Task{.queue = queue, .item = item}] { finish_task(task); });
   }
 }
 
 void QueueWorker::finish_task(const Task& task) {
-  client::OwnedItems& book = tasks_by_queue_[task.queue];
-  if (book.token_of(task.item.name) != task.item.token) return;
-  if (random_.chance(1, 6)) {
-    complete_by_transaction(task);
+  if (tasks_by_queue_[task.queue].token_of(task.item.name) != task.item.token) return;
+  if (!is_cooperative_ && knobs_.has_crashing_task && task.item.name == kCrashingTask) {
+    owner_.crash();
+    // The liveness phase may begin first, and then the process lives on.
+    owner_.schedule(kMeanWorkTime, [this, task] { finish_task(task); });
     return;
   }
   v1::SessionRequest request;
-  const uint64_t draw = random_.below(16);
-  if (draw == 0) {
+  const uint64_t draw = random_.below(20);
+  if (!is_cooperative_ && (draw < 3 || task.item.name == kFailingTask)) {
+    request = draw_failure(task);
+  } else if (draw == 3) {
     request.mutable_give_back()->set_pool(task.queue);
     request.mutable_give_back()->set_item(task.item.name);
     request.mutable_give_back()->set_token(task.item.token);
-  } else if (draw < 4 || (task.item.name == kPoisonTask && !is_cooperative_)) {
-    v1::Failed& failed = *request.mutable_failed();
-    failed.set_queue(task.queue);
-    failed.set_task(task.item.name);
-    failed.set_token(task.item.token);
-    failed.set_error("simulated");
-    // After several failures the default backoff would outlast the run, so request a short one.
-    if (task.item.attempts > 3 || random_.coin()) failed.set_retry_after_ms(random_.below(300));
+  } else if (draw > 16) {
+    complete_by_transaction(task);
+    return;
   } else {
     request.mutable_done()->set_queue(task.queue);
     request.mutable_done()->set_task(task.item.name);
     request.mutable_done()->set_token(task.item.token);
   }
-  book.begin_return(task.item.name, task.item.token);
-  check_.note_work_stopped(task.queue, task.item.name, task.item.token);
+  report(task, std::move(request));
+}
+
+v1::SessionRequest QueueWorker::draw_failure(const Task& task) {
+  v1::SessionRequest request;
+  v1::Failed& failed = *request.mutable_failed();
+  failed.set_queue(task.queue);
+  failed.set_task(task.item.name);
+  failed.set_token(task.item.token);
+  failed.set_error("simulated");
+  // After several failures the default backoff would outlast the run, so request a short one.
+  if (task.item.attempts > 2 || random_.coin())
+    failed.set_retry_after_ms(random_.below(random_.chance(1, 8) ? 5000 : 300));
+  const uint64_t draw = random_.below(16);
+  failed.set_do_not_retry(draw == 0);
+  failed.set_was_refused(draw == 1 || draw == 2);
+  return request;
+}
+
+void QueueWorker::report(const Task& task, v1::SessionRequest request) {
+  tasks_by_queue_[task.queue].begin_return(task.item.name, task.item.token);
+  checks_.ownership.note_work_stopped(task.queue, task.item.name, task.item.token);
   const uint64_t operation = owner_.session_core().submit_queue_request(owner_.now(), std::move(request));
   pending_reports_[operation] = task;
   owner_.note_pool_operation(operation, client::worker_name(task.queue, "w"));
@@ -151,10 +236,15 @@ void QueueWorker::complete_by_transaction(const Task& task) {
   is_same.set_key(key);
   is_same.set_mod_revision(task.item.token);
   request.add_success()->mutable_request_delete_range()->set_key(key);
-  etcdserverpb::PutRequest& result = *request.add_success()->mutable_request_put();
-  result.set_key("result/" + task.item.name);
-  result.set_value(NodeCheck::kRepeatableValuePrefix + cluster_.next_value());
-  cluster_.call(cluster_.pick_server(), "/etcdserverpb.KV/Txn", request);
+  // The result is smaller than the task, so a full quota must let it pass on any server that knows the assignment.
+  request.add_success()->mutable_request_put()->set_key("result/" + task.item.name);
+  const size_t node = cluster_.pick_server();
+  const bool is_known = cluster_.service(node) != nullptr &&
+                        cluster_.server(node)->replica()->keyspace().revision().value() >= task.item.token;
+  cluster_.call(node, "/etcdserverpb.KV/Txn", request, [&checks = checks_, task, is_known](const NodeResponse& answer) {
+    if (is_known && answer.error == keyspace::ErrorId::kNoSpace)
+      checks.ownership.note_completion_did_not_fit(task.queue, task.item.name, task.item.token);
+  });
   // Try again later in case the transaction failed.
   owner_.schedule(Duration(std::chrono::seconds(2)), [this, task] { finish_task(task); });
 }

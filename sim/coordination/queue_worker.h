@@ -1,5 +1,6 @@
 // A simulated queue consumer with a varying capacity. It completes each task (through its session or an etcd
-// transaction), fails it, returns it, or hangs. It reports to QueueCheck.
+// transaction), fails it, returns it, hangs, or crashes. It also enqueues tasks, with every option. It reports to
+// QueueChecks.
 #pragma once
 
 #include <map>
@@ -8,8 +9,9 @@
 #include "base/random.h"
 #include "client/core/owned_items.h"
 #include "client/core/session_core.h"
-#include "sim/coordination/checks/queue_check.h"
+#include "sim/coordination/checks/queue_checks.h"
 #include "sim/coordination/pool_worker.h"
+#include "sim/node/node_server.h"
 #include "sim/world/world.h"
 
 namespace conclave::sim {
@@ -18,8 +20,9 @@ class NodeCluster;
 
 class QueueWorker final : public OwnershipBeliefs::ClientView {
  public:
-  QueueWorker(NodeCluster& cluster, QueueCheck& check, PoolWorker::Owner& owner, Random random)
-      : cluster_(cluster), check_(check), owner_(owner), random_(random) {}
+  QueueWorker(NodeCluster& cluster, const NodeKnobs& knobs, QueueChecks& checks, PoolWorker::Owner& owner,
+              Random random)
+      : cluster_(cluster), knobs_(knobs), checks_(checks), owner_(owner), random_(random) {}
   QueueWorker(const QueueWorker&) = delete;
   QueueWorker& operator=(const QueueWorker&) = delete;
   ~QueueWorker() override;
@@ -27,7 +30,7 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
   // --- OwnershipBeliefs::ClientView
   [[nodiscard]] bool is_safe() const override;
 
-  void do_random_action(uint64_t queues, uint64_t tasks);
+  void do_random_action();
   void handle_event(const client::SessionEvent& event);
   // Makes the worker finish all its tasks from now on.
   void begin_liveness_phase();
@@ -38,14 +41,22 @@ class QueueWorker final : public OwnershipBeliefs::ClientView {
     client::PoolItem item;
   };
   void submit_request(v1::SessionRequest request, const std::string& queue);
-  void subscribe_to_queues(uint64_t queues);
-  void take_tasks(uint64_t queues);
+  void enqueue();
+  void enqueue_many();
+  void enqueue_lasting_task();
+  void add_guard(v1::EnqueueMany& enqueue);
+  void draw_queues(google::protobuf::RepeatedPtrField<std::string>& queues);
+  void subscribe_to_queues();
+  void take_tasks();
   void apply_item_changes(const std::string& queue, const std::vector<client::OwnedItems::Change>& changes);
   void finish_task(const Task& task);
+  void report(const Task& task, v1::SessionRequest request);
+  [[nodiscard]] v1::SessionRequest draw_failure(const Task& task);
   void complete_by_transaction(const Task& task);
 
   NodeCluster& cluster_;
-  QueueCheck& check_;
+  const NodeKnobs& knobs_;
+  QueueChecks& checks_;
   PoolWorker::Owner& owner_;
   Random random_;
   bool is_cooperative_ = false;

@@ -1,6 +1,10 @@
 #include "sim/coordination/session_clients.h"
 
+#include <algorithm>
+
 #include "coordination/pool/pool_records.h"
+#include "coordination/queue/queue_records.h"
+#include "etcd/rpc.pb.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -9,20 +13,24 @@ namespace {
 using std::chrono::seconds;
 
 constexpr Duration kMeanManualDeletionInterval = seconds(4);
-constexpr Duration kPoolQuietPeriod = seconds(2);
 constexpr Duration kMeanOperatorInterval = seconds(1);
-constexpr Duration kMeanPoolChangeInterval = std::chrono::milliseconds(150);
-constexpr Duration kMeanQueueChangeInterval = std::chrono::milliseconds(100);
 
 }  // namespace
 
-// Logs the committed changes to claims and sessions.
+// Logs the committed changes to keys, records and sessions.
 class SessionClients::HistoryLogger final : public NodeCheck::Observer {
  public:
   explicit HistoryLogger(const SessionContext& context) : context_(context) {}
-  void on_command(const NodeCheck::AppliedCommand& command) override { command_header_ = command.header; }
+  void on_command(const NodeCheck::AppliedCommand& command) override {
+    command_header_ = command.header;
+    for (const NodeCheck::RecordChange& change : command.records) {
+      context_.log_verbose(fmt::format("entry {}: {} record {} by {:x}/{} in term {}", command.index,
+                                       change.is_put ? "put" : "deleted", change.key, command_header_.session.value(),
+                                       command_header_.sequence, command_header_.term));
+    }
+  }
   void on_event(int64_t revision, const NodeCheck::Event& event) override {
-    if (ClaimHistory::name_of(event.key).empty()) return;
+    if (!event.key.contains('/')) return;
     context_.log_verbose(fmt::format("revision {}: {} {} '{}' on {:x} by {:x}/{} in term {}", revision,
                                      event.is_put ? "put" : "deleted", event.key, event.value, event.lease.value(),
                                      command_header_.session.value(), command_header_.sequence, command_header_.term));
@@ -41,9 +49,9 @@ SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& ch
     : layers_check_(check, etcd_lock_check,
                     {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
       group_check_(check),
-      pool_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound],
-                          .delay = knobs.pool_delay}),
-      queue_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      pool_check_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      queue_checks_(check, {.unbounded_clock_drift = world.parameters().enabled[FaultKind::kDriftBeyondBound]}),
+      idle_check_(check),
       context_{.world = world,
                .cluster = cluster,
                .knobs = knobs,
@@ -51,9 +59,12 @@ SessionClients::SessionClients(World& world, NodeCluster& cluster, NodeCheck& ch
                .layers = layers_check_,
                .groups = group_check_,
                .pools = pool_check_,
-               .queues = queue_check_,
+               .queues = queue_checks_,
+               .idle = idle_check_,
                .random = world.decisions().generator("node.sessions")},
-      operator_(context_, world.decisions().generator("node.sessions.operator")) {
+      operator_(context_, world.decisions().generator("node.sessions.operator")),
+      pool_operator_(context_, world.decisions().generator("node.sessions.pools")),
+      queue_operator_(context_, world.decisions().generator("node.sessions.queues")) {
   if (NodeServer::is_verbose()) {
     history_logger_ = std::make_unique<HistoryLogger>(context_);
     check.add_observer(*history_logger_);
@@ -72,9 +83,12 @@ SessionClients::~SessionClients() = default;
 void SessionClients::start() {
   for (const auto& process : processes_) process->start();
   for (const auto& watcher : watchers_) watcher->start();
-  if (context_.knobs.pools > 0) mutate_pools();
-  if (context_.knobs.queues > 0) mutate_queues();
-  if (processes_.empty() || context_.knobs.client_fault_interval == Duration()) return;
+  if (context_.knobs.pools > 0) pool_operator_.start();
+  if (context_.knobs.queues > 0) queue_operator_.start();
+  if (processes_.empty()) return;
+  // With unbounded clock drift, a delay can be arbitrarily late.
+  if (!context_.world.parameters().enabled[FaultKind::kDriftBeyondBound]) check_delays();
+  if (context_.knobs.client_fault_interval == Duration()) return;
   delete_claim_or_session();
   run_operator_action();
 }
@@ -113,70 +127,28 @@ void SessionClients::delete_claim_or_session() {
                                       [this] { delete_claim_or_session(); });
 }
 
-void SessionClients::mutate_pools() {
-  const uint64_t draw = context_.in_liveness_phase ? 0 : context_.random.below(32);
-  const std::string pool = fmt::format("pool{}", context_.random.below(context_.knobs.pools));
-  const std::string item = fmt::format("i{}", context_.random.below(context_.knobs.items));
-  const std::string worker = fmt::format("w{}", context_.random.below(kWorkerNameCount));
-  NodeCluster& cluster = context_.cluster;
-  const size_t node = cluster.pick_server();
-  const auto create_if_missing = [this, node, pool](const NodeResponse& answer) {
-    if (answer.reason == "NO_POOL") create_pool(node, pool);
-  };
-  if (draw >= 16) {
-    cluster.put(node, coordination::item_key(pool, item), NodeCheck::kRepeatableValuePrefix + cluster.next_value());
-  } else if (draw >= 8) {
-    cluster.erase(node, coordination::item_key(pool, item));
-  } else if (draw >= 4) {
-    v1::MoveItem request;
-    request.set_pool(pool);
-    request.set_item(item);
-    request.set_to(worker);
-    cluster.call(node, "/conclave.v1.Pools/Move", request, create_if_missing);
-  } else if (draw >= 2) {
-    v1::DrainWorker request;
-    request.set_pool(pool);
-    request.set_worker(worker);
-    request.set_undo(draw == 3);
-    cluster.call(node, "/conclave.v1.Pools/Drain", request, create_if_missing);
-  } else if (draw == 1 && context_.random.chance(1, 4)) {
-    v1::DeletePool request;
-    request.set_name(pool);
-    cluster.call(node, "/conclave.v1.Pools/Delete", request);
-  } else {
-    create_pool(node, pool);
-  }
-  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanPoolChangeInterval),
-                                      [this] { mutate_pools(); });
+void SessionClients::check_delays() {
+  const Instant now = context_.world.now();
+  service_time_.add_sample(now, sample_leader());
+  layers_check_.check_lock_delays_end(service_time_);
+  pool_check_.check_delays_end(now, service_time_);
+  queue_checks_.check_delays_end(service_time_);
+  context_.world.scheduler().schedule(now + ServiceTime::kSampleInterval, [this] { check_delays(); });
 }
 
-void SessionClients::create_pool(size_t node, const std::string& pool) {
-  v1::CreatePool request;
-  request.set_name(pool);
-  request.mutable_settings()->set_delay_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_delay)));
-  request.mutable_settings()->set_rejoin_ms(static_cast<uint32_t>(to_milliseconds(context_.knobs.pool_rejoin_delay)));
-  context_.cluster.call(node, "/conclave.v1.Pools/Create", request);
-}
-
-void SessionClients::mutate_queues() {
-  if (context_.in_liveness_phase) return;
-  const uint64_t draw = context_.random.below(16);
-  const std::string queue = fmt::format("queue{}", context_.random.below(context_.knobs.queues));
-  const std::string task = fmt::format("t{}", context_.random.below(context_.knobs.tasks));
+// Before the upgrade no time counts, because each new leader restarts the delays.
+std::optional<ServiceTime::Leader> SessionClients::sample_leader() {
   NodeCluster& cluster = context_.cluster;
-  const size_t node = cluster.pick_server();
-  if (draw >= 2) {
-    cluster.put(node, coordination::item_key(queue, task), NodeCheck::kRepeatableValuePrefix + cluster.next_value());
-  } else if (draw == 1) {
-    cluster.erase(node, coordination::item_key(queue, task));
-  } else {
-    v1::RetryTasks request;
-    request.set_queue(queue);
-    request.set_task(task);
-    cluster.call(node, "/conclave.v1.Queues/Retry", request);
-  }
-  context_.world.scheduler().schedule(context_.world.now() + context_.random.exponential(kMeanQueueChangeInterval),
-                                      [this] { mutate_queues(); });
+  const size_t node = cluster.leader();
+  if (node == SIZE_MAX || cluster.service(node) == nullptr || context_.world.machine(node).gate.is_frozen())
+    return std::nullopt;
+  node::Replica& replica = *cluster.server(node)->replica();
+  const raft::Status status = replica.raft().status();
+  if (status.transferring || replica.feature_level() < kTimersLevel) return std::nullopt;
+  return ServiceTime::Leader{.term = status.term,
+                             .last = status.last.index,
+                             .applied = replica.applied(),
+                             .failed_writes = cluster.service(node)->failed_write_count()};
 }
 
 void SessionClients::begin_liveness_phase() {
@@ -192,7 +164,58 @@ void SessionClients::reconnect_stranded_clients() {
   for (const auto& watcher : watchers_) {
     if (watcher->server() != SIZE_MAX && !context_.cluster.is_caught_up(watcher->server())) watcher->switch_server();
   }
-  if (context_.in_liveness_phase) close_if_idle();
+  if (!context_.in_liveness_phase || processes_.empty()) return;
+  queue_operator_.lift_limits();
+  if (are_all_sessions_over()) {
+    delete_everything();
+  } else {
+    close_if_idle();
+  }
+}
+
+bool SessionClients::are_all_sessions_over() const {
+  return std::ranges::all_of(processes_, [](const auto& process) {
+    return std::ranges::all_of(process->owners(), [](const auto& owner) { return owner->is_over(); });
+  });
+}
+
+// Deletes the users' keys, the queues and the pools, in no particular order. It is repeated until they are gone.
+void SessionClients::delete_everything() {
+  NodeCluster& cluster = context_.cluster;
+  std::set<std::string> prefixes;
+  for (const std::string& key : idle_check_.keys()) {
+    if (key.starts_with(coordination::kQueueKeyPrefix)) {
+      v1::DeleteQueue request;
+      request.set_name(key.substr(coordination::kQueueKeyPrefix.size()));
+      cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Delete", request);
+    } else if (key.starts_with(coordination::kPoolKeyPrefix)) {
+      v1::DeletePool request;
+      request.set_name(key.substr(coordination::kPoolKeyPrefix.size()));
+      cluster.call(cluster.pick_server(), "/conclave.v1.Pools/Delete", request);
+    } else if ((key.starts_with("queue") || key.starts_with("pool") || key.starts_with("result")) &&
+               !key.contains(coordination::kWorkerGroupSuffix)) {
+      prefixes.insert(key.substr(0, key.find('/')));
+    }
+  }
+  // A unique name is the user's until it runs out or is purged.
+  std::set<std::string> queues_with_done_names;
+  for (const auto& [record, value] : idle_check_.records()) {
+    if (const auto name = QueueHistory::task_of_record("timer/done/", record))
+      queues_with_done_names.insert(name->first);
+  }
+  for (const std::string& queue : queues_with_done_names) {
+    v1::PurgeQueue request;
+    request.set_queue(queue);
+    queue_checks_.ownership.note_purge_requested(queue);
+    cluster.call(cluster.pick_server(), "/conclave.v1.Queues/Purge", request);
+  }
+  for (const std::string& prefix : prefixes) {
+    if (context_.random.chance(1, 4)) continue;
+    etcdserverpb::DeleteRangeRequest request;
+    request.set_key(prefix + '/');
+    request.set_range_end(prefix + '0');
+    cluster.call(cluster.pick_server(), "/etcdserverpb.KV/DeleteRange", request);
+  }
 }
 
 // Closes all sessions together once all are idle, so that observers can first catch up with the final state.
@@ -205,7 +228,7 @@ void SessionClients::close_if_idle() {
   if (!layers_check_.leaders().describe_lagging_observer().empty() ||
       !layers_check_.describe_unnotified_client().empty())
     return;
-  if (!describe_pool_activity().empty() || !queue_check_.describe_pending_assignment().empty()) return;
+  if (!describe_pending_assignments().empty()) return;
   for (const auto& process : processes_) {
     process->step([&process] {
       for (const auto& owner : process->owners()) owner->close();
@@ -213,21 +236,17 @@ void SessionClients::close_if_idle() {
   }
 }
 
-// Returns "" once all pool items are assigned and the leader has stopped making changes.
-std::string SessionClients::describe_pool_activity() const {
-  if (context_.knobs.pools == 0) return {};
+// Returns "" once all items and tasks are assigned and the servers have stopped writing.
+std::string SessionClients::describe_pending_assignments() const {
   if (std::string why = pool_check_.describe_pending_assignment(); !why.empty()) return why;
-  return context_.world.now() < pool_check_.last_leader_write_at() + kPoolQuietPeriod
-             ? "the leader is still reassigning pool items"
-             : "";
+  if (std::string why = queue_checks_.limits.describe_pending_assignment(); !why.empty()) return why;
+  return idle_check_.describe_activity(context_.world.now());
 }
 
 std::string SessionClients::describe_pending_work() const {
   if (processes_.empty()) return {};
-  bool are_over = true;
   for (const auto& process : processes_) {
     for (const auto& owner : process->owners()) {
-      are_over = are_over && owner->is_over();
       if (owner->is_over()) continue;
       if (!owner->is_idle()) return process->describe() + ": " + owner->describe();
       if (const std::string misled = owner->describe_stale_membership(); !misled.empty()) return misled;
@@ -236,10 +255,13 @@ std::string SessionClients::describe_pending_work() const {
   for (const auto& watcher : watchers_) {
     if (const std::string behind = watcher->describe_lag(); !behind.empty()) return behind;
   }
-  if (are_over) return layers_check_.describe_unfinished_work();
+  if (are_all_sessions_over()) {
+    if (std::string why = layers_check_.describe_unfinished_work(); !why.empty()) return why;
+    if (std::string why = idle_check_.describe_leftover(); !why.empty()) return why;
+    return idle_check_.describe_activity(context_.world.now());
+  }
   if (const std::string behind = layers_check_.leaders().describe_lagging_observer(); !behind.empty()) return behind;
-  if (const std::string pools = describe_pool_activity(); !pools.empty()) return pools;
-  if (const std::string queues = queue_check_.describe_pending_assignment(); !queues.empty()) return queues;
+  if (std::string why = describe_pending_assignments(); !why.empty()) return why;
   const std::string not_told = layers_check_.describe_unnotified_client();
   return not_told.empty() ? "sessions have not closed yet" : not_told;
 }
@@ -266,12 +288,7 @@ void SessionClients::count(RunResult& result) const {
     result.counts["items asked back"] = pool_check_.return_request_count();
     result.counts["late writes refused by token"] = pool_check_.refused_write_count();
   }
-  if (context_.knobs.queues > 0) {
-    result.counts["tasks handed out"] = queue_check_.assigned_count();
-    result.counts["tasks done"] = queue_check_.done();
-    result.counts["tasks ended by a transaction"] = queue_check_.done_by_transaction_count();
-    result.counts["tasks moved to a dead queue"] = queue_check_.dead_lettered_count();
-  }
+  if (context_.knobs.queues > 0) queue_checks_.count(result.counts);
   result.counts["owners told that they were forced"] = layers_check_.operators().force_notification_count();
 }
 

@@ -60,7 +60,7 @@ SessionOwner::SessionOwner(SessionContext& context, Process& process, Random ran
   if (context_.knobs.pools > 0)
     worker_ = std::make_unique<PoolWorker>(context_.world, context_.pools, *this, random_.fork());
   if (context_.knobs.queues > 0) {
-    consumer_ = std::make_unique<QueueWorker>(context_.cluster, context_.queues, *this, random_.fork());
+    consumer_ = std::make_unique<QueueWorker>(context_.cluster, context_.knobs, context_.queues, *this, random_.fork());
   }
 }
 
@@ -132,7 +132,7 @@ void SessionOwner::start_random_operation() {
     return;
   }
   if (consumer_ && random_.chance(1, 4)) {
-    if (operations_.size() < kOperationsMax) consumer_->do_random_action(context_.knobs.queues, context_.knobs.tasks);
+    if (operations_.size() < kOperationsMax) consumer_->do_random_action();
     return;
   }
   if (context_.knobs.groups > 0 && random_.chance(1, 3)) {

@@ -14,6 +14,7 @@
 #include "base/random.h"
 #include "client/core/session_core.h"
 #include "sim/coordination/checks/group_check.h"
+#include "sim/coordination/checks/idle_check.h"
 #include "sim/coordination/checks/layers_check.h"
 #include "sim/coordination/checks/pool_check.h"
 #include "sim/coordination/pool_worker.h"
@@ -35,7 +36,8 @@ struct SessionContext {
   LayersCheck& layers;
   GroupCheck& groups;
   PoolCheck& pools;
-  QueueCheck& queues;
+  QueueChecks& queues;
+  IdleCheck& idle;
   Random random;
   bool in_liveness_phase = false;  // set in the liveness phase, when no new work starts
   // The current candidates, keyed by election name and original session id.
@@ -57,6 +59,8 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
     [[nodiscard]] virtual Instant now() = 0;
     // Runs `what` once the process is not paused, then sends the resulting requests.
     virtual void step(const std::function<void()>& what) = 0;
+    // Ends the process after the current step. It starts again without its sessions.
+    virtual void crash() = 0;
   };
 
   SessionOwner(SessionContext& context, Process& process, Random random);
@@ -99,6 +103,7 @@ class SessionOwner final : public LayersCheck::ClientView, public PoolWorker::Ow
   [[nodiscard]] client::SessionCore& session_core() override { return core_; }
   [[nodiscard]] Instant now() override { return process_.now(); }
   void schedule(Duration after, std::function<void()> step) override;
+  void crash() override { process_.crash(); }
   void note_pool_operation(uint64_t operation, const std::string& name) override {
     record_operation(operation, {.kind = OperationSpec::Kind::kMember, .names = {name}});
   }

@@ -182,6 +182,7 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
     context_.log_verbose(fmt::format("{:x} < server {}: {}", owner->id(), server_, response.ShortDebugString()));
     unanswered_requests_.erase({response.session(), response.sequence()});
     context_.layers.note_response(owner->id(), response);
+    context_.queues.note_response(owner->id(), response);
     owner->core().on_response(now(), response);
   }
   flush_sessions();
@@ -209,7 +210,7 @@ void SessionProcess::send(v1::SessionRequest request) {
   context_.layers.note_request(request.session(), request);
   context_.groups.note_request(request.session(), request);
   context_.pools.note_request(request.session(), request);
-  context_.queues.note_request(request.session(), request);
+  context_.queues.history.note_request(request.session(), request);
   if (request.has_attach()) session_incarnations_[request.session()] = request.attach().incarnation();
   if (request.has_take()) return send_take(request);
   const bool claims = request.has_acquire() || request.has_campaign();
@@ -274,7 +275,7 @@ void SessionProcess::send_take(const v1::SessionRequest& request) {
     *is_answered = true;
     const auto taken = parse_answer<v1::TasksTaken>(answer.message);
     ++context_.result.counts[taken.tasks().empty() ? "takes without a task" : "takes with tasks"];
-    context_.queues.note_taken(identity.session(), taken);
+    context_.queues.ownership.note_taken(identity.session(), taken);
     end_unary_call(identity, false);
   };
   const size_t node = random_.coin() ? server_ : context_.cluster.pick_server(server_);
@@ -453,6 +454,13 @@ void SessionProcess::resume() {
   if (const std::shared_ptr<SessionLink> link = link_) link->deliver_arrived();
   for (const std::function<void()>& what : std::exchange(deferred_steps_, {})) what();
   on_timer();
+}
+
+void SessionProcess::crash() {
+  ++context_.result.counts["clients crashed by a task"];
+  run_after(Duration(), [this] {
+    if (!faults_stopped_) restart();
+  });
 }
 
 // Restarts the process, which forgets all its sessions.

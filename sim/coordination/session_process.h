@@ -35,6 +35,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   // --- SessionOwner::Process
   [[nodiscard]] Instant now() override { return clock_.now(); }
   void step(const std::function<void()>& what) override;
+  void crash() override;
 
   // Returns the current server, or SIZE_MAX before the first connection.
   [[nodiscard]] size_t server() const { return server_; }

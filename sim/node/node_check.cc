@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <numeric>
+#include <utility>
 
 #include "base/error.h"
 #include "base/mark.h"
@@ -9,6 +10,7 @@
 #include "etcd/rpc.pb.h"
 #include "keyspace/command.h"
 #include "keyspace/interface.h"
+#include "node/features.h"
 #include "sim/node/lease_lateness.h"
 
 namespace conclave::sim {
@@ -97,6 +99,7 @@ void NodeCheck::note_state_digest(uint64_t server, LogIndex index, uint64_t dige
 void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace) {
   const bool first = !digest_by_index_.contains(entry.index);
   note_state_digest(server, entry.index, keyspace.digest());
+  if (first && std::exchange(applied_term_, entry.term) != entry.term) term_began_at_ = now;
   if (!first || entry.type != EntryType::kCommand) return;
   keyspace::Command command;
   if (!keyspace::decode_command(entry.payload.view(), command)) {
@@ -114,7 +117,9 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
                            .leases_started = effects.leases_started,
                            .body = std::string(command.body),
                            .index = entry.index,
-                           .error = keyspace.reply().error};
+                           .error = keyspace.reply().error,
+                           .term_began_at = term_began_at_,
+                           .feature_level = node::feature_level(keyspace).value_or(0)};
   for (const keyspace::RecordChange& change : effects.records) {
     const keyspace::Record* record = change.deleted ? nullptr : view.system_record(change.key);
     commanded.records.push_back(
@@ -153,6 +158,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     check_not_expired_early(lease);
     check_not_expired_late(lease, now);
   }
+  for (Observer* observer : observers_) observer->on_command_end();
 }
 
 std::string NodeCheck::leased_key(LeaseId lease) {

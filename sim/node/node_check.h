@@ -31,6 +31,9 @@ enum class NodeOutcome : uint8_t {
   kRefused,  // known never to take effect
 };
 
+// The feature level from which delays run on the replicated clock, and queues have settings.
+inline constexpr uint64_t kTimersLevel = 6;
+
 // A client operation and its result. A swap puts the key if its mod revision equals `expected`, and otherwise reads it.
 struct NodeOperation {
   enum class Kind : uint8_t { kGet, kPut, kSwap, kDelete } kind = Kind::kGet;
@@ -119,8 +122,11 @@ class NodeCheck {
     std::vector<RecordChange> records;
     LogIndex index;
     keyspace::ErrorId error = keyspace::ErrorId::kNone;
+    Instant term_began_at{};  // when a server first applied an entry of this entry's term
+    uint64_t feature_level = 1;
   };
-  // An Observer is notified once of each committed entry: first its command, then its events, then the leases it ended.
+  // An Observer is notified once of each committed entry: first its command, then its events, then the leases it ended,
+  // and then that the entry is complete.
   class Observer {
    public:
     virtual ~Observer() = default;
@@ -128,6 +134,7 @@ class NodeCheck {
     virtual void on_event(int64_t revision, const Event& event) = 0;
     // `expired` is true if the lease timed out, and false if it was revoked.
     virtual void on_lease_ended(LeaseId lease, bool expired) = 0;
+    virtual void on_command_end() {}
   };
   // Call this before the first entry is applied. `observer` must outlive this object.
   void add_observer(Observer& observer) { observers_.push_back(&observer); }
@@ -173,6 +180,8 @@ class NodeCheck {
   std::map<LogIndex, uint64_t> digest_by_index_;
   std::map<int64_t, std::vector<Event>> events_by_revision_;  // the complete history, keyed by revision
   int64_t compacted_revision_ = 0;
+  Term applied_term_;
+  Instant term_began_at_{};
   std::map<std::string, int64_t> revision_by_value_;  // the revision that wrote each value
   std::map<LeaseId, LeaseValidity> lease_validity_;
   std::map<LeaseId, LeaseValidity> last_renewal_requests_;

@@ -17,6 +17,7 @@ using std::chrono::seconds;
 // The approximate size of a command without its value.
 constexpr size_t kEntryBytes = 64;
 constexpr Duration kWatchRetryDelay = milliseconds(100);
+constexpr Duration kUpgradeDowntime = milliseconds(100);
 constexpr Duration kLeaseCheckInterval = milliseconds(50);
 // This exceeds the number of leases in any run.
 constexpr size_t kLeasesCheckedMax = 1000;
@@ -56,7 +57,7 @@ std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
   if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
   for (const auto error :
-       {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged, kLearnerUnsupported}) {
+       {kNoLeader, kTooManyRequests, kRequestTooLarge, kDiskFull, kLeaderChanged, kLearnerUnsupported, kNoSpace}) {
     if (status.message == keyspace::error_text(error))
       return NodeResponse{.outcome = NodeOutcome::kRefused, .error = error};
   }
@@ -406,6 +407,17 @@ void NodeCluster::start_clients() {
   session_clients_.start();
   check_lease_expiry();
   run_admin_action();
+  if (knobs_.rolling_upgrade_after > Duration()) schedule_rolling_upgrade();
+}
+
+void NodeCluster::schedule_rolling_upgrade() {
+  Instant at = std::max(world_.now(), Scheduler::kStartTime + knobs_.rolling_upgrade_after);
+  for (size_t node = 0; node < machines_.size(); ++node) {
+    world_.scheduler().schedule(at, [this, node] {
+      if (healed_machines_.empty()) world_.request_crash(node, CrashMode::kProcessKilled, kUpgradeDowntime);
+    });
+    at += 3 * kUpgradeDowntime;
+  }
 }
 
 void NodeCluster::schedule_operation(size_t client, Duration after) {

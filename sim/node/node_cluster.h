@@ -162,6 +162,7 @@ class NodeCluster final : public Host {
   void reconnect_stranded_clients();
   void handle_lease_response(size_t holder, uint64_t request_number, bool grants, const NodeResponse& answer);
   void run_admin_action();
+  void schedule_rolling_upgrade();
   void change_settings();
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);

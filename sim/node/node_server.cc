@@ -176,6 +176,9 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   options.raft.self = member_id_of(node_);
   options.raft.boot = boot_;
   options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? node::kFeatureLevelMax : 1;
+  if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after) {
+    options.feature_level_max = node::kFeatureLevelMax - 1;
+  }
   options.raft.seed = world_.decisions().generator("node.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (found.keyspace->applied().value() > 0) {
     check_.note_state_digest(id_.value(), found.keyspace->applied(), found.keyspace->digest());

@@ -45,6 +45,9 @@ struct NodeKnobs {
   Duration pool_rejoin_delay{};
   uint64_t queues = 0;
   uint64_t tasks = 0;  // distinct task names per queue
+  bool changes_settings = false;  // operators change the settings of pools and queues
+  bool fills_quota = false;
+  bool has_crashing_task = false;
   Duration session_ttl_max = std::chrono::seconds(5);
   // The mean time between the faults injected into a session client. Zero disables these faults.
   Duration client_fault_interval = std::chrono::seconds(4);
@@ -65,6 +68,8 @@ struct NodeKnobs {
   uint64_t upgrade_at_boot =
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;
+  // A server that starts within this time lacks the newest feature level. Then all servers are restarted in turn.
+  Duration rolling_upgrade_after{};
   std::vector<bool> is_spare;  // machines outside the first configuration
 };
 

@@ -4,6 +4,7 @@
 
 #include "api/service.h"
 #include "base/assert.h"
+#include "coordination/command_builder.h"
 
 namespace conclave::sim {
 namespace {
@@ -152,6 +153,14 @@ void ServiceHost::set_client_reading(uint64_t id, bool is_reading) {
   wake_();
 }
 
+void ServiceHost::force_quota(uint64_t bytes) {
+  const std::string command =
+      coordination::CommandBuilder().put_record(api::kQuotaRecordKey, std::to_string(bytes), {}).build();
+  replica_.write(world_.machine(node_).clock.now(), --last_forced_request_, {.kind = keyspace::CommandKind::kInternal},
+                 command);
+  wake_();
+}
+
 // --- Event loop
 
 bool ServiceHost::turn_end(Instant now) {
@@ -169,13 +178,15 @@ Instant ServiceHost::next_deadline() const {
 // --- Replica callbacks
 
 void ServiceHost::on_write_applied(node::RequestId ticket, const keyspace::Reply& reply) {
-  service_->on_write_applied(ticket, reply);
+  if (ticket < last_forced_request_) service_->on_write_applied(ticket, reply);
 }
 void ServiceHost::on_write_refused(node::RequestId ticket, node::RequestRefusal refusal) {
-  service_->on_write_refused(ticket, refusal);
+  ++failed_write_count_;
+  if (ticket < last_forced_request_) service_->on_write_refused(ticket, refusal);
 }
 void ServiceHost::on_write_unknown(node::RequestId ticket) {
-  service_->on_write_unknown(ticket);
+  ++failed_write_count_;
+  if (ticket < last_forced_request_) service_->on_write_unknown(ticket);
 }
 void ServiceHost::on_read_ready(node::RequestId ticket) {
   service_->on_read_ready(ticket);

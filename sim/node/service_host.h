@@ -58,6 +58,11 @@ class ServiceHost final : private node::ReplicaClients {
   // While the client is not reading, the server sees a full send buffer.
   void set_client_reading(uint64_t id, bool is_reading);
 
+  // Proposes a quota, which may be smaller than the API allows.
+  void force_quota(uint64_t bytes);
+  // Returns the number of writes that the replica has refused or given up on.
+  [[nodiscard]] uint64_t failed_write_count() const { return failed_write_count_; }
+
   // Finishes an event loop iteration. Returns whether another one is needed immediately.
   [[nodiscard]] bool turn_end(Instant now);
   [[nodiscard]] Instant next_deadline() const;
@@ -93,6 +98,8 @@ class ServiceHost final : private node::ReplicaClients {
   std::map<uint64_t, std::unique_ptr<SimulatedCall>> calls_;
   std::vector<uint64_t> ended_calls_;  // their handlers are destroyed at the end of the turn
   bool is_stopping_ = false;           // the process has died, so nothing more reaches a client
+  uint64_t failed_write_count_ = 0;
+  node::RequestId last_forced_request_ = UINT64_MAX;  // counts down, so that it never meets the service's ids
 };
 
 }  // namespace conclave::sim

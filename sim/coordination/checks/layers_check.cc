@@ -151,13 +151,13 @@ void LayersCheck::on_claim_deleted(int64_t id, const std::string& name, const st
   const bool manually = !header.session.is_set() && header.term.value() == 0;
   if (manually) forcibly_removed_claims_.insert({name, token});
   check_withdrawal(id, key, token, manually);
-  const auto delay = lock_delay_deadlines_.find({name, token});
-  if (delay != lock_delay_deadlines_.end()) {
-    if (!manually && !options_.unbounded_clock_drift && current_command_.now < delay->second) {
+  const auto delay = lock_delays_.find({name, token});
+  if (delay != lock_delays_.end()) {
+    if (!manually && !options_.unbounded_clock_drift && current_command_.now < delay->second.ends_at()) {
       check_.report_violation(fmt::format("{} has a lock delay, but was freed {} us too early", name,
-                                          (delay->second - current_command_.now).count() / 1000));
+                                          (delay->second.ends_at() - current_command_.now).count() / 1000));
     }
-    lock_delay_deadlines_.erase(delay);
+    lock_delays_.erase(delay);
   }
   if (id == 0) return;
   const auto origin = claim_origins_.find(key);
@@ -230,7 +230,16 @@ void LayersCheck::on_lease_ended(LeaseId lease, bool by_time) {
       continue;
     }
     ++delayed_lock_count_;
-    lock_delay_deadlines_[{name, claims_.token_of(key)}] = current_command_.now + delay;
+    lock_delays_[{name, claims_.token_of(key)}] = {.began = current_command_.now, .length = delay};
+  }
+}
+
+void LayersCheck::check_lock_delays_end(const ServiceTime& service) {
+  for (const auto& [claim, delay] : lock_delays_) {
+    // A delay from before the upgrade is only a lease, which each new leader restarts.
+    if (!service.began_before(delay.began) || !service.is_overdue(delay.began, delay.length)) continue;
+    check_.report_violation(
+        fmt::format("the lock delay of {} ms on {} is overdue", to_milliseconds(delay.length), claim.first));
   }
 }
 
@@ -500,7 +509,7 @@ void LayersCheck::check_no_claims_left_behind(int64_t id, uint64_t number, const
     if (origin == claim_origins_.end() || origin->second.operation != number) continue;
     if (claims_.token_of(key) != origin->second.token) continue;
     // The claim is in its lock delay: it was granted and its session expired before it could be withdrawn.
-    if (lock_delay_deadlines_.contains({name, origin->second.token})) continue;
+    if (lock_delays_.contains({name, origin->second.token})) continue;
     check_.report_violation(fmt::format("operation {} of {} was {}, and {} still exists", number, session_label(id),
                                         client::to_string(*operation.outcome), key));
   }

@@ -27,6 +27,7 @@
 #include "sim/coordination/checks/claim_history.h"
 #include "sim/coordination/checks/leader_check.h"
 #include "sim/coordination/checks/operator_check.h"
+#include "sim/coordination/checks/service_time.h"
 #include "sim/node/lock_check.h"
 #include "sim/node/node_check.h"
 
@@ -88,6 +89,9 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   // Checks the client's current beliefs. Call this after each of its actions and events.
   void check_client_beliefs(int64_t session, Instant now);
 
+  // Checks that no lock delay is overdue.
+  void check_lock_delays_end(const ServiceTime& service);
+
   // --- Operator requests and their results
   [[nodiscard]] OperatorCheck& operators() { return operator_check_; }
   void note_session_killed(int64_t session);
@@ -114,6 +118,11 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     // Returns whether the operation may still create or change a claim.
     [[nodiscard]] bool may_take_effect() const;
     [[nodiscard]] bool has_failed() const;
+  };
+  struct LockDelay {
+    Instant began{};
+    Duration length{};
+    [[nodiscard]] Instant ends_at() const { return began + length; }
   };
   struct Session {
     const ClientView* client_view = nullptr;  // null once the client has forgotten the session
@@ -185,7 +194,7 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   // Maps a value to the (session, operation) that wrote it.
   std::map<std::string, std::pair<int64_t, uint64_t>> value_writers_;
   // Maps the (name, token) of an expired holder to the end of its lock delay.
-  std::map<std::pair<std::string, int64_t>, Instant> lock_delay_deadlines_;
+  std::map<std::pair<std::string, int64_t>, LockDelay> lock_delays_;
   // The claims that were deleted manually, or by revoking or killing their session.
   std::set<std::pair<std::string, int64_t>> forcibly_removed_claims_;
   std::set<std::string> session_record_keys_;  // the keys of existing session records

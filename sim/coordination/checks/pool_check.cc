@@ -9,9 +9,10 @@ namespace {
 
 using std::chrono::seconds;
 
-// An item whose owner is lost within this time is reassigned with a backoff. After kOwnerLossesMax such losses, the
-// backoff is longer than a run.
+// An item whose owner is lost within this time kHeldBackLosses times in a row is reassigned with a backoff. After
+// kOwnerLossesMax such losses, the backoff is longer than a run.
 constexpr Duration kQuickLossWindow = seconds(62);
+constexpr uint32_t kHeldBackLosses = 3;
 constexpr uint32_t kOwnerLossesMax = 5;
 
 }  // namespace
@@ -19,13 +20,13 @@ constexpr uint32_t kOwnerLossesMax = 5;
 // ---- Committed entries ----
 
 void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
-  check_ended_ownerships();
   current_command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
     const std::optional<coordination::WorkerName> worker = coordination::parse_worker_record_key(change.key);
     if (!worker) continue;
     const Name name{std::string(worker->pool), std::string(worker->worker)};
     workers_.erase(name);
+    if (change.is_put) delay_check_.on_worker_joined(name);
     if (change.is_put && !coordination::decode(change.value, workers_[name])) {
       check_.report_violation(fmt::format("the record of worker {} of {} cannot be read", name.second, name.first));
     }
@@ -34,6 +35,11 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
 
 void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
   const ByteView key = event.key;
+  if (key.starts_with(coordination::kPoolKeyPrefix)) {
+    delay_check_.on_settings(current_command_.index, event.key.substr(coordination::kPoolKeyPrefix.size()),
+                             event.value);
+    return;
+  }
   if (key.starts_with(coordination::kOwnershipKeyPrefix)) {
     if (const auto name = parse_item_key("pool", key.substr(coordination::kOwnershipKeyPrefix.size())))
       on_owner_key_event(revision, *name, event);
@@ -47,6 +53,7 @@ void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
     worker_leases_[worker] = event.is_put ? event.lease : LeaseId();
   } else if (!event.is_put || event.lease.is_set()) {
     item_create_revisions_.erase(*name);
+    delay_check_.on_item_deleted(*name);
   } else {
     item_create_revisions_.try_emplace(*name, revision);
   }
@@ -54,7 +61,6 @@ void PoolCheck::on_event(int64_t revision, const NodeCheck::Event& event) {
 
 void PoolCheck::on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event) {
   const auto before = owners_.find(name);
-  if (current_command_.header.term.value() != 0) last_leader_write_at_ = current_command_.now;
   if (!event.is_put) {
     if (before == owners_.end()) return;
     ended_ownerships_.insert(*before);
@@ -93,17 +99,17 @@ void PoolCheck::on_grant(const Name& name, const Owner& owner) {
   if (lease != worker_leases_.end() && lease->second.is_set() && lease->second != owner.lease)
     complain("which has been replaced");
   if (count_owned_by(name.first, owner.lease) > capacity_of(worker)) complain("which is at capacity");
-  const auto expired = owner_expired_at_.find(name);
-  if (!options_.unbounded_clock_drift && expired != owner_expired_at_.end() &&
-      current_command_.now < expired->second + options_.delay - options_.delay / 50) {
-    complain("before the delay was over");
-  }
-  owner_expired_at_.erase(name);
+  delay_check_.on_granted(current_command_.now, name, owner.value);
   const std::optional<OwnershipBeliefs::ConflictingOwner> rival =
       beliefs_.find_conflicting_owner(name, owner.token, revoked_leases_);
   if (rival && !options_.unbounded_clock_drift) {
     complain(fmt::format("while session {:x} relies on token {}", rival->session, rival->token));
   }
+}
+
+void PoolCheck::on_command_end() {
+  check_ended_ownerships();
+  delay_check_.on_records(current_command_);
 }
 
 // Checks that each ownership ended by the last command was ended legitimately.
@@ -116,6 +122,9 @@ void PoolCheck::check_ended_ownerships() {
     if (!is_returned) {
       check_.report_violation(fmt::format("{} of {} was taken from {} with token {}, and it had not given it back",
                                           name.second, name.first, owner.value, owner.token));
+    }
+    if (is_returned && asked->second.keep_ms() > 0) {
+      on_item_freed(name, owner, std::chrono::milliseconds(asked->second.keep_ms()));
     }
     const bool was_asked = !coordination::owner_value_of(owner.value).next.empty();
     const bool is_soon = current_command_.now < owner.granted_at + kQuickLossWindow;
@@ -134,9 +143,35 @@ void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
     }
     const bool is_soon = current_command_.now < at->second.granted_at + kQuickLossWindow;
     quick_loss_counts_[at->first] = is_soon ? quick_loss_counts_[at->first] + 1 : 0;
-    if (expired) owner_expired_at_[at->first] = current_command_.now;
+    if (expired) on_item_freed(at->first, at->second, {});
     at = ended_ownerships_.erase(at);
   }
+}
+
+void PoolCheck::on_item_freed(const Name& name, const Owner& owner, Duration keep) {
+  const std::string worker(coordination::owner_value_of(owner.value).worker);
+  delay_check_.on_item_freed(current_command_, name, worker, keep, workers_.contains({name.first, worker}));
+  const auto item = item_create_revisions_.find(name);
+  if (item == item_create_revisions_.end() || item->second > owner.token) delay_check_.on_item_deleted(name);
+}
+
+void PoolCheck::check_delays_end(Instant now, const ServiceTime& service) {
+  delay_check_.check_delays_end(now, service, [this](const Name& item) { return can_be_granted(item); });
+}
+
+// A worker's room may be reserved for items that others are asked to give back.
+bool PoolCheck::can_be_granted(const Name& item) const {
+  const auto losses = quick_loss_counts_.find(item);
+  if (losses != quick_loss_counts_.end() && losses->second >= kHeldBackLosses) return false;
+  return std::ranges::any_of(worker_leases_, [&](const auto& worker) {
+    if (worker.first.first != item.first || !worker.second.is_set()) return false;
+    const auto load = std::ranges::count_if(owners_, [&](const auto& owned) {
+      return owned.first.first == item.first &&
+             (owned.second.lease == worker.second ||
+              coordination::owner_value_of(owned.second.value).next == worker.first.second);
+    });
+    return load < capacity_of(worker.first);
+  });
 }
 
 uint32_t PoolCheck::capacity_of(const Name& worker) const {

@@ -1,9 +1,9 @@
 // Checks work pools, whose names begin with "pool", against the committed history:
 // - An item has one owner at a time. A leader assigns it, and only to an active worker with spare capacity.
-// - A worker loses an item only by returning it or losing its session, and the reassignment delay is respected.
+// - A worker loses an item only by returning it or losing its session. PoolDelayCheck judges what follows.
 // - Two workers never both believe they own an item, unless a session was revoked or killed.
 // - A resource that checks fencing tokens accepts no write from a previous owner.
-// - In the end all items are assigned and balanced, and nothing more is written.
+// - In the end all items are assigned and balanced.
 #pragma once
 
 #include <cstdint>
@@ -17,6 +17,7 @@
 #include "conclave/v1/session.pb.h"
 #include "coordination/pool/pool_records.h"
 #include "sim/coordination/checks/ownership_beliefs.h"
+#include "sim/coordination/checks/pool_delay_check.h"
 #include "sim/node/node_check.h"
 
 namespace conclave::sim {
@@ -25,15 +26,18 @@ class PoolCheck final : public NodeCheck::Observer {
  public:
   struct Options {
     bool unbounded_clock_drift = false;
-    Duration delay{};
   };
 
   // Registers itself as an observer of `check`, which must outlive the run.
-  PoolCheck(NodeCheck& check, const Options& options) : check_(check), options_(options) { check.add_observer(*this); }
+  PoolCheck(NodeCheck& check, const Options& options)
+      : check_(check), options_(options), delay_check_(check, options.unbounded_clock_drift) {
+    check.add_observer(*this);
+  }
 
   void on_command(const NodeCheck::AppliedCommand& command) override;
   void on_event(int64_t revision, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId lease, bool expired) override;
+  void on_command_end() override;
 
   // ---- Worker actions ----
   void note_request(int64_t session, const v1::SessionRequest& request);
@@ -46,8 +50,7 @@ class PoolCheck final : public NodeCheck::Observer {
 
   // Describes an assignable item without an owner, or an imbalance between workers. Returns "" if there is neither.
   [[nodiscard]] std::string describe_pending_assignment() const;
-  // Returns the time of the leader's last write for any pool.
-  [[nodiscard]] Instant last_leader_write_at() const { return last_leader_write_at_; }
+  void check_delays_end(Instant now, const ServiceTime& service);
   [[nodiscard]] uint64_t grants() const { return grant_count_; }
   [[nodiscard]] uint64_t return_request_count() const { return return_request_count_; }
   [[nodiscard]] uint64_t refused_write_count() const { return refused_write_count_; }
@@ -67,24 +70,25 @@ class PoolCheck final : public NodeCheck::Observer {
   void on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event);
   void on_grant(const Name& name, const Owner& owner);
   void check_ended_ownerships();
+  void on_item_freed(const Name& name, const Owner& owner, Duration keep);
+  [[nodiscard]] bool can_be_granted(const Name& item) const;
   [[nodiscard]] uint32_t capacity_of(const Name& worker) const;
   [[nodiscard]] size_t count_owned_by(const std::string& pool, LeaseId lease) const;
 
   NodeCheck& check_;
   const Options options_;
+  PoolDelayCheck delay_check_;
   NodeCheck::AppliedCommand current_command_;
   std::map<Name, int64_t> item_create_revisions_;  // the create revision of each existing item
   std::map<Name, Owner> owners_;
   std::map<Name, coordination::WorkerRecord> workers_;
   std::map<Name, LeaseId> worker_leases_;
   std::map<Name, Owner> ended_ownerships_;  // ownerships that the last command ended and that are still to be checked
-  std::map<Name, Instant> owner_expired_at_;
   std::map<Name, uint32_t> quick_loss_counts_;
   std::set<LeaseId> revoked_leases_;  // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, v1::GiveBack> pending_returns_;
   OwnershipBeliefs beliefs_;
   std::map<Name, FencedResource> fenced_resources_;
-  Instant last_leader_write_at_{};
   uint64_t grant_count_ = 0;
   uint64_t return_request_count_ = 0;
   uint64_t refused_write_count_ = 0;

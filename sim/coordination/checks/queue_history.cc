@@ -1,0 +1,156 @@
+#include "sim/coordination/checks/queue_history.h"
+
+#include <algorithm>
+
+#include <fmt/format.h>
+
+namespace conclave::sim {
+
+int64_t QueueHistory::Step::reported_token(const Name& name) const {
+  if (request == nullptr) return 0;
+  if (Name(request->done().queue(), request->done().task()) == name) return request->done().token();
+  if (Name(request->failed().queue(), request->failed().task()) == name) return request->failed().token();
+  return Name(request->give_back().pool(), request->give_back().item()) == name ? request->give_back().token() : 0;
+}
+
+bool QueueHistory::Step::is_dead_lettered(const Name& name) const {
+  return deleted.contains(name) && put.contains({name.first + ".dead", name.second});
+}
+
+bool QueueHistory::Step::changes_record(std::string_view prefix, const Name& name) const {
+  return std::ranges::any_of(command.records, [&](const auto& one) { return task_of_record(prefix, one.key) == name; });
+}
+
+std::optional<QueueHistory::Name> QueueHistory::task_of_record(std::string_view prefix, std::string_view record) {
+  const size_t separator = record.find('\0');
+  if (!record.starts_with(prefix) || separator == std::string_view::npos) return std::nullopt;
+  return Name(record.substr(prefix.size(), separator - prefix.size()), record.substr(separator + 1));
+}
+
+QueueHistory::QueueHistory(NodeCheck& check, std::function<void(const Step&)> on_step)
+    : check_(check), on_step_(std::move(on_step)) {
+  check.add_observer(*this);
+}
+
+void QueueHistory::note_request(int64_t session, const v1::SessionRequest& request) {
+  if (request.has_done() || request.has_failed() || request.has_give_back() || request.has_enqueue() ||
+      request.has_enqueue_many()) {
+    requests_[{session, request.sequence()}] = request;
+  }
+}
+
+const v1::SessionRequest* QueueHistory::find_request(int64_t session, uint64_t sequence) const {
+  const auto found = requests_.find({session, sequence});
+  return found == requests_.end() ? nullptr : &found->second;
+}
+
+// ---- Committed entries ----
+
+void QueueHistory::on_command(const NodeCheck::AppliedCommand& command) {
+  step_ = {.command = command};
+  const keyspace::CommandHeader& header = command.header;
+  if (header.term.value() != 0) {
+    step_.author = Author::kLeader;
+  } else if (header.session.is_set()) {
+    step_.author = Author::kSession;
+    step_.request = find_request(static_cast<int64_t>(header.session.value()), header.sequence);
+  } else if (header.kind == keyspace::CommandKind::kInternal) {
+    step_.author = Author::kOperator;
+  }
+}
+
+void QueueHistory::on_event(int64_t revision, const NodeCheck::Event& event) {
+  const ByteView key = event.key;
+  if (key.starts_with(coordination::kQueueKeyPrefix)) {
+    changed_settings_[event.key.substr(coordination::kQueueKeyPrefix.size())] = event.value;
+    return;
+  }
+  const bool is_owner_key = key.starts_with(coordination::kOwnershipKeyPrefix);
+  const auto name = parse_item_key("queue", is_owner_key ? key.substr(coordination::kOwnershipKeyPrefix.size()) : key);
+  if (!name) return;
+  if (is_owner_key) {
+    on_owner_key_event(revision, *name, event);
+    return;
+  }
+  const auto before = tasks_.extract(*name);
+  timers_.erase(*name);
+  if (!event.is_put) {
+    if (before) step_.deleted[*name] = before.mapped();
+    return;
+  }
+  step_.put[*name] = before ? std::optional(before.mapped()) : std::nullopt;
+  tasks_[*name] = {.create_revision = before ? before.mapped().create_revision : revision,
+                   .mod_revision = revision,
+                   .put_at = step_.command.index};
+}
+
+void QueueHistory::on_owner_key_event(int64_t revision, const Name& name, const NodeCheck::Event& event) {
+  const auto before = owners_.extract(name);
+  if (!event.is_put) {
+    if (before) step_.released[name] = before.mapped();
+    return;
+  }
+  if (before) report(name, "already has an owner, but was assigned again");
+  owners_[name] = step_.assigned[name] = {.token = revision,
+                                          .lease = event.lease,
+                                          .assigned_at = step_.command.index,
+                                          .assigned_in_term = step_.command.term_began_at};
+}
+
+void QueueHistory::on_command_end() {
+  update_delays();
+  for (const auto& [name, before] : step_.put) {
+    tasks_.at(name).is_legacy =
+        feature_level() < kTimersLevel || old_delays_.contains(name) || old_failures_.contains(name);
+  }
+  on_step_(step_);
+  update_consumers();
+  for (auto& [queue, json] : std::exchange(changed_settings_, {})) settings_[queue].add(step_.command.index, json);
+}
+
+void QueueHistory::update_delays() {
+  for (const NodeCheck::RecordChange& change : step_.command.records) {
+    const auto update = [&change](std::set<Name>& names, const Name& name, bool is_new) {
+      if (!change.is_put) names.erase(name);
+      if (change.is_put && is_new) names.insert(name);
+    };
+    if (const auto timer = task_of_record("timer/task/", change.key)) {
+      // The leader also rewrites a timer to start it, which must not revive one that a later put has dropped.
+      update(timers_, *timer, step_.author == Author::kSession || step_.changes_record("later/", *timer));
+    } else if (const auto delay = task_of_record("later/", change.key)) {
+      update(old_delays_, *delay, true);
+    } else if (const auto failure = task_of_record("task/", change.key)) {
+      update(old_failures_, *failure, feature_level() < kTimersLevel);
+    }
+  }
+}
+
+void QueueHistory::update_consumers() {
+  for (const NodeCheck::RecordChange& change : step_.command.records) {
+    const std::optional<LeaseId> lease = coordination::parse_consumer_record_key(change.key);
+    if (!lease) continue;
+    consumers_.erase(*lease);
+    if (change.is_put && !coordination::decode(change.value, consumers_[*lease])) {
+      check_.report_violation(fmt::format("the record of consumer {:x} cannot be read", lease->value()));
+    }
+  }
+}
+
+// ---- Queries ----
+
+size_t QueueHistory::count_owned_by(LeaseId lease) const {
+  return static_cast<size_t>(
+      std::ranges::count_if(owners_, [lease](const auto& each) { return each.second.lease == lease; }));
+}
+
+const SettingsHistory& QueueHistory::settings(const std::string& queue) const {
+  static const SettingsHistory kUndeclared;
+  const auto found = settings_.find(queue);
+  return found == settings_.end() ? kUndeclared : found->second;
+}
+
+void QueueHistory::report(const Name& name, const std::string& what) const {
+  check_.report_violation(fmt::format("{} of {} {} (entry {})", name.second, name.first, what, step_.command.index));
+}
+
+}  // namespace conclave::sim
