@@ -12,6 +12,7 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(ROOT / "tests/interop"), str(ROOT / "clients/python/src")]
 import cluster  # noqa: E402
+
 import conclave  # noqa: E402
 
 
