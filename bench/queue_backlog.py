@@ -60,7 +60,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("what", choices=measurements)
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="the conclave binary")
-    parser.add_argument("--tasks", type=int, default=1_000_000, help="the size of the backlog")
+    parser.add_argument("--tasks", type=int, default=999_000, help="the size of the backlog; a queue holds a million")
     parser.add_argument("--batch", type=int, default=100, help="tasks in one call; a release before feature level 6 needs 1")
     options = parser.parse_args()
     with cluster.Cluster("conclave", 1, options.conclave) as servers, conclave.connect(servers.endpoints, timeout=60, ttl=60) as client:
