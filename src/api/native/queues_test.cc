@@ -14,7 +14,7 @@ using testing::UnaryClient;
 
 class QueuesTest : public ::testing::Test {
  protected:
-  QueuesTest() {
+  explicit QueuesTest(const Cluster::Options& options = {}) : cluster_(options) {
     cluster_.elect();
     cluster_.advance(1s);  // lets the cluster reach its feature level
     EXPECT_EQ(calls_.open(), "OK");
@@ -267,7 +267,18 @@ TEST_F(QueuesTest, HowQueuesStandIsMeasured) {
   }
 }
 
-TEST_F(QueuesTest, TheLeaseOfADelayDoesNotExistForEtcdClients) {
+// Up to this level, each delay is a lease.
+class QueuesAtLevel5Test : public QueuesTest {
+ protected:
+  QueuesAtLevel5Test() : QueuesTest(options()) {}
+  static Cluster::Options options() {
+    Cluster::Options out;
+    out.replica.feature_level_max = 5;
+    return out;
+  }
+};
+
+TEST_F(QueuesAtLevel5Test, TheLeaseOfADelayDoesNotExistForEtcdClients) {
   cluster_.put("emails/a", "");
   ASSERT_EQ(failed(take(calls_)->answer<v1::TasksTaken>().tasks(0))->outcome(), "OK");
   // All three requests have the lease's id in field 1.
