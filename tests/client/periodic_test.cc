@@ -55,6 +55,7 @@ TEST_F(PeriodicOnAServerTest, TheRecordKeepsItsMeaningAtBoundariesAndWithAnother
 
 TEST_F(PeriodicOnAServerTest, SeveralCallersEnqueueOnceInEachPeriod) {
   std::vector<std::jthread> callers;
+  callers.reserve(3);
   for (int i = 0; i < 3; ++i) {
     callers.emplace_back([&](const std::stop_token& stop) {
       EXPECT_EQ(client.every(200ms, name, "tick", {.stop = stop}).error().kind, ErrorKind::kCancelled);
