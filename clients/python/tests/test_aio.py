@@ -210,9 +210,9 @@ async def test_tasks_of_one_client_read_together(site, monkeypatch):
             return held.token
 
     monkeypatch.setattr(conclave._engine, "SPARE_SESSION_TIMEOUT", 0.1)
-    together = asyncio.Barrier(10)
+    together = asyncio.Barrier(40)
     async with aio.connect() as client:
-        assert len(set(await asyncio.gather(*(read() for _ in range(10))))) == 10
+        assert len(set(await asyncio.gather(*(read() for _ in range(40))))) == 40
         eventually(lambda: len(site.sessions()) == 1)
 
 

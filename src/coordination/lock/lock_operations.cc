@@ -159,7 +159,9 @@ Outcome AcquireOperation::on_guard_failed(const OperationContext& context, uint6
   if (guard < context.names.size()) {
     return Refusal{kAlreadyExists, "ALREADY_HELD", "the session has a claim on that name"};
   }
-  if (context.conflicts + 1 < kConflictRetriesMax) return Replan{};
+  // Of the claims that are tried together, one is created in each round. If the lock is shared, the rest may still fit.
+  const uint32_t holders = std::min<uint32_t>(context.request.acquire().at_once(), kHolderLimitMax);
+  if (context.conflicts + 1 < kConflictRetriesMax + (holders > 1 ? holders : 0)) return Replan{};
   return Refusal{kAborted, "WOULD_BLOCK", "the lock is held or has waiters"};
 }
 
