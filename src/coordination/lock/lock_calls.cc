@@ -112,8 +112,13 @@ class RequestReleaseCall final : public NamedResourceCall<v1::RequestReleaseOfLo
   }
   bool run_step(uint32_t&) override {
     claim_ = owned_claim_of(view(), request().name(), request().token());
-    if (!claim_) {
+    const auto owner = request().token() == 0 ? owner_of(view(), request().name())
+                                              : holder_of(view(), request().name(), request().token());
+    if (!owner) {
       fail_as_not_held();
+    } else if (!claim_) {
+      fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
+                        fmt::format("{} is a member of a group, and no claim of a lock", owner->key)));
     } else if (!claim_->is_session) {
       fail(native_error(GrpcCode::kFailedPrecondition, kNotASessionReason,
                         fmt::format("{} is held by a client of etcd's recipe, which cannot be asked", claim_->key)));
