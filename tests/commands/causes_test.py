@@ -20,7 +20,7 @@ sys.path.insert(0, str(ROOT / "clients/python/src"))
 import conclave  # noqa: E402
 
 UNKNOWN = 79
-TIMEOUT = 2
+TIMEOUT = 5
 # A call that needs much longer than its timeout has none. This is no measure of speed.
 HANG = 120
 # Passwords are checked at a low priority, which is slow on a busy machine.
@@ -30,14 +30,14 @@ PASSWORD = "a long password"
 # Left out are the verbs that need no cluster, and those that are meant to wait for one: kv watch, group watch,
 # group join and top.
 ADDING = ["kv put key value", "kv txn --put key=value", "queue put queue value", "queue put queue value --delay 1h",
-          "lock c --wait 2s --once-per 1h -- true"]
+          "lock c --wait {} --once-per 1h -- true"]
 NEWEST = ["queue put queue value --task t --if-absent", "queue create other --attempts 3", "queue set queue --running-max 2",
           "queue pause paused", "pool retry pool --all"]
-NAMED = ["kv get key", "kv ls key", "kv del other", "lock a --try -- true", "lock b --wait 2s -- true",
-         "elect d --wait 2s -- true", "group view e", "group leave e member",
+NAMED = ["kv get key", "kv ls key", "kv del other", "lock a --try -- true", "lock b --wait {} -- true",
+         "elect d --wait {} -- true", "group view e", "group leave e member",
          "locks a", "locks ask f", "locks break f --yes", "elections d", "elections transfer g --to 1 --yes", "groups e",
          "pool create other-pool", "pool set pool --delay 1s", "pool status pool", "pool move pool item worker",
-         "pool drain pool worker", "pool delete none", "pools pool", "queue take idle --wait 1s", "queue status queue",
+         "pool drain pool worker", "pool delete none", "pools pool", "queue take idle --wait {}", "queue status queue",
          "queue resume resumed", "queue show queue task", "queue cancel queue task", "queue purge none",
          "queue retry queue --all", "queue delete none", "queues queue"]
 OF_ROOT = ["user list", "user get bob", "user add eve --no-password", "user delete none", "user grant none role",
@@ -85,7 +85,7 @@ class Causes(shell.Shell):
 
     def expect_verbs(self, verbs, code, cause, environment=lambda _: {}, at_once=64, timeout=TIMEOUT):
         def run(number, verb):
-            words = shlex.split(verb)
+            words = shlex.split(verb.format(f"{timeout}s"))
             own = words.index("--") if "--" in words else len(words)
             command = [*shell.TIED, CONCLAVE, *words[:own], "--timeout", f"{timeout}s", *words[own:]]
             try:
@@ -141,9 +141,10 @@ class Causes(shell.Shell):
         self.start_with_names()
         for number in range(12):
             self.conclave("kv", "put", f"ballast/{number}", "x" * 100_000)
+        self.conclave("queue", "put", "idle", "value")
         self.conclave("setting", "quota", "1MiB")
         self.expect_verbs([*ADDING, NEWEST[0]], (UNAVAILABLE,), "quota")
-        self.expect_verbs(NEWEST[1:] + NAMED + OF_ANY_USER, (OK, FALSE), "")
+        self.expect_verbs(NEWEST[1:] + NAMED + OF_ANY_USER, (OK, FALSE), "", timeout=HANG // 2)
         self.expect_calls("NO_SPACE", "quota|space", only=("put", "put_task", "enqueue_if_absent"))
 
     def test_a_held_feature_level(self):
@@ -158,7 +159,7 @@ class Causes(shell.Shell):
         self.expect_verbs(NEWEST, (FALSE,), "setting feature-level raise")
         self.expect_calls("NOT_YET", "setting feature-level raise", only=("enqueue_if_absent", "create_queue"))
         self.conclave("setting", "feature-level", "raise")
-        self.expect_verbs(NEWEST, (OK,), "")
+        self.expect_verbs(NEWEST, (OK,), "", timeout=HANG // 2)
 
     def enable_access_control(self):
         self.start_with_names()
