@@ -2,6 +2,7 @@
 import gc
 import queue
 import threading
+import time
 import weakref
 
 import pytest
@@ -135,6 +136,7 @@ def test_the_frames_of_a_failed_function_are_released_without_a_collection(clien
     def function(_):
         large = Large()
         references.append(weakref.ref(large))
+        time.sleep(0.3)  # The frames are harder to free if the worker already waits for the result.
         try:
             raise KeyError
         except KeyError as error:

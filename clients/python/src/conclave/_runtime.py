@@ -89,7 +89,7 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
     future: concurrent.futures.Future[T] = concurrent.futures.Future()
     future.set_running_or_notify_cancel()
 
-    def run() -> None:
+    def run(future: concurrent.futures.Future[T]) -> None:
         try:
             future.set_result(function())
         except StopIteration as error:
@@ -97,11 +97,13 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
             future.set_exception(RuntimeError("the function raised StopIteration").with_traceback(error.__traceback__))
         except BaseException as error:
             future.set_exception(error)
+        # The future leads to the traceback, and so back to this frame. That cycle would keep the function's variables.
+        del future
 
     def start() -> None:
         global _last_start_seconds
         started_at = now()
-        threading.Thread(target=run, name=name, daemon=True).start()
+        threading.Thread(target=run, args=(future,), name=name, daemon=True).start()
         _last_start_seconds = now() - started_at
 
     def attempt(step: Callable[[], object]) -> None:
