@@ -3,7 +3,7 @@ conclave_library(conclave_node
           follower_lag.cc forward_receiver.cc frame.cc history_compactor.cc housekeeping.cc journal.cc lag_monitor.cc
           leadership_policy.cc lease_checkpoints.cc lease_clock.cc lease_manager.cc member_change_queue.cc
           raft_driver.cc read_queue.cc replica.cc replica_context.cc snapshotter.cc state_loader.cc storage.cc
-          storage_jobs.cc write_queue.cc
+          storage_jobs.cc write_queue.cc write_window.cc
   DEPENDS conclave_base conclave_env conclave_raft conclave_wal conclave_keyspace conclave_coordination
   BATCHED)
 conclave_test(node_test

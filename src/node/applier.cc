@@ -79,7 +79,7 @@ void Applier::finish_entry(Instant now, const Entry& entry) {
     const keyspace::Effects& effects = state_.keyspace().effects();
     lease_manager_.on_applied(now, effects);
     const bool has_records = !effects.records.empty();
-    write_queue_.on_applied(state_.keyspace().reply());
+    write_queue_.on_applied(now, state_.keyspace().reply());
     context_.clients->on_applied(effects);
     if (has_records) settings_.reload(now);
   }

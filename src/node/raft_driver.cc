@@ -17,6 +17,8 @@ namespace {
 // writes every kCommitPiggybackInterval, and gets a write of its own after kCommitWriteDelayMax.
 constexpr Duration kCommitPiggybackInterval = std::chrono::milliseconds(50);
 constexpr Duration kCommitWriteDelayMax = std::chrono::milliseconds(100);
+// This is less than what Raft excuses a busy disk for, so load alone does not make the leader give up.
+constexpr size_t kUnsyncedBytesMax = size_t{32} << 20;
 
 }  // namespace
 
@@ -55,6 +57,10 @@ void RaftDriver::on(Instant now, const WritePersisted& result) {
     host_.send(held.to, held.lane, std::move(held.frame));
     deferred_messages_.pop_front();
   }
+  while (!unsynced_writes_.empty() && unsynced_writes_.front().first <= result.sequence) {
+    unsynced_bytes_ -= unsynced_writes_.front().second;
+    unsynced_writes_.pop_front();
+  }
   step(now, raft::WriteDone{.sequence = result.sequence});
 }
 
@@ -82,6 +88,9 @@ void RaftDriver::broadcast(env::Lane lane, const std::string& frame) {
 std::optional<RequestRefusal> RaftDriver::check_admission(Instant now, WriteLane lane, size_t bytes) const {
   const bool release = lane == WriteLane::kRelease;
   if (disk_full_ && !release) return RequestRefusal::kNoSpace;
+  if (!release && bytes >= options_.bulk_write_bytes_min && unsynced_bytes_ >= kUnsyncedBytesMax) {
+    return RequestRefusal::kOverloaded;
+  }
   const Term term = raft_.term();
   const size_t backlog_bytes = backlog_.bytes(term);
   const size_t limit = options_.raft.uncommitted_bytes_max;
@@ -107,6 +116,10 @@ raft::Refusal RaftDriver::propose_commands(Instant now, std::span<const SharedBy
 void RaftDriver::process_output(Instant now) {
   if (output_.write) {
     last_write_ = output_.write->sequence;
+    size_t bytes = 0;
+    for (size_t i = 0; i < output_.write->entries.size(); ++i) bytes += output_.write->entries[i].payload.size();
+    unsynced_writes_.emplace_back(last_write_, bytes);
+    unsynced_bytes_ += bytes;
     host_.store(PersistJob{
         .group = options_.raft.group, .sequence = output_.write->sequence, .batch = make_batch(*output_.write, now)});
   }

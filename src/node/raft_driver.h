@@ -7,6 +7,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <utility>
 
 #include "node/backlog.h"
 #include "node/replica_context.h"
@@ -48,7 +49,8 @@ class RaftDriver {
 
   // Returns the reason why the leader cannot accept `bytes` more in this lane, if any. Unapplied proposals may use
   // three quarters of raft.uncommitted_bytes_max and may be up to half a request timeout old, since requests queued
-  // behind them would time out anyway. WriteLane::kRelease may use the whole of both limits.
+  // behind them would time out anyway. WriteLane::kRelease may use the whole of both limits. Large writes are also
+  // refused while this server's own disk is far behind, since a quorum of faster followers would leave it ever further.
   [[nodiscard]] std::optional<RequestRefusal> check_admission(Instant now, WriteLane lane, size_t bytes) const;
   // Proposes commands and, if Raft accepts them, counts them in the backlog until record_applied().
   raft::Refusal propose_commands(Instant now, std::span<const SharedBytes> commands);
@@ -78,6 +80,8 @@ class RaftDriver {
   raft::Output output_;
   std::deque<DeferredMessage> deferred_messages_;
   WriteSequence last_write_;
+  std::deque<std::pair<WriteSequence, size_t>> unsynced_writes_;  // with the bytes of their entries
+  size_t unsynced_bytes_ = 0;
   Backlog backlog_;
   bool disk_full_ = false;  // the disk has no space for another log segment
 

@@ -15,6 +15,7 @@
 #include "node/frame.h"
 #include "node/lease_clock.h"
 #include "node/storage_jobs.h"
+#include "node/write_window.h"
 #include "raft/raft.h"
 
 namespace conclave::node {
@@ -36,8 +37,10 @@ enum class RequestRefusal : uint8_t {
 enum class WriteLane : uint8_t {
   kRelease = 0,  // lease revocations, deletions and compactions
   kWrite = 1,
+  kBulk = 2,  // large writes, which small ones may overtake
 };
-inline constexpr size_t kWriteLaneCount = 2;
+inline constexpr size_t kWriteLaneCount = 3;
+// Returns kRelease or kWrite. WriteQueue decides which writes are bulk.
 [[nodiscard]] WriteLane write_lane_of(keyspace::CommandKind kind, ByteView body);
 
 // The services that the host provides to a replica. Implementations must not call back into the replica.
@@ -88,9 +91,14 @@ struct ReplicaOptions {
   raft::Options raft;
   LeaseClock::Options leases;
   // Limits on pending requests, beyond which new requests are refused. WriteLane::kRelease may exceed the write limits
-  // by a quarter. The leader also limits its backlog; see RaftDriver::check_admission().
+  // by a quarter, and WriteLane::kBulk leaves a quarter free. The leader also limits its backlog; see
+  // RaftDriver::check_admission().
   size_t writes_pending_max = 65'536;
   size_t write_bytes_pending_max = size_t{64} << 20;
+  // Limits the bytes in flight of WriteLane::kWrite, and separately of WriteLane::kBulk. Further writes wait.
+  WriteWindow::Options write_window;
+  // A client's command of at least this size is a bulk write.
+  size_t bulk_write_bytes_min = size_t{16} << 10;
   size_t reads_pending_max = 65'536;
   size_t keep_alives_pending_max = 65'536;
   // Membership changes run one at a time, so a short queue is enough.

@@ -19,6 +19,7 @@ size_t lane_index(WriteLane lane) {
 
 // Returns the queue limit for a lane. See ReplicaOptions::writes_pending_max.
 size_t lane_limit(size_t limit, WriteLane lane) {
+  if (lane == WriteLane::kBulk) return limit - limit / 4;
   return lane == WriteLane::kRelease ? limit + limit / 4 : limit;
 }
 
@@ -30,7 +31,8 @@ WriteQueue::WriteQueue(ReplicaContext& context, RaftDriver& driver, const Applie
       state_(state),
       options_(context.options),
       host_(context.host),
-      raft_(driver.raft()) {}
+      raft_(driver.raft()),
+      window_(options_.write_window) {}
 
 void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeader header, ByteView body) {
   ASSERT(request_id != 0);
@@ -46,7 +48,7 @@ void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeade
     context_.clients->on_write_refused(request_id, RequestRefusal::kTooLarge);
     return;
   }
-  const WriteLane lane = write_lane_of(header.kind, body);
+  const WriteLane lane = choose_lane(header, body);
   if (writes_.size() >= lane_limit(options_.writes_pending_max, lane) ||
       pending_bytes_ + command.size() > lane_limit(options_.write_bytes_pending_max, lane)) {
     REACHED(write_queue_full);
@@ -55,12 +57,45 @@ void WriteQueue::write(Instant now, RequestId request_id, keyspace::CommandHeade
   }
   ++last_request_number_;
   pending_bytes_ += command.size();
+  lane_of(lane).unsent.push_back(last_request_number_);
+  lane_of(lane).unsent_bytes += command.size();
+  if (lane == WriteLane::kBulk && header.session.is_set()) ++bulk_writes_by_session_[header.session];
   writes_.add(last_request_number_, {.request_id = request_id,
                                      .command = std::move(command),
                                      .deadline = now + options_.request_timeout,
-                                     .lane = lane});
-  unsent_requests_[lane_index(lane)].push_back(last_request_number_);
+                                     .lane = lane,
+                                     .session = header.session});
   context_.needs_flush = true;
+}
+
+// The writes of one session stay in order, and so do the leader's own decisions, which carry a term.
+WriteLane WriteQueue::choose_lane(const keyspace::CommandHeader& header, ByteView body) const {
+  const WriteLane lane = write_lane_of(header.kind, body);
+  if (lane == WriteLane::kRelease || header.term.value() != 0) return lane;
+  const bool is_bulk = body.size() >= options_.bulk_write_bytes_min || bulk_writes_by_session_.contains(header.session);
+  return is_bulk ? WriteLane::kBulk : lane;
+}
+
+size_t WriteQueue::count_within_window(Instant now, WriteLane lane, size_t count_max) {
+  const Lane& queue = lane_of(lane);
+  count_max = std::min(count_max, queue.unsent.size());
+  if (lane == WriteLane::kRelease) return count_max;
+  // A session's bulk write must not overtake its earlier small ones.
+  const std::deque<uint64_t>& small = lane_of(WriteLane::kWrite).unsent;
+  const uint64_t end = lane == WriteLane::kBulk && !small.empty() ? small.front() : UINT64_MAX;
+  const size_t window = window_.bytes(now);
+  size_t count = 0;
+  for (size_t bytes = queue.bytes_in_flight; count < count_max && bytes < window && queue.unsent[count] < end;
+       ++count) {
+    bytes += writes_.at(queue.unsent[count]).command.size();
+  }
+  return count;
+}
+
+void WriteQueue::mark_sent(PendingWrite& write, Term term) {
+  write.term = term;
+  lane_of(write.lane).unsent_bytes -= write.command.size();
+  lane_of(write.lane).bytes_in_flight += write.command.size();
 }
 
 void WriteQueue::flush(Instant now) {
@@ -79,8 +114,8 @@ void WriteQueue::flush(Instant now) {
       }
     }
   }
-  for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite}) {
-    if (unsent_requests_[lane_index(lane)].empty()) continue;
+  for (const WriteLane lane : {WriteLane::kRelease, WriteLane::kWrite, WriteLane::kBulk}) {
+    if (lane_of(lane).unsent.empty()) continue;
     if (driver_.is_leader()) {
       propose(now, lane);
     } else if (raft_.leader().is_set()) {
@@ -115,11 +150,12 @@ void WriteQueue::on(Instant now, NodeId, const ForwardReply& frame) {
   }
 }
 
-void WriteQueue::on_applied(const keyspace::Reply& reply) {
+void WriteQueue::on_applied(Instant now, const keyspace::Reply& reply) {
   if (reply.header.origin != options_.raft.self || reply.header.boot != options_.raft.boot) return;
   const PendingWrite* const found = writes_.find(reply.header.request);
   if (found == nullptr) return;
   const RequestId request_id = found->request_id;
+  window_.record_applied(now, found->command.size());
   erase(reply.header.request);
   if (request_id != 0) context_.clients->on_write_applied(request_id, reply);
 }
@@ -138,13 +174,15 @@ void WriteQueue::requeue_writes_from_earlier_terms(Term term) {
     REACHED(proposal_passed_by);
     write.term = Term();
     write.forward_sequence = 0;
+    lane_of(write.lane).bytes_in_flight -= write.command.size();
+    lane_of(write.lane).unsent_bytes += write.command.size();
     again[lane_index(write.lane)].push_back(at);
   }
   for (size_t lane = 0; lane < kWriteLaneCount; ++lane) {
     if (again[lane].empty()) continue;
-    again[lane].insert(again[lane].end(), unsent_requests_[lane].begin(), unsent_requests_[lane].end());
+    again[lane].insert(again[lane].end(), lanes_[lane].unsent.begin(), lanes_[lane].unsent.end());
     std::ranges::sort(again[lane]);
-    unsent_requests_[lane].assign(again[lane].begin(), again[lane].end());
+    lanes_[lane].unsent.assign(again[lane].begin(), again[lane].end());
   }
 }
 
@@ -156,12 +194,14 @@ void WriteQueue::expire(Instant now) {
     if (write.request_id == 0) continue;
     const RequestId request_id = std::exchange(write.request_id, 0);
     if (write.term.value() == 0) {
-      std::deque<uint64_t>& waiting = unsent_requests_[lane_index(write.lane)];
+      std::deque<uint64_t>& waiting = lane_of(write.lane).unsent;
       const auto place = std::ranges::lower_bound(waiting, at);
       ASSERT(place != waiting.end() && *place == at);
       waiting.erase(place);
       erase(at);
-      context_.clients->on_write_refused(request_id, RequestRefusal::kNoLeader);
+      const bool had_no_room = raft_.leader().is_set() && !state_.is_removed();
+      context_.clients->on_write_refused(request_id,
+                                         had_no_room ? RequestRefusal::kOverloaded : RequestRefusal::kNoLeader);
     } else {
       // The leader accepts sequence numbers only in order, so keep the write until it is applied or its term ends.
       REACHED(write_outcome_unknown);
@@ -181,8 +221,7 @@ std::vector<RequestId> WriteQueue::abandon_in_flight() {
 }
 
 void WriteQueue::propose(Instant now, WriteLane lane) {
-  const std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
-  size_t left = std::min<size_t>(waiting.size(), options_.entries_per_turn);
+  size_t left = count_within_window(now, lane, options_.entries_per_turn);
   while (left > 0) {
     const std::optional<size_t> taken = propose_batch(now, lane, left);
     // During a leadership transfer, the writes stay queued for the next leader.
@@ -190,11 +229,11 @@ void WriteQueue::propose(Instant now, WriteLane lane) {
     left -= *taken;
   }
   // Request another turn for the remaining writes.
-  if (!waiting.empty()) context_.needs_flush = true;
+  if (count_within_window(now, lane, 1) > 0) context_.needs_flush = true;
 }
 
 std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, size_t count) {
-  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
+  std::deque<uint64_t>& waiting = lane_of(lane).unsent;
   std::vector<SharedBytes> commands;
   size_t bytes = 0;
   std::optional<RequestRefusal> refusal;
@@ -213,7 +252,7 @@ std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, siz
       return count;
     }
     if (result != raft::Refusal::kNone) return std::nullopt;
-    for (size_t i = 0; i < commands.size(); ++i) writes_.at(waiting[i]).term = raft_.term();
+    for (size_t i = 0; i < commands.size(); ++i) mark_sent(writes_.at(waiting[i]), raft_.term());
     context_.counters.writes_proposed += commands.size();
     waiting.erase(waiting.begin(), waiting.begin() + static_cast<ptrdiff_t>(commands.size()));
   }
@@ -224,7 +263,7 @@ std::optional<size_t> WriteQueue::propose_batch(Instant now, WriteLane lane, siz
 
 void WriteQueue::refuse_unsent(WriteLane lane, size_t count, RequestRefusal refusal) {
   // Dequeue first, because the callbacks may submit new writes.
-  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
+  std::deque<uint64_t>& waiting = lane_of(lane).unsent;
   const auto end = waiting.begin() + static_cast<ptrdiff_t>(count);
   const std::vector<uint64_t> refused(waiting.begin(), end);
   waiting.erase(waiting.begin(), end);
@@ -244,15 +283,17 @@ void WriteQueue::forward(Instant now, WriteLane lane) {
     forwarded_requests_.clear();
   }
   const uint64_t first = next_sequence_;
-  std::deque<uint64_t>& waiting = unsent_requests_[lane_index(lane)];
-  for (const uint64_t request : waiting) {
+  std::deque<uint64_t>& waiting = lane_of(lane).unsent;
+  const size_t count = count_within_window(now, lane, waiting.size());
+  for (size_t i = 0; i < count; ++i) {
+    const uint64_t request = waiting.front();
+    waiting.pop_front();
     PendingWrite& write = writes_.at(request);
-    write.term = term;
+    mark_sent(write, term);
     write.forward_sequence = next_sequence_++;
     forwarded_requests_.add(write.forward_sequence, request);
   }
-  context_.counters.writes_forwarded += waiting.size();
-  waiting.clear();
+  context_.counters.writes_forwarded += count;
   send_forwarded(now, first);
 }
 
@@ -306,6 +347,13 @@ void WriteQueue::erase(uint64_t request) {
   const PendingWrite& write = writes_.at(request);
   if (write.forward_sequence != 0 && write.term == forward_term_) forwarded_requests_.erase(write.forward_sequence);
   pending_bytes_ -= write.command.size();
+  Lane& lane = lane_of(write.lane);
+  (write.term.value() == 0 ? lane.unsent_bytes : lane.bytes_in_flight) -= write.command.size();
+  if (write.lane == WriteLane::kBulk && write.session.is_set() && --bulk_writes_by_session_.at(write.session) == 0) {
+    bulk_writes_by_session_.erase(write.session);
+  }
+  // A window has room again.
+  if (write.term.value() != 0 && !lane.unsent.empty()) context_.needs_flush = true;
   writes_.erase(request);
 }
 

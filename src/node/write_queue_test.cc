@@ -262,6 +262,96 @@ TEST(ReplicaTest, AnOverloadedLeaderRefusesWhatIsForwarded) {
   EXPECT_EQ(group.count(leader, "a"), 0);
 }
 
+RequestId put_large(Group& group, uint64_t at, keyspace::CommandHeader header = {}) {
+  return group.write(at, header, testing::put_body("large", std::string(300'000, 'v')));
+}
+
+TEST(ReplicaTest, BulkWritesWaitForTheirWindowWhileOthersPass) {
+  for (const bool at_leader : {true, false}) {
+    Group group(3);
+    const uint64_t leader = group.elect();
+    const uint64_t at = at_leader ? leader : leader % 3 + 1;
+    const auto log_end = [&] { return group.replica(leader).raft().log().last_index().value(); };
+    const uint64_t before = log_end();
+    for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = true;
+    std::vector<RequestId> bulk;
+    bulk.reserve(20);
+    for (int i = 0; i < 20; ++i) bulk.push_back(put_large(group, at));
+    group.settle();
+    EXPECT_EQ(log_end(), before + 2) << "the smallest window";
+    EXPECT_FALSE(group.replica(at).has_work());
+    const RequestId small = group.put(at, "small");
+    const RequestId release = group.erase(at, "small");
+    group.settle();
+    EXPECT_EQ(log_end(), before + 4);
+    for (uint64_t id = 1; id <= 3; ++id) group.member(id).disk_stopped = false;
+    group.advance(milliseconds(50));
+    for (const RequestId put : bulk) EXPECT_EQ(group.kind(put), "applied");
+    EXPECT_EQ(group.kind(release), "applied");
+    EXPECT_LT(group.answers[small].number, group.answers[bulk[2]].number);
+    EXPECT_EQ(group.replica(at).bulk_write_bytes_waiting(), 0U);
+  }
+}
+
+TEST(ReplicaTest, ASmallWriteDoesNotOvertakeABulkWriteOfItsSession) {
+  Group group(1);
+  group.elect();
+  group.member(1).disk_stopped = true;
+  const keyspace::CommandHeader header{.session = SessionId(7), .incarnation = 1, .sequence = 1};
+  for (int i = 0; i < 3; ++i) put_large(group, 1, header);
+  group.settle();
+  const LogIndex before = group.replica(1).raft().log().last_index();
+  group.write(1, header, testing::put_body("small", "v"));
+  group.settle();
+  EXPECT_EQ(group.replica(1).raft().log().last_index(), before);
+}
+
+TEST(ReplicaTest, WaitingBulkWritesLeaveRoomAndAreRefusedAsNotApplied) {
+  Group group(1, {.write_bytes_pending_max = 1'300'000});
+  group.elect();
+  group.member(1).disk_stopped = true;
+  const RequestId sent = put_large(group, 1);
+  put_large(group, 1);
+  const RequestId waiting = put_large(group, 1);
+  EXPECT_EQ(group.kind(put_large(group, 1)), "refused");
+  EXPECT_EQ(group.kind(group.put(1, "small")), "none");
+  group.advance(seconds(8));
+  EXPECT_EQ(group.kind(sent), "unknown");
+  EXPECT_EQ(group.kind(waiting), "refused");
+}
+
+TEST(ReplicaTest, ALeaderWithABusyDiskRefusesBulkWritesAndGivesUpOnlyIfItStalls) {
+  Group group(3, {.snapshot_threshold_bytes = uint64_t{1} << 30});
+  const uint64_t leader = group.elect();
+  group.member(leader).disk_stopped = true;
+  RequestId put = 0;
+  for (int i = 0; i < 113; ++i) {
+    put = put_large(group, leader);
+    group.settle();
+    ASSERT_EQ(group.kind(put), i < 112 ? "applied" : "refused") << i;
+  }
+  put = group.put(leader, "small");
+  group.advance(seconds(3));
+  EXPECT_EQ(group.kind(put), "applied");
+  EXPECT_EQ(group.leader(), leader);
+  group.advance(seconds(1));
+  EXPECT_NE(group.leader(), leader);
+}
+
+TEST(WriteWindowTest, FollowsWhatWasRecentlyApplied) {
+  WriteWindow window({.period = milliseconds(100), .bytes_min = 10, .bytes_max = 1000});
+  const Instant start{seconds(5)};
+  EXPECT_EQ(window.bytes(start), 10U);
+  window.record_applied(start, 300);
+  EXPECT_EQ(window.bytes(start), 300U);
+  window.record_applied(start + milliseconds(100), 40);
+  EXPECT_EQ(window.bytes(start + milliseconds(199)), 300U);
+  EXPECT_EQ(window.bytes(start + milliseconds(200)), 40U);
+  EXPECT_EQ(window.bytes(start + milliseconds(300)), 10U);
+  window.record_applied(start + seconds(1), 5000);
+  EXPECT_EQ(window.bytes(start + seconds(1)), 1000U);
+}
+
 // Queued writes can exceed a log segment. Writing them as one batch would cause a crash loop (seed 1001457).
 TEST(ReplicaTest, WhatIsProposedInOneTurnIsWrittenInBatches) {
   constexpr size_t kBatchBytes = 300;

@@ -1,9 +1,30 @@
 // Transfers leadership to a peer (dissertation 3.10). The leader stops accepting proposals, waits until the peer has
 // the whole log, and then sends it TimeoutNow.
+#include <algorithm>
+
 #include "base/mark.h"
 #include "raft/raft.h"
 
 namespace conclave::raft {
+
+namespace {
+
+// A disk that was recently given much to write is busy, not stalled: it may have a queue, or have to prepare space for
+// the log first. It gets this much more time for each MiB of the last entries, up to a limit.
+constexpr Duration kDiskTimePerMebibyte = std::chrono::milliseconds(100);
+constexpr size_t kExcusedBytesMax = size_t{100} << 20;
+constexpr uint64_t kRecentEntries = 8192;
+
+Duration excused_disk_time(const Log& log, LogIndex first_of_term) {
+  const LogIndex first = std::max(first_of_term, log.first_index());
+  size_t bytes = 0;
+  for (LogIndex at = log.last_index(); at >= first && log.last_index() - at < kRecentEntries; at = at.prev()) {
+    bytes += log.entry(at).payload.size();
+  }
+  return static_cast<int64_t>(std::min(bytes, kExcusedBytesMax) >> 20) * kDiskTimePerMebibyte;
+}
+
+}  // namespace
 
 const Peer* Raft::best_transferee() const {
   const Peer* best = nullptr;
@@ -58,6 +79,8 @@ void Raft::transfer_if_disk_stalled() {
     return counts_as_voter(*peer, incarnation) && peer->match >= oldest.last;
   });
   if (!others) return;
+  const Duration overdue = context_.now - oldest.started_at - options_.disk_stall_threshold;
+  if (overdue < excused_disk_time(log_, first_index_of_term_)) return;
   const Peer* target = best_transferee();
   if (target == nullptr) return;
   REACHED(handover_from_stalled_disk);

@@ -13,6 +13,8 @@ namespace {
 
 // The number of spare segments kept in addition to the reserve. Further released segments are deleted.
 constexpr size_t kSparesBeyondReserve = 2;
+// At this rate, a spare that is begun in the middle of a segment is complete well before its end.
+constexpr uint64_t kSpareBytesPerByte = 3;
 
 }  // namespace
 
@@ -123,6 +125,15 @@ Status Log::fail_if_fatal(Status status) {
 
 Status Log::write(const Batch& batch) {
   if (batch.empty() && !failed_) return {};
+  // Large writes can outrun the thread that creates the next segment. They then create one themselves, a part with each
+  // write, because doing it all when this segment is full would stop the log for seconds.
+  if (requested_spare_slot_ && uint64_t{next_sector_} * kSectorBytes > manifest_.segment_bytes / 2) {
+    for (uint64_t steps = kSpareBytesPerByte * batch.bytes() / kWriteBackBytes; steps > 0 && !disk_full_; --steps) {
+      const Result<bool> needs_more = maintain_spare_segments();
+      if (!needs_more && needs_more.error().code != ErrorCode::kNoSpace) return std::unexpected(needs_more.error());
+      if (!needs_more.value_or(false)) break;
+    }
+  }
   return fail_if_fatal(write_operations(batch.operations(), batch.urgency(), false));
 }
 

@@ -155,6 +155,20 @@ TEST_F(LogTest, ReleasedSegmentsAreUsedAgain) {
   EXPECT_EQ(again.recovery.groups.at(0).last.index, LogIndex(2000));
 }
 
+TEST_F(LogTest, LargeWritesMakeALateSpareBeforeTheirSegmentIsFull) {
+  auto opened = Log::open(*disk_, {.owner = kOwner, .segment_bytes = uint64_t{1} << 20}).value();
+  Log& log = *opened.log;
+  const uint32_t before = log.space().spare_segments;
+  ASSERT_TRUE(log.request_spare_segment());
+  for (uint64_t i = 1; i <= 10; ++i) {
+    EXPECT_EQ(log.space().spare_segments, before) << "a part with each write";
+    Batch batch;
+    batch.append(kGroup, command(i, 1, std::string(90'000, 'x')));
+    ASSERT_TRUE(log.write(batch));
+  }
+  EXPECT_EQ(log.space().spare_segments, before + 1);
+}
+
 TEST_F(LogTest, SparesMayBeMadeBesideTheLog) {
   auto opened = open().value();
   Log& log = *opened.log;

@@ -131,6 +131,18 @@ TEST_F(PeerLinksTest, HigherLanesGoFirstAndEachLaneKeepsItsOrder) {
   EXPECT_EQ(order, (std::vector<std::string>{"c0", "c1", "c2", "f0", "f1", "f2", "b0", "b1", "b2"}));
 }
 
+TEST_F(PeerLinksTest, AKeepAliveReplyWaitsForOneBatchOfAppends) {
+  start(1);
+  start(2);
+  configure_peers(1, {2});
+  EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
+  PeerLinks& links = *machines[1].links;
+  for (int i = 0; i < 5; ++i) links.send(NodeId(2), Lane::kConsensus, std::string(300'000, 'a'));
+  links.send(NodeId(2), Lane::kForward, "kept");
+  ASSERT_TRUE(run_until([&] { return machines[2].recorder.frames.size() == 6; }));
+  EXPECT_TRUE(machines[2].recorder.frames[1].second == "kept");
+}
+
 TEST_F(PeerLinksTest, AHeartbeatWaitsForLittleOfABulkTransfer) {
   start(1);
   start(2);

@@ -259,12 +259,14 @@ void PeerSender::drop_queued_frames() {
   urgent_bytes_ = bulk_bytes_ = batch_bytes_ = first_frame_written_bytes_ = 0;
 }
 
-// Fills the next write batch in lane order. The previous batch must be fully written.
+// Fills the next write batch in lane order. The previous batch must be fully written. The forward lane has a share of
+// every batch, because a steady flow of appends would otherwise hold back the replies to keep-alives for good.
 void PeerSender::fill_batch() {
   for (size_t i = 0; i < kLaneCount; ++i) {
     Ring<std::string>& lane = lane_queues_[i];
     const auto which = static_cast<env::Lane>(i);
-    while (!lane.empty() && batch_bytes_ < kBatchBytes) {
+    const size_t bytes_max = kBatchBytes + (which == env::Lane::kForward ? batch_bytes_ : 0);
+    while (!lane.empty() && batch_bytes_ < bytes_max) {
       std::string payload = std::move(lane.front());
       lane.pop_front();
       (is_bulk(which) ? bulk_bytes_ : urgent_bytes_) -= payload.size();

@@ -266,6 +266,10 @@ class Group {
     replica(at).write(now, request_id, {.kind = keyspace::CommandKind::kPut}, put_body(key, "v", lease));
     return request_id;
   }
+  RequestId write(uint64_t at, const keyspace::CommandHeader& header, const std::string& body) {
+    replica(at).write(now, ++last_request_id_, header, body);
+    return last_request_id_;
+  }
   RequestId grant(uint64_t at, int64_t id, int64_t ttl_ms) {
     const RequestId request_id = ++last_request_id_;
     replica(at).write(now, request_id,
