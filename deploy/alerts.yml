@@ -72,6 +72,15 @@ groups:
           summary: "The cluster {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota."
           runbook_url: docs/monitoring.md#conclavequotanearlyused
 
+      - alert: ConclaveMemoryShort
+        expr: conclave_memory_pressure{job=~"conclave.*"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The server {{ $labels.instance }} is near its memory limit and refuses new data."
+          runbook_url: docs/monitoring.md#conclavememoryshort
+
       # increase() extrapolates, and without rounding five changes would count as more than five.
       - alert: ConclaveLeaderChangesOften
         expr: max by (job) (round(increase(etcd_server_leader_changes_seen_total{job=~"conclave.*"}[1h]))) > 5

@@ -123,9 +123,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   BufferedBytes buffered_bytes;
   FrameAllocator memory(1);
   const OriginGuard guard({});
-  const auto protocol =
-      make_http2_protocol(host, {.loop = loop, .service = service, .guard = guard, .buffered_bytes = buffered_bytes},
-                          {.streams_per_connection_max = 100}, memory);
+  UploadQueue uploads(loop, service);
+  const auto protocol = make_http2_protocol(
+      host, {.loop = loop, .service = service, .guard = guard, .buffered_bytes = buffered_bytes, .uploads = uploads},
+      {.streams_per_connection_max = 100}, memory);
   protocol->on_bytes("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
   std::string out;
   while (!bytes.empty() && !protocol->is_finished()) {

@@ -246,6 +246,14 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     if (!std::exchange(response_started_, true)) responder_->begin({.content_type = std::string(kJsonContentType)});
     responder_->send("{\"result\":" + json + "}\n");
   }
+  void begin_message(size_t bytes) override {
+    ServerCall::begin_message(bytes);
+    if (bytes <= kJsonResponseBytesMax) return;
+    is_too_large_ = true;
+    context_.timers().set(*this, context_.now());
+    context_.request_turn();
+  }
+  [[nodiscard]] bool has_room() override { return !is_too_large_; }
   void finish(const net::GrpcStatus& status) override {
     finished_ = true;
     context_.timers().stop(*this);

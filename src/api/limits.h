@@ -15,7 +15,9 @@ inline constexpr size_t kRequestBytesMax = (size_t{3} << 20) / 2;
 
 // Limits one range response. etcd has no such limit, but protobuf cannot parse messages above 2 GiB.
 inline constexpr size_t kRangeResponseBytesMax = size_t{1} << 30;
-// Limits all range responses that are being assembled. The read that would exceed it is refused.
+// A Range response up to this size is built as a whole. A larger one is produced as the client reads it.
+inline constexpr size_t kWholeRangeBytesMax = size_t{256} << 10;
+// Limits all responses of read-only transactions that are being assembled. The read that would exceed it is refused.
 inline constexpr size_t kTotalRangeResponseBytesMax = kRangeResponseBytesMax + (size_t{512} << 20);
 
 // The work budgets for reads and for streams in one turn of the event loop. A unit takes about half a microsecond, so
@@ -27,6 +29,9 @@ inline constexpr uint32_t kFairShareUnits = 256;
 // After about a millisecond of work, a job continues at low priority and in smaller slices.
 inline constexpr uint32_t kNormalPriorityUnitsMax = 2 * keyspace::kWorkUnitsPerSlice;
 inline constexpr uint32_t kLowPrioritySliceUnits = 128;
+
+// Clients may upload large requests until this much more than the write window is waiting (net/grpc/upload_queue.h).
+inline constexpr size_t kUploadsAheadBytes = size_t{2} << 20;
 
 // A stream pauses when this many bytes are unsent. That is enough to keep a connection busy, and bounds the memory that
 // slow readers use. Further events wait in the watcher's queue or in the history.

@@ -61,6 +61,12 @@ void Service::on_http(const net::HttpRequest& request, std::function<void(net::H
   http_.serve(request, std::move(answer));
 }
 
+size_t Service::upload_room() {
+  const node::Replica& replica = context_.replica();
+  const size_t wanted = replica.write_window_bytes(context_.now()) + kUploadsAheadBytes;
+  return wanted - std::min(wanted, replica.bulk_write_bytes_waiting());
+}
+
 void Service::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
   context_.requests().on_write_applied(request_id, reply);
 }

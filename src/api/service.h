@@ -34,6 +34,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   [[nodiscard]] std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request,
                                                             net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
+  [[nodiscard]] size_t upload_room() override;
+  void set_memory_pressure(MemoryPressure pressure) { context_.gate().set_memory_pressure(pressure); }
 
   // ---- Results from the replica ----
   void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) override;
@@ -58,8 +60,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   // A graceful shutdown waits for unary calls, but not for streams.
   [[nodiscard]] uint64_t unary_calls_open() { return context_.metrics().unary_calls_open; }
   // Low-priority work runs one slice per call. Its responses are sent after the next turn_end().
-  [[nodiscard]] bool has_low_priority_work() { return context_.jobs().has_low_priority_work(); }
-  void run_low_priority_work() { context_.jobs().run_low_priority_work(); }
+  [[nodiscard]] bool has_low_priority_work() { return context_.has_low_priority_work(); }
+  void run_low_priority_work() { context_.run_low_priority_work(); }
   // Returns the Raft status that the replica reported last.
   [[nodiscard]] const raft::Status& role() const { return context_.role().status(); }
   [[nodiscard]] const Alarms& alarms() { return context_.alarms(); }

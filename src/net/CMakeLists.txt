@@ -7,18 +7,27 @@ conclave_library(conclave_net
           grpc/grpc_framing.cc grpc/gzip.cc http/http1.cc http/http1_server.cc http2/http2_client.cc http2/http2_request.cc http2/http2_server.cc
           http2/http2_stream.cc http/http_exchange.cc loop/loop.cc http/origin_guard.cc peer/peer_frame.cc peer/peer_links.cc peer/peer_sender.cc
           http/request_fields.cc http/request_head.cc http/request_queue.cc server.cc tcp/tcp.cc tcp/tcp_listener.cc loop/timer_heap.cc tls/tls.cc
-          tls/tls_socket.cc tcp/unix_socket.cc
+          tls/tls_socket.cc tcp/unix_socket.cc grpc/upload_queue.cc
   DEPENDS conclave_base conclave_env)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)
+# nghttp2 1.57 added a limit on stream resets, and distributions have carried it back to older versions.
+include(CheckCXXSymbolExists)
+block()
+  set(CMAKE_REQUIRED_LIBRARIES ${NGHTTP2})
+  check_cxx_symbol_exists(nghttp2_option_set_stream_reset_rate_limit nghttp2/nghttp2.h CONCLAVE_NGHTTP2_LIMITS_RESETS)
+endblock()
+if(CONCLAVE_NGHTTP2_LIMITS_RESETS)
+  set_source_files_properties(http2/http2_server.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_NGHTTP2_LIMITS_RESETS)
+endif()
 # Instrumented and not optimised, the tests that move megabytes would run into their time limits.
 if(CONCLAVE_SANITIZE)
   set(cpu_bound CPU_BOUND)
 endif()
 conclave_test(net_test ${cpu_bound}
   SOURCES tcp/address_test.cc loop/alarm_test.cc connections_test.cc tcp/dialer_test.cc http2/frame_allocator_test.cc grpc/grpc_framing_test.cc
-          grpc/gzip_test.cc http/http1_test.cc http2/http2_hostile_test.cc http2/http2_request_test.cc identity_test.cc keep_alive_test.cc
+          grpc/gzip_test.cc http/http1_test.cc http2/http2_flow_test.cc http2/http2_hostile_test.cc http2/http2_request_test.cc identity_test.cc keep_alive_test.cc
           loop/loop_test.cc http/origin_guard_test.cc peer/peer_links_test.cc http/request_fields_test.cc server_test.cc peer/tls_links_test.cc
           tls/tls_test.cc
   DEPENDS conclave_net)

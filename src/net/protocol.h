@@ -7,6 +7,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "net/grpc/upload_queue.h"
 #include "net/http/origin_guard.h"
 #include "net/http2/frame_allocator.h"
 #include "net/server.h"
@@ -69,6 +70,7 @@ struct ProtocolContext {
   Service& service;
   const OriginGuard& guard;
   BufferedBytes& buffered_bytes;
+  UploadQueue& uploads;
 };
 [[nodiscard]] std::unique_ptr<Protocol> make_http2_protocol(ProtocolHost& host, const ProtocolContext& context,
                                                             const ServerOptions& options, FrameAllocator& memory);

@@ -25,6 +25,8 @@ constexpr size_t kOutputBatchBytes = size_t{256} << 10;
 constexpr size_t kFlushBytesMax = size_t{1} << 20;
 // The server stops reading from a connection whose socket is full and has this much output queued.
 constexpr size_t kUnsentBytesMax = size_t{8} << 20;
+// Limits the output that waits in the kernel, because a small response cannot overtake it.
+constexpr uint32_t kKernelUnsentBytesMax = uint32_t{256} << 10;
 // A closing connection is still read for this long. Closing it at once would send a reset and lose the last response.
 constexpr Duration kLingerTimeout = std::chrono::seconds(1);
 
@@ -103,6 +105,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   TimerId timer_ = 0;
   Instant timer_at_ = kNever;
   bool has_input_since_flush_ = false;  // Bytes have arrived since the last flush().
+  bool is_http2_ = false;
   bool lingering_ = false;
   bool closed_ = false;
   bool draining_ = false;
@@ -147,6 +150,7 @@ class TcpServer final : public Server {
   [[nodiscard]] TlsCounts tls_counts() const override { return tls_counts_; }
 
   void flush() override {
+    uploads_.admit();
     if (connections_to_flush_.empty() && closed_connections_.empty()) return;
     std::swap(connections_to_flush_, connections_being_flushed_);
     for (Connection* connection : connections_being_flushed_) {
@@ -176,7 +180,11 @@ class TcpServer final : public Server {
   Loop& loop() { return loop_; }
   const ServerOptions& options() { return options_; }
   [[nodiscard]] ProtocolContext protocol_context() {
-    return {.loop = loop_, .service = service_, .guard = origin_guard_, .buffered_bytes = buffered_bytes_};
+    return {.loop = loop_,
+            .service = service_,
+            .guard = origin_guard_,
+            .buffered_bytes = buffered_bytes_,
+            .uploads = uploads_};
   }
   FrameAllocator& frame_allocator() { return frame_allocator_; }
   void report_tls_refusal(std::string_view why, const std::string& from) {
@@ -189,6 +197,7 @@ class TcpServer final : public Server {
   void count_timeout() { ++port_counts_.timeouts; }
   void count_received(size_t bytes) { port_counts_.bytes_received += bytes; }
   void count_sent(size_t bytes) { port_counts_.bytes_sent += bytes; }
+  [[nodiscard]] uint64_t bytes_sent() const { return port_counts_.bytes_sent; }
   std::string& scratch() { return scratch_; }
   // Moves the connection to the back of the list for its activity, where it is evicted last.
   void update_activity(Connection& connection, Activity activity) {
@@ -256,6 +265,7 @@ class TcpServer final : public Server {
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
   BufferedBytes buffered_bytes_;
+  UploadQueue uploads_{loop_, service_};
   FrameAllocator frame_allocator_;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<std::unique_ptr<Connection>> closed_connections_;
@@ -276,6 +286,7 @@ Connection::Connection(TcpServer& server, std::unique_ptr<TcpSocket> socket)
       identity_{.is_local = !server.options().socket_path.empty()},
       idle_deadline_(server.loop().now() + server.options().handshake_timeout) {
   socket_->set_events(*this);
+  socket_->set_unsent_max(kKernelUnsentBytesMax);
   arm_timeout();
 }
 
@@ -326,6 +337,7 @@ void Connection::detect_protocol() {
   if (agreed == "http/1.1" || !is_http2) {
     protocol_ = make_http1_protocol(*this, server_.protocol_context());
   } else if (compared == kHttp2Preface.size()) {
+    is_http2_ = true;
     protocol_ = make_http2_protocol(*this, server_.protocol_context(), server_.options(), server_.frame_allocator());
   } else {
     return;
@@ -425,6 +437,7 @@ bool Connection::send_output() {
 
 bool Connection::flush() {
   if (closed_) return false;
+  const uint64_t sent_before = server_.bytes_sent();
   const bool more = !lingering_ && send_output();
   if (closed_) return false;
   if (protocol_ && protocol_->is_finished() && unsent_output_.empty() && !more && !lingering_) {
@@ -437,10 +450,12 @@ bool Connection::flush() {
   const Activity now = activity();
   const bool is_heard = std::exchange(has_input_since_flush_, false) && now != Activity::kNoRequestYet;
   if (is_heard || now != listed_activity) server_.update_activity(*this, now);
-  // Stop reading while the socket is backed up. on_writable() leads back here once it drains.
+  // Stop reading while the socket is backed up. on_writable() leads back here once it drains. An HTTP/2 client that
+  // is reading is still heard, because its renewals must not wait for the end of a large response.
+  const bool is_reading = is_http2_ && server_.bytes_sent() > sent_before;
   const bool full =
       !unsent_output_.empty() && unsent_output_.size() + (protocol_ ? protocol_->queued_bytes() : 0) > kUnsentBytesMax;
-  if (!full) socket_->read_next();
+  if (!full || is_reading) socket_->read_next();
   return more;
 }
 

@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -44,12 +43,17 @@ class ServerCall {
   [[nodiscard]] virtual Instant deadline() const = 0;
   // Queues one serialised message.
   virtual void send(std::string message) = 0;
-  // Queues one serialised message by moving from its pieces, so that a large message never needs contiguous memory.
-  virtual void send_pieces(std::span<std::string> pieces) {
-    std::string message;
-    for (const std::string& piece : pieces) message.append(piece);
-    send(std::move(message));
+  // Begins a message of `bytes` bytes, which send_part() then queues piece by piece, so that it is never in memory as a
+  // whole. If the call ends before the last piece, the client sees no part of the message. By default the pieces are
+  // collected for send().
+  virtual void begin_message(size_t bytes) { message_bytes_missing_ = bytes; }
+  virtual void send_part(std::string part) {
+    message_bytes_missing_ -= part.size();
+    collected_parts_.append(part);
+    if (message_bytes_missing_ == 0) send(std::exchange(collected_parts_, {}));
   }
+  // Returns false if the connection has too much unread output. on_drained() is then called when it has less.
+  [[nodiscard]] virtual bool has_room() { return true; }
   // Ends the call, which must not be used afterwards. The handler is destroyed later.
   virtual void finish(const GrpcStatus& status) = 0;
   // Returns the number of bytes waiting to be sent. A streaming handler should pause at a limit of its own and resume
@@ -58,6 +62,12 @@ class ServerCall {
   // Returns the client's address as "HOST:PORT", or an empty string if it is unknown.
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
+
+ protected:
+  size_t message_bytes_missing_ = 0;  // of the message that begin_message() announced
+
+ private:
+  std::string collected_parts_;
 };
 
 // Handles one gRPC call. Service::open() creates it, and the server destroys it after finish() or on_cancel().
@@ -71,7 +81,7 @@ class CallHandler {
   // Called when the client cancels, the deadline passes or the connection closes. The ServerCall must not be used
   // afterwards.
   virtual void on_cancel() = 0;
-  // Called when queued_bytes() drops back below 64 KiB.
+  // Called when queued_bytes() drops back below 64 KiB, or has_room() has become true.
   virtual void on_drained() {}
 };
 
@@ -135,6 +145,8 @@ class Service {
   // Handles a plain request by calling `answer` once, now or later, on the loop's thread. The call is ignored if the
   // connection has closed.
   virtual void on_http(const HttpRequest& request, std::function<void(HttpResponse)> answer) = 0;
+  // Returns how many bytes of large gRPC requests the service wants now. Further ones wait (grpc/upload_queue.h).
+  [[nodiscard]] virtual size_t upload_room() { return SIZE_MAX; }
 };
 
 // HTTP/2 keep-alive settings, with etcd's defaults.

@@ -18,6 +18,7 @@ conclave_library(conclave_server
           data/data_directory.cc ports/descriptors.cc monitoring/findings.cc data/formation_files.cc data/identity.cc data/local_storage.cc log/log.cc ports/open_ports.cc
           peers/peer_directory.cc peers/peer_network.cc plan.cc preflight.cc recovery/prepared_state.cc monitoring/process.cc recovery/rebuild_cluster.cc log/recent_log.cc recovery/recover.cc
           recovery/restore.cc peers/round_trips.cc server.cc service_manager.cc monitoring/slow_write_monitor.cc data/small_file.cc ports/startup_calls.cc
+          memory/free_memory.cc memory/memory_budget.cc memory/memory_limit.cc memory/memory_monitor.cc
           log/state_change_logger.cc monitoring/status_exchange.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
   BATCHED APART log/audit.cc build.cc log/log.cc monitoring/process.cc recovery/recover.cc ${console_source})
@@ -38,5 +39,5 @@ conclave_test(server_test
           monitoring/connection_limit_monitor_test.cc data/data_directory_test.cc ports/descriptors_test.cc monitoring/findings_test.cc
           data/formation_files_test.cc data/identity_test.cc log/log_test.cc plan_test.cc monitoring/process_test.cc recovery/recover_test.cc recovery/restore_test.cc
           peers/round_trips_test.cc monitoring/slow_write_monitor_test.cc monitoring/status_exchange_test.cc data/storage_threads_test.cc
-          peers/unreachable_peers_test.cc
+          peers/unreachable_peers_test.cc memory/memory_test.cc
   DEPENDS conclave_server)

@@ -69,6 +69,8 @@ struct ServerOptions {
   // kWatchProgressIntervalMin.
   Duration watch_progress_interval = std::chrono::minutes(10);
   uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
+  // If not zero, this replaces the memory limit of the cgroup or the machine.
+  uint64_t memory_limit_bytes = 0;
   // Controls the automatic compaction of old revisions.
   keyspace::HistoryBudget::Options history;
 };

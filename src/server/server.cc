@@ -23,6 +23,7 @@
 #include "server/log/log.h"
 #include "server/log/recent_log.h"
 #include "server/log/state_change_logger.h"
+#include "server/memory/memory_monitor.h"
 #include "server/monitoring/certificates.h"
 #include "server/monitoring/cluster_view.h"
 #include "server/monitoring/connection_limit_monitor.h"
@@ -100,6 +101,7 @@ class ServerProcess final : public Server,
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
   std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
+  size_t upload_room() override { return service_ != nullptr ? service_->upload_room() : SIZE_MAX; }
 
   [[nodiscard]] Status open_data();
   [[nodiscard]] net::OnTlsRefused tls_refusal_logger(std::string_view port);
@@ -120,6 +122,7 @@ class ServerProcess final : public Server,
   void check_peer_refusals();
 
   void poll_monitors();
+  void poll_memory();
   void check_certificate_expiry();
   void feed_watchdog();
   [[nodiscard]] v1::ServerCondition condition() const;
@@ -137,6 +140,7 @@ class ServerProcess final : public Server,
   const StartupPlan plan_;
   const int64_t started_at_ms_ = clock_.wall_milliseconds();
   ConnectionLimitMonitor connection_limits_;
+  MemoryMonitor memory_{options_};
   CertificateMonitor certificates_;
   StateChangeLogger state_change_logger_{
       [this](NodeId id) { return id == identity().node ? options_.name : peers_->directory().name_of(id); }};
@@ -271,6 +275,7 @@ const node::Replica& ServerProcess::start_replica(node::RecoveredReplica found) 
   service_ = std::make_unique<api::Service>(service_options(), *replica_, clock_);
   replica_->set_clients(*service_);
   replica_->start(loop_.now());
+  poll_memory();
   if (storage_->is_full()) replica_->on_storage(loop_.now(), node::SpaceChanged{.full = true});
   for (const net::PeerLinkState& link : peers_->links().states()) {
     if (link.connected) replica_->on_link_up(loop_.now(), link.id);
@@ -308,6 +313,8 @@ api::ServiceOptions ServerProcess::service_options() {
   api.process = [this] {
     api::ProcessMetrics metrics = process_metrics();
     metrics.start_unix_seconds = started_at_ms_ / 1000;
+    metrics.memory_limit_bytes = memory_.limit();
+    metrics.memory_needed_bytes = memory_.needed();
     metrics.descriptors_max = ports_.descriptors_max();
     metrics.descriptors_open = descriptors_.count(ports_.client_port().connections());
     metrics.log_lines_dropped = log_lines_dropped();
@@ -363,6 +370,13 @@ void ServerProcess::poll_monitors() {
   loop_.call_at(loop_.now() + kMonitorInterval, [this] { poll_monitors(); });
 }
 
+void ServerProcess::poll_memory() {
+  const keyspace::Keyspace& keyspace = replica_->keyspace();
+  memory_.poll(loop_.now(), api::quota_bytes(keyspace), keyspace.store().used_bytes());
+  service_->set_memory_pressure(memory_.pressure());
+  loop_.call_at(loop_.now() + MemoryMonitor::kPollInterval, [this] { poll_memory(); });
+}
+
 void ServerProcess::check_certificate_expiry() {
   certificates_.log_expiry(clock_.wall_milliseconds() / 1000, true);
   loop_.call_at(loop_.now() + kCertificateCheckInterval, [this] { check_certificate_expiry(); });
@@ -401,7 +415,10 @@ v1::StatusResponse ServerProcess::view() {
                              .generation = formation_->core().generation(),
                              .leads_since = leads_since_,
                              .own = condition(),
-                             .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>()});
+                             .alarms = service_ ? service_->alarms().active() : std::span<const api::Alarm>(),
+                             .memory = {.limit = memory_.limit(),
+                                        .needed = memory_.needed(),
+                                        .is_short = memory_.pressure() != api::MemoryPressure::kNone}});
 }
 
 void ServerProcess::fetch_status(std::function<void(const v1::StatusResponse&)> answer) {
@@ -452,7 +469,6 @@ void ServerProcess::end_turn(Instant now) {
   if (service_ != nullptr) {
     service_->turn_end(now);
     state_change_logger_.poll(now, *replica_, service_->role(), service_->alarms().active());
-    post_low_priority_work();
   }
   if (has_client_ports_) {
     ports_.flush();
@@ -460,9 +476,11 @@ void ServerProcess::end_turn(Instant now) {
              (!formation_->is_writing_first_entry() || !early_storage_results_.empty())) {
     loop_.stop();
   }
+  // This comes last, because sending resumes the reads that waited for their clients.
+  if (service_ != nullptr) post_low_priority_work();
 }
 
-// Runs the service's large reads in small steps, so that they do not delay other requests.
+// Runs the service's large reads and crowds of watchers in small steps, so that they do not delay other requests.
 void ServerProcess::post_low_priority_work() {
   if (low_priority_work_posted_ || !service_->has_low_priority_work()) return;
   low_priority_work_posted_ = true;

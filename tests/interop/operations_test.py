@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""Tests advertised client URLs, reloading on SIGHUP, and the metrics for peer links and descriptors.
+"""Tests advertised client URLs, reloading on SIGHUP, standard error, and the metrics for peer links and descriptors.
 
 operations_test.py [--conclave BINARY] [unittest's arguments]
 """
+import contextlib
 import json
 import os
 import re
@@ -130,6 +131,37 @@ class Reload(Operated):
         self.file.write_text("log_level = 'error'\n")
         self.start_with("--config", str(self.file), "--log-level", "info")
         self.assertIn("event=reloaded log_level=info", self.signal_and_wait("event=reloaded"))
+
+
+class StandardError(Operated):
+    def command(self, *arguments):
+        return [*self.cluster.command(self.server), *arguments]
+
+    def test_sigterm_ends_a_server_whose_log_is_blocked(self):
+        unread, blocked = os.pipe()
+        self.addCleanup(os.close, unread)
+        self.addCleanup(os.close, blocked)
+        os.set_blocking(blocked, False)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                os.write(blocked, bytes(4096))
+        os.set_blocking(blocked, True)
+        with open(self.server.out, "wb") as out:
+            self.server.process = subprocess.Popen(self.command(), stdout=out, stderr=blocked)
+        cluster.wait_until("it is ready", lambda: b"ready " in self.server.out.read_bytes(), LIMIT)
+        self.assertEqual(self.server.stop(LIMIT), 0)
+
+    def test_every_line_is_json_and_a_quota_beyond_the_memory_is_told(self):
+        command = ["env", "CONCLAVE_NAM=x", *self.command("--log-format", "json", "--memory-mib", "2000")]
+        self.cluster.command = lambda server: command
+        self.cluster.start()
+        second = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT, check=False)
+        status = subprocess.run([OPTIONS.conclave, "status", "--endpoints", self.server.endpoint], capture_output=True, text=True,
+                                timeout=LIMIT, check=True)
+        self.assertIn("a full quota needs 5376 MiB of memory, and n1 has 2000 MiB", status.stdout)
+        self.server.stop()
+        events = {json.loads(line)["event"] for line in (self.log() + second.stderr).splitlines()}
+        self.assertLessEqual({"single_node", "unknown_variable", "cannot_start", "quota_exceeds_memory"}, events)
 
 
 class Links(Operated):

@@ -75,6 +75,20 @@ tests:
               summary: "The server n1 lags behind its leader."
               runbook_url: docs/monitoring.md#conclaveserverlagging
 
+  - name: A short spike of memory is not a shortage
+    interval: 1m
+    input_series:
+      - {series: 'conclave_memory_pressure{job="conclave", instance="n1"}', values: 0 1 2}
+      - {series: 'conclave_memory_pressure{job="conclave", instance="n2"}', values: 0 0 1}
+    alert_rule_test:
+      - alertname: ConclaveMemoryShort
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: conclave, instance: n1}
+            exp_annotations:
+              summary: "The server n1 is near its memory limit and refuses new data."
+              runbook_url: docs/monitoring.md#conclavememoryshort
+
   - name: A full disk is reported at once
     interval: 1m
     input_series:

@@ -106,6 +106,9 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   // Check access before the quota, so that a caller without permission cannot raise the NOSPACE alarm.
   if (check.require_command(proposal.kind, proposal.canonical).allows()) {
     if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
+    if (is_refused_under(memory_pressure_, proposal.kind, proposal.canonical, proposal.quota_class)) {
+      return std::unexpected(ErrorId::kTooManyRequests);
+    }
   }
   return permit_for(check, proposal.retries);
 }

@@ -1,6 +1,6 @@
 // The gate identifies callers and admits their commands, for all services. It refuses commands that lack a permission,
-// write reserved keys, exceed the quota or are blocked by an alarm. ReplicaRequests::write() requires a Permit, so no
-// write can bypass it.
+// write reserved keys, exceed the quota or the memory, or are blocked by an alarm. ReplicaRequests::write() requires a
+// Permit, so no write can bypass it.
 //
 // The cluster's own writes use Permit::of_cluster(). tools/check_dependencies.py lists the files that may do so.
 #pragma once
@@ -13,6 +13,7 @@
 #include "access/rules.h"
 #include "api/auth/caller.h"
 #include "api/auth/verified_tokens.h"
+#include "api/call/memory_pressure.h"
 #include "api/cluster/alarms.h"
 #include "base/bytes.h"
 #include "keyspace/command.h"
@@ -62,6 +63,8 @@ class Gate {
   bool on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects);
   [[nodiscard]] const access::Rules& rules() const { return rules_; }
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
+  void set_memory_pressure(MemoryPressure pressure) { memory_pressure_ = pressure; }
+  [[nodiscard]] MemoryPressure memory_pressure() const { return memory_pressure_; }
 
   // ---- Callers ----
   [[nodiscard]] Caller identify(const net::ServerCall& wire) const;
@@ -84,6 +87,7 @@ class Gate {
   Alarms& alarms_;
   access::Rules rules_;
   VerifiedTokens tokens_;
+  MemoryPressure memory_pressure_ = MemoryPressure::kNone;
 };
 
 }  // namespace conclave::api

@@ -101,7 +101,7 @@ void Call::HeldRequests::run() {
 void Call::HeldRequests::start_read_round() {
   REACHED(access_refusal_waits_for_round);
   Context& context = call_.context();
-  if (!context.role().has_leader() && call_.requires_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
+  if (call_.is_refused_without_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
   requests_before_read_round_ = requests_.size();
   read_request_id_ = context.requests().register_waiter(*this);
   context.requests().read(read_request_id_);
@@ -114,7 +114,8 @@ void Call::HeldRequests::on_ready(node::RequestId) {
 
 void Call::HeldRequests::on_refused(node::RequestId, ErrorId error) {
   read_request_id_ = 0;
-  call_.fail_before_handling(error);
+  // A timeout would tell the client that its write may have been applied.
+  call_.fail_before_handling(error == ErrorId::kTimeout ? ErrorId::kNoLeader : error);
 }
 
 // Without a leader, the password is checked against the local state, so that operators can still get the cluster's
@@ -193,18 +194,26 @@ void Call::close(bool succeeded) {
 
 void Call::fail(keyspace::ErrorId error) {
   net::GrpcStatus status = status_of(error);
-  if (error == keyspace::ErrorId::kTooManyRequests) status.retry_after = context_.retry_after();
+  if (error == keyspace::ErrorId::kTooManyRequests) {
+    if (context_.gate().memory_pressure() != MemoryPressure::kNone) {
+      status = status_of(native_error(keyspace::GrpcCode::kResourceExhausted, kOverloadedReason,
+                                      "this server is short of memory; nothing was done: delete keys and compact, or "
+                                      "give it more memory"));
+    }
+    status.retry_after = context_.retry_after();
+  }
   finish(status);
+}
+
+// Without a leader, our own calls wait only while an election may be under way. The calls that a learner serves are
+// about this server, and need no leader.
+bool Call::is_refused_without_leader() {
+  if (context_.role().has_leader()) return false;
+  return requires_leader() || (method_.is_native() && !method_.has(kOnLearners) && context_.is_cut_off());
 }
 
 void Call::answer(std::string message) {
   server_call_->send(std::move(message));
-  finish({});
-}
-
-void Call::answer(std::vector<std::string> pieces) {
-  if (pieces.size() == 1) return answer(std::move(pieces.front()));
-  server_call_->send_pieces(pieces);
   finish({});
 }
 
@@ -293,10 +302,7 @@ AuditEvent Call::audit_event(const access::Rights* rights, std::string range, st
 
 void UnaryCall::on_admitted(ByteView message) {
   if (std::exchange(has_request_, true) || !is_open()) return;
-  if (!context().role().has_leader() && requires_leader()) {
-    fail(keyspace::ErrorId::kNoLeader);
-    return;
-  }
+  if (is_refused_without_leader()) return fail_before_handling(ErrorId::kNoLeader);
   rules_version_at_admission_ = rules().version();
   on_request(message);
 }
@@ -343,6 +349,8 @@ void UnaryCall::on_change_done(node::RequestId) {
 
 void UnaryCall::on_refused(node::RequestId, keyspace::ErrorId error) {
   request_id_ = 0;
+  // A timeout would tell the client that its change may have been applied, although it was never proposed.
+  if (error == ErrorId::kTimeout && !has_proposed_ && method().has(kAudited)) error = ErrorId::kNoLeader;
   refused(error);
 }
 
@@ -395,6 +403,7 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
   if (!check.allows()) return deny(check);
   ASSERT(request_id_ == 0);
   if (!admission) return refused(admission.error());
+  has_proposed_ = true;
   request_id_ = context().requests().register_waiter(*this);
   context().requests().write(request_id_, *admission, header, body);
 }
@@ -442,6 +451,7 @@ void UnaryCall::request_lease_ttl(LeaseId lease) {
 
 void UnaryCall::change(const node::MemberChange& change) {
   ASSERT(request_id_ == 0);
+  has_proposed_ = true;
   request_id_ = context().requests().register_waiter(*this);
   context().requests().change_members(request_id_, change);
 }

@@ -58,14 +58,17 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] net::ServerCall& wire() { return *server_call_; }
   // Returns whether the client prefers an immediate error to waiting for a leader.
   [[nodiscard]] bool requires_leader() { return server_call_->header("hasleader") == "true"; }
+  // Returns whether a new request must fail at once because there is no leader.
+  [[nodiscard]] bool is_refused_without_leader();
 
   // Ends the call.
   void finish(const net::GrpcStatus& status);
   void answer(std::string message);
-  void answer(std::vector<std::string> pieces);
   // Ends the call with an error. An overload error includes a suggested retry delay.
   void fail(keyspace::ErrorId error);
   void fail(keyspace::GrpcCode code, std::string_view text) { finish(status_of(code, text)); }
+  // Ends the call with the error in the format of the method's service.
+  void fail_before_handling(keyspace::ErrorId error);
 
   [[nodiscard]] const access::Rules& rules() { return context_.gate().rules(); }
   [[nodiscard]] Caller& caller() { return caller_; }
@@ -87,8 +90,6 @@ class Call : public net::CallHandler, public Waiter {
   void admit(ByteView message, const access::Check& check);
   // Called before each on_admitted().
   virtual void on_caller_checked() {}
-  // Ends the call with the error in the format of the method's service.
-  void fail_before_handling(keyspace::ErrorId error);
   [[nodiscard]] AuditEvent audit_event(const access::Rights* rights, std::string range, std::string_view verdict);
   void close(bool succeeded);
 
@@ -149,6 +150,7 @@ class UnaryCall : public Call {
   bool is_state_current_ =
       false;  // a read round or an applied entry has shown that the state is no older than the call
   bool has_started_read_round_ = false;
+  bool has_proposed_ = false;
   uint64_t rules_version_at_admission_ = 0;
   uint32_t retries_ = 0;
   node::RequestId request_id_ = 0;

@@ -16,6 +16,8 @@ namespace {
 
 // The size of a ResponseHeader whose four varints all have the maximum length.
 constexpr size_t kHeaderBytesMax = 2 + 4 * 11;
+// As in etcd, a call survives an election but not a lost quorum.
+constexpr int kElectionTimeoutsWithoutLeader = 3;
 
 }  // namespace
 
@@ -33,6 +35,11 @@ Context::Context(ServiceOptions options, node::Replica& replica, env::Clock& clo
 }
 
 Context::~Context() = default;
+
+Instant Context::cut_off_at() const {
+  if (role_tracker_.has_leader()) return kNever;
+  return role_tracker_.leaderless_since() + kElectionTimeoutsWithoutLeader * replica_.raft().options().election_timeout;
+}
 
 // ---- Access control ----
 
@@ -96,6 +103,11 @@ void Context::on_state_loaded() {
   const uint64_t number = gate_.rules().version();
   gate_.load(keyspace());
   notify_if_rules_changed(number);
+}
+
+void Context::run_low_priority_work() {
+  jobs_.run_low_priority_work();
+  stream_pump_.run_backlog();
 }
 
 void Context::turn_end(Instant now) {

@@ -56,6 +56,9 @@ class Context {
   [[nodiscard]] ReplicaRequests& requests() { return requests_; }
   [[nodiscard]] RoleTracker& role() { return role_tracker_; }
   [[nodiscard]] const RoleTracker& role() const { return role_tracker_; }
+  // Returns when this server will have been without a leader for longer than an election takes, or kNever.
+  [[nodiscard]] Instant cut_off_at() const;
+  [[nodiscard]] bool is_cut_off() { return cut_off_at() <= now(); }
   // As in etcd, a learner serves only a few kinds of requests.
   [[nodiscard]] bool is_learner() const {
     const Member* own = replica_.raft().membership().find(options_.self);
@@ -92,11 +95,15 @@ class Context {
   [[nodiscard]] Duration retry_after() { return random_.between(net::kRetryAfter / 2, 3 * net::kRetryAfter / 2); }
 
   // ---- Timers and background work ----
-  // The total size of the range responses that are being assembled.
+  // The total size of the responses of read-only transactions that are being assembled.
   [[nodiscard]] size_t& range_response_bytes() { return range_response_bytes_; }
   [[nodiscard]] Jobs& jobs() { return jobs_; }
   [[nodiscard]] Timers& timers() { return timers_; }
   [[nodiscard]] Listeners<KeyspaceListener>& keyspace_listeners() { return keyspace_listeners_; }
+  [[nodiscard]] bool has_low_priority_work() const {
+    return jobs_.has_low_priority_work() || stream_pump_.has_backlog();
+  }
+  void run_low_priority_work();
   // Makes the event loop run again at once, so that requests made during turn_end() are flushed.
   void request_turn() { turn_requested_ = true; }
 

@@ -3,12 +3,6 @@
 #include "base/mark.h"
 
 namespace conclave::api {
-namespace {
-
-// As in etcd, a stream survives an election but not a lost quorum.
-constexpr int kElectionTimeoutsWithoutLeader = 3;
-
-}  // namespace
 
 StreamCall::StreamCall(Context& context, net::ServerCall& wire, const Method& method) : Call(context, wire, method) {
   context.rules_listeners().add(*this);
@@ -52,9 +46,7 @@ void StreamCall::update_no_leader_timer() {
     context().timers().stop(*this);
     return;
   }
-  const Duration leaderless_timeout =
-      kElectionTimeoutsWithoutLeader * context().replica().raft().options().election_timeout;
-  context().timers().set(*this, context().role().leaderless_since() + leaderless_timeout);
+  context().timers().set(*this, context().cut_off_at());
 }
 
 void StreamCall::on_timer(Instant) {

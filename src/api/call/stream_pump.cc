@@ -1,6 +1,7 @@
 #include "api/call/stream_pump.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "api/limits.h"
 #include "base/assert.h"
@@ -12,15 +13,17 @@ void StreamPump::remove(keyspace::WatchStream& stream) {
   ASSERT(found != owners_.end());
   StreamOwner* owner = found->second;
   owners_.erase(found);
-  if (!owner->is_scheduled_) return;
-  owner->is_scheduled_ = false;
-  std::erase(ready_owners_, owner);
+  if (owner->queue_ != nullptr) std::exchange(owner->queue_, nullptr)->erase(owner->position_);
+}
+
+void StreamPump::schedule(StreamOwner& owner, Queue& queue) {
+  if (owner.queue_ != nullptr) return;
+  owner.queue_ = &queue;
+  owner.position_ = queue.insert(queue.end(), &owner);
 }
 
 void StreamPump::wake(StreamOwner& owner) {
-  if (owner.is_scheduled_) return;
-  owner.is_scheduled_ = true;
-  ready_owners_.push_back(&owner);
+  schedule(owner, ready_owners_);
 }
 
 bool StreamPump::wake(const keyspace::WatchStream& stream) {
@@ -32,16 +35,26 @@ bool StreamPump::wake(const keyspace::WatchStream& stream) {
 
 void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
   for (const keyspace::WatchStream* stream : hub.take_ready_streams()) (void)wake(*stream);
-  while (units > 0 && !ready_owners_.empty()) {
-    StreamOwner* owner = ready_owners_.front();
-    ready_owners_.pop_front();
-    owner->is_scheduled_ = false;
+  run_queue(ready_owners_, backlog_.empty() ? units : std::min(units, kLowPrioritySliceUnits));
+  for (StreamOwner* owner : ready_owners_) owner->queue_ = &backlog_;
+  backlog_.splice(backlog_.end(), ready_owners_);
+}
+
+void StreamPump::run_backlog() {
+  run_queue(backlog_, kLowPrioritySliceUnits);
+}
+
+void StreamPump::run_queue(Queue& queue, uint32_t units) {
+  while (units > 0 && !queue.empty()) {
+    StreamOwner* owner = queue.front();
+    queue.pop_front();
+    owner->queue_ = nullptr;
     const uint32_t share = std::min(units, kFairShareUnits);
     uint32_t left = share;
     const bool again = owner->pump(left);
     // Charge at least one unit, even if the stream sent nothing.
     units -= std::max<uint32_t>(1, share - left);
-    if (again) wake(*owner);
+    if (again) schedule(*owner, queue);
   }
 }
 

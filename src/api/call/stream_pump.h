@@ -1,8 +1,11 @@
 // Schedules the watch streams that have events to send. An owner must remove its stream before destroying it.
+//
+// What does not fit into one turn becomes the backlog, which is sent at low priority. A crowd of watchers then delays
+// neither other calls nor, unless it wakes in the same turn, another watcher.
 #pragma once
 
 #include <cstdint>
-#include <deque>
+#include <list>
 #include <unordered_map>
 
 #include "keyspace/watch_hub.h"
@@ -19,7 +22,8 @@ class StreamOwner {
 
  private:
   friend class StreamPump;
-  bool is_scheduled_ = false;
+  std::list<StreamOwner*>* queue_ = nullptr;  // null unless the owner is scheduled
+  std::list<StreamOwner*>::iterator position_;
 };
 
 class StreamPump {
@@ -34,11 +38,18 @@ class StreamPump {
   // Runs the scheduled streams and those that `hub` reports as ready, round-robin.
   void run(keyspace::WatchHub& hub, uint32_t units);
   [[nodiscard]] bool has_work() const { return !ready_owners_.empty(); }
+  [[nodiscard]] bool has_backlog() const { return !backlog_.empty(); }
+  void run_backlog();
   [[nodiscard]] size_t size() const { return owners_.size(); }
 
  private:
+  using Queue = std::list<StreamOwner*>;
+  static void schedule(StreamOwner& owner, Queue& queue);
+  static void run_queue(Queue& queue, uint32_t units);
+
   std::unordered_map<const keyspace::WatchStream*, StreamOwner*> owners_;
-  std::deque<StreamOwner*> ready_owners_;
+  Queue ready_owners_;
+  Queue backlog_;
 };
 
 }  // namespace conclave::api

@@ -24,9 +24,7 @@ using keyspace::GrpcCode;
 
 // Extracts the single key of a RangeResponse and encodes it as field 2 of a LeaderResponse. Returns nullopt if there is
 // no key.
-std::optional<std::string> extract_leader_key(const std::vector<std::string>& pieces) {
-  std::string message;
-  for (const std::string& piece : pieces) message.append(piece);
+std::optional<std::string> extract_leader_key(const std::string& message) {
   etcdserverpb::RangeResponse range;
   if (!range.ParseFromString(message) || range.kvs().empty()) return std::nullopt;
   return range.kvs(0).SerializeAsString();
@@ -151,8 +149,8 @@ class LeaderCall final : public UnaryCall, public RangeReadJob::Owner {
   LeaderCall(Context& context, net::ServerCall& wire, const Method& method)
       : UnaryCall(context, wire, method), range_job_(context, *this) {}
 
-  void on_range(std::vector<std::string> pieces, Revision revision) override {
-    const std::optional<std::string> key = extract_leader_key(pieces);
+  void on_range(const std::string& range, Revision revision) override {
+    const std::optional<std::string> key = extract_leader_key(range);
     if (!key) {
       fail(GrpcCode::kUnknown, kNoElectionLeaderMessage);
       return;
@@ -222,8 +220,8 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
     if (is_open()) fail(ErrorId::kLeaderChanged);
   }
 
-  void on_range(std::vector<std::string> pieces, Revision revision) override {
-    const std::optional<std::string> oldest = extract_leader_key(pieces);
+  void on_range(const std::string& range, Revision revision) override {
+    const std::optional<std::string> oldest = extract_leader_key(range);
     if (!oldest) {
       watch({}, revision);
       return;

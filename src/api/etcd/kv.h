@@ -15,14 +15,17 @@ extern const Handler kDeleteRangeHandler;
 extern const Handler kTxnHandler;
 extern const Handler kCompactHandler;
 
-// Reads a range at a pinned revision, in slices if it is large, and encodes the RangeResponse.
+// The error for a response above kRangeResponseBytesMax.
+[[nodiscard]] net::GrpcStatus response_too_large_status();
+
+// Reads a few keys of a range at a pinned revision, in slices if the search is long, and encodes the RangeResponse.
 class RangeReadJob final : public Job, public KeyspaceListener {
  public:
   class Owner {
    public:
     virtual ~Owner() = default;
-    // Receives the complete RangeResponse, split into pieces, and the revision at which it was read.
-    virtual void on_range(std::vector<std::string> pieces, Revision revision) = 0;
+    // Receives the complete RangeResponse and the revision at which it was read.
+    virtual void on_range(const std::string& range, Revision revision) = 0;
     virtual void on_range_refused(keyspace::ErrorId error) = 0;
   };
   RangeReadJob(Context& context, Owner& owner) : context_(context), owner_(owner) {}
@@ -36,18 +39,11 @@ class RangeReadJob final : public Job, public KeyspaceListener {
   void before_state_replaced() override;
 
  private:
-  void flush_piece();
-
   Context& context_;
   Owner& owner_;
   std::optional<keyspace::RangeRead> read_;
-  std::vector<std::string> pieces_;
-  std::string piece_;  // the piece that is being filled
+  std::string response_;
   Revision revision_;
-  Term term_;
-  size_t header_bytes_ = 0;
-  size_t bytes_ = 0;            // the total size of pieces_
-  size_t accounted_bytes_ = 0;  // this read's share of Context::range_response_bytes()
 };
 
 }  // namespace conclave::api

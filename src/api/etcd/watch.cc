@@ -218,7 +218,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   size_t queued_request_bytes_ = 0;
 };
 
-// Refuses a stream that exceeds kWatchStreamsMax.
+// Refuses a stream that exceeds kWatchStreamsMax, or for which there is no memory.
 class RefusedWatchCall final : public StreamCall {
  public:
   RefusedWatchCall(Context& context, net::ServerCall& wire, const Method& method) : StreamCall(context, wire, method) {}
@@ -235,7 +235,8 @@ class RefusedWatchCall final : public StreamCall {
 
 constinit const Handler kWatchHandler = [](const ServiceParts& parts, net::ServerCall& wire,
                                            const Method& method) -> std::unique_ptr<net::CallHandler> {
-  if (parts.context.streams().size() >= kWatchStreamsMax)
+  if (parts.context.streams().size() >= kWatchStreamsMax ||
+      parts.context.gate().memory_pressure() == MemoryPressure::kCritical)
     return std::make_unique<RefusedWatchCall>(parts.context, wire, method);
   return std::make_unique<WatchCall>(parts.context, wire, method);
 };

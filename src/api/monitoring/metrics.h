@@ -120,6 +120,8 @@ struct ProcessMetrics {
   double cpu_seconds = 0;
   uint64_t resident_bytes = 0;
   uint64_t virtual_bytes = 0;
+  uint64_t memory_limit_bytes = 0;
+  uint64_t memory_needed_bytes = 0;
   int64_t start_unix_seconds = 0;  // in Unix seconds
   uint64_t descriptors_max = 0;
   uint64_t descriptors_open = 0;

@@ -280,6 +280,11 @@ void add_process(const ProcessMetrics& process, std::string& out) {
   add("os_fd_used", "gauge", process.descriptors_open);
   out += "# HELP conclave_log_lines_dropped_total Log lines dropped because the output was too slow.\n";
   add("conclave_log_lines_dropped_total", "counter", process.log_lines_dropped);
+  out += "# HELP conclave_memory_limit_bytes The memory that the cgroup, the machine or --memory-mib allows.\n";
+  add("conclave_memory_limit_bytes", "gauge", process.memory_limit_bytes);
+  out +=
+      "# HELP conclave_memory_needed_bytes The memory to plan for with this quota and history, or 0 without a quota.\n";
+  add("conclave_memory_needed_bytes", "gauge", process.memory_needed_bytes);
 }
 
 // Adds the metrics that etcd's dashboards and alerts expect, as far as they have the same meaning here.
@@ -343,6 +348,12 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add("raft_is_lagging", "gauge", "1 if this server is more than a second behind the leader.",
       replica.is_lagging(context.now()) ? 1 : 0);
   add("writes_pending", "gauge", "Writes that wait for a leader or for their commit.", replica.writes_pending());
+  add("write_window_bytes", "gauge", "How many bytes of large writes may be in flight from this server.",
+      replica.write_window_bytes(context.now()));
+  add("bulk_write_bytes_waiting", "gauge", "Large writes that wait for room in the window.",
+      replica.bulk_write_bytes_waiting());
+  add("memory_pressure", "gauge", "1 if new data is refused for lack of memory, and 2 if new claims are too.",
+      static_cast<int>(context.gate().memory_pressure()));
   const node::ReplicaCounters& counters = replica.counters();
   add("entries_applied_total", "counter", "Log entries that this server has applied.", counters.entries_applied);
   add("writes_proposed_total", "counter", "Client writes that this server has proposed.", counters.writes_proposed);

@@ -76,6 +76,8 @@ class SessionStreamCall final : public SessionPushCall {
   using SessionPushCall::SessionPushCall;
 
   void on_admitted(ByteView message) override {
+    // Ending the stream makes the client try another server, and repeat its unanswered operations there.
+    if (is_open() && context().is_cut_off()) return fail(native_error(ErrorId::kNoLeader));
     if (!is_open() || (!stream() && !open_stream())) return;
     if (requests_.empty() && can_process_request()) {
       handle_request(message);

@@ -66,7 +66,7 @@ class FakeCall final : public net::ServerCall {
   }
   // Simulates the client reading all queued responses.
   void drain() {
-    const bool was_full = queued_bytes_ > (size_t{64} << 10);
+    const bool was_full = std::exchange(is_connection_full, false) || queued_bytes_ > (size_t{64} << 10);
     queued_bytes_ = 0;
     if (was_full && !status && !cancelled) handler_->on_drained();
   }
@@ -83,6 +83,12 @@ class FakeCall final : public net::ServerCall {
     if (is_slow) queued_bytes_ += message.size();
     sent.push_back(std::move(message));
   }
+  void send_part(std::string part) override {
+    part_bytes += part.size();
+    if (is_slow) queued_bytes_ += part.size();
+    ServerCall::send_part(std::move(part));
+  }
+  [[nodiscard]] bool has_room() override { return !is_connection_full; }
   void finish(const net::GrpcStatus& ended) override {
     ASSERT_FALSE(status) << "ended twice";
     ASSERT_FALSE(cancelled) << "ended after it was cancelled";
@@ -114,6 +120,8 @@ class FakeCall final : public net::ServerCall {
   std::optional<net::GrpcStatus> status;
   bool cancelled = false;
   bool is_slow = false;  // responses stay queued until drain() is called
+  bool is_connection_full = false;
+  size_t part_bytes = 0;  // what send_part() has received
 
  private:
   std::string path_;

@@ -34,6 +34,7 @@ struct StartOptions {
   std::string log_level = "info";
   uint64_t snapshot_log_mib = 64;
   uint64_t history_mib = server.history.bytes_max >> 20;
+  uint64_t memory_mib = 0;
 };
 
 int exit_code_of(const Error& error) {
@@ -59,7 +60,7 @@ Result<std::unique_ptr<server::Server>> start_when_host_resolves(const server::S
 }
 
 int report(const Error& error) {
-  std::fputs(fmt::format("conclave: cannot start: {}\n", error.message).c_str(), stderr);
+  server::log_notice(server::LogLevel::kError, "cannot_start", "cannot start: " + error.message);
   return exit_code_of(error);
 }
 
@@ -94,6 +95,7 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
     return fail(ErrorCode::kInvalidArgument, "--console-dir: there is no index.html in {}", server.console_directory);
   }
   server.snapshot_threshold_bytes = options.snapshot_log_mib << 20;
+  server.memory_limit_bytes = options.memory_mib << 20;
   server.history.bytes_max = options.history_mib == 0 ? UINT64_MAX : options.history_mib << 20;
   if (server.history.age_max == Duration::zero()) server.history.age_max = Duration::max();
   return server;
@@ -155,10 +157,7 @@ void start_signal_thread(server::Server& server, const ConfigReloader& configura
   }).detach();
 }
 
-int run(const StartOptions& options, const ConfigReloader& configuration) {
-  const auto wanted = server_options(options);
-  if (!wanted) return report(wanted.error());
-
+int run(const StartOptions& options, const ConfigReloader& configuration, const std::vector<std::string>& warnings) {
   // Block the signals before starting any thread, so that all threads inherit the mask.
   sigset_t signals;
   sigemptyset(&signals);
@@ -170,12 +169,17 @@ int run(const StartOptions& options, const ConfigReloader& configuration) {
 
   server::configure_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
                         log_level_of(options));
+  for (const std::string& line : warnings)
+    server::log_notice(server::LogLevel::kWarning, "unknown_variable", escape_controls(line));
+  const auto wanted = server_options(options);
+  if (!wanted) return report(wanted.error());
 
   auto server = start_when_host_resolves(*wanted, signals);
   if (!server) return report(server.error());
   const server::ReadyInfo info = (*server)->info();
   if (info.is_single_node) {
-    std::fputs("conclave: a single-node cluster: it tolerates no failure. For several servers see --join.\n", stderr);
+    server::log_notice(server::LogLevel::kInfo, "single_node",
+                       "a single-node cluster: it tolerates no failure. For several servers see --join.");
   }
   fmt::print("ready client={} peer={} name={} cluster={:016x}\n", info.client.text(), info.peer.text(), info.name,
              info.cluster.value());
@@ -234,6 +238,9 @@ void add_options(const Command& verb, StartOptions& options) {
   verb.add_bounded("--history-mib", options.history_mib, {0, 1 << 20},
                    "the limit on replaced and deleted values, in MiB; 0 means no limit");
   verb.show_default("--history-mib", std::to_string(options.history_mib));
+  verb.add_bounded("--memory-mib", options.memory_mib, {0, 1 << 30},
+                   "the memory that this server may use, in MiB; 0 means the limit of its cgroup or machine");
+  verb.show_default("--memory-mib", std::to_string(options.memory_mib));
   text("--client-cert", server.client_tls.certificate,
        "the certificate chain for TLS with clients, as PEM; SIGHUP reloads all TLS files", "FILE");
   text("--client-key", server.client_tls.key, "the private key for --client-cert", "FILE");
@@ -306,8 +313,7 @@ void add_start(const Command& top) {
     std::vector<GivenFlag> command_line_flags = given_flags(start);
     const ConfigReloader configuration(std::move(command_line_flags),
                                        resolve_settings(start, get_environment_variable));
-    for (const std::string& line : misspelt_variables(start)) print_progress(line);
-    return run(*options, configuration);
+    return run(*options, configuration, misspelt_variables(start));
   });
 
   const Command config = top.add_subcommand("config", "inspect a server's configuration");

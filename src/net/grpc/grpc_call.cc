@@ -1,4 +1,7 @@
-// Implements a gRPC call on an HTTP/2 stream: message framing, the deadline and the final status.
+// Implements a gRPC call on an HTTP/2 stream: message framing, flow control, the deadline and the final status.
+//
+// A call may have to wait twice before its handler sees a message. While the connection has too much unread output, the
+// call is not opened. If its first message is large, the client may send it only when the service has room.
 #include <array>
 #include <optional>
 #include <span>
@@ -28,7 +31,9 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   [[nodiscard]] std::string_view header(std::string_view name) const override { return head_.header(name); }
   [[nodiscard]] Instant deadline() const override { return deadline_; }
   void send(std::string message) override;
-  void send_pieces(std::span<std::string> pieces) override;
+  void begin_message(size_t bytes) override;
+  void send_part(std::string part) override;
+  [[nodiscard]] bool has_room() override;
   void finish(const GrpcStatus& status) override;
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
@@ -40,8 +45,20 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   void on_half_close() override;
   void cancel() override;
   void notify_drained() override;
+  void on_room() override;
 
  private:
+  // What the client has sent before the call was opened.
+  struct EarlyInput {
+    std::string bytes;
+    bool is_half_closed = false;
+  };
+
+  void open_when_room();
+  void open();
+  void manage_window(size_t received);
+  void queue_upload();
+  void stop_waiting();
   void set_end_of_data_flags(uint32_t& flags) override;
   void on_deadline();
   void read_messages(ByteView piece);
@@ -57,18 +74,27 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   GrpcStatus status_;
   Instant deadline_ = kNever;
   TimerId timer_ = 0;
+  TimerId patience_timer_ = 0;                   // refuses a call that has waited for too long
+  std::unique_ptr<EarlyInput> early_input_;      // set while the call waits to be opened
+  std::unique_ptr<UploadQueue::Ticket> upload_;  // set until a large first message has arrived
+  size_t received_bytes_ = 0;
+  bool has_message_ = false;
+  bool has_first_window_ = true;  // The window is neither widened nor waiting for that.
+  bool awaits_room_ = false;
   bool sends_accept_encoding_ = false;  // set if the client used an unsupported encoding
 };
 
 GrpcCall::~GrpcCall() {
   connection_.loop().cancel(timer_);
+  stop_waiting();
   (void)connection_.quota().resize_request(reader_.buffered_size(), 0);
 }
 
 void GrpcCall::begin() {
   if (head_.is_too_large()) return abort_with_status(grpc_code::kResourceExhausted, "request headers are too large");
-  if (connection_.quota().is_full())
-    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this connection");
+  if (connection_.quota().is_server_full()) {
+    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this server", kRetryAfter);
+  }
   if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
     reader_.allow_compressed();
   } else if (!encoding.empty() && encoding != "identity") {
@@ -84,6 +110,33 @@ void GrpcCall::begin() {
       on_deadline();
     });
   }
+  if (connection_.quota().has_room()) return open();
+  early_input_ = std::make_unique<EarlyInput>();
+  freeze_window();
+  open_when_room();
+}
+
+void GrpcCall::open_when_room() {
+  connection_.loop().cancel(std::exchange(patience_timer_, 0));
+  if (!connection_.quota().has_room() && connection_.stops_reading_at() <= connection_.loop().now()) {
+    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this connection");
+  }
+  if (!has_room()) {
+    patience_timer_ = connection_.loop().call_at(connection_.stops_reading_at(), [this] {
+      patience_timer_ = 0;
+      open_when_room();
+    });
+    return;
+  }
+  const std::unique_ptr<EarlyInput> input = std::move(early_input_);
+  (void)connection_.quota().resize_request(input->bytes.size(), 0);
+  open();
+  if (!input->bytes.empty()) on_data(input->bytes);
+  if (input->is_half_closed) return on_half_close();
+  if (std::exchange(has_first_window_, false)) widen_window();
+}
+
+void GrpcCall::open() {
   std::unique_ptr<CallHandler> handler = connection_.service().open(*this);
   if (finished_) {
     if (handler) connection_.destroy_later(std::move(handler));
@@ -93,13 +146,73 @@ void GrpcCall::begin() {
   handler_ = std::move(handler);
 }
 
+bool GrpcCall::has_room() {
+  if (connection_.quota().has_room()) return true;
+  if (!std::exchange(awaits_room_, true)) connection_.wait_for_room(id_);
+  return false;
+}
+
+void GrpcCall::on_room() {
+  awaits_room_ = false;
+  if (early_input_) return open_when_room();
+  notify_drained();
+}
+
+void GrpcCall::stop_waiting() {
+  connection_.loop().cancel(std::exchange(patience_timer_, 0));
+  upload_.reset();
+  if (early_input_) (void)connection_.quota().resize_request(early_input_->bytes.size(), 0);
+  early_input_.reset();
+}
+
 void GrpcCall::on_data(ByteView piece) {
-  if (handler_ == nullptr) return;
-  const size_t held_before = reader_.buffered_size();
-  read_messages(piece);
-  if (connection_.quota().resize_request(held_before, reader_.buffered_size()) || handler_ == nullptr) return;
+  bool fits = true;
+  if (early_input_) {
+    std::string& bytes = early_input_->bytes;
+    fits = connection_.quota().resize_request(bytes.size(), bytes.size() + piece.size());
+    bytes.append(piece);
+  } else if (handler_ != nullptr) {
+    const size_t held_before = reader_.buffered_size();
+    read_messages(piece);
+    fits = connection_.quota().resize_request(held_before, reader_.buffered_size());
+    if (fits && !finished_) manage_window(piece.size());
+  }
+  if (fits || finished_) return;
   REACHED(net_partial_requests_full);
   abort_with_status(grpc_code::kResourceExhausted, "too many unfinished request messages", kRetryAfter);
+}
+
+// Only a first message waits for room. Holding up a later one would hold up the renewals behind it.
+void GrpcCall::manage_window(size_t received) {
+  if (upload_ && has_message_) stop_waiting();
+  if (!has_first_window_) return;
+  received_bytes_ += received;
+  if (!has_message_ && reader_.expected_size() > kFirstWindowBytes) {
+    has_first_window_ = false;
+    queue_upload();
+  } else if (received_bytes_ > kFirstWindowBytes / 4) {
+    has_first_window_ = false;
+    widen_window();
+  }
+}
+
+void GrpcCall::queue_upload() {
+  Loop& loop = connection_.loop();
+  freeze_window();
+  // If the call waited until its deadline, its client could not know that nothing was done.
+  if (deadline_ != kNever) {
+    patience_timer_ = loop.call_at(loop.now() + (deadline_ - loop.now()) / 2, [this] {
+      patience_timer_ = 0;
+      abort_with_status(grpc_code::kResourceExhausted,
+                        "the server is busy with other large requests; nothing was done: try again later", kRetryAfter);
+    });
+  }
+  upload_ = std::make_unique<UploadQueue::Ticket>(connection_.uploads(), connection_.upload_sender(),
+                                                  reader_.expected_size(), [this] {
+                                                    connection_.loop().cancel(std::exchange(patience_timer_, 0));
+                                                    widen_window();
+                                                  });
+  connection_.uploads().admit();
 }
 
 void GrpcCall::read_messages(ByteView piece) {
@@ -109,6 +222,7 @@ void GrpcCall::read_messages(ByteView piece) {
     switch (reader_.next(message)) {
       case MessageReader::Next::kMessage:
         on_stream_active();
+        has_message_ = true;
         if (reader_.is_compressed()) {
           read_compressed(message);
         } else {
@@ -145,6 +259,7 @@ void GrpcCall::read_compressed(ByteView message) {
 }
 
 void GrpcCall::on_half_close() {
+  if (early_input_) early_input_->is_half_closed = true;
   if (handler_ == nullptr) return;
   on_stream_active();
   if (reader_.has_partial_message())
@@ -155,6 +270,7 @@ void GrpcCall::on_half_close() {
 void GrpcCall::cancel() {
   if (finished_) return;
   finished_ = true;
+  stop_waiting();
   if (handler_ == nullptr) return;
   handler_->on_cancel();
   connection_.destroy_later(std::move(handler_));
@@ -181,12 +297,23 @@ void GrpcCall::send(std::string message) {
   start_response();
 }
 
-void GrpcCall::send_pieces(std::span<std::string> pieces) {
-  ASSERT(!finished_);
+void GrpcCall::begin_message(size_t bytes) {
+  ASSERT(!finished_ && message_bytes_missing_ == 0);
+  message_bytes_missing_ = bytes;
   const size_t before = out_.size();
-  out_.add_pieces(pieces);
+  out_.begin_message(bytes);
   on_output_queued(before);
   start_response();
+}
+
+void GrpcCall::send_part(std::string part) {
+  ASSERT(!finished_);
+  ASSERT_CMP(part.size(), <=, message_bytes_missing_);
+  message_bytes_missing_ -= part.size();
+  const size_t before = out_.size();
+  out_.add_bytes(std::move(part));
+  on_output_queued(before);
+  resume();
 }
 
 void GrpcCall::finish(const GrpcStatus& status) {
@@ -194,8 +321,16 @@ void GrpcCall::finish(const GrpcStatus& status) {
   finished_ = true;
   status_ = status;
   connection_.loop().cancel(std::exchange(timer_, 0));
+  stop_waiting();
   if (handler_) connection_.destroy_later(std::move(handler_));
-  if (started_) {
+  if (message_bytes_missing_ > 0) {
+    // Clients take trailers within a message for a protocol error. They report these resets as UNAVAILABLE, which they
+    // retry, and as CANCELLED.
+    ASSERT(!status.ok());
+    const uint32_t error = status.code == grpc_code::kUnavailable ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL;
+    nghttp2_submit_rst_stream(connection_.session(), NGHTTP2_FLAG_NONE, id_, error);
+    connection_.request_flush();
+  } else if (started_) {
     start_response();
   } else {
     submit_trailers_only();

@@ -35,6 +35,10 @@ MessageReader::Next MessageReader::check_prefix(const char* prefix, size_t& size
   return size > message_bytes_max_ ? Next::kTooLarge : Next::kMessage;
 }
 
+size_t MessageReader::expected_size() const {
+  return partial_message_.size() < kGrpcPrefixBytes ? 0 : kGrpcPrefixBytes + load_be32(partial_message_.data() + 1);
+}
+
 void MessageReader::take(size_t bytes_wanted) {
   if (partial_message_.size() >= bytes_wanted) return;
   const size_t count = std::min(bytes_wanted - partial_message_.size(), unread_input_.size());
@@ -97,12 +101,10 @@ void OutboundMessages::add(std::string_view message) {
   segment.append(message);
 }
 
-void OutboundMessages::add_pieces(std::span<std::string> pieces) {
-  size_t size = 0;
-  for (const std::string& piece : pieces) size += piece.size();
+void OutboundMessages::begin_message(size_t size) {
   ASSERT_CMP(size, <=, size_t{UINT32_MAX});
   add_prefix(writable_segment(kGrpcPrefixBytes), size);
-  for (std::string& piece : pieces) segments_.push_back(std::move(piece));
+  queued_bytes_ -= size;
 }
 
 void OutboundMessages::add_bytes(std::string bytes) {

@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -42,6 +41,8 @@ class MessageReader {
   [[nodiscard]] bool has_partial_message() const { return !partial_message_.empty(); }
   // Returns the buffered size of the incomplete message.
   [[nodiscard]] size_t buffered_size() const { return partial_message_.size(); }
+  // Returns the size that the incomplete message will have with its prefix, or zero if that is not known yet.
+  [[nodiscard]] size_t expected_size() const;
 
  private:
   [[nodiscard]] Next check_prefix(const char* prefix, size_t& size);
@@ -61,8 +62,8 @@ class OutboundMessages {
  public:
   void add(std::string&& message);
   void add(std::string_view message);
-  // Adds one message by moving from its pieces.
-  void add_pieces(std::span<std::string> pieces);
+  // Adds the prefix of a message whose bytes follow through add_bytes().
+  void begin_message(size_t size);
   // Adds raw bytes without a message prefix.
   void add_bytes(std::string bytes);
   [[nodiscard]] size_t size() const { return queued_bytes_; }

@@ -93,7 +93,10 @@ TEST(OutboundMessages, GivesBackWhatWasAddedInAnyPieces) {
     } else if (how == 1) {
       const size_t cut = random.below(message.size() + 1);
       std::array<std::string, 2> pieces = {message.substr(0, cut), message.substr(cut)};
-      out.add_pieces(pieces);
+      size_t size = 0;
+      for (const std::string& piece : pieces) size += piece.size();
+      out.begin_message(size);
+      for (std::string& piece : pieces) out.add_bytes(std::move(piece));
     } else {
       out.add(std::move(message));
     }

@@ -632,6 +632,8 @@ void Session::on_connected() {
   }
   connected_ = true;
   socket_->set_ack_timeout(kAckTimeout);
+  // Calls take turns only until their bytes are in the kernel, where a renewal would wait behind all of them.
+  socket_->set_unsent_max(kOutputBatchBytes);
   socket_->read_next();
   request_flush();
 }

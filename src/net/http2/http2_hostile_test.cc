@@ -402,14 +402,18 @@ TEST_F(Http2HostileTest, ShutWindowsDoNotGrowMemoryForEver) {
     }
     peer->send(bytes);
   }
-  EXPECT_TRUE(run_until([&] {
-    const auto frames = frames_in(peer->received());
-    return std::any_of(frames.begin(), frames.end(),
-                       [](const Frame& got) { return got.type == kHeaders && got.stream == 2 * kCalls - 1; });
-  }));
+  // The later calls would wait for room, so the last one is small enough for its first window.
+  peer->send(request(2 * kCalls + 1, "/test.Echo/Unary", message("x")) + frame(kPing, 0, 0, "12345678"));
+  const auto has = [&](FrameType type, uint32_t stream) {
+    return std::ranges::any_of(frames_in(peer->received()),
+                               [&](const Frame& got) { return got.type == type && got.stream == stream; });
+  };
+  EXPECT_TRUE(run_until([&] { return has(kPing, 0); }));
+  pass(std::chrono::seconds(5));
+  EXPECT_TRUE(run_until([&] { return has(kHeaders, 2 * kCalls + 1); }));
   EXPECT_LE(service.counts.opened, 66U);
   const auto found = headers(*peer);
-  EXPECT_EQ(found.at(2 * kCalls - 1).at("grpc-status"), "8");
+  EXPECT_EQ(found.at(2 * kCalls + 1).at("grpc-status"), "8");
 }
 
 TEST_F(Http2HostileTest, MessagesThatNeverEndDoNotGrowMemoryForEver) {
@@ -417,7 +421,9 @@ TEST_F(Http2HostileTest, MessagesThatNeverEndDoNotGrowMemoryForEver) {
   constexpr uint32_t kCalls = 120;
   const std::string body = message(std::string(1 << 20, 'x')).substr(0, 1'000'000);
   for (uint32_t i = 0; i < kCalls; ++i) {
-    std::string bytes = frame(kHeaders, kEndHeaders, 2 * i + 1, request_headers("/test.Echo/Unary"));
+    // The first message is small, because a large one would have to wait for its turn.
+    std::string bytes = frame(kHeaders, kEndHeaders, 2 * i + 1, request_headers("/test.Echo/Unary")) +
+                        frame(kData, 0, 2 * i + 1, message("first"));
     for (size_t at = 0; at < body.size(); at += 16'000) {
       bytes += frame(kData, 0, 2 * i + 1, std::string_view(body).substr(at, 16'000));
     }

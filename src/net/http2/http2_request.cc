@@ -58,6 +58,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     connection_.request_flush();
   }
   void on_data(ByteView piece) override {
+    if (!std::exchange(has_body_, true)) widen_window();
     if (finished_ || refusal_) return;
     if (request_.body.size() + piece.size() > kHttpBodyBytesMax) return refuse(413);
     request_.body.append(piece);
@@ -173,6 +174,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
   const bool is_head_request_;
   bool expects_continue_ = false;  // The client waits for "100 Continue" before it sends the body.
   bool rejects_before_body_ = false;
+  bool has_body_ = false;
 };
 
 }  // namespace

@@ -8,11 +8,12 @@
 namespace conclave::net {
 namespace {
 
-constexpr int32_t kStreamWindowBytes = 1 << 20;
 constexpr int32_t kConnectionWindowBytes = 16 << 20;
 constexpr Duration kPrefaceTimeout = std::chrono::seconds(10);
 // The time allowed for receiving all headers of one request.
 constexpr Duration kHeadersTimeout = std::chrono::seconds(10);
+// A client that takes none of its queued output for this long has stopped reading.
+constexpr Duration kReadingPauseMax = std::chrono::seconds(5);
 constexpr std::string_view kTooManyPings = "too_many_pings";  // gRPC clients recognize this text and ping less often.
 // The delay between the two GOAWAY frames of a drain, during which calls in transit are still accepted.
 constexpr Duration kDrainGrace = std::chrono::milliseconds(100);
@@ -75,6 +76,7 @@ struct Http2Server::Callbacks {
                       void* user_data) {
           self(user_data).out_->append(view(head, 9));
           static_cast<Http2Stream*>(source->ptr)->take(length, *self(user_data).out_);
+          self(user_data).on_output_progress();
           self(user_data).control_frame_limit_.refill_fully();
           self(user_data).settings_limit_.refill_fully();
           self(user_data).window_update_limit_.refill_fully();
@@ -112,8 +114,11 @@ struct Http2Server::Callbacks {
     nghttp2_option_set_no_closed_streams(option, 1);
     // RequestFields validates the headers instead.
     nghttp2_option_set_no_http_messaging(option, 1);
-    // Raise nghttp2's limit so that our own rate limit triggers first, and reports a reason.
+    // Raise nghttp2's limits so that our own rate limits trigger first, and report a reason.
     nghttp2_option_set_max_outbound_ack(option, 10'000);
+#ifdef CONCLAVE_NGHTTP2_LIMITS_RESETS
+    nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
+#endif
   }
   ~Callbacks() {
     nghttp2_session_callbacks_del(callbacks);
@@ -133,6 +138,7 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
       service_(context.service),
       origin_guard_(context.guard),
       quota_(context.buffered_bytes),
+      uploads_(context.uploads),
       created_at_(loop_.now()),
       last_received_at_(loop_.now()),
       keep_alive_(options.keep_alive),
@@ -141,9 +147,8 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
   const int failed =
       nghttp2_session_server_new3(&session_, kCallbacks.callbacks, this, kCallbacks.option, memory.functions());
   ASSERT_CMP(failed, ==, 0);
-  const std::array<nghttp2_settings_entry, 3> settings = {
+  const std::array<nghttp2_settings_entry, 2> settings = {
       {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, options.streams_per_connection_max},
-       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, static_cast<uint32_t>(kStreamWindowBytes)},
        {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(kHeaderListBytesMax)}}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindowBytes);
@@ -183,6 +188,18 @@ void Http2Server::produce_output(std::string& out, size_t bytes_max) {
   }
   out_ = nullptr;
   notify_drained();
+  notify_of_room();
+}
+
+Instant Http2Server::stops_reading_at() const {
+  return output_progress_at_ + kReadingPauseMax;
+}
+
+void Http2Server::notify_of_room() {
+  if (streams_awaiting_room_.empty() || !quota_.has_room()) return;
+  for (const int32_t stream : std::exchange(streams_awaiting_room_, {})) {
+    if (Http2Stream* found = find(stream)) found->on_room();
+  }
 }
 
 void Http2Server::notify_drained() {

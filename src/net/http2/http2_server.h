@@ -27,6 +27,9 @@ namespace conclave::net {
 
 class Http2Server;
 
+// A client may send this much on a new stream, which is HTTP/2's default. The window is widened when it is needed.
+inline constexpr size_t kFirstWindowBytes = NGHTTP2_INITIAL_WINDOW_SIZE;
+
 // The base class of a stream whose request headers are complete. It receives the connection's events and queues the
 // response.
 class Http2Stream {
@@ -43,6 +46,8 @@ class Http2Stream {
   virtual void cancel() = 0;
   // Called when the queued output drops back below kDrainThresholdBytes.
   virtual void notify_drained() = 0;
+  // Called once after Http2Server::wait_for_room().
+  virtual void on_room() {}
   // Called by RequestQueue when it is this request's turn.
   virtual void serve() {}
 
@@ -63,6 +68,10 @@ class Http2Stream {
   void start(std::span<const nghttp2_nv> headers);
   // Tells nghttp2 that `out_` has more data or is finished.
   void resume();
+  // Lets the client send the largest request without waiting.
+  void widen_window();
+  // Lets the client use up its first window, and send no more until widen_window().
+  void freeze_window();
 
   Http2Server& connection_;
   const int32_t id_;
@@ -110,6 +119,14 @@ class Http2Server final : public Protocol {
   [[nodiscard]] std::string client() const { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const { return host_.identity(); }
   BufferQuota& quota() { return quota_; }
+  UploadQueue& uploads() { return uploads_; }
+  UploadQueue::Sender& upload_sender() { return upload_sender_; }
+  // Calls the stream's on_room() when quota().has_room().
+  void wait_for_room(int32_t stream) { streams_awaiting_room_.push_back(stream); }
+  // Called when the client has taken output, or has none to take.
+  void on_output_progress() { output_progress_at_ = loop_.now(); }
+  // Returns when the client counts as no longer reading, unless it takes more output first.
+  [[nodiscard]] Instant stops_reading_at() const;
   RequestQueue& request_queue() { return request_queue_; }
   Http2Stream* find(int32_t stream) {
     return static_cast<Http2Stream*>(nghttp2_session_get_stream_user_data(session_, stream));
@@ -136,6 +153,7 @@ class Http2Server final : public Protocol {
   void on_ping(bool is_answer);
   void charge(TokenBucket& budget, int64_t amount = 1);
   void notify_drained();
+  void notify_of_room();
   void start_keep_alive_timer();
   void keep_alive();
 
@@ -144,11 +162,15 @@ class Http2Server final : public Protocol {
   Service& service_;
   const OriginGuard& origin_guard_;
   BufferQuota quota_;
+  UploadQueue& uploads_;
+  UploadQueue::Sender upload_sender_;
   nghttp2_session* session_ = nullptr;
   Http2Stream* streams_ = nullptr;  // the head of the list, which owns the streams
   std::string* out_ = nullptr;      // set only during produce_output()
   std::vector<std::unique_ptr<CallHandler>> handlers_to_destroy_;
   std::vector<int32_t> drained_streams_;
+  std::vector<int32_t> streams_awaiting_room_;
+  Instant output_progress_at_;
   Instant created_at_;
   Instant last_received_at_;
   TimerId drain_timer_ = 0;

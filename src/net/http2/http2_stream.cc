@@ -18,6 +18,7 @@ void Http2Stream::on_stream_active() {
 }
 
 void Http2Stream::on_output_queued(size_t queued_before) {
+  if (connection_.quota().queued_bytes() == 0) connection_.on_output_progress();
   connection_.quota().add_queued(out_.size() - queued_before);
   if (out_.size() > kDrainThresholdBytes) above_drain_threshold_ = true;
 }
@@ -36,6 +37,16 @@ void Http2Stream::start(std::span<const nghttp2_nv> headers) {
 void Http2Stream::resume() {
   connection_.request_flush();
   if (std::exchange(deferred_, false)) nghttp2_session_resume_data(connection_.session(), id_);
+}
+
+void Http2Stream::widen_window() {
+  nghttp2_session_set_local_window_size(connection_.session(), NGHTTP2_FLAG_NONE, id_, kRequestBytesMax);
+  connection_.request_flush();
+}
+
+// HTTP/2 cannot take credit back. With a window of zero, nghttp2 accepts what it has granted and grants no more.
+void Http2Stream::freeze_window() {
+  nghttp2_session_set_local_window_size(connection_.session(), NGHTTP2_FLAG_NONE, id_, 0);
 }
 
 ssize_t Http2Stream::read(size_t length, uint32_t* flags) {

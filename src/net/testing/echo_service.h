@@ -22,6 +22,8 @@ struct EchoCounts {
 // The methods are:
 // - Unary echoes the message, and Stream echoes each message with backpressure.
 // - Flood sends one MiB for each byte of the message.
+// - Huge sends 65 MiB at once.
+// - FourParts announces four bytes, and sends each byte of the message as a part. It fails if there are too few.
 // - Never does not respond.
 // - Refuse fails with status 9, and Reason does so with a reason.
 // - Busy echoes any message and then fails with status 8 and a retry hint.
@@ -52,6 +54,13 @@ class EchoHandler final : public CallHandler {
     if (path_ == "/test.Echo/Unary") {
       call_.send(std::move(last_message_));
       call_.finish({});
+    } else if (path_ == "/test.Echo/Huge") {
+      call_.send(std::string(size_t{65} << 20, 'h'));
+      call_.finish({});
+    } else if (path_ == "/test.Echo/FourParts") {
+      call_.begin_message(4);
+      for (const char byte : last_message_) call_.send_part(std::string(1, byte));
+      call_.finish({.code = last_message_.size() == 4 ? grpc_code::kOk : grpc_code::kUnavailable});
     } else if (path_ == "/test.Echo/Refuse") {
       call_.finish({.code = grpc_code::kFailedPrecondition, .message = "etcdserver: not today, 100 % sure\n"});
     } else if (path_ == "/test.Echo/Reason") {
@@ -125,8 +134,10 @@ class EchoService final : public Service {
       answer({.body = request.method + " " + request.target + " " + request.body});
     }
   }
+  size_t upload_room() override { return room; }
 
   EchoCounts counts;
+  size_t room = SIZE_MAX;
   size_t http_requests = 0;
   std::function<void(HttpResponse)> later;
   HttpResponder* pieces = nullptr;  // the response of the last request for /pieces

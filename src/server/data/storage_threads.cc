@@ -3,9 +3,10 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include <cstdio>
 #include <cstdlib>
 #include <utility>
+
+#include "server/log/log.h"
 
 namespace conclave::server {
 namespace {
@@ -16,9 +17,9 @@ constexpr int kHousekeepingNiceness = 10;
 // How often writes are retried while the disk is full.
 constexpr Duration kDiskFullRetryInterval = std::chrono::milliseconds(100);
 
-// Nothing may be acknowledged after a disk failure, so exit without running destructors or flushing.
+// Nothing may be acknowledged after a disk failure, so exit without running destructors.
 [[noreturn]] void exit_on_disk_failure(const Error& error) {
-  std::fputs(fmt::format("conclave: the disk failed, ending: {}\n", error.message).c_str(), stderr);
+  log_notice(LogLevel::kError, "disk_failed", fmt::format("the disk failed, ending: {}", error.message));
   std::_Exit(74);
 }
 

@@ -1,13 +1,17 @@
 #include "server/log/log.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <chrono>
 #include <memory>
+#include <mutex>
 #include <thread>
 
 #include <fmt/format.h>
 #include <spdlog/async.h>
-#include <spdlog/sinks/stdout_sinks.h>
+#include <spdlog/sinks/base_sink.h>
 #include <spdlog/spdlog.h>
 
 #include "base/json.h"
@@ -24,14 +28,33 @@ constexpr std::chrono::milliseconds kFlushTimeout{500};
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%eZ %l %v";
 constexpr const char* kJsonPattern = R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l",%v})";
 
+// Bypasses stdio. A blocked write would hold the stream's lock and its buffer, and exit() would wait for both.
+class StandardErrorSink final : public spdlog::sinks::base_sink<std::mutex> {
+  void sink_it_(const spdlog::details::log_msg& message) override {
+    spdlog::memory_buf_t line;
+    formatter_->format(message, line);
+    for (std::string_view rest(line.data(), line.size()); !rest.empty();) {
+      const ssize_t written = ::write(STDERR_FILENO, rest.data(), rest.size());
+      if (written < 0 && errno != EINTR) return;
+      if (written > 0) rest.remove_prefix(static_cast<size_t>(written));
+    }
+  }
+  void flush_() override {}
+};
+
 struct Sink {
   std::shared_ptr<spdlog::details::thread_pool> pool =
       std::make_shared<spdlog::details::thread_pool>(kQueuedLinesMax, 1);
-  std::shared_ptr<spdlog::async_logger> logger =
-      std::make_shared<spdlog::async_logger>("conclave", std::make_shared<spdlog::sinks::stderr_sink_mt>(), pool,
-                                             spdlog::async_overflow_policy::overrun_oldest);
+  std::shared_ptr<spdlog::async_logger> logger = make_logger(kTextPattern);
+  std::shared_ptr<spdlog::async_logger> notices = make_logger("conclave: %v");
   LogFormat format = LogFormat::kText;
-  Sink() { logger->set_pattern(kTextPattern, spdlog::pattern_time_type::utc); }
+
+  [[nodiscard]] std::shared_ptr<spdlog::async_logger> make_logger(const char* pattern) const {
+    auto made = std::make_shared<spdlog::async_logger>("conclave", std::make_shared<StandardErrorSink>(), pool,
+                                                       spdlog::async_overflow_policy::overrun_oldest);
+    made->set_pattern(pattern, spdlog::pattern_time_type::utc);
+    return made;
+  }
 };
 
 // The sink is never destroyed, because its thread may be blocked in a write and must not keep the process from exiting.
@@ -147,6 +170,14 @@ void log_warning(std::string_view event, std::string_view text, const LogFields&
 }
 void log_error(std::string_view event, std::string_view text, const LogFields& fields) {
   log(LogLevel::kError, event, text, fields);
+}
+void log_notice(LogLevel level, std::string_view event, std::string_view text) {
+  if (sink().format == LogFormat::kJson) {
+    log(level, event, text, {});
+  } else {
+    sink().notices->log(level_of(level), text);
+  }
+  log_flush();
 }
 uint64_t log_lines_dropped() {
   return sink().pool->overrun_counter();

@@ -34,6 +34,9 @@ void set_log_level(LogLevel least);
 void log_info(std::string_view event, std::string_view text, const LogFields& fields = {});
 void log_warning(std::string_view event, std::string_view text, const LogFields& fields = {});
 void log_error(std::string_view event, std::string_view text, const LogFields& fields = {});
+// Writes a message for whoever started the server: "conclave: TEXT" in the text format, and a log line in JSON. It
+// waits like log_flush().
+void log_notice(LogLevel level, std::string_view event, std::string_view text);
 [[nodiscard]] uint64_t log_lines_dropped();
 // Waits up to half a second for pending lines to be written. Call it before the process exits.
 void log_flush();

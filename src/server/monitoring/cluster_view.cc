@@ -42,7 +42,8 @@ class ViewBuilder {
               .wall_seconds = inputs_.wall_seconds,
               .alarms = inputs_.alarms,
               .pinned_feature_level = held_level,
-              .remedies = remedies_},
+              .remedies = remedies_,
+              .memory = inputs_.memory},
              view_);
     return std::move(view_);
   }

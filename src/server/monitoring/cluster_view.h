@@ -33,6 +33,7 @@ struct ViewInputs {
   Instant leads_since;  // meaningful only while this server leads
   v1::ServerCondition own;
   std::span<const api::Alarm> alarms;
+  MemoryCondition memory{};
 };
 [[nodiscard]] v1::StatusResponse build_cluster_view(const ViewInputs& inputs);
 

@@ -42,6 +42,7 @@ class Diagnosis {
       check_server_health(server);
     }
     check_alarms();
+    check_memory();
     check_builds();
     if (inputs_.pinned_feature_level) {
       add_finding(kNote, "feature_level_held",
@@ -151,6 +152,21 @@ class Diagnosis {
         add_finding(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
                     "Delete something, or raise it: `conclave setting quota SIZE`.");
       }
+    }
+  }
+
+  void check_memory() {
+    const MemoryCondition& memory = inputs_.memory;
+    if (memory.is_short) {
+      add_finding(kCritical, "memory_short",
+                  fmt::format("{} is near its memory limit of {} MiB, and refuses new data", view_.seen_by(),
+                              memory.limit >> 20),
+                  "Give the servers more memory, or delete keys and compact the history.");
+    } else if (memory.limit != 0 && memory.needed > memory.limit) {
+      add_finding(kNote, "quota_exceeds_memory",
+                  fmt::format("a full quota needs {} MiB of memory, and {} has {} MiB", memory.needed >> 20,
+                              view_.seen_by(), memory.limit >> 20),
+                  "Lower it with `conclave setting quota SIZE`, or give the servers more memory.");
     }
   }
 

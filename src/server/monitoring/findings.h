@@ -21,6 +21,13 @@ inline constexpr uint32_t kSlowDiskMicroseconds = 500'000;
 // A follower that lags by more entries than this produces a finding. A busy cluster writes this many in seconds.
 inline constexpr uint64_t kFarBehindEntries = 10'000;
 
+// The memory of the server whose view it is.
+struct MemoryCondition {
+  uint64_t limit = 0;
+  uint64_t needed = 0;
+  bool is_short = false;
+};
+
 struct DiagnosisInputs {
   StartupWait waits_for = StartupWait::kNothing;
   bool has_leader = false;
@@ -30,6 +37,7 @@ struct DiagnosisInputs {
   std::optional<uint64_t> pinned_feature_level;
   // By server id, what to do about each server that counts as down although it runs.
   std::map<std::string, std::string> remedies;
+  MemoryCondition memory{};
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

@@ -1,0 +1,72 @@
+#include "net/grpc/upload_queue.h"
+
+#include <utility>
+
+namespace conclave::net {
+namespace {
+
+// An upload that takes longer counts only against its own connection, so that a stalled client cannot block the others.
+constexpr Duration kUploadOverdueAfter = std::chrono::milliseconds(500);
+// Limits the admitted uploads of one connection, and thus what its small requests may have to wait behind.
+constexpr size_t kSenderBytesMax = size_t{4} << 20;
+
+}  // namespace
+
+UploadQueue::Ticket::Ticket(UploadQueue& queue, Sender& sender, size_t bytes, std::function<void()> on_admitted)
+    : queue_(queue), sender_(sender), bytes_(bytes), on_admitted_(std::move(on_admitted)) {
+  if (sender_.waiting.empty()) sender_.position = queue_.senders_.insert(queue_.senders_.end(), &sender_);
+  position_ = sender_.waiting.insert(sender_.waiting.end(), this);
+}
+
+UploadQueue::Ticket::~Ticket() {
+  if (state_ == State::kWaiting) {
+    sender_.waiting.erase(position_);
+    if (sender_.waiting.empty()) queue_.senders_.erase(sender_.position);
+    return;
+  }
+  sender_.admitted_bytes -= bytes_;
+  if (state_ == State::kOverdue) return;
+  queue_.admitted_.erase(position_);
+  queue_.admitted_bytes_ -= bytes_;
+}
+
+void UploadQueue::admit() {
+  if (senders_.empty()) return;
+  release_overdue();
+  const size_t room = service_.upload_room();
+  for (size_t passed_over = 0; admitted_bytes_ < room && passed_over < senders_.size();) {
+    Sender& sender = *senders_.front();
+    senders_.splice(senders_.end(), senders_, senders_.begin());
+    if (sender.admitted_bytes < kSenderBytesMax) {
+      admit_next_of(sender);
+      passed_over = 0;
+    } else {
+      ++passed_over;
+    }
+  }
+  // The timer only causes a turn.
+  if (timer_ == 0 && !senders_.empty() && !admitted_.empty()) {
+    timer_ = loop_.call_at(admitted_.front()->overdue_at_, [this] { timer_ = 0; });
+  }
+}
+
+void UploadQueue::release_overdue() {
+  while (!admitted_.empty() && admitted_.front()->overdue_at_ <= loop_.now()) {
+    admitted_.front()->state_ = Ticket::State::kOverdue;
+    admitted_bytes_ -= admitted_.front()->bytes_;
+    admitted_.pop_front();
+  }
+}
+
+void UploadQueue::admit_next_of(Sender& sender) {
+  Ticket& ticket = *sender.waiting.front();
+  admitted_.splice(admitted_.end(), sender.waiting, ticket.position_);
+  if (sender.waiting.empty()) senders_.erase(sender.position);
+  ticket.state_ = Ticket::State::kAdmitted;
+  ticket.overdue_at_ = loop_.now() + kUploadOverdueAfter;
+  sender.admitted_bytes += ticket.bytes_;
+  admitted_bytes_ += ticket.bytes_;
+  ticket.on_admitted_();
+}
+
+}  // namespace conclave::net

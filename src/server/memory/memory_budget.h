@@ -1,0 +1,31 @@
+// Compares a server's memory with its limit: what it should be given (docs/running.md), and when it must refuse work.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+
+#include "api/call/memory_pressure.h"
+
+namespace conclave::server {
+
+// Returns the memory to plan for, without that of connections. Zero means that the quota or the history is unlimited.
+[[nodiscard]] uint64_t memory_needed(uint64_t quota_bytes, uint64_t history_bytes);
+
+class MemoryBudget {
+ public:
+  struct Sample {
+    uint64_t limit = 0;  // zero if it is unknown
+    uint64_t resident = 0;
+    uint64_t store = 0;  // what the keyspace uses
+  };
+  [[nodiscard]] static bool is_near_limit(const Sample& sample);
+
+  void update(const Sample& sample);
+  [[nodiscard]] api::MemoryPressure pressure() const { return pressure_; }
+
+ private:
+  api::MemoryPressure pressure_ = api::MemoryPressure::kNone;
+  std::optional<uint64_t> store_at_shortage_;  // set while the process is near its limit
+};
+
+}  // namespace conclave::server
