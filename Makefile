@@ -76,9 +76,10 @@ compare:
 	$(call release,developer,conclave bench_floor)
 	@tools/compare.py --rounds $(ROUNDS)
 
-## make hostile   attacks on a real server, and what they cost who does nothing wrong: medians of nine rounds beside a quiet side
+## make hostile   heavy loads and attacks on real servers, and what they cost who does nothing wrong
 hostile:
 	$(call release,test,conclave hostile)
+	@tests/hostile/loads.py
 	@tests/hostile/hostile.py --rounds 9 --json
 
 ## make sim       simulated seeds: make sim SEEDS=1-300 SECONDS_SIMULATED=120

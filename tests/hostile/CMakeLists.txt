@@ -12,3 +12,10 @@ add_test(NAME hostile.short
 set_tests_properties(hostile.short PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(hostile.short PROGRAMS hostile)
+add_test(NAME hostile.memory
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/loads.py --conclave $<TARGET_FILE:conclave>
+          --kinds sizing,shortage --quota-mib 64 --seconds 5)
+# A sanitizer keeps what was freed.
+set_tests_properties(hostile.memory PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
+  DISABLED $<BOOL:${CONCLAVE_SANITIZE}> ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(hostile.memory)

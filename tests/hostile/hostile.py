@@ -54,8 +54,8 @@ KINDS = [
     Kind("handshakes", bound_mib=64, tls=True),
     # Each call is refused with RESOURCE_EXHAUSTED.
     Kind("lengths", refused="received", statuses={"8"}),
-    # Each of eight connections may queue 64 MiB plus one response. Responses being built have a global limit.
-    Kind("ranges", bound_mib=8 * (64 + FILL_MIB) + 1536, refused=None, fill=True),
+    # All connections may queue 128 MiB, and then each of the eight 4 MiB.
+    Kind("ranges", bound_mib=128 + 8 * 4, refused=None, fill=True),
     # The transactions are deeply nested or malformed.
     Kind("transactions", refused="received", statuses={"0", "3"}),
     # Each of two connections may queue 64 MiB of responses. At the full rate, a slow server's stream limit closes the
