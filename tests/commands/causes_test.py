@@ -14,7 +14,7 @@ import sys
 
 import shell
 from overloaded_server import overloaded_servers
-from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, cluster
+from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, cluster, wait_until
 
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 import conclave  # noqa: E402
@@ -64,6 +64,14 @@ def python_calls(client):
             "enqueue_if_absent": lambda: client.enqueue("py/tasks", "value", name="u", if_absent=True),
             "create_queue": lambda: client.create_queue("py/queue", attempts=3),
             "describe_queue": lambda: client.describe_queue("queue"), "purge_queue": lambda: client.purge_queue("py/none")}
+
+
+def reason_of(call):
+    try:
+        call()
+    except conclave.Error as error:
+        return error.reason
+    return "OK"
 
 
 class Causes(shell.Shell):
@@ -129,6 +137,17 @@ class Causes(shell.Shell):
         self.environment["CONCLAVE_ENDPOINTS"] = f"127.0.0.1:{cluster.free_ports(1)[0]}"
         self.expect_verbs(ONE_SHOT + DIAGNOSTIC + WORKERS, (UNAVAILABLE,), "refused")
         self.expect_calls("NO_SERVER", "refused")
+
+    def test_no_quorum(self):
+        servers = self.start_with_names(3)
+        for server in servers.servers[1:]:
+            server.kill()
+        self.environment["CONCLAVE_ENDPOINTS"] = servers.servers[0].endpoint
+        # A server first waits a few election timeouts for a new leader.
+        with conclave.connect(servers.servers[0].endpoint, timeout=0.5) as client:
+            wait_until("the server refuses", lambda: reason_of(client.list_queues) == "NO_QUORUM")
+        self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "quorum|no leader|majority")
+        self.expect_calls("NO_QUORUM", "leader")
 
     def test_overload(self):
         with overloaded_servers() as (rpc, web):
