@@ -133,12 +133,12 @@ class Replica final : private RaftDriver::Listener {
   RaftDriver driver_;
   AppliedState state_;
   ClusterSettings settings_;
+  Snapshotter snapshotter_;
   WriteQueue write_queue_;
   ForwardReceiver forward_receiver_;
   LeaseManager lease_manager_;
   ReadQueue read_queue_;
   MemberChangeQueue member_changes_;
-  Snapshotter snapshotter_;
   LeadershipPolicy leadership_policy_;
   HistoryCompactor compactor_;
   DigestExchange digest_exchange_;

@@ -121,6 +121,9 @@ struct ReplicaOptions {
   // A snapshot is taken when the log since the last snapshot exceeds both this size and a quarter of the state's size.
   // This keeps the log proportional to the state, and the cost of snapshots proportional to the writes.
   uint64_t snapshot_threshold_bytes = uint64_t{64} << 20;
+  // A snapshot is late once the next one is due and this much has been applied since it began. Bulk writes then wait
+  // for it; see Snapshotter::bulk_bytes_allowed().
+  uint64_t late_snapshot_log_bytes_min = uint64_t{64} << 20;
   // The limit on snapshot bytes that are queued for the disk.
   size_t snapshot_bytes_pending_max = size_t{1} << 20;
   // Replicas compare digests of their states at this interval.

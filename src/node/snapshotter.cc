@@ -15,6 +15,9 @@ namespace {
 constexpr Duration kSnapshotRetryDelay = std::chrono::seconds(5);
 // The limit on concurrent chunk reads. It allows one per peer, plus some retries.
 constexpr size_t kChunksPendingMax = 16;
+// What is written during a snapshot is in memory up to three times: as history, as log, and as the log of the snapshot
+// before. At this pace, all of that is as large as the state, which is what the sizing formula allows.
+constexpr uint64_t kSnapshotBytesPerBulkByte = 3;
 
 }  // namespace
 
@@ -25,6 +28,23 @@ Snapshotter::Snapshotter(ReplicaContext& context, RaftDriver& driver, AppliedSta
       options_(context.options),
       host_(context.host),
       raft_(driver.raft()) {}
+
+bool Snapshotter::is_late() const {
+  return snapshot_in_progress_ &&
+         bytes_applied_since_snapshot_ >= std::max(threshold_bytes(), options_.late_snapshot_log_bytes_min);
+}
+
+size_t Snapshotter::bulk_bytes_allowed() const {
+  if (!is_late()) return SIZE_MAX;
+  // Every member takes an equal share, so that the clients of one cannot starve those of another.
+  const uint64_t members = std::max<uint64_t>(1, raft_.membership().members().size());
+  const uint64_t share = snapshot_in_progress_->written_bytes / (kSnapshotBytesPerBulkByte * members);
+  return share - std::min(share, snapshot_in_progress_->bulk_bytes_sent);
+}
+
+void Snapshotter::record_bulk_sent(size_t bytes) {
+  if (is_late()) snapshot_in_progress_->bulk_bytes_sent += bytes;
+}
 
 void Snapshotter::start_if_due(Instant now) {
   if (snapshot_in_progress_ || pending_install_ || state_.keyspace().is_busy() || now < snapshot_not_before_) return;
@@ -51,8 +71,9 @@ void Snapshotter::write_next_slice() {
 }
 
 void Snapshotter::on(Instant, const SnapshotContentWritten& result) {
-  if (snapshot_in_progress_)
-    snapshot_in_progress_->queued_bytes -= std::min(snapshot_in_progress_->queued_bytes, result.bytes);
+  if (!snapshot_in_progress_) return;
+  snapshot_in_progress_->queued_bytes -= std::min(snapshot_in_progress_->queued_bytes, result.bytes);
+  snapshot_in_progress_->written_bytes += result.bytes;
 }
 
 void Snapshotter::on(Instant now, const SnapshotStored& result) {

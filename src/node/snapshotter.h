@@ -26,6 +26,10 @@ class Snapshotter {
   [[nodiscard]] bool is_installing() const { return pending_install_.has_value(); }
 
   void record_applied(size_t bytes) { bytes_applied_since_snapshot_ += bytes; }
+  // Returns how many more bytes of bulk writes this server may send. The log and the history stay in memory until
+  // snapshots release them, so writes that outrun a snapshot would use it all. While one is late, they follow its pace.
+  [[nodiscard]] size_t bulk_bytes_allowed() const;
+  void record_bulk_sent(size_t bytes);
   void start_if_due(Instant now);
   // Passes the next slice of the snapshot to the disk, unless the disk is behind.
   void write_next_slice();
@@ -50,6 +54,8 @@ class Snapshotter {
     SnapshotMetadata metadata;
     std::unique_ptr<keyspace::SnapshotReader> reader;  // null once everything has been read
     size_t queued_bytes = 0;                           // bytes queued for the disk
+    uint64_t written_bytes = 0;
+    uint64_t bulk_bytes_sent = 0;  // since this snapshot became late
   };
   // A snapshot from a peer, which is loaded once write `after` is durable.
   struct PendingInstall {
@@ -61,6 +67,7 @@ class Snapshotter {
   // Returns the number of applied bytes that triggers a snapshot. The first threshold depends on the server's position
   // in the member list, which staggers the members' snapshots from then on.
   [[nodiscard]] uint64_t threshold_bytes() const;
+  [[nodiscard]] bool is_late() const;
   void store_chunk(const raft::ChunkToStore& chunk);
 
   ReplicaContext& context_;

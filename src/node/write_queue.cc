@@ -25,10 +25,11 @@ size_t lane_limit(size_t limit, WriteLane lane) {
 
 }  // namespace
 
-WriteQueue::WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+WriteQueue::WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state, Snapshotter& snapshotter)
     : context_(context),
       driver_(driver),
       state_(state),
+      snapshotter_(snapshotter),
       options_(context.options),
       host_(context.host),
       raft_(driver.raft()),
@@ -84,9 +85,10 @@ size_t WriteQueue::count_within_window(Instant now, WriteLane lane, size_t count
   const std::deque<uint64_t>& small = lane_of(WriteLane::kWrite).unsent;
   const uint64_t end = lane == WriteLane::kBulk && !small.empty() ? small.front() : UINT64_MAX;
   const size_t window = window_.bytes(now);
+  size_t room = window - std::min(window, queue.bytes_in_flight);
+  if (lane == WriteLane::kBulk) room = std::min(room, snapshotter_.bulk_bytes_allowed());
   size_t count = 0;
-  for (size_t bytes = queue.bytes_in_flight; count < count_max && bytes < window && queue.unsent[count] < end;
-       ++count) {
+  for (size_t bytes = 0; count < count_max && bytes < room && queue.unsent[count] < end; ++count) {
     bytes += writes_.at(queue.unsent[count]).command.size();
   }
   return count;
@@ -96,6 +98,7 @@ void WriteQueue::mark_sent(PendingWrite& write, Term term) {
   write.term = term;
   lane_of(write.lane).unsent_bytes -= write.command.size();
   lane_of(write.lane).bytes_in_flight += write.command.size();
+  if (write.lane == WriteLane::kBulk) snapshotter_.record_bulk_sent(write.command.size());
 }
 
 void WriteQueue::flush(Instant now) {

@@ -15,13 +15,14 @@
 #include "node/raft_driver.h"
 #include "node/replica_context.h"
 #include "node/sequence_map.h"
+#include "node/snapshotter.h"
 #include "node/write_window.h"
 
 namespace conclave::node {
 
 class WriteQueue {
  public:
-  WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
+  WriteQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state, Snapshotter& snapshotter);
 
   [[nodiscard]] size_t size() const { return writes_.size(); }
   [[nodiscard]] Instant next_deadline() const { return forward_retry_at_; }
@@ -82,6 +83,7 @@ class WriteQueue {
   ReplicaContext& context_;
   RaftDriver& driver_;
   const AppliedState& state_;
+  Snapshotter& snapshotter_;
   const ReplicaOptions& options_;
   ReplicaHost& host_;
   const raft::Raft& raft_;

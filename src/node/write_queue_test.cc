@@ -338,6 +338,32 @@ TEST(ReplicaTest, ALeaderWithABusyDiskRefusesBulkWritesAndGivesUpOnlyIfItStalls)
   EXPECT_NE(group.leader(), leader);
 }
 
+TEST(ReplicaTest, BulkWritesFollowThePaceOfALateSnapshot) {
+  for (const bool at_leader : {true, false}) {
+    Group group(3, {.snapshot_threshold_bytes = 1000, .late_snapshot_log_bytes_min = 1'000'000});
+    const uint64_t leader = group.elect();
+    const uint64_t at = at_leader ? leader : leader % 3 + 1;
+    std::vector<RequestId> bulk;
+    const auto applied_after = [&](StorageResult result) {
+      group.replica(at).on_storage(group.now, std::move(result));
+      group.advance(milliseconds(50));
+      return std::ranges::count_if(bulk, [&](RequestId put) { return group.kind(put) == "applied"; });
+    };
+    // The first write begins a snapshot, and four more make it late.
+    for (int i = 0; i < 9; ++i) {
+      bulk.push_back(put_large(group, at));
+      group.advance(milliseconds(50));
+    }
+    const RequestId small = group.put(at, "small");
+    EXPECT_EQ(applied_after(SnapshotContentWritten{.bytes = 0}), 5);
+    EXPECT_EQ(group.kind(small), "applied");
+    EXPECT_EQ(applied_after(SnapshotContentWritten{.bytes = 2'000'000}), 6);
+    EXPECT_EQ(applied_after(SnapshotContentWritten{.bytes = 600'000}), 6) << "a ninth is less than it has sent";
+    EXPECT_EQ(applied_after(SnapshotContentWritten{.bytes = 600'000}), 7);
+    EXPECT_EQ(applied_after(SnapshotNotStored{}), 9);
+  }
+}
+
 TEST(WriteWindowTest, FollowsWhatWasRecentlyApplied) {
   WriteWindow window({.period = milliseconds(100), .bytes_min = 10, .bytes_max = 1000});
   const Instant start{seconds(5)};

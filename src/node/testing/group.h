@@ -115,7 +115,9 @@ class Group {
         ++reserve_job_count;
         return;
       }
-      auto& persist = std::get<PersistJob>(job);  // these tests write too little to trigger a snapshot
+      // A snapshot makes only the progress that a test reports to the replica.
+      if (std::holds_alternative<SnapshotBeginJob>(job) || std::holds_alternative<SnapshotContentJob>(job)) return;
+      auto& persist = std::get<PersistJob>(job);
       writes.emplace_back(persist.sequence, std::move(persist.batch));
     }
     [[nodiscard]] keyspace::Keyspace& keyspace() const { return replica->keyspace(); }
