@@ -156,6 +156,10 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
   // Require that the task is unchanged, because a client may have written it again with a delay in the meantime.
   out.builder.if_create_revision(key, Revision()).if_mod_revision(task_key, found ? found->mod : task.created);
   if (const auto loss = queue.losses.find(task.name); found && loss != queue.losses.end()) {
+    // An operator's retry resets the attempts, which this command must not undo.
+    const std::string record_key = task_record_key(name, task.name);
+    const keyspace::Record* const stored = out.view.system_record(record_key);
+    out.builder.if_record_written_at(record_key, stored == nullptr ? LogIndex() : stored->last_write_index);
     // Records of earlier feature levels cannot mark a suspect, so there every lost task is charged.
     const uint32_t company = out.feature_level < kTimersFeatureLevel ? 1 : loss->second.tasks;
     const TaskRecord record = record_after_loss(task_record(out.view, name, *found), company);

@@ -94,6 +94,34 @@ TEST_F(QueueControlsTest, AHandlerCanSayDoNotRetry) {
   EXPECT_EQ(backend_.view().get("q.dead/a")->value, "bad");
 }
 
+TEST_F(QueueControlsTest, AnAssignmentInFlightDoesNotUndoARetry) {
+  // With three attempts the assignment records the loss, and with two it buries the task.
+  for (const int attempts : {3, 2}) {
+    SCOPED_TRACE(attempts);
+    const int64_t lost = 10 + attempts;
+    const int64_t next = 20 + attempts;
+    stream_.open(lost);
+    stream_.open(next);
+    set(fmt::format(R"({{"attempts":{}}})", attempts));
+    (void)consume(lost, 1);
+    put("q/a");
+    (void)failed(lost, "a");
+    backend_.advance(2s);
+    (void)consume(next, 1);
+    backend_.expire(lost);
+    backend_.delay_write();
+    CommandBuilder retry;
+    ASSERT_EQ(add_failed_task_retry(backend_.view(), {.queue = "q", .task = "a"}, retry), RetryResult::kRetried);
+    backend_.apply({.kind = keyspace::CommandKind::kInternal}, retry.build());
+    backend_.apply_delayed_writes();
+    backend_.advance(2s);
+    ASSERT_EQ(running(), "a");
+    EXPECT_EQ(record_of("q", "a").attempts, 1U) << "only the loss counts";
+    (void)done(next, "a", token_of("a"));
+    expire(next);
+  }
+}
+
 TEST_F(QueueControlsTest, AUniqueNameIsRememberedHoweverItsTaskWasCompleted) {
   const auto unique = [](v1::EnqueueMany& request) { request.set_unique_for_ms(60'000); };
   (void)consume(1, 2);
