@@ -7,6 +7,7 @@ loads.py [--conclave BINARY] [--seconds 60] [--kinds a,b]
                                    it, and the term must not change. A bystander takes and releases a lock through a follower;
                                    its latency beside that without the load is printed, never asserted.
   readers_100, readers_1000        8 and then 80 clients list that many MB. The server may grow by 128 MiB.
+  too_large                        A list above 1 GiB is refused with an error that says so.
   sizing                           Full servers with the memory that docs/running.md asks for are overwritten and listed. They stay
                                    within it.
   shortage                         A server with too little memory warns, refuses data before it reaches its limit, still grants locks,
@@ -176,6 +177,15 @@ def check_readers(options, kind):
             require(growth <= READERS_GROWTH_MAX_MIB, f"memory grew by {growth} MiB")
 
 
+def check_too_large(options, kind):
+    with Servers(options.conclave, 1) as servers:
+        servers.fill(1080)
+        listed = subprocess.run(["etcdctl", "--endpoints", servers.endpoints, "--command-timeout", "60s", "get", "--prefix", "bench/"],
+                                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, timeout=120, check=False)
+        require("the response would be larger than 1024 MiB" in listed.stderr, f"the error does not name the cause: {listed.stderr}")
+        print(f"{kind:12} refused, with the cause", flush=True)
+
+
 def documented_memory_mib(quota_mib, history_mib):
     copies, fixed = re.search(r"(\d+) × \(quota \+ history\) \+ (\d+) MiB", (ROOT / "docs/running.md").read_text()).groups()
     return int(copies) * (quota_mib + history_mib) + int(fixed)
@@ -220,8 +230,8 @@ def check_shortage(options, kind):
         print(f"{kind:12} refused after {number} MB at {peak} MiB of {limit}; {memory_mib(server, 'VmRSS')} MiB after deleting", flush=True)
 
 
-KINDS = {**dict.fromkeys(LOADS, check_load), "readers_100": check_readers, "readers_1000": check_readers, "sizing": check_sizing,
-         "shortage": check_shortage}
+KINDS = {**dict.fromkeys(LOADS, check_load), "readers_100": check_readers, "readers_1000": check_readers, "too_large": check_too_large,
+         "sizing": check_sizing, "shortage": check_shortage}
 
 
 def main():
