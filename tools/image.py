@@ -77,7 +77,9 @@ def write(tree: pathlib.Path, version: str, output: pathlib.Path) -> None:
         {"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": config, "layers": [layer]}))
     name = f"conclave:{version}"
     archive.add_file("oci-layout", encode({"imageLayoutVersion": "1.0.0"}))
-    manifest |= {"platform": platform, "annotations": {"org.opencontainers.image.ref.name": name}}
+    # containerd imports the image under its own annotation, and Kubernetes asks it for the name in full.
+    names = {"org.opencontainers.image.ref.name": name, "io.containerd.image.name": f"docker.io/library/{name}"}
+    manifest |= {"platform": platform, "annotations": names}
     archive.add_file("index.json", encode({"schemaVersion": 2, "manifests": [manifest]}))
     # `docker load` reads this file instead of index.json, unless Docker stores its images in containerd.
     archive.add_file("manifest.json", encode([{"Config": config_path, "RepoTags": [name], "Layers": [layer_path]}]))

@@ -82,6 +82,7 @@ for_all() {
   for_test
   need_header benchmark/benchmark.h libbenchmark-dev "Google Benchmark"
   need_command spin spin "the model checker Spin"
+  need_command mkfs.btrfs btrfs-progs
   # The client library as others find it, and a resource of its examples.
   need_command pkg-config pkgconf
   need_command sqlite3 sqlite3

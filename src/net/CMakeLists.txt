@@ -7,7 +7,7 @@ conclave_library(conclave_net
           grpc/grpc_framing.cc grpc/gzip.cc http/http1.cc http/http1_server.cc http2/http2_client.cc http2/http2_request.cc http2/http2_server.cc
           http2/http2_stream.cc http/http_exchange.cc loop/loop.cc http/origin_guard.cc peer/peer_frame.cc peer/peer_links.cc peer/peer_sender.cc
           http/request_fields.cc http/request_head.cc http/request_queue.cc server.cc tcp/tcp.cc tcp/tcp_listener.cc loop/timer_heap.cc tls/tls.cc
-          tls/tls_socket.cc tcp/unix_socket.cc grpc/upload_queue.cc
+          tls/tls_socket.cc tcp/name_lookups.cc tcp/unix_socket.cc grpc/upload_queue.cc
   DEPENDS conclave_base conclave_env)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads

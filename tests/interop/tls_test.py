@@ -9,6 +9,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import sys
 import threading
 import unittest
 import urllib.error
@@ -136,6 +137,55 @@ class Tls(suite.Clustered, unittest.TestCase):
             watch.wait(timeout=LIMIT)
             reader.join(timeout=LIMIT)
             watch.stdout.close()
+
+
+class IntermediateAuthority(unittest.TestCase):
+    """A root has signed two CAs, and the cluster trusts only one of them."""
+
+    def make_authority(self, directory, issuer=None):
+        directory.mkdir(exist_ok=True)
+        signed = ["-CA", issuer / "ca.pem", "-CAkey", issuer / "ca.key"] if issuer else []
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-days", "3650",
+                        "-subj", f"/CN={directory.name}", "-addext", "keyUsage=critical,keyCertSign", "-keyout", directory / "ca.key",
+                        "-out", directory / "ca.pem", *signed], check=True, capture_output=True, timeout=LIMIT)
+
+    def make_certificates(self, servers, name):
+        certificates = cluster.Certificates(servers.binary, servers.directory / name)
+        for file in certificates.directory.iterdir():
+            file.unlink()
+        self.make_authority(certificates.directory, servers.directory / "root")
+        certificates.issue("tester", "--client")
+        return certificates
+
+    def test_it_is_trusted_without_its_root_and_its_sibling_is_not(self):
+        servers = cluster.Cluster("conclave", 2, suite.OPTIONS.conclave)
+        self.addCleanup(servers.close)
+        self.make_authority(servers.directory / "root")
+        ours, sibling = self.make_certificates(servers, "ours"), self.make_certificates(servers, "sibling")
+        servers.tls = ours
+        for server in servers.servers:
+            ours.issue_server(server.name)
+        # The test's own health check would need the root under Python before 3.13.
+        servers.wait_healthy = lambda: None
+        servers.start()
+
+        def run(certificates, *command):
+            environment = {"CONCLAVE_ENDPOINTS": servers.endpoints, "CONCLAVE_CACERT": ours.path("ca.pem"),
+                           "CONCLAVE_CERT": certificates.path("client-tester.pem"), "CONCLAVE_KEY": certificates.path("client-tester.key"),
+                           "PYTHONPATH": str(pathlib.Path(__file__).resolve().parents[2] / "clients/python/src")}
+            return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=LIMIT, check=False)
+
+        put = run(ours, servers.binary, "kv", "put", "a", "1")
+        self.assertEqual(put.returncode, 0, put.stderr)
+        python = run(ours, sys.executable, "-B", "-c", "import conclave; conclave.connect().put('a', '2')")
+        self.assertEqual(python.returncode, 0, python.stderr)
+        # Even with its own CA in the chain, the sibling's certificate leads only to the root.
+        with open(sibling.path("client-tester.pem"), "a") as chain:
+            chain.write((sibling.directory / "ca.pem").read_text())
+        refused = run(sibling, servers.binary, "kv", "put", "a", "3")
+        self.assertNotEqual(refused.returncode, 0)
+        self.assertIn("TLS", refused.stderr)
+        self.assertEqual(run(ours, servers.binary, "kv", "get", "a", "-o", "value").stdout.strip(), "2")
 
 
 if __name__ == "__main__":

@@ -183,10 +183,12 @@ class ClusterOfThree(InDebian):
         configuration.write_text(configuration.read_text().replace('name = "n1"', f'name = "{name}"'))
 
     def check_sandbox_allows(self, service):
-        allowed, denied = service.unit["SystemCallFilter"]
+        allowed, denied, allowed_again = service.unit["SystemCallFilter"]
         used = set(re.findall(r"^\d+ +(\w+)\(", service.traced(), re.M))
         self.assertIn("listen", used)
-        self.assertEqual(used - (system_calls(allowed.split()) - system_calls(denied.removeprefix("~").split())), set())
+        permitted = (system_calls(allowed.split()) - system_calls(denied.removeprefix("~").split())) | set(allowed_again.split())
+        # The thread that hashes passwords calls setpriority, and does not start in this test.
+        self.assertEqual((used | {"setpriority"}) - permitted, set())
         families = set(re.findall(r"socket(?:pair)?\((\w+)", service.traced()))
         self.assertLessEqual(families, set(service.unit["RestrictAddressFamilies"][0].split()))
         self.assertNotRegex(service.traced(), r"PROT_WRITE\|PROT_EXEC|mprotect\(.*PROT_EXEC")

@@ -3,6 +3,7 @@
 import json
 import shutil
 import sys
+import tarfile
 
 import harness
 import images
@@ -23,6 +24,13 @@ class Skopeo(harness.Case):
                 self.assertIn(image["Architecture"], package(".oci.tar").name)
                 # Copying checks the digests.
                 run(tool("skopeo"), "--insecure-policy", "copy", name, f"dir:{self.directory / 'copy'}")
+
+
+class Containerd(harness.Case):
+    def test_the_archive_names_the_image_as_kubernetes_asks_for_it(self):
+        with tarfile.open(package(".oci.tar")) as archive:
+            (manifest,) = json.load(archive.extractfile("index.json"))["manifests"]
+        self.assertEqual(manifest["annotations"]["io.containerd.image.name"], f"docker.io/library/conclave:{OPTIONS.version}")
 
 
 class Running(harness.Case):

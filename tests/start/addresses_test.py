@@ -86,6 +86,28 @@ class Addresses(unittest.TestCase):
         self.begin(servers)
         self.works(servers[2], "slowly")
 
+    def test_a_name_without_an_answer_delays_nothing_else(self):
+        servers = self.make()
+        names = {f"{name}.dns.test": f"10.77.0.{i}" for i, name in enumerate(NAMES, 1)}
+        arguments = ["--join", ",".join(f"{name}={name}.dns.test:{machines.PEER_PORT}" for name in NAMES),
+                     "--peer-listen", f"0.0.0.0:{machines.PEER_PORT}"]
+        for server in servers[:2]:
+            server.serve_names(0, {**names, "n3.dns.test": "silent"})
+        servers[2].serve_names(0, names)
+        self.network.set_names("10.77.0.3 n3.dns.test")
+        for server in servers:
+            server.start(*arguments)
+        self.begin(servers)
+        servers[2].kill()
+        self.network.set_names()
+        # From here on, a lookup of n3 outlasts every limit of this test.
+        for server in servers[:2]:
+            server.set_resolver_options("timeout:30 attempts:5")
+        for _ in range(2):
+            servers[1].stop()
+            servers[1].start(*arguments)
+            self.works(servers[0], "after")
+
     def test_ipv6_only(self):
         servers = self.make("fd77::{}/64")
         join = ", ".join(f"n{i}=[fd77::{i}]:{machines.PEER_PORT}" for i in range(1, 4))

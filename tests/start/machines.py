@@ -51,6 +51,7 @@ asyncio.run(main())
 """
 
 # A name server on the machine's own loopback that takes its time: NAME-SERVER SECONDS NAME=ADDRESS,...
+# It never answers for a name whose address is "silent".
 NAME_SERVER = """
 import socket, sys, threading, time
 
@@ -65,6 +66,8 @@ def answer(query, asker):
     while query[at]:
         labels.append(query[at + 1:at + 1 + query[at]].decode())
         at += 1 + query[at]
+    if names.get(".".join(labels)) == "silent":
+        return
     question = query[12:at + 5]
     address = names.get(".".join(labels)) if question[-4:-2] == bytes([0, 1]) else None
     reply = query[:2] + bytes([0x81, 0x80, 0, 1, 0, 1 if address else 0, 0, 0, 0, 0]) + question
@@ -199,6 +202,9 @@ class Machine:
         process = self.popen(sys.executable, "-c", NAME_SERVER, str(seconds),
                              ",".join(f"{name}={address}" for name, address in names.items()), stdout=subprocess.PIPE)
         assert process.stdout.readline() == b"serves\n"
+
+    def set_resolver_options(self, options):
+        (pathlib.Path("/etc/netns") / self.namespace / "resolv.conf").write_text(f"nameserver 127.0.0.1\noptions {options}\n")
 
     def start(self, *arguments):
         """The server; returns when it is ready."""

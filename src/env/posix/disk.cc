@@ -2,8 +2,12 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -35,6 +39,18 @@ std::unexpected<Error> fail_sync(const char* call, std::string_view path, int er
 
 std::string null_terminated(std::string_view path) {
   return path.empty() ? std::string(".") : std::string(path);
+}
+
+// The log counts on overwriting its segments without needing new space, but btrfs copies on write unless a file is
+// marked while it is empty. That also turns off btrfs's checksums, which our own replace. A failure only leaves the
+// file as it would be anyway.
+void disable_copy_on_write(int descriptor) {
+  struct statfs file_system{};
+  if (fstatfs(descriptor, &file_system) != 0 || file_system.f_type != BTRFS_SUPER_MAGIC) return;
+  int flags = 0;
+  if (ioctl(descriptor, FS_IOC_GETFLAGS, &flags) != 0) return;
+  flags = (flags | FS_NOCOW_FL) & ~(FS_COMPR_FL | FS_NOCOMP_FL);
+  (void)ioctl(descriptor, FS_IOC_SETFLAGS, &flags);
 }
 
 class PosixFile final : public File {
@@ -142,6 +158,7 @@ Result<std::unique_ptr<File>> PosixDisk::open(std::string_view path, OpenOptions
   const std::string name = null_terminated(path);
   const int descriptor = openat(descriptor_, name.c_str(), flags, 0600);
   if (descriptor < 0) return fail_errno("open", path, errno);
+  if (options.mode == OpenMode::kCreate) disable_copy_on_write(descriptor);
   return std::make_unique<PosixFile>(descriptor, name, options.direct);
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/mark.h"
+#include "net/tcp/name_lookups.h"
 
 namespace conclave::net {
 namespace {
@@ -24,24 +25,22 @@ void Dialer::begin(const std::string& host, uint16_t port) {
     return try_next_address();
   }
   is_resolving_ = true;
-  resolver_.async_resolve(host, std::to_string(port), tcp::resolver::numeric_service,
-                          [self = shared_from_this()](const asio::error_code& failed, const auto& found) {
-                            self->loop_.enter();
-                            self->is_resolving_ = false;
-                            if (!self->done_) return;
-                            for (const auto& entry : found) {
-                              const tcp::endpoint endpoint = entry.endpoint();
-                              const bool is_new =
-                                  std::ranges::find(self->addresses_, endpoint) == self->addresses_.end();
-                              if (is_new && self->addresses_.size() < kAddressesMax)
-                                self->addresses_.push_back(endpoint);
-                            }
-                            if (failed || self->addresses_.empty()) {
-                              self->error_ = CloseReason::kNameNotFound;
-                              return self->end();
-                            }
-                            self->try_next_address();
-                          });
+  asio::use_service<NameLookups>(loop_.context())
+      .resolve(host, [weak = weak_from_this(), port](const std::vector<asio::ip::address>& found) {
+        if (const auto self = weak.lock()) self->on_resolved(found, port);
+      });
+}
+
+void Dialer::on_resolved(const std::vector<asio::ip::address>& found, uint16_t port) {
+  loop_.enter();
+  is_resolving_ = false;
+  if (!done_) return;
+  if (found.empty()) {
+    error_ = CloseReason::kNameNotFound;
+    return end();
+  }
+  for (size_t i = 0; i < std::min(found.size(), kAddressesMax); ++i) addresses_.emplace_back(found[i], port);
+  try_next_address();
 }
 
 void Dialer::try_next_address() {
@@ -88,7 +87,6 @@ void Dialer::end() {
 void Dialer::cancel() {
   done_ = nullptr;
   loop_.cancel(std::exchange(next_attempt_timer_, 0));
-  resolver_.cancel();
   for (Socket& attempt : attempt_sockets_) {
     asio::error_code ignored;
     attempt.close(ignored);

@@ -1,6 +1,6 @@
 // Dialer resolves a host name and connects to the first address that responds. It tries the next address as soon as the
 // previous one fails or stays silent briefly, because some addresses may be dead (localhost often resolves to ::1
-// first). The name is resolved for every dial, on Asio's resolver thread. For use inside src/net only.
+// first). The name is resolved for every dial (name_lookups.h). For use inside src/net only.
 #pragma once
 
 #include <expected>
@@ -22,18 +22,18 @@ class Dialer : public std::enable_shared_from_this<Dialer> {
   // Receives the socket or the error. It is called once, never from within begin() and never after cancel().
   using Done = std::function<void(std::expected<Socket, CloseReason>)>;
 
-  Dialer(Loop& loop, Done done) : loop_(loop), resolver_(loop.context()), done_(std::move(done)) {}
+  Dialer(Loop& loop, Done done) : loop_(loop), done_(std::move(done)) {}
   void begin(const std::string& host, uint16_t port);
   void cancel();
   [[nodiscard]] bool is_resolving() const { return is_resolving_; }
 
  private:
+  void on_resolved(const std::vector<asio::ip::address>& found, uint16_t port);
   void try_next_address();
   void on_attempt_finished(size_t attempt, const asio::error_code& error);
   void end();
 
   Loop& loop_;
-  asio::ip::tcp::resolver resolver_;
   Done done_;  // null once the dial has finished
   bool is_resolving_ = false;
   std::vector<asio::ip::tcp::endpoint> addresses_;

@@ -45,6 +45,17 @@ TEST_F(DialTest, AListenerTakesEveryAddressOfItsName) {
   EXPECT_EQ(call("127.0.0.1", listener->port()), std::nullopt);
 }
 
+TEST_F(DialTest, DialsOfOneNameShareALookupThatOutlivesACancelledOne) {
+  const auto listener = listen("127.0.0.1");
+  Caller cancelled;
+  Caller second;
+  auto first_socket = TcpSocket::connect(loop, cancelled, "localhost", listener->port());
+  const auto second_socket = TcpSocket::connect(loop, second, "localhost", listener->port());
+  first_socket.reset();
+  EXPECT_TRUE(run_until([&] { return second.is_connected; }));
+  EXPECT_FALSE(cancelled.is_connected || cancelled.end);
+}
+
 TEST_F(DialTest, ConnectErrorsAreReported) {
   EXPECT_EQ(call("no..name", 1), CloseReason::kNameNotFound);
   EXPECT_EQ(call("127.0.0.1", 1), CloseReason::kRefused);

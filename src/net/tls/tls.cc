@@ -80,6 +80,9 @@ Status use_ca(ssl_ctx_st* native, const std::string& path, bool names_to_clients
   if (SSL_CTX_load_verify_file(native, path.c_str()) != 1) {
     return fail(ErrorCode::kInvalidArgument, "CA {}: {}", path, take_openssl_error());
   }
+  // As in etcd, every certificate in the file is a trust anchor. An intermediate CA would otherwise need its root,
+  // which would admit everything else that the root has signed.
+  X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(native), X509_V_FLAG_PARTIAL_CHAIN);
   if (names_to_clients) SSL_CTX_set_client_CA_list(native, SSL_load_client_CA_file(path.c_str()));
   return {};
 }

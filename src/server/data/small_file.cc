@@ -18,9 +18,10 @@ Status write_contents(env::File& file, std::string_view text) {
 }
 
 // Reserves disk space for the next write of the file. A failure is ignored, because it only loses the reservation.
-void create_spare_file(env::Disk& disk, std::string_view name, std::string_view text) {
+// The spare fills a whole block, because btrfs keeps a smaller file in its metadata and cannot overwrite it there.
+void create_spare_file(env::Disk& disk, std::string_view name) {
   const auto file = disk.open(temporary_name(name), {.mode = env::OpenMode::kCreate});
-  if (file && !write_contents(**file, text)) (void)disk.remove(temporary_name(name));
+  if (file && !write_contents(**file, std::string(kFileBytesMax, '\n'))) (void)disk.remove(temporary_name(name));
 }
 
 }  // namespace
@@ -44,7 +45,7 @@ Status write_small_file(env::Disk& disk, std::string_view name, std::string_view
   file->reset();
   RETURN_IF_ERROR(disk.rename(temporary_name(name), name));
   RETURN_IF_ERROR(disk.sync_directory(""));
-  create_spare_file(disk, name, text);
+  create_spare_file(disk, name);
   return {};
 }
 

@@ -136,6 +136,9 @@ def _tls_context(cacert: str, cert: str, key: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=cacert or None)
     except OSError as error:
         _refuse(f"cannot load the CA certificate {cacert}: {error.strerror}")
+    if cacert:
+        # The file may hold only an intermediate CA.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if cert:
         try:
             # Without the empty password, OpenSSL would ask in the terminal if the key is encrypted.
