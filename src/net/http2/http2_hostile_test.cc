@@ -39,6 +39,23 @@ TEST_F(Http2HostileTest, ARequestInSingleBytesIsARequest) {
   EXPECT_EQ(headers(*peer)[1]["grpc-status"], "0");
 }
 
+TEST_F(Http2HostileTest, AResetOfACallThatWasNeverSentIsIgnored) {
+  constexpr uint8_t kReset = 3;
+  const std::string cancel("\0\0\0\x08", 4);
+  const std::string bytes = request(1, "/test.Echo/Unary", message("a")) + frame(kReset, 0, 3, cancel) +
+                            frame(kReset, 0, 5, cancel) + request(7, "/test.Echo/Unary", message("b"));
+  for (const size_t piece : {bytes.size(), size_t{1}, size_t{7}}) {
+    auto peer = connect();
+    for (size_t at = 0; at < bytes.size(); at += piece) {
+      peer->send(bytes.substr(at, piece));
+      EXPECT_TRUE(run_until([&] { return peer->sent_all(); }));
+      run_for(std::chrono::microseconds(100));
+    }
+    EXPECT_TRUE(run_until([&] { return finished_stream_count(*peer) == 2; })) << piece;
+    EXPECT_FALSE(peer->is_closed());
+  }
+}
+
 TEST_F(Http2HostileTest, SeveralMessagesInOneFrameAndOneInSeveral) {
   auto peer = connect();
   const std::string long_message = message(std::string(100, 'm'));

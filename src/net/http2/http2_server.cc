@@ -102,7 +102,12 @@ struct Http2Server::Callbacks {
     // that are registered below.
     nghttp2_session_callbacks_set_on_begin_frame_callback(
         callbacks, [](nghttp2_session*, const nghttp2_frame_hd* head, void* user_data) {
-          if (head->type > NGHTTP2_CONTINUATION) self(user_data).charge(self(user_data).control_frame_limit_);
+          Http2Server& server = self(user_data);
+          if (head->type == IdleResets::kIgnoredResetType) {
+            server.charge(server.reset_limit_);
+          } else if (head->type > NGHTTP2_CONTINUATION) {
+            server.charge(server.control_frame_limit_);
+          }
           return 0;
         });
     nghttp2_session_callbacks_set_unpack_extension_callback(
@@ -170,9 +175,12 @@ void Http2Server::on_bytes(ByteView bytes) {
   handlers_to_destroy_.clear();
   last_received_at_ = loop_.now();
   ping_deadline_ = kNever;
-  const ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
-  // This is a fatal error without a GOAWAY: the input is not HTTP/2, or memory ran out.
-  if (used < 0) broken_ = true;
+  idle_resets_.filter(bytes, [this](ByteView piece) {
+    // This is a fatal error without a GOAWAY: the input is not HTTP/2, or memory ran out.
+    if (!broken_ &&
+        nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(piece.data()), piece.size()) < 0)
+      broken_ = true;
+  });
   host_.request_flush();
 }
 

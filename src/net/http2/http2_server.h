@@ -19,6 +19,7 @@
 #include "net/http/buffer_quota.h"
 #include "net/http/request_head.h"
 #include "net/http/request_queue.h"
+#include "net/http2/idle_resets.h"
 #include "net/http2/ping_strikes.h"
 #include "net/http2/token_bucket.h"
 #include "net/protocol.h"
@@ -179,6 +180,7 @@ class Http2Server final : public Protocol {
   Instant ping_deadline_ = kNever;  // set from a ping until the client sends anything
   bool ping_outstanding_ = false;   // The server's last ping is not acknowledged yet.
   PingStrikes ping_strikes_;
+  IdleResets idle_resets_;
   int32_t headers_stream_id_ = 0;  // the stream whose headers or trailers are being received, or 0
   Instant headers_started_at_;
   RequestHead head_;        // the headers received so far
