@@ -11,7 +11,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format plain arm64-test planted digests differential kubernetes clean
+  tidy format btrfs plain arm64-test planted digests differential kubernetes clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -127,6 +127,11 @@ tidy:
 format:
 	@tools/setup.sh lint
 	@git ls-files -co --exclude-standard '*.cc' '*.h' | xargs clang-format-19 -i
+
+## make btrfs     a server on a full btrfs disk; needs root, loop devices and a kernel with btrfs
+btrfs:
+	$(call release,all,conclave)
+	@tests/oncall/btrfs_test.py
 
 ## make plain     builds all without precompiled headers and batches, which shows that each file includes what it uses
 plain: setup

@@ -69,6 +69,7 @@ def all_steps() -> Iterator[Step]:
     for target in sorted(ROOT.glob("fuzz/fuzz_*.cc")):
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", (*code_below("server"), "fuzz/", "tools/fuzz.sh"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
+    yield Step("btrfs", "make btrfs", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
     yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
 
