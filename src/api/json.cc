@@ -281,7 +281,13 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
   }
 
  private:
-  static net::GrpcStatus too_large_status() {
+  [[nodiscard]] net::GrpcStatus too_large_status() const {
+    // Other errors tell the client that nothing was done.
+    if (descriptor_.full_name() == "etcdserverpb.KV.Txn" || descriptor_.full_name() == "etcdserverpb.KV.DeleteRange") {
+      const std::string reason(keyspace::error_text(keyspace::ErrorId::kAppliedButResponseTooLarge));
+      return {.code = static_cast<uint32_t>(GrpcCode::kOutOfRange),
+              .message = reason + ": the request took effect, but the answer is too large for JSON"};
+    }
     return {.code = static_cast<uint32_t>(GrpcCode::kResourceExhausted),
             .message = "the answer is too large for JSON: ask with a limit, or over gRPC"};
   }

@@ -308,6 +308,8 @@ TEST_F(JsonTest, DeadlinesLeadersAndAnswersTooLarge) {
   EXPECT_TRUE(ask("kv/range", R"({"key":"YmlnMA=="})").starts_with("200 "));
   const std::string large = ask("kv/range", R"({"key":"AA==","range_end":"AA=="})");
   EXPECT_TRUE(large.starts_with(R"(429 {"error":"the answer is too large for JSON)")) << large.substr(0, 100);
+  const std::string deleted = ask("kv/deleterange", R"({"key":"AA==","range_end":"AA==","prev_kv":true})");
+  EXPECT_TRUE(deleted.starts_with(R"(400 {"error":"APPLIED_BUT_ANSWER_TOO_LARGE: )")) << deleted.substr(0, 100);
 
   Cluster three(Cluster::Options{.servers = 3});
   FakeHttp none(three, "/v3/kv/range", R"({"key":"YQ=="})", "POST", {{"grpc-metadata-hasleader", "true"}});

@@ -40,6 +40,17 @@ def test_a_lost_response_repeats_a_read_but_not_a_write(proxy):
         assert found.create_revision == found.mod_revision and not proxy.loses_response_to
 
 
+def test_a_write_whose_answer_is_too_large_is_not_called_rejected(client):
+    keys = [f"large/{number}" for number in range(9)]
+    for key in keys:
+        client.put(key, b"x" * 1_000_000)
+    with raises(conclave.Rejected, "APPLIED_BUT_ANSWER_TOO_LARGE"):
+        client.txn(get=keys)
+    with raises(conclave.Unknown, "UNKNOWN_OUTCOME", match="was applied"):
+        client.txn(put={"done": "1"}, get=keys)
+    assert client.get("done").value == b"1"
+
+
 def test_mistakes_are_named(client):
     with raises(conclave.Rejected, "GRPC_3", match="key is not provided"):
         client.get("")

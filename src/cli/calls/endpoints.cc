@@ -257,6 +257,7 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
     case net::grpc_code::kUnauthenticated:
       return {kPermission, text, ""};
     case net::grpc_code::kResourceExhausted:
+      if (client::reason_of(answer.status) == client::reason::kInvalidRequest) return {kUsage, text, ""};
       return {kUnavailable, text, "The server is at one of its limits; nothing was done."};
     case net::grpc_code::kUnimplemented:
       return {kUnavailable, text, "This server does not support the call."};

@@ -18,6 +18,8 @@ constexpr uint64_t kSequenceWindow = 64;
 constexpr Duration kFeatureLevelTimeout = milliseconds(3000);
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
 constexpr Duration kCancelTimeout = milliseconds(2000);
+// A server ends the stream of all sessions if a message exceeds 2 MiB. The rest is for the session's own fields.
+constexpr size_t kOperationBytesMax = (size_t{2} << 20) - 1024;
 
 // Serving a pool counts as joining the pool's group of workers.
 bool is_join_request(const v1::SessionRequest& request) {
@@ -57,6 +59,10 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   added.started_at = now;
   if (session_status_.has_ended()) {
     finish_operation(now, id, Outcome::kLost, reason::kSessionExpired, "the session has ended");
+    return id;
+  }
+  if (added.request.ByteSizeLong() > kOperationBytesMax) {
+    finish_operation(now, id, Outcome::kRejected, reason::kInvalidRequest, "the request is too large");
     return id;
   }
   if (added.claims && !are_names_unreserved(added, id)) {

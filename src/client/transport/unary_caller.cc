@@ -29,13 +29,14 @@ constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
 constexpr Duration kBackoffMin = 20ms;
 constexpr Duration kBackoffMax = 200ms;
+constexpr std::string_view kRequestTooLarge = "request message is too large";
 constexpr std::string_view kEtcdNoSpace = "database space exceeded";
 
 // Returns whether the error is a final answer, which a retry would not change.
 bool is_final_error(const net::GrpcStatus& status) {
   // Every server enforces these limits alike, and waiting frees nothing.
   if (status.message.starts_with("QUEUE_FULL") || status.message.starts_with("TOO_MANY_QUEUES") ||
-      status.message.starts_with("TOO_MANY_POOLS")) {
+      status.message.starts_with("TOO_MANY_POOLS") || status.message.starts_with(kRequestTooLarge)) {
     return true;
   }
   if (status.message.starts_with(kPeersMissingPrefix) || status.message == kUnhealthyMessage) return true;
@@ -78,6 +79,7 @@ bool has_no_leader(std::string_view status) {
 std::string reason_of(const net::GrpcStatus& status) {
   if (is_unauthenticated(status)) return std::string(reason::kUnauthenticated);
   if (is_permission_denied(status)) return std::string(reason::kPermissionDenied);
+  if (status.message.starts_with(kRequestTooLarge)) return std::string(reason::kInvalidRequest);
   const size_t end = status.message.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZ_");
   if (end != 0 && status.message.size() > 2) {
     const std::string word = status.message.substr(0, end);

@@ -34,6 +34,7 @@ _REASON_BY_TEXT = {
     "etcdserver: too many requests": "OVERLOADED",
     "etcdserver: user name is empty": "UNAUTHENTICATED",
 }
+_ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE"
 # These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help.
 _NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry",
                 *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge")))
@@ -112,6 +113,9 @@ class Cluster:
                 try:
                     response = await self.post(pool, TXN_PATH if is_probe else path, {} if is_probe else request, timeout)
                 except (NoAnswer, Rejected) as error:
+                    # Rejected would say that the write had no effect.
+                    if isinstance(error, Rejected) and error.reason == _ANSWER_TOO_LARGE and not is_read:
+                        raise Unknown("UNKNOWN_OUTCOME", f"the request was applied, but {error.message}") from None
                     if isinstance(error, Rejected) and error.reason not in SERVER_TROUBLE:
                         raise
                     self._trusted_until = 0
@@ -228,6 +232,8 @@ def _error_of(path: str, status: int, response: Message) -> Rejected | NoAnswer:
             return _error_of(path, own_status, response["error"])
         case {"details": [{"reason": str(reason)}, *_]}:
             return Rejected(reason, text.removeprefix(f"{reason}: "))
+    if text.startswith(_ANSWER_TOO_LARGE):
+        return Rejected(_ANSWER_TOO_LARGE, "the answer is too large: read fewer keys in one request")
     if text in _REASON_BY_TEXT:
         return Rejected(_REASON_BY_TEXT[text], text.removeprefix("etcdserver: "))
     if status == 404 and "code" not in response and path in _NEWER_PATHS:
