@@ -100,7 +100,7 @@ std::vector<Method> make_methods() {
       {"/etcdserverpb.Auth/AuthEnable", kAuthEnableHandler, needs::root, kExempt, kAudited, "auth/enable"},
       {"/etcdserverpb.Auth/AuthDisable", kAuthDisableHandler, needs::root, kExempt, kAudited, "auth/disable"},
       {"/etcdserverpb.Auth/AuthStatus", kAuthStatusHandler, needs::nothing, kExempt, kReadOnly, "auth/status"},
-      {"/etcdserverpb.Auth/Authenticate", kAuthenticateHandler, needs::nothing, kExempt, kReadOnly,
+      {"/etcdserverpb.Auth/Authenticate", kAuthenticateHandler, needs::nothing, kExempt, kReadOnly | kNeedsLeader,
        "auth/authenticate"},
       {"/etcdserverpb.Auth/UserAdd", kUserAddHandler, needs::root, kExempt, kAudited, "auth/user/add"},
       {"/etcdserverpb.Auth/UserGet", kUserGetHandler, needs::user_named<&pb::AuthUserGetRequest::name>, kExempt,

@@ -68,6 +68,7 @@ enum MethodTrait : uint8_t {
   kKeepsNoRequest = 1U << 3U,    // Its requests may be large, so the handler decides whether to copy one.
   kErrorsAreUnknown = 1U << 4U,  // etcd reports each of its errors as UNKNOWN, and clients match the text.
   kGrpcOnly = 1U << 5U,          // It has no JSON route.
+  kNeedsLeader = 1U << 6U,       // Like our own calls, it fails at once on a server that has long had no leader.
 };
 
 struct Method {

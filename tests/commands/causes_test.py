@@ -14,7 +14,7 @@ import sys
 
 import shell
 from overloaded_server import overloaded_servers
-from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, cluster, wait_until
+from shell import CONCLAVE, FALSE, OK, PERMISSION, ROOT, UNAVAILABLE, USAGE, cluster, wait_until
 
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 import conclave  # noqa: E402
@@ -148,6 +148,26 @@ class Causes(shell.Shell):
             wait_until("the server refuses", lambda: reason_of(client.list_queues) == "NO_QUORUM")
         self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "quorum|no leader|majority")
         self.expect_calls("NO_QUORUM", "leader")
+
+    def test_no_quorum_with_access_control(self):
+        servers = self.start_cluster(3)
+        (self.directory / "password").write_text(PASSWORD)
+        self.conclave("auth", "init", "--new-password-file", str(self.directory / "password"))
+        for server in servers.servers[1:]:
+            server.kill()
+        endpoint = self.environment["CONCLAVE_ENDPOINTS"] = servers.servers[0].endpoint
+        with conclave.connect(endpoint, timeout=1, user="root", password=PASSWORD) as client:
+            wait_until("a login is refused for the lost quorum", lambda: reason_of(client.list_queues) == "NO_QUORUM")
+        self.expect_verbs(["status"], (UNAVAILABLE,), "quorum|no leader|majority")
+
+    def test_a_value_that_is_too_large(self):
+        self.start_cluster()
+        for verb in ("kv", "put", "key", "-"), ("queue", "put", "queue"):
+            for size in 1_600_000, 2_200_000:
+                done = subprocess.run([CONCLAVE, *verb], input="v" * size, capture_output=True, text=True, timeout=HANG, check=False,
+                                      env=self.environment)
+                self.assertEqual(done.returncode, USAGE, done.stderr)
+                self.assertRegex(done.stderr, "too large|at most")
 
     def test_overload(self):
         with overloaded_servers() as (rpc, web):

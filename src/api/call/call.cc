@@ -101,7 +101,8 @@ void Call::HeldRequests::run() {
 void Call::HeldRequests::start_read_round() {
   REACHED(access_refusal_waits_for_round);
   Context& context = call_.context();
-  if (call_.is_refused_without_leader()) return call_.fail_before_handling(ErrorId::kNoLeader);
+  // Even the status needs a leader to be refused. If it waited for one, a running server would look unreachable.
+  if (call_.is_refused_without_leader() || context.is_cut_off()) return call_.fail_before_handling(ErrorId::kNoLeader);
   requests_before_read_round_ = requests_.size();
   read_request_id_ = context.requests().register_waiter(*this);
   context.requests().read(read_request_id_);
@@ -209,7 +210,8 @@ void Call::fail(keyspace::ErrorId error) {
 // about this server, and need no leader.
 bool Call::is_refused_without_leader() {
   if (context_.role().has_leader()) return false;
-  return requires_leader() || (method_.is_native() && !method_.has(kOnLearners) && context_.is_cut_off());
+  const bool needs_leader = method_.has(kNeedsLeader) || (method_.is_native() && !method_.has(kOnLearners));
+  return requires_leader() || (needs_leader && context_.is_cut_off());
 }
 
 void Call::answer(std::string message) {

@@ -94,6 +94,11 @@ bool has_quorum(const Overview& overview, const std::optional<v1::StatusResponse
 std::string quorum_line(const Overview& overview) {
   const auto reachable = static_cast<size_t>(
       std::ranges::count_if(overview.servers, [](const ServerStatus& server) { return server.reachable(); }));
+  // With access control, a server needs a leader even to say that a user is missing.
+  const auto lacks_leader = [](const ServerStatus& server) { return server.failure == "etcdserver: no leader"; };
+  if (reachable == 0 && std::ranges::any_of(overview.servers, lacks_leader)) {
+    return "no quorum: a server runs, but has no leader. Give --user to see more";
+  }
   if (reachable == 0) return "no server can be reached";
   const std::string leader = overview.has_leader() ? "" : "; no leader among the servers asked";
   if (overview.voters == 0) return fmt::format("{} of {} servers answer{}", reachable, overview.servers.size(), leader);
