@@ -67,6 +67,15 @@ size_t Service::upload_room() {
   return wanted - std::min(wanted, replica.bulk_write_bytes_waiting());
 }
 
+void Service::set_response_room(size_t bytes) {
+  context_.gate().set_response_room(bytes);
+  keyspace::Keyspace& keyspace = context_.keyspace();
+  if (keyspace.is_busy()) return;
+  const raft::Options& own = context_.replica().raft().options();
+  keyspace.set_response_options(
+      {.origin = own.self, .boot = own.boot, .bytes_max = std::min(bytes, keyspace::kResponseBytesMax)});
+}
+
 void Service::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
   context_.requests().on_write_applied(request_id, reply);
 }

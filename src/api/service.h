@@ -36,6 +36,8 @@ class Service final : public net::Service, public node::ReplicaClients {
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
   [[nodiscard]] size_t upload_room() override;
   void set_memory_pressure(MemoryPressure pressure) { context_.gate().set_memory_pressure(pressure); }
+  // Limits the responses of transactions and deletes, which are built as a whole.
+  void set_response_room(size_t bytes);
 
   // ---- Results from the replica ----
   void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) override;

@@ -374,6 +374,7 @@ void ServerProcess::poll_memory() {
   const keyspace::Keyspace& keyspace = replica_->keyspace();
   memory_.poll(loop_.now(), api::quota_bytes(keyspace), keyspace.store().used_bytes());
   service_->set_memory_pressure(memory_.pressure());
+  service_->set_response_room(memory_.response_room());
   loop_.call_at(loop_.now() + MemoryMonitor::kPollInterval, [this] { poll_memory(); });
 }
 

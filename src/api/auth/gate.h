@@ -65,6 +65,9 @@ class Gate {
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
   void set_memory_pressure(MemoryPressure pressure) { memory_pressure_ = pressure; }
   [[nodiscard]] MemoryPressure memory_pressure() const { return memory_pressure_; }
+  // The largest response that there is memory to build as a whole.
+  void set_response_room(size_t bytes) { response_room_ = bytes; }
+  [[nodiscard]] size_t response_room() const { return response_room_; }
 
   // ---- Callers ----
   [[nodiscard]] Caller identify(const net::ServerCall& wire) const;
@@ -88,6 +91,7 @@ class Gate {
   access::Rules rules_;
   VerifiedTokens tokens_;
   MemoryPressure memory_pressure_ = MemoryPressure::kNone;
+  size_t response_room_ = SIZE_MAX;
 };
 
 }  // namespace conclave::api

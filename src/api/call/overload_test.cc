@@ -111,6 +111,31 @@ TEST_F(OverloadTest, ShortMemoryRefusesDataThenClaimsAndNeverReleases) {
   EXPECT_EQ(outcome(kPut, R"(key: "k")"), "OK");
 }
 
+TEST_F(OverloadTest, TheResponseOfATransactionMustFitIntoMemory) {
+  fill();
+  const std::string txn = "/etcdserverpb.KV/Txn";
+  const std::string local = fmt::format("success {{ request_range {{ {} }} }}", kEveryKey);
+  const std::string writing = local + R"(success { request_put { key: "done" } })";
+  cluster_.service().set_response_room(500'000);
+  EXPECT_TRUE(outcome(txn, local).starts_with("8 the server has too little memory"));
+  EXPECT_EQ(outcome(txn, writing), "11 APPLIED_BUT_ANSWER_TOO_LARGE");
+  EXPECT_NE(cluster_.keyspace().store().live_version("done"), nullptr);
+  cluster_.service().set_response_room(3'000'000);
+  EXPECT_EQ(outcome(txn, local), "OK");
+  EXPECT_EQ(outcome(txn, writing), "OK");
+}
+
+TEST_F(OverloadTest, AWatcherThatDoesNotReadIsCountedAsBehind) {
+  const auto watch = start(cluster_, "/etcdserverpb.Watch/Watch", R"(create_request { key: "k" range_end: "l" })");
+  fill();
+  std::string metrics;
+  cluster_.service().on_http({.method = "GET", .target = "/metrics"},
+                             [&](const net::HttpResponse& response) { metrics = response.body; });
+  cluster_.settle();
+  EXPECT_TRUE(metrics.contains("\nconclave_watchers 1\n"));
+  EXPECT_TRUE(metrics.contains("\nconclave_watchers_behind 1\n"));
+}
+
 TEST_F(OverloadTest, ACrowdOfWatchersDoesNotDelayAnother) {
   const auto watch = [this](const std::string& key) {
     return start(cluster_, "/etcdserverpb.Watch/Watch", "create_request { key: '" + key + "' }");
@@ -160,6 +185,7 @@ TEST(NoLeaderTest, OurCallsWaitForAnElectionAndAreThenRefusedAtOnce) {
   EXPECT_EQ(outcome("/conclave.v1.Locks/Describe", "name: 'a'"), "14 NO_QUORUM");
   EXPECT_EQ(outcome("/conclave.v1.Sessions/Open", ""), "14 NO_QUORUM");
   EXPECT_EQ(outcome("/conclave.v1.Sessions/Session", "open {}"), "14 NO_QUORUM");
+  EXPECT_EQ(outcome("/etcdserverpb.Auth/Authenticate", "name: 'a' password: 'b'"), "14 etcdserve");
   EXPECT_EQ(outcome(kRange, kEveryKey), "OK");
   EXPECT_EQ(outcome(kPut, "key: 'k'"), "open") << "as in etcd, without hasleader";
   cluster.server(at).is_partitioned = false;

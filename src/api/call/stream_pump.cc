@@ -40,6 +40,12 @@ void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
   backlog_.splice(backlog_.end(), ready_owners_);
 }
 
+size_t StreamPump::watchers() const {
+  size_t count = 0;
+  for (const auto& [stream, owner] : owners_) count += stream->watchers();
+  return count;
+}
+
 void StreamPump::run_backlog() {
   run_queue(backlog_, kLowPrioritySliceUnits);
 }

@@ -41,6 +41,8 @@ class StreamPump {
   [[nodiscard]] bool has_backlog() const { return !backlog_.empty(); }
   void run_backlog();
   [[nodiscard]] size_t size() const { return owners_.size(); }
+  // Counts the watchers of all streams, including those whose client has stopped reading.
+  [[nodiscard]] size_t watchers() const;
 
  private:
   using Queue = std::list<StreamOwner*>;

@@ -65,6 +65,10 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
       fail(read_->error());
     } else if (body_.size() > kRangeResponseBytesMax) {
       finish(response_too_large_status());
+    } else if (context().range_response_bytes() / 2 > context().gate().response_room()) {
+      // The total counts the buffers' capacity, of which half may be unused.
+      fail(keyspace::GrpcCode::kResourceExhausted,
+           "the server has too little memory for the response: read the ranges outside a transaction, or with a limit");
     } else if (done) {
       answer(context().response(Revision(read_->revision()), body_));
     } else if (context().range_response_bytes() > kTotalRangeResponseBytesMax ||

@@ -319,8 +319,7 @@ void add_etcd_compatible_metrics(Context& context, std::string& out) {
   add("server_quota_backend_bytes", "gauge", context.alarms().quota_bytes());
   const keyspace::KeyRange everything{.kind = keyspace::KeyRange::Kind::kFrom};
   add("debugging_mvcc_keys_total", "gauge", keyspace.store().tree().totals(everything).live_keys);
-  add("debugging_mvcc_watcher_total", "gauge",
-      keyspace.watch_hub().synced_watchers() + keyspace.watch_hub().lagging_watchers());
+  add("debugging_mvcc_watcher_total", "gauge", context.streams().watchers());
   add("debugging_mvcc_watch_stream_total", "gauge", context.streams().size());
   add("debugging_mvcc_slow_watcher_total", "gauge", keyspace.watch_hub().lagging_watchers());
   add("debugging_mvcc_current_revision", "gauge", keyspace.revision().value());
@@ -382,10 +381,9 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
     const auto count = std::ranges::count(context.alarms().active(), kind, &Alarm::kind);
     out += fmt::format("conclave_alarms{{kind=\"{}\"}} {}\n", to_string(kind), count);
   }
-  add("watchers", "gauge", "Watchers on all streams.",
-      keyspace.watch_hub().synced_watchers() + keyspace.watch_hub().lagging_watchers());
-  add("watchers_behind", "gauge", "Watchers that are catching up from the history.",
-      keyspace.watch_hub().lagging_watchers());
+  add("watchers", "gauge", "Watchers on all streams.", context.streams().watchers());
+  add("watchers_behind", "gauge", "Watchers that are catching up from the history, or whose client does not read.",
+      context.streams().watchers() - keyspace.watch_hub().synced_watchers());
   add("watch_streams", "gauge", "Open watch streams.", context.streams().size());
   add("calls_open", "gauge", "Calls in progress.", context.metrics().calls_open);
   add("snapshots_open", "gauge", "Snapshots being sent to clients.", context.metrics().snapshots_open);

@@ -17,6 +17,11 @@ constexpr uint64_t kRelievedPercent = 75;
 constexpr uint64_t kShortPercent = 80;
 constexpr uint64_t kCriticalPercent = 90;
 
+// A response is copied while it grows and when it is sent.
+constexpr uint64_t kResponseCopies = 4;
+// A transaction that reads back a few of the largest values always gets its response.
+constexpr uint64_t kResponseRoomMin = uint64_t{4} << 20;
+
 bool uses_percent(const MemoryBudget::Sample& sample, uint64_t percent) {
   return sample.limit != 0 && sample.resident >= sample.limit / 100 * percent;
 }
@@ -34,6 +39,8 @@ bool MemoryBudget::is_near_limit(const Sample& sample) {
 }
 
 void MemoryBudget::update(const Sample& sample) {
+  const uint64_t free = sample.limit - std::min(sample.limit, sample.resident);
+  response_room_ = sample.limit == 0 ? UINT64_MAX : std::max(free / kResponseCopies, kResponseRoomMin);
   if (!is_near_limit(sample)) {
     store_at_shortage_.reset();
   } else if (!store_at_shortage_ && uses_percent(sample, kShortPercent)) {

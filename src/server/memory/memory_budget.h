@@ -22,8 +22,11 @@ class MemoryBudget {
 
   void update(const Sample& sample);
   [[nodiscard]] api::MemoryPressure pressure() const { return pressure_; }
+  // Returns the size of the largest response that may be built as a whole.
+  [[nodiscard]] uint64_t response_room() const { return response_room_; }
 
  private:
+  uint64_t response_room_ = UINT64_MAX;
   api::MemoryPressure pressure_ = api::MemoryPressure::kNone;
   std::optional<uint64_t> store_at_shortage_;  // set while the process is near its limit
 };

@@ -57,6 +57,17 @@ TEST(MemoryBudgetTest, PressureBeginsBeforeTheLimitAndEndsWithRoom) {
   EXPECT_EQ(budget.pressure(), MemoryPressure::kNone);
 }
 
+TEST(MemoryBudgetTest, AResponseMayTakeAQuarterOfWhatIsFree) {
+  MemoryBudget budget;
+  const auto room_mib = [&budget](uint64_t limit, uint64_t resident) {
+    budget.update({.limit = limit << 20, .resident = resident << 20});
+    return budget.response_room() >> 20;
+  };
+  EXPECT_EQ(room_mib(1000, 600), 100U);
+  EXPECT_EQ(room_mib(1000, 1200), 4U);
+  EXPECT_EQ(room_mib(0, 600), UINT64_MAX >> 20);
+}
+
 TEST(MemoryBudgetTest, NoQuotaIsTooLargeToCompare) {
   EXPECT_GT(memory_needed(uint64_t{1} << 63, 0), uint64_t{1} << 60);
   EXPECT_EQ(memory_needed(0, 1), 0U);
