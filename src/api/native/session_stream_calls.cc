@@ -30,6 +30,8 @@ class SessionPushCall : public StreamCall, public SessionsHost::Listener {
  protected:
   [[nodiscard]] SessionsHost& host() { return host_; }
   [[nodiscard]] std::optional<SessionsHost::StreamId> stream() const { return stream_; }
+  // Enabling access control ends a stream that was opened without it, so that its client logs in and attaches again.
+  [[nodiscard]] bool predates_access_control() { return !began_with_access_control_ && rules().enabled(); }
   // Ends the call and returns false if there are too many streams.
   [[nodiscard]] bool open_stream() {
     stream_ = host_.add_stream(*this, *this);
@@ -68,6 +70,7 @@ class SessionPushCall : public StreamCall, public SessionsHost::Listener {
   SessionsHost& host_;
   std::optional<SessionsHost::StreamId> stream_;
   size_t accounted_backlog_bytes_ = 0;  // this stream's share of SessionStreams::backlog_bytes()
+  const bool began_with_access_control_ = rules().enabled();
 };
 
 // Serves the bidirectional Sessions.Session stream. After a half-close it ends once all requests are answered.
@@ -113,8 +116,7 @@ class SessionStreamCall final : public SessionPushCall {
   }
 
  protected:
-  // Enabling access control ends a stream that was opened without it, so that its client logs in and attaches again.
-  bool is_still_authorized() override { return began_with_access_control_ || !rules().enabled(); }
+  bool is_still_authorized() override { return !predates_access_control(); }
   size_t queued_request_bytes() const override { return request_bytes_; }
   void on_closed() override {
     requests_.clear();
@@ -155,7 +157,6 @@ class SessionStreamCall final : public SessionPushCall {
   std::deque<std::string> requests_;  // requests that are queued by flow control
   size_t request_bytes_ = 0;
   size_t unanswered_keep_alives_ = 0;  // the number of unanswered keep-alives
-  const bool began_with_access_control_ = rules().enabled();
   bool half_closed_ = false;
   bool is_processing_ = false;
 };
@@ -200,6 +201,7 @@ class SessionEventsCall final : public SessionSubscriptionCall {
   using SessionSubscriptionCall::SessionSubscriptionCall;
 
  protected:
+  bool is_still_authorized() override { return !predates_access_control() && recheck_access().allows(); }
   bool to_request(ByteView message, v1::SessionRequest& request) override {
     if (std::is_same_v<Request, v1::AttachRequest>) {
       v1::AttachRequest from;

@@ -120,6 +120,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
   member.name = name;
   member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
+  member.takes_no_more = serving.takes_no_more;
   member.weight = serving.weight;
   member.outage_grace = serving.outage_grace;
   member.is_registered = true;

@@ -41,6 +41,7 @@ class Planner {
     uint32_t capacity = 0;
     uint32_t weight = 1;
     bool is_registered = false;     // the worker's record exists
+    bool takes_no_more = false;     // it keeps its items, but gets no others
     uint32_t owned_items = 0;       // the number of items that the worker owns
     uint32_t outgoing_items = 0;    // owned items that are being recalled
     uint32_t items_in_backoff = 0;  // owned items whose recall timed out and is in back-off
@@ -83,6 +84,7 @@ class Planner {
     uint32_t capacity = 0;
     uint32_t weight = 1;
     Duration outage_grace{};
+    bool takes_no_more = false;
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
   void remove_worker(const std::string& name);
@@ -235,7 +237,7 @@ class Planner {
     return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
   }
   [[nodiscard]] bool has_room(const WorkerState& member) const {
-    return member.owned_items + member.incoming_items < capacity_of(member);
+    return !member.takes_no_more && member.owned_items + member.incoming_items < capacity_of(member);
   }
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
   void reindex_worker(WorkerState* member);

@@ -8,6 +8,7 @@
 #include "coordination/outage.h"
 #include "coordination/recipe.h"
 #include "coordination/timer/timers.h"
+#include "keyspace/clearance.h"
 
 namespace conclave::coordination {
 namespace {
@@ -102,13 +103,18 @@ void Pools::refresh_worker(Instant now, const keyspace::View& view, ByteView key
     pool.planner.remove_worker(worker);
     return;
   }
-  if (!may_work_(record->lease, name->pool)) decoded.capacity = 0;
+  const bool is_allowed = may_work_(record->lease, name->pool);
+  // A session from before access control has no user until its client has logged in, which must not cost it its items.
+  if (!is_allowed && view.system_record(keyspace::session_user_key(session_of(record->lease))) != nullptr) {
+    decoded.capacity = 0;
+  }
   pool.planner.set_worker(now, worker,
                           {.lease = record->lease,
                            .record_written_at = record->last_write_index,
                            .capacity = decoded.is_drained ? 0 : decoded.capacity,
                            .weight = decoded.weight,
-                           .outage_grace = outage_grace_of(view, record->lease)});
+                           .outage_grace = outage_grace_of(view, record->lease),
+                           .takes_no_more = !is_allowed});
 }
 
 void Pools::begin_load_phase(LoadPhase phase) {

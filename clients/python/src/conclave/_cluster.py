@@ -2,7 +2,7 @@
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 
 from ._choice import ClusterChoice
 from ._errors import NotApplied, Rejected, Unknown
@@ -16,6 +16,8 @@ from ._wire import Message
 CONCURRENT_CALLS_MAX = 16
 # A refused login is remembered for this many seconds, because servers slow down clients that keep guessing.
 LOGIN_RETRY_DELAY = 1.0
+# A login that no call waits for is repeated less often.
+WRONG_PASSWORD_DELAY = 30.0
 # A server is probed before a write unless it has answered within this many seconds.
 PROBE_AFTER = 1.0
 
@@ -91,6 +93,7 @@ class Cluster:
         # The token is None while a login is due, and empty if none is needed.
         self._token = None if options.user else ""
         self._logins: dict[Endpoint, asyncio.Task[str]] = {}
+        self._next_probe_at = 0.0
         self._choice = ClusterChoice(options)
         self._failover = Failover(options)
         self._trusted_until = 0.0
@@ -140,9 +143,11 @@ class Cluster:
                 raise
         return await self._post(pool, path, request, await self._current_token(pool), timeout)
 
-    async def stream(self, pool: ConnectionPool, path: str, request: Message) -> AsyncGenerator[Message, None]:
+    async def stream(self, pool: ConnectionPool, path: str, request: Message,
+                     on_token: Callable[[str], None] = lambda _: None) -> AsyncGenerator[Message, None]:
         """Yields the messages of a stream from one server. It always ends by raising Rejected or NoAnswer."""
         token = await self._current_token(pool)
+        on_token(token)
         cluster = await self._choice.header_for(pool.endpoint)
         connection = await pool.take()
         try:
@@ -159,6 +164,25 @@ class Cluster:
             connection.close()
         raise NoAnswer("it ended the stream")
 
+    @property
+    def awaits_access_control(self) -> bool:
+        """There is a user, but access control was off at the last login."""
+        return bool(self.options.user) and self._token == ""
+
+    async def log_in_if_enabled(self, pool: ConnectionPool) -> bool:
+        """Returns whether there is a token now. Other calls go on meanwhile, so a wrong password costs no session."""
+        if self.awaits_access_control and now() >= self._next_probe_at:
+            self._next_probe_at = now() + LOGIN_RETRY_DELAY
+            try:
+                await self._shared_login(pool)
+            except (NoAnswer, Rejected) as error:
+                if isinstance(error, Rejected) and error.reason == "UNAUTHENTICATED":
+                    log.warning("Conclave: access control was enabled, and %r cannot log in: %s", self.options.user, error)
+                    self._next_probe_at = now() + WRONG_PASSWORD_DELAY
+        elif login := self._logins.get(pool.endpoint):
+            await asyncio.wait([login])
+        return bool(self._token)
+
     def _should_log_in_again(self, token: str, error: Rejected) -> bool:
         # If access control was off at the last login, the server may have taken the certificate's name for the user.
         is_stale = error.reason == "UNAUTHENTICATED" or (error.reason == "PERMISSION_DENIED" and not token)
@@ -169,8 +193,9 @@ class Cluster:
         return True
 
     async def _current_token(self, pool: ConnectionPool) -> str:
-        if self._token is not None:
-            return self._token
+        return await self._shared_login(pool) if self._token is None else self._token
+
+    async def _shared_login(self, pool: ConnectionPool) -> str:
         # Concurrent calls share one login, which continues even if they give up.
         if pool.endpoint not in self._logins:
             self._logins[pool.endpoint] = spawn(self._log_in(pool))

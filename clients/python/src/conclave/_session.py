@@ -13,7 +13,7 @@ from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant, work_until
 from ._http import NoAnswer
 from ._operations import RETRY_DELAY, ClaimLost, Ended, Event, ItemsUpdated, Operation, Request, Stage, waits_for_name
-from ._runtime import Alarm, log, now
+from ._runtime import Alarm, log, now, spawn
 from ._session_core import SessionCore
 from ._wire import Message, encode, shorten
 
@@ -53,6 +53,7 @@ class Session:
         self._last_status = (False, False, True)
         self._alarm = Alarm(self._advance)
         self._is_advance_due = False
+        self._lacks_login = False  # The event stream was opened without the user's token.
         self.core.attach(now())
 
     # ---- For the users of the session ----
@@ -246,7 +247,7 @@ class Session:
 
     async def _read_events(self, request: Request) -> None:
         attach = {"session": self.core.id, "attach": {"secret": self._secret, **request.body}}
-        events = self._cluster.stream(self._failover.pool, "/v1/session/attach", attach)
+        events = self._cluster.stream(self._failover.pool, "/v1/session/attach", attach, self._on_stream_token)
         async with asyncio.timeout(self._cluster.options.attempt_timeout) as silence, contextlib.aclosing(events):
             async for event in events:
                 self.core.on_event(now(), event)
@@ -255,6 +256,16 @@ class Session:
                 if self.core.is_attached:
                     silence.reschedule(self._loop.time() + SILENCE_MAX)
                 self._advance()
+
+    def _on_stream_token(self, token: str) -> None:
+        self._lacks_login = bool(self._cluster.options.user) and not token
+
+    async def _attach_as_user(self) -> None:
+        """A session from before access control is renewed without a token, but gets no new work until it has shown one."""
+        if await self._cluster.log_in_if_enabled(self._failover.pool) and self._lacks_login and self.core.is_attached:
+            self._abandon_calls()
+            self.core.attach(now())
+            self._advance_soon()
 
     async def _renew(self) -> None:
         sent_at = now()
@@ -266,6 +277,8 @@ class Session:
         self.core.on_place(response.get("place", {}))
         self._failover.on_success()
         self.wake()
+        if self._lacks_login:
+            spawn(self._attach_as_user())
 
     async def _operate(self, request: Request) -> None:
         body: Message = {"identity": self._identity(request.sequence), request.kind: request.body}
