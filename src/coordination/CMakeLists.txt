@@ -2,8 +2,8 @@ conclave_library(conclave_coordination
   SOURCES ages.cc command_builder.cc election/election_calls.cc election/election_observers.cc election/election_operations.cc
     election/election_primitive.cc election/elections.cc election/name_watch.cc group/group_calls.cc group/group_operations.cc
     group/group_primitive.cc group/session_members.cc lock/claim_queue.cc lock/claim_record.cc lock/listing.cc lock/lock_calls.cc
-    lock/lock_operations.cc lock/lock_primitive.cc lock/owned_claim.cc lock/session_claims.cc lock/session_end.cc
-    lock/shared_lock_queue.cc pool/planner.cc pool/pool_calls.cc pool/pool_commands.cc pool/pool_operations.cc
+    lock/lock_operations.cc lock/lock_primitive.cc lock/owned_claim.cc lock/revoked_waiters.cc lock/session_claims.cc
+    lock/session_end.cc lock/shared_lock_queue.cc pool/planner.cc pool/pool_calls.cc pool/pool_commands.cc pool/pool_operations.cc
     pool/pool_primitive.cc pool/pool_records.cc pool/pools.cc pool/session_items.cc pool/worker_review.cc queue/assignment.cc
     queue/backlog.cc queue/consumers.cc queue/enqueue_operation.cc queue/old_delays.cc queue/queue_calls.cc queue/queue_settings.cc
     queue/task_calls.cc queue/task_cleanup.cc
@@ -11,7 +11,7 @@ conclave_library(conclave_coordination
     refusal.cc session/operations.cc session/parked_operations.cc session/session_calls.cc session/session_lifecycle.cc
     session/session_renewer.cc session/stream_registry.cc session/withdrawals.cc sessions.cc timer/timer_record.cc timer/timers.cc
   DEPENDS conclave_access conclave_base conclave_keyspace conclave_proto
-  BATCHED APART lock/claim_record.cc election/election_observers.cc election/election_operations.cc lock/listing.cc pool/pool_operations.cc pool/pool_records.cc
+  BATCHED APART lock/revoked_waiters.cc lock/claim_record.cc election/election_observers.cc election/election_operations.cc lock/listing.cc pool/pool_operations.cc pool/pool_records.cc
     pool/pools.cc queue/queue_calls.cc session/withdrawals.cc)
 
 conclave_test(coordination_test

@@ -8,6 +8,7 @@
 #include "coordination/election/election_primitive.h"
 #include "coordination/group/group_primitive.h"
 #include "coordination/lock/lock_primitive.h"
+#include "coordination/lock/revoked_waiters.h"
 #include "coordination/pool/pool_primitive.h"
 #include "coordination/queue/old_delays.h"
 #include "coordination/queue/queue_primitive.h"
@@ -67,8 +68,9 @@ struct Sessions::Impl {
   QueuePrimitive queues{parts, pools.items()};
   TaskCleanup task_cleanup{parts};
   OldDelays old_delays{parts};
-  const std::array<Primitive*, 8> primitives{&timers, &locks,  &elections,    &groups,
-                                             &pools,  &queues, &task_cleanup, &old_delays};
+  RevokedWaiters revoked_waiters{parts, claims};
+  const std::array<Primitive*, 9> primitives{&timers, &locks,        &elections,  &groups,         &pools,
+                                             &queues, &task_cleanup, &old_delays, &revoked_waiters};
 
   SessionLifecycle lifecycle{parts, claims, primitives};
   Term leader_term;

@@ -278,6 +278,42 @@ TEST_F(AccessTest, AWorkerWithoutTheRightIsAskedForItsItems) {
   EXPECT_EQ(owner_of("a/2"), "nobody");
 }
 
+TEST_F(AccessTest, AWorkerFromBeforeKeepsItsItemsAndGetsMoreOnceItHasAUser) {
+  grant("ann", "a.workers", "WRITE");
+  call_expecting_ok("", kPoolsCreate, "name: 'a'");
+  call_expecting_ok("", kPut, "key: 'a/1'");
+  open_session("", 5);
+  call_expecting_ok("", kPoolsServe, operation(5, "serve { pool: 'a' worker: 'w' }"));
+  cluster_.advance(1s);
+  const auto events = call("", kSessionsEvents, identity(5));
+  enable();
+  EXPECT_TRUE(events->ended()) << "which makes its client log in";
+  call_expecting_ok("root", kPut, "key: 'a/2'");
+  cluster_.advance(1s);
+  EXPECT_EQ(owner_of("a/1"), "w");
+  EXPECT_EQ(owner_of("a/2"), "nobody");
+  call_expecting_ok("ann", kSessionsKeepAlive, "identity { " + identity(5) + " }");
+  cluster_.advance(1s);
+  EXPECT_EQ(owner_of("a/2"), "w");
+}
+
+TEST_F(AccessTest, AWaiterWithoutTheRightLeavesTheQueueAndAHolderStays) {
+  enable();
+  open_session("ann", 5);
+  open_session("ann", 6);
+  open_session("root", 7);
+  (void)acquire("ann", 5);
+  const auto revoked = call("ann", kLocksAcquire, operation(6, "acquire { names: 'a' }"));
+  const auto allowed = call("root", kLocksAcquire, operation(7, "acquire { names: 'a' }"));
+  ASSERT_TRUE(exists("a/6"));
+  revoke("ann", "a");
+  cluster_.advance(1s);
+  EXPECT_TRUE(exists("a/5"));
+  EXPECT_FALSE(exists("a/6"));
+  EXPECT_TRUE(exists("a/7"));
+  EXPECT_TRUE(revoked->ended() && !revoked->ok());
+}
+
 TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
   enable();
   cluster_.audit.clear();

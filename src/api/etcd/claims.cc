@@ -183,6 +183,13 @@ void Claims::Claim::on_put(Revision revision) {
 void Claims::Claim::on_queue_outcome(ClaimQueue::Outcome outcome) {
   Owner& owner = *std::exchange(owner_, nullptr);
   if (outcome == ClaimQueue::Outcome::kGranted) {
+    // The permission may have been revoked during the wait. A caller from before access control has lost none.
+    access::Check check = owner.check_caller();
+    const ErrorId error = check.require_read_write_below(name_).error();
+    if (error == ErrorId::kPermissionDenied || error == ErrorId::kInvalidAuthToken) {
+      owner.deny(check);
+      return release();
+    }
     owner.on_claim_granted(
         {.key = key_, .create = create_revision_, .lease = lease_, .revision = context().keyspace().revision()});
   } else {
