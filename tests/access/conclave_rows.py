@@ -193,7 +193,7 @@ ROWS = [
     row(READ, "v1.Locks/Validate", with_token),
     row(READ, "v1.Locks/Describe", named),
     row(READ, "v1.Locks/List", lambda c: {"prefix": f"{c.name}/"}),
-    row(root, "v1.Locks/List", variant="of all"),
+    row(any_user, "v1.Locks/List", variant="of all"),
     row(WRITE, "v1.Locks/ForceRelease", lambda c: {**held_lock(c), "reason": "a test", "now": True}),
     row(WRITE, "v1.Locks/RequestRelease", held_lock),
 
@@ -205,7 +205,7 @@ ROWS = [
     row(READ, "v1.Elections/Observe", named),
     row(READ, "v1.Elections/Describe", named),
     row(READ, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
-    row(root, "v1.Elections/List", variant="of all"),
+    row(any_user, "v1.Elections/List", variant="of all"),
     row(BOTH, "v1.Elections/HandOver", lambda c: {**with_token(c), "to": 1}),
 
     *operation(WRITE, "v1.Groups/Join", "join", member),
@@ -214,7 +214,7 @@ ROWS = [
     row(READ, "v1.Groups/View", lambda c: {"group": c.name}),
     row(READ, "v1.Groups/Watch", lambda c: {"group": c.name}),
     row(READ, "v1.Groups/List", lambda c: {"prefix": f"{c.name}/"}),
-    row(root, "v1.Groups/List", variant="of all"),
+    row(any_user, "v1.Groups/List", variant="of all"),
 
     *operation(BOTH, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c), "worker": "w"}),
     *operation(root, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c, "no-workers"), "worker": "w"}, "without POOL.workers/"),

@@ -29,6 +29,15 @@ void root(Check& check, ByteView) {
   check.require_root();
 }
 
+void require_tasks(Check& check, Check& (Check::*require_below)(ByteView), ByteView queue) {
+  constexpr std::string_view kDeadSuffix = ".dead";
+  if (queue.ends_with(kDeadSuffix)) {
+    Check trial = check;
+    if ((trial.*require_below)(queue.substr(0, queue.size() - kDeadSuffix.size())).allows()) return;
+  }
+  (check.*require_below)(queue);
+}
+
 // Like etcd, we report an invalid request before checking permissions, even to an unauthenticated client.
 void require_command(Check& check, keyspace::CommandKind kind, ByteView message) {
   std::string storage;

@@ -62,6 +62,14 @@ Listing listing_of(Section section, const Query& query) {
   return listing;
 }
 
+// For lists from which the server leaves out what the user may not see.
+Listing filtered_listing_of(Endpoints& cluster, Section section, const Query& query) {
+  Listing listing = listing_of(std::move(section), query);
+  if (listing.sections.front().has_more || !may_hide_names(cluster)) return listing;
+  listing.notice += listing.notice.empty() ? "only what your user may see is shown" : " that your user may see";
+  return listing;
+}
+
 // Fetches the remaining TTLs of several leases. A lease that has ended, or that the user may not see, gets an empty
 // field.
 class RemainingTtls {
@@ -413,7 +421,7 @@ Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
                only_in_json(id_field("session", owner.lease())),
                only_in_json(text_field("note", owner.note()))};
   };
-  return listing_of(section_of("locks", locks, to_row), query);
+  return filtered_listing_of(cluster, section_of("locks", locks, to_row), query);
 }
 
 Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
@@ -440,8 +448,8 @@ Outcome<Listing> query_elections(Endpoints& cluster, const Query& query) {
     leases.push_back(elections.entries[i].leader().lease());
   }
   const RemainingTtls times(cluster, std::move(leases));
-  return listing_of(section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }),
-                    query);
+  return filtered_listing_of(
+      cluster, section_of("elections", elections, [&](const auto& each) { return election_row(each, times); }), query);
 }
 
 Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
@@ -456,19 +464,19 @@ Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
   const auto to_row = [](const v1::GroupSummary& group) {
     return Row{text_field("name", group.name()), number_field("members", group.members())};
   };
-  return listing_of(section_of("groups", groups, to_row), query);
+  return filtered_listing_of(cluster, section_of("groups", groups, to_row), query);
 }
 
 Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
   if (query.name) return query_pool(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
-  return listing_of(section_of("pools", pools, pool_row), query);
+  return filtered_listing_of(cluster, section_of("pools", pools, pool_row), query);
 }
 
 Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {
   if (query.name) return query_queue(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
-  Listing listing = listing_of(section_of("queues", queues, queue_row), query);
+  Listing listing = filtered_listing_of(cluster, section_of("queues", queues, queue_row), query);
   if (queues.entries.empty()) listing.notice += "; a queue is listed after `conclave queue create`, `put` or `work`";
   return listing;
 }
@@ -484,7 +492,7 @@ Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query) {
                                               next.set_after(session.session());
                                               return session.description().starts_with(query.prefix);
                                             })));
-  return listing_of(section_of("sessions", sessions, session_row), query);
+  return filtered_listing_of(cluster, section_of("sessions", sessions, session_row), query);
 }
 
 Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
@@ -508,6 +516,16 @@ Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
     listing.notice = fmt::format("this is how {} sees it, because no leader answered", view.seen_by());
   }
   return listing;
+}
+
+bool may_hide_names(Endpoints& cluster) {
+  etcdserverpb::RangeRequest all;
+  all.set_key(std::string(1, '\0'));
+  all.set_range_end(all.key());
+  all.set_count_only(true);
+  all.set_serializable(true);
+  const auto counted = cluster.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", all);
+  return !counted && counted.error().code == kPermission;
 }
 
 Outcome<int64_t> parse_session_id(const std::string& text) {

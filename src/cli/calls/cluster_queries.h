@@ -43,6 +43,9 @@ struct ListResult {
 // Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
 [[nodiscard]] Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster);
 
+// Returns whether access control may keep names from the user, so that a list can be incomplete.
+[[nodiscard]] bool may_hide_names(Endpoints& cluster);
+
 // Parses a session's id, which is hexadecimal.
 [[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
 // Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.

@@ -37,6 +37,7 @@ class Doctor {
       warn_if_check_failed("locks", check_locks());
       warn_if_check_failed("pools", check_pools());
       warn_if_check_failed("queues", check_queues());
+      if (may_hide_names(cluster_)) diagnosis_.checked.emplace_back("only what your user may see");
     }
     const std::vector<v1::Finding> unsorted = std::exchange(diagnosis_.findings, {});
     for (const char* severity : {kCritical, kWarning, kNote}) {

@@ -38,6 +38,7 @@ class ListGroupsCall final : public InspectionCall {
   void count(const keyspace::KeyValue& key) {
     const ByteView name = name_of(key.key);
     if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_member(name, key)) return;
+    if (!host().check_caller().require_read_below(name).allows()) return;
     ++member_counts_[std::string(name)];
     // One name beyond the page shows that another page follows.
     if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));

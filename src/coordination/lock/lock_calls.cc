@@ -80,6 +80,8 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
   bool has_filter() const override { return request().only_waited_for(); }
   AddResult add(const FoundName& name, v1::LockList& list) override {
     if (has_filter() && name.claims < 2) return AddResult::kLeftOut;
+    // A revoked permission can hide a name whose scan has begun.
+    if (name.name != std::exchange(scanned_name_, name.name)) claim_scan_.reset();
     if (claim_scan_ && !claim_scan_->step(view(), kClaimKeysPerStep)) return AddResult::kNeedsAnotherStep;
     v1::LockDescription lock = describe_lock(view(), name);
     if (claim_scan_) {
@@ -96,6 +98,7 @@ class ListLocksCall final : public ListNamesCall<v1::ListLocks, v1::LockList> {
   }
 
  private:
+  std::string scanned_name_;
   std::optional<ClaimScan> claim_scan_;
 };
 

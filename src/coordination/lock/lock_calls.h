@@ -72,7 +72,9 @@ class ListNamesCall : public InspectionCall {
         return true;
       }
       if (has_found_names_left) {
-        const AddResult result = add((*found_names_)[next_name_], list_);
+        const FoundName& name = (*found_names_)[next_name_];
+        const bool is_visible = host().check_caller().require_read_below(name.name).allows();
+        const AddResult result = is_visible ? add(name, list_) : AddResult::kLeftOut;
         spend_budget(units, result == AddResult::kNeedsAnotherStep ? kClaimKeysPerStep : kWorkUnitsPerClaim);
         if (result != AddResult::kNeedsAnotherStep) ++next_name_;
         if (result == AddResult::kAdded) ++added_count_;
@@ -85,10 +87,11 @@ class ListNamesCall : public InspectionCall {
 
  private:
   void scan_after(const std::string& name) {
+    const bool may_leave_out = has_filter() || !host().check_caller().allows_everything();
     scan_.emplace(NameScan::Options{.name_kind = name_kind(),
                                     .prefix = request_.prefix(),
                                     .after = name,
-                                    .count = has_filter() ? kListedNamesMax : page_size_of(request_)});
+                                    .count = may_leave_out ? kListedNamesMax : page_size_of(request_)});
     found_names_.reset();
     next_name_ = 0;
   }

@@ -108,7 +108,6 @@ class TaskCall : public QueueCall<Request> {
  protected:
   // `queue` is the request's queue or its dead-letter queue.
   virtual void on_found(const std::string& queue, const keyspace::KeyValue& task, v1::TaskDescription description) = 0;
-  [[nodiscard]] virtual bool may_use_dead_letters(access::Check check, const std::string& dead_queue) const = 0;
   virtual void on_missing() {
     this->fail(native_error(keyspace::GrpcCode::kNotFound, "NO_TASK",
                             fmt::format("the queue {} has no task {}", this->queue(), this->request().task())));
@@ -120,8 +119,6 @@ class TaskCall : public QueueCall<Request> {
     for (const std::string& queue : {this->queue(), dead_letter_queue_name(this->queue())}) {
       const std::optional<keyspace::KeyValue> task = state.get(item_key(queue, this->request().task()));
       if (!task || !is_task(task) || state.get(pool_key(queue))) continue;
-      // The method's permission covers only the queue itself.
-      if (queue != this->queue() && !may_use_dead_letters(this->host().check_caller(), queue)) continue;
       v1::TaskDescription description = describe_task(this->host(), queue, *task);
       if (queue != this->queue()) description.set_state(v1::DEAD);
       on_found(queue, *task, std::move(description));
@@ -141,9 +138,6 @@ class DescribeTaskCall final : public TaskCall<v1::DescribeTask> {
                 v1::TaskDescription description) override {
     if (task.value.size() <= kTaskBytesMax) description.set_payload(std::string(task.value));
     answer(description.SerializeAsString());
-  }
-  bool may_use_dead_letters(access::Check check, const std::string& dead_queue) const override {
-    return check.require_read_below(dead_queue).allows();
   }
   void on_missing() override {
     const TaskName name{.queue = queue(), .task = request().task()};
@@ -173,9 +167,6 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     command.if_mod_revision(task.key, task.mod).if_create_revision(owner, Revision(description.token()));
     add_task_deletion(view(), queue, task, command);
     write_command(command.build());
-  }
-  bool may_use_dead_letters(access::Check check, const std::string& dead_queue) const override {
-    return check.require_write_below(dead_queue).allows();
   }
   void done() override { answer(cancelled_.SerializeAsString()); }
 
