@@ -31,6 +31,14 @@ class Teams(shell.Shell):
         worker.wait_for("began", 3)
         self.assertEqual([item["token"] for item in self.json("pools", "a/p")["items"][:2]], tokens)
 
+    def test_workers_without_permission_are_not_called_full(self):
+        self.enable()
+        self.conclave("pool", "create", "a/p", "--shards", "1")
+        self.start("pool", "serve", "a/p", *ANN, "--", "sh", "-c", "echo began; exec sleep 600").wait_for("began")
+        self.conclave("user", "revoke", "ann", "a")
+        wait_until("it is explained", lambda: "no worker has the permission" in self.conclave("pool", "status", "a/p", code=None))
+        self.assertIn("no worker has the permission", self.conclave("doctor", code=FALSE))
+
     def test_a_waiter_whose_permission_is_revoked_does_not_get_the_lock(self):
         self.enable()
         self.hold("a/l")

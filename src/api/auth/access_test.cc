@@ -314,6 +314,34 @@ TEST_F(AccessTest, AWaiterWithoutTheRightLeavesTheQueueAndAHolderStays) {
   EXPECT_TRUE(revoked->ended() && !revoked->ok());
 }
 
+TEST_F(AccessTest, ACandidateWithoutTheRightIsNotElected) {
+  enable();
+  open_session("root", 5);
+  open_session("ann", 6);
+  call_expecting_ok("root", "/conclave.v1.Elections/Campaign", operation(5, "campaign { name: 'a' }"));
+  const auto revoked = call("ann", "/conclave.v1.Elections/Campaign", operation(6, "campaign { name: 'a' }"));
+  ASSERT_FALSE(revoked->ended());
+  revoke("ann", "a");
+  call_expecting_ok("root", kLeaseRevoke, "ID: 5");
+  cluster_.advance(1s);
+  EXPECT_FALSE(exists("a/6"));
+  EXPECT_TRUE(revoked->ended() && !revoked->ok());
+}
+
+TEST_F(AccessTest, AnEtcdWaiterWithoutTheRightIsRefusedWhenItsTurnComes) {
+  enable();
+  open_session("root", 5);
+  (void)acquire("root", 5);
+  call_expecting_ok("ann", "/etcdserverpb.Lease/LeaseGrant", "ID: 6 TTL: 60");
+  const auto revoked = call("ann", "/v3lockpb.Lock/Lock", "name: 'a' lease: 6");
+  ASSERT_TRUE(exists("a/6"));
+  revoke("ann", "a");
+  call_expecting_ok("root", kLeaseRevoke, "ID: 5");
+  cluster_.advance(1s);
+  EXPECT_TRUE(revoked->outcome().ends_with("permission denied")) << revoked->outcome();
+  EXPECT_FALSE(exists("a/6"));
+}
+
 TEST_F(AccessTest, TheAuditTrailNamesChangesAndRefusalsButNoSecrets) {
   enable();
   cluster_.audit.clear();

@@ -518,6 +518,13 @@ Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
   return listing;
 }
 
+bool has_workers(Endpoints& cluster, const std::string& pool) {
+  v1::DescribePool request;
+  request.set_name(pool);
+  const auto found = cluster.read<v1::PoolDescription>("/conclave.v1.Pools/Describe", request);
+  return found && !std::ranges::all_of(found->workers(), &v1::WorkerDescription::has_left);
+}
+
 bool may_hide_names(Endpoints& cluster) {
   etcdserverpb::RangeRequest all;
   all.set_key(std::string(1, '\0'));

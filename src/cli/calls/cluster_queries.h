@@ -52,5 +52,9 @@ struct ListResult {
 [[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
 // Explains in a few words why a pool item has no owner.
 [[nodiscard]] std::string describe_unserved(v1::Unserved why);
+// The meaning of NO_WORKERS in a pool that has workers.
+inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
+// Returns whether workers are registered with the pool. It is false if that cannot be found out.
+[[nodiscard]] bool has_workers(Endpoints& cluster, const std::string& pool);
 
 }  // namespace conclave::cli

@@ -10,6 +10,7 @@
 #include <fmt/format.h>
 
 #include "base/bytes.h"
+#include "cli/calls/cluster_queries.h"
 #include "cli/calls/with_client.h"
 #include "cli/commands.h"
 #include "cli/coordinate/pool_serve.h"
@@ -247,9 +248,11 @@ int run_status(const Arguments& arguments) {
     }
     print_workers(*pool);
     if (items->empty()) return static_cast<int>(kOk);
+    const bool is_staffed = !std::ranges::all_of(pool->workers, &client::PoolWorker::has_left);
     Table table({"ITEM", "WORKER", "WHY"});
     for (const client::PoolItemStanding& item : *items) {
       std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("asked back for {}", item.next);
+      if (item.reason == "NO_WORKERS" && is_staffed) why = kWorkersLackPermission;
       if (item.next == "-") why = "asked back";
       if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
       if (item.is_late) why += ", more than a minute ago: the worker does not give it back";

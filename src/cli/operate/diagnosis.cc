@@ -146,6 +146,12 @@ class Doctor {
       const std::string name = quote_final_argument(pool.name());
       for (const v1::UnservedCount& count : pool.unserved()) {
         if (pool.settings().ends() || count.why() == v1::BEING_PLACED || count.why() == v1::BEING_LOOKED_AT) continue;
+        if (count.why() == v1::NO_WORKERS && has_workers(cluster_, pool.name())) {
+          add(kWarning, "items_without_owner",
+              fmt::format("the pool '{}' has items without an owner: {}", pool.name(), kWorkersLackPermission),
+              fmt::format("The workers must log in as a user with readwrite on {}.", shell_quote(pool.name() + '/')));
+          continue;
+        }
         const bool needs_worker = count.why() == v1::NO_WORKERS || count.why() == v1::NO_ROOM;
         const bool is_temporary = count.why() == v1::DELAYED || count.why() == v1::KEPT;
         add(is_temporary ? kNote : kWarning, "items_without_owner",

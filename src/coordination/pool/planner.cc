@@ -643,7 +643,7 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
   switch (found->second.state) {
     case ItemState::kFree:
       if (found->second.next != nullptr || !available_workers_.empty()) return Summary{.why = v1::BEING_PLACED};
-      return Summary{.why = serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM};
+      return Summary{.why = why_no_worker_is_available()};
     case ItemState::kGranting:
       return Summary{.why = v1::BEING_PLACED};
     case ItemState::kWithheld:
@@ -655,6 +655,12 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
   }
 }
 
+// Workers without permission are not full, and more capacity would not help.
+v1::Unserved Planner::why_no_worker_is_available() const {
+  const auto is_permitted = [](const auto& worker) { return !worker.second->takes_no_more; };
+  return std::ranges::any_of(serving_workers_, is_permitted) ? v1::NO_ROOM : v1::NO_WORKERS;
+}
+
 Planner::UnservedCounts Planner::unserved() const {
   UnservedCounts counts = withheld_counts_;
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
@@ -662,7 +668,7 @@ Planner::UnservedCounts Planner::unserved() const {
   if (!available_workers_.empty()) {
     counts[v1::BEING_PLACED] += free_items_.size();
   } else {
-    counts[serving_workers_.empty() ? v1::NO_WORKERS : v1::NO_ROOM] += free_items_.size();
+    counts[why_no_worker_is_available()] += free_items_.size();
   }
   return counts;
 }

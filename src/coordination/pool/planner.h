@@ -41,7 +41,7 @@ class Planner {
     uint32_t capacity = 0;
     uint32_t weight = 1;
     bool is_registered = false;     // the worker's record exists
-    bool takes_no_more = false;     // it keeps its items, but gets no others
+    bool takes_no_more = false;     // it lacks the permission, so it gets no new items
     uint32_t owned_items = 0;       // the number of items that the worker owns
     uint32_t outgoing_items = 0;    // owned items that are being recalled
     uint32_t items_in_backoff = 0;  // owned items whose recall timed out and is in back-off
@@ -239,6 +239,7 @@ class Planner {
   [[nodiscard]] bool has_room(const WorkerState& member) const {
     return !member.takes_no_more && member.owned_items + member.incoming_items < capacity_of(member);
   }
+  [[nodiscard]] v1::Unserved why_no_worker_is_available() const;
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
   void reindex_worker(WorkerState* member);
 
