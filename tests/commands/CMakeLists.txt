@@ -17,7 +17,7 @@ commands_test(causes causes_test.py)
 set_property(TEST commands.causes APPEND PROPERTY ENVIRONMENT EACH_CALL=$<TARGET_FILE:client_each_call>)
 commands_test(supervision.sample supervision_test.py Sample)
 commands_test(supervision.whole supervision_test.py Whole)
-conclave_long_tests(commands.causes commands.workers.many commands.controls.five_machines commands.supervision.whole)
+conclave_long_tests(commands.causes commands.teams commands.workers.many commands.controls.five_machines commands.supervision.whole)
 # The source is Debian's etcd 3.4, or a current one that tools/etcd builds. The test is skipped if that is not there.
 foreach(etcd debian current)
   add_test(NAME commands.import.${etcd}

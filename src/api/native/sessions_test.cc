@@ -442,7 +442,10 @@ TEST(Sessions, GoOnWhileTheQuotaIsFullOfKeys) {
 }
 
 TEST(Sessions, AreRefusedOnceTheirReserveIsUsedUp) {
-  Cluster cluster;
+  // This cluster never finishes a snapshot, and large writes would wait for one.
+  Cluster::Options options;
+  options.replica.snapshot_threshold_bytes = uint64_t{1} << 30;
+  Cluster cluster(options);
   cluster.elect();
   UnaryClient calls(cluster, 7);
   ASSERT_EQ(calls.open(60'000), "OK");

@@ -40,7 +40,6 @@ TEST_F(Http2HostileTest, ARequestInSingleBytesIsARequest) {
 }
 
 TEST_F(Http2HostileTest, AResetOfACallThatWasNeverSentIsIgnored) {
-  constexpr uint8_t kReset = 3;
   const std::string cancel("\0\0\0\x08", 4);
   const std::string bytes = request(1, "/test.Echo/Unary", message("a")) + frame(kReset, 0, 3, cancel) +
                             frame(kReset, 0, 5, cancel) + request(7, "/test.Echo/Unary", message("b"));
