@@ -1,7 +1,5 @@
 #include "server/memory/free_memory.h"
 
-#include <malloc.h>
-
 #include <algorithm>
 #include <cstdint>
 
@@ -12,6 +10,9 @@ extern "C" {
 [[gnu::weak]] void MallocExtension_ReleaseToSystem(size_t bytes);
 }
 // NOLINTEND(readability-identifier-naming)
+
+// This is glibc's. A strong reference would link its allocator into a static binary, beside tcmalloc.
+extern "C" [[gnu::weak]] int malloc_trim(size_t kept_bytes) noexcept;
 
 namespace conclave::server {
 namespace {
@@ -55,9 +56,7 @@ void FreeMemory::release_some(Instant now) {
 void FreeMemory::release_all() {
   bytes_to_release_ = 0;
   if (has_tcmalloc()) return MallocExtension_ReleaseToSystem(tcmalloc_free_bytes());
-#ifdef __GLIBC__
-  ::malloc_trim(0);
-#endif
+  if (malloc_trim != nullptr) malloc_trim(0);
 }
 
 }  // namespace conclave::server
