@@ -146,7 +146,9 @@ class Causes(shell.Shell):
         # A server first waits a few election timeouts for a new leader.
         with conclave.connect(servers.servers[0].endpoint, timeout=0.5) as client:
             wait_until("the server refuses", lambda: reason_of(client.list_queues) == "NO_QUORUM")
-        self.expect_verbs(ONE_SHOT, (UNAVAILABLE,), "quorum|no leader|majority")
+        # A snapshot needs no quorum.
+        self.expect_verbs([verb for verb in ONE_SHOT if not verb.startswith("snapshot")], (UNAVAILABLE,),
+                          "quorum|no leader|2 of 3 members are down")
         self.expect_calls("NO_QUORUM", "leader")
 
     def test_no_quorum_with_access_control(self):

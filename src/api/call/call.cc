@@ -15,8 +15,14 @@ namespace {
 using keyspace::ErrorId;
 
 constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
+// Our clients send this, so that their calls of etcd's methods fail like our own on a server that is cut off.
+constexpr std::string_view kFailFastHeader = "conclave-fail-fast";
 // A change whose client hung up, or that timed out, may still take effect.
 constexpr std::string_view kUnknownVerdict = "unknown";
+
+bool fails_fast(Context& context, const net::ServerCall& wire) {
+  return !context.role().has_leader() && context.is_cut_off() && wire.header(kFailFastHeader) == "true";
+}
 
 size_t memory_bytes_of(ByteView message) {
   return sizeof(std::string) + message.size();
@@ -405,6 +411,7 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
   if (!check.allows()) return deny(check);
   ASSERT(request_id_ == 0);
   if (!admission) return refused(admission.error());
+  if (fails_fast(context(), wire())) return refused(ErrorId::kNoLeader);
   has_proposed_ = true;
   request_id_ = context().requests().register_waiter(*this);
   context().requests().write(request_id_, *admission, header, body);
@@ -412,6 +419,7 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
 
 void UnaryCall::read() {
   ASSERT(request_id_ == 0);
+  if (fails_fast(context(), wire())) return refused(ErrorId::kNoLeader);
   has_started_read_round_ = true;
   request_id_ = context().requests().register_waiter(*this);
   context().requests().read(request_id_);

@@ -538,13 +538,15 @@ std::unique_ptr<ClientCall> Session::open(std::string_view path, ClientCallEvent
 }
 
 void Session::start(std::unique_ptr<Stream> stream, std::string_view path, Duration timeout) {
-  std::array<nghttp2_nv, 9> headers = {static_header(":method", "POST"),
-                                       static_header(":scheme", scheme()),
-                                       header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
-                                       static_header(":authority", authority_),
-                                       static_header("content-type", "application/grpc"),
-                                       static_header("te", "trailers")};
-  size_t count = 6;
+  // The last one makes a server that has long had no leader say so, instead of letting the call time out.
+  std::array<nghttp2_nv, 10> headers = {static_header(":method", "POST"),
+                                        static_header(":scheme", scheme()),
+                                        header(":path", path, NGHTTP2_NV_FLAG_NO_COPY_NAME),
+                                        static_header(":authority", authority_),
+                                        static_header("content-type", "application/grpc"),
+                                        static_header("te", "trailers"),
+                                        static_header("conclave-fail-fast", "true")};
+  size_t count = 7;
   if (!metadata_value_.empty()) headers[count++] = header(metadata_name_, metadata_value_, NGHTTP2_NV_FLAG_NONE);
   if (!cluster_.empty()) headers[count++] = header(kClusterHeader, cluster_, NGHTTP2_NV_FLAG_NO_COPY_NAME);
   std::string timeout_text;
