@@ -29,6 +29,10 @@ uint32_t seconds_of(Instant now) {
   return static_cast<uint32_t>(std::chrono::duration_cast<seconds>(now.time_since_epoch()).count()) + 1;
 }
 
+bool is_early_loss(Instant now, uint32_t granted_at_seconds) {
+  return granted_at_seconds != 0 && seconds_of(now) - granted_at_seconds < kEarlyLossSeconds;
+}
+
 }  // namespace
 
 // ---- Items by name ----
@@ -318,6 +322,11 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
     const bool is_for_restart = recorded && recorded->kept_for != Duration();
     if (!is_for_restart && (before.token != Revision() || cause == Cause::kExpired))
       record_owner_loss(now, entry, before, owner_before, cause);
+    // A restart is no loss. It ends a row of losses as any other return does, if the item was asked for or has lasted.
+    if (is_for_restart && before.token != Revision() &&
+        (before.state == ItemState::kRecalling || !is_early_loss(now, before.granted_at_seconds))) {
+      histories_[&entry].early_owner_losses = 0;
+    }
     apply_recorded_loss(entry, recorded);
     if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);
   }
@@ -341,8 +350,7 @@ void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, c
     return;
   }
   ItemHistory& history = histories_[&entry];
-  const bool is_soon =
-      before.granted_at_seconds != 0 && seconds_of(now) - before.granted_at_seconds < kEarlyLossSeconds;
+  const bool is_soon = is_early_loss(now, before.granted_at_seconds);
   const bool is_excused = before.owner != nullptr && now < before.owner->excused_until;
   if (!is_excused) history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
   if (history.early_owner_losses >= kEarlyOwnerLossesMax && !is_excused) {

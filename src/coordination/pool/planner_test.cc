@@ -340,6 +340,28 @@ TEST(PlannerTest, AnItemThatEndsItsWorkersIsHeldBack) {
   EXPECT_EQ(world.turn(), "+poison>w5") << "it was well for long";
 }
 
+TEST(PlannerTest, ARestartAfterALongRunEndsARowOfLosses) {
+  World world;
+  world.make("a");
+  const auto grant = [&](const std::string& name, int64_t lease) {
+    world.worker(name, lease);
+    return world.turn();
+  };
+  for (const int64_t lease : {1, 2}) {
+    EXPECT_EQ(grant("w", lease), "+a>w");
+    world.expire("w");
+  }
+  EXPECT_EQ(grant("w", 3), "+a>w");
+  world.now += 61s;
+  world.owners.erase("a");
+  world.planner.remove_worker("w");
+  world.planner.set_item(world.now, "a", Revision(world.created.at("a")), std::nullopt, Planner::Cause::kOrdinaryChange,
+                         Planner::Loss{.at = world.now, .worker = "w", .kept_for = 10s, .lease = LeaseId(3)});
+  EXPECT_EQ(grant("w", 4), "+a>w");
+  world.expire("w");
+  EXPECT_EQ(grant("w", 5), "+a>w");
+}
+
 TEST(PlannerTest, APoolThatEndsHasItsItemsBack) {
   World world;
   world.make(3);
