@@ -123,7 +123,9 @@ clusterTest('with access control, a user logs in and sees what the role allows',
     await page.keyboard.type('her password\n');
     await expectFacts(page, { 'Held by': 'host-a pid 1' });
 
-    // She may not list all locks, but she may list hers.
+    // The list has only her locks, and she may not ask for others.
+    await expectRows(page, ['Name'], [['orders/1']]);
+    await page.getByLabel('Prefix').fill('secret');
     await expectText(page, 'The user does not have the permission');
     // The server logs each denied call, so a refresh must not repeat it.
     const paths = [];

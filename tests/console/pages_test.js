@@ -46,6 +46,30 @@ pageTest('the overview shows the servers and what is waiting', async (page) => {
   await expectText(panel(page, 'Lately'), /name=migrate reason=hangs/);
 });
 
+// This comes early, because the scene's move is called off after a minute.
+pageTest('a pool has a cell for each item, and says why an item has no owner', async (page) => {
+  await open(page, '#/pools?name=shards');
+  await expectFacts(page, { Items: '256', Workers: '4', Moving: '1', 'Without an owner': '2' });
+  await expectRows(page.locator('.map'), ['Worker', 'Owns'],
+    [['w1', '64 of 64'], ['w2', '64 of 64'], ['w3', '63 of 63'], ['w4', '63 of 63'], ['no owner', '2']]);
+  const cells = ['owned', 'moving', 'unowned'].map((state) => page.locator(`.cells .${state}`).count());
+  assert.deepEqual(await Promise.all(cells), [253, 1, 2]);
+  await eventually(async () => {
+    const states = await rowsOf(tableAfter(page, 'Moving or without an owner'), 'State');
+    assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(), ['moving to w3', 'no worker has room', 'no worker has room']);
+  });
+
+  const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });
+  const { item, worker, token } = items.findLast((candidate) => candidate.worker && !candidate.next);
+  await page.getByRole('link', { name: new RegExp(`^${item}: owned, token ${token}, for \\d+ \\w+$`) }).click();
+  await expectRows(tableAfter(page, 'Items'), ['Item', 'Owner', 'Token'], [[item, worker, token]]);
+  await page.getByLabel('Item prefix').fill('');
+  await page.getByRole('link', { name: 'Next page' }).click();
+  await expectRows(tableAfter(page, 'Items'), ['Item'], numbered('', 256).slice(100, 200).map((name) => [name]));
+  await open(page, '#/pools?name=missing');
+  await expectText(page, 'There is no pool missing.');
+});
+
 pageTest('a stuck lock is one click from the overview', async (page) => {
   await open(page, '#/');
   await page.getByRole('link', { name: 'orders/42' }).click();
@@ -114,29 +138,6 @@ pageTest('a group shows its members, and who joins and leaves', async (page) => 
   await eventually(async () => assert.deepEqual(
     (await rowsOf(tableAfter(page, 'Changes since you opened this page'), 'Change', 'Member')).sort(),
     [['joined', 'web-4'], ['left', 'web-3']]));
-});
-
-pageTest('a pool has a cell for each item, and says why an item has no owner', async (page) => {
-  await open(page, '#/pools?name=shards');
-  await expectFacts(page, { Items: '256', Workers: '4', Moving: '1', 'Without an owner': '2' });
-  await expectRows(page.locator('.map'), ['Worker', 'Owns'],
-    [['w1', '64 of 64'], ['w2', '64 of 64'], ['w3', '63 of 63'], ['w4', '63 of 63'], ['no owner', '2']]);
-  const cells = ['owned', 'moving', 'unowned'].map((state) => page.locator(`.cells .${state}`).count());
-  assert.deepEqual(await Promise.all(cells), [253, 1, 2]);
-  await eventually(async () => {
-    const states = await rowsOf(tableAfter(page, 'Moving or without an owner'), 'State');
-    assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(), ['moving to w3', 'no worker has room', 'no worker has room']);
-  });
-
-  const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });
-  const { item, worker, token } = items.findLast((candidate) => candidate.worker && !candidate.next);
-  await page.getByRole('link', { name: new RegExp(`^${item}: owned, token ${token}, for \\d+ \\w+$`) }).click();
-  await expectRows(tableAfter(page, 'Items'), ['Item', 'Owner', 'Token'], [[item, worker, token]]);
-  await page.getByLabel('Item prefix').fill('');
-  await page.getByRole('link', { name: 'Next page' }).click();
-  await expectRows(tableAfter(page, 'Items'), ['Item'], numbered('', 256).slice(100, 200).map((name) => [name]));
-  await open(page, '#/pools?name=missing');
-  await expectText(page, 'There is no pool missing.');
 });
 
 pageTest('a queue shows its tasks, and why they do not run', async (page) => {

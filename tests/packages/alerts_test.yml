@@ -82,6 +82,9 @@ tests:
       - {series: 'conclave_memory_pressure{job="conclave", instance="n2"}', values: 0 0 1}
     alert_rule_test:
       - alertname: ConclaveMemoryShort
+        eval_time: 1m
+        exp_alerts: []
+      - alertname: ConclaveMemoryShort
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: critical, job: conclave, instance: n1}
