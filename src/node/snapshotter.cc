@@ -15,8 +15,8 @@ namespace {
 constexpr Duration kSnapshotRetryDelay = std::chrono::seconds(5);
 // The limit on concurrent chunk reads. It allows one per peer, plus some retries.
 constexpr size_t kChunksPendingMax = 16;
-// What is written during a snapshot is in memory up to three times: as history, as log, and as the log of the snapshot
-// before. At this pace, all of that is as large as the state, which is what the sizing formula allows.
+// A write during a snapshot is in memory up to three times: as history, as log, and as the log of the snapshot before.
+// At this pace, all of that is as large as the state, which is what the sizing formula allows.
 constexpr uint64_t kSnapshotBytesPerBulkByte = 3;
 
 }  // namespace
