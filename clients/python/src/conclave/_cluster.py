@@ -116,9 +116,10 @@ class Cluster:
                 try:
                     response = await self.post(pool, TXN_PATH if is_probe else path, {} if is_probe else request, timeout)
                 except (NoAnswer, Rejected) as error:
-                    # Rejected would say that the write had no effect.
-                    if isinstance(error, Rejected) and error.reason == _ANSWER_TOO_LARGE and not is_read:
-                        raise Unknown("UNKNOWN_OUTCOME", f"the request was applied, but {error.message}") from None
+                    if isinstance(error, Rejected) and error.reason == _ANSWER_TOO_LARGE:
+                        # A read has the same reason as a range that is too large. Rejected would say that a write had no effect.
+                        raise (Rejected("GRPC_8", error.message) if is_read else
+                               Unknown("UNKNOWN_OUTCOME", f"the request was applied, but {error.message}")) from None
                     if isinstance(error, Rejected) and error.reason not in SERVER_TROUBLE:
                         raise
                     self._trusted_until = 0
