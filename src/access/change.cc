@@ -135,6 +135,37 @@ ErrorId Change::revoke_permission(std::string_view name, ByteView key, ByteView 
   return write_record(role_record_key(name), encode(role));
 }
 
+// ---- Namespaces ----
+
+ErrorId Change::add_namespace(std::string_view name, keyspace::NamespaceRecord record) {
+  const Role* const found = rules_.role(name);
+  if (found == nullptr && rules_.roles().size() >= kRolesMax) return ErrorId::kTooManyRoles;
+  Role role = found == nullptr ? Role{.id = state_.revision} : *found;
+  Permission permission{.type = Permission::Type::kReadWrite, .key = record.prefix, .range_end = record.prefix};
+  ++permission.range_end.back();
+  std::erase_if(role.permissions, [&](const Permission& each) {
+    return each.key == permission.key && each.range_end == permission.range_end;
+  });
+  role.permissions.insert(std::ranges::upper_bound(role.permissions, permission.key, {}, &Permission::key), permission);
+  std::string value = encode(role);
+  if (role.permissions.size() > kPermissionsPerRoleMax || value.size() > kRoleBytesMax)
+    return ErrorId::kTooManyPermissions;
+  record.id = keyspace::NamespaceId(state_.revision);
+  closes_namespace_ = record.is_closed;
+  write_record(role_record_key(name), std::move(value));
+  return write_record(keyspace::namespace_record_key(name), keyspace::encode(record));
+}
+
+void Change::update_namespace(const keyspace::Namespace& space, const keyspace::NamespaceRecord& record) {
+  if (record == static_cast<const keyspace::NamespaceRecord&>(space)) return;
+  closes_namespace_ = record.is_closed && !space.is_closed;
+  write_record(keyspace::namespace_record_key(space.name), keyspace::encode(record));
+}
+
+void Change::delete_namespace(std::string_view name) {
+  write_record(keyspace::namespace_record_key(name), {});
+}
+
 // ---- The command ----
 
 ErrorId Change::write_record(const std::string& key, std::string value) {
@@ -146,7 +177,7 @@ ErrorId Change::write_record(const std::string& key, std::string value) {
 keyspace::InternalCommand Change::command() {
   using Kind = keyspace::InternalOperation::Kind;
   record_writes_[std::string(kStateRecordKey)] = encode(state_);
-  if (revokes_access_ && state_.enabled) {
+  if ((revokes_access_ && state_.enabled) || closes_namespace_) {
     record_writes_[std::string(keyspace::kAccessRulesVersionKey)] =
         keyspace::encode_number_record(rules_.version() + 1);
   }

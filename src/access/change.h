@@ -35,6 +35,11 @@ class Change {
   [[nodiscard]] ErrorId grant_permission(std::string_view name, const Permission& permission);
   [[nodiscard]] ErrorId revoke_permission(std::string_view name, ByteView key, ByteView range_end);
 
+  // Chooses the record's id, and lets the role of the same name, which is added if it is missing, use the prefix.
+  [[nodiscard]] ErrorId add_namespace(std::string_view name, keyspace::NamespaceRecord record);
+  void update_namespace(const keyspace::Namespace& space, const keyspace::NamespaceRecord& record);
+  void delete_namespace(std::string_view name);
+
   // Returns true if the change would have no effect.
   [[nodiscard]] bool is_no_op() const { return state_ == rules_.state(); }
   // This object must outlive the returned command.
@@ -49,6 +54,7 @@ class Change {
   const Rules& rules_;
   State state_;
   bool revokes_access_ = false;  // if set, commands that were checked before this change must fail after it
+  bool closes_namespace_ = false;  // the same, even while access control is disabled
   std::map<std::string, std::string> record_writes_;
 };
 

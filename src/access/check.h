@@ -16,6 +16,12 @@ class Check {
  public:
   // Allows everything, as while access control is disabled.
   Check() = default;
+  // The same, for a caller that counts as root although access control is disabled.
+  [[nodiscard]] static Check of_operator() {
+    Check check;
+    check.is_operator_ = true;
+    return check;
+  }
   // `rights` is null if the caller is not a known user. Every requirement then fails with `unknown_user_error`.
   Check(const keyspace::Tables& tables, const Rights* rights,
         keyspace::ErrorId unknown_user_error = keyspace::ErrorId::kPermissionDenied)
@@ -55,6 +61,11 @@ class Check {
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
   }
+  // Root is exempt from the limits of namespaces. Unlike allows_everything(), this is not true of everybody.
+  [[nodiscard]] bool is_root() const { return is_operator_ || (rights_ != nullptr && rights_->is_root); }
+  [[nodiscard]] keyspace::NamespaceId namespace_id() const {
+    return rights_ == nullptr ? keyspace::NamespaceId() : rights_->namespace_id;
+  }
   // Returns the caller's rights, or null if access control is disabled or the caller is not a known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
   // Returns the permitted key ranges that satisfied require_write_lease(), or nullopt if no lease was checked.
@@ -71,6 +82,7 @@ class Check {
   const Rights* rights_ = nullptr;
   keyspace::ErrorId unknown_user_error_ = keyspace::ErrorId::kNone;
   keyspace::ErrorId error_ = keyspace::ErrorId::kNone;
+  bool is_operator_ = false;
   std::string unmet_requirement_;
   std::optional<keyspace::KeySet> lease_key_ranges_;
 };

@@ -9,7 +9,7 @@ namespace conclave::access {
 void Rules::load(const keyspace::Tables& tables) {
   *this = Rules();
   const auto& records = tables.records();
-  for (const std::string_view prefix : {kStateRecordKey, kUserRecordPrefix, kRoleRecordPrefix}) {
+  for (const std::string_view prefix : {kStateRecordKey, kUserRecordPrefix, kRoleRecordPrefix, keyspace::kNamespaceRecordPrefix}) {
     for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
       on_record(tables, at->first);
     }
@@ -18,7 +18,8 @@ void Rules::load(const keyspace::Tables& tables) {
 
 // A record that cannot be decoded grants nothing.
 bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
-  if (key != kStateRecordKey && !key.starts_with(kUserRecordPrefix) && !key.starts_with(kRoleRecordPrefix))
+  const bool is_namespace = key.starts_with(keyspace::kNamespaceRecordPrefix);
+  if (key != kStateRecordKey && !key.starts_with(kUserRecordPrefix) && !key.starts_with(kRoleRecordPrefix) && !is_namespace)
     return false;
   const keyspace::Record* const record = tables.visible_record(key);
   const ByteView value = record == nullptr ? ByteView() : record->value;
@@ -33,6 +34,9 @@ bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
       user_names_by_id_[decoded.id] = name;
       users_[name] = std::move(decoded);
     }
+  } else if (is_namespace) {
+    const std::string name(key.substr(keyspace::kNamespaceRecordPrefix.size()));
+    if (!keyspace::decode(value, namespaces_[name])) namespaces_.erase(name);
   } else {
     const std::string name(key.substr(kRoleRecordPrefix.size()));
     if (!decode(value, roles_[name])) roles_.erase(name);
@@ -76,6 +80,13 @@ const Rights* Rules::rights(UserId id) const {
       if (permission.reads()) all.readable.add(permission.range());
       if (permission.writes()) all.writable.add(permission.range());
     }
+  }
+  for (const std::string& granted : all.roles) {
+    const auto found = namespaces_.find(granted);
+    if (all.is_root || found == namespaces_.end()) continue;
+    all.namespace_id = found->second.id;
+    all.is_namespace_closed = found->second.is_closed;
+    break;
   }
   return &all;
 }

@@ -23,6 +23,9 @@ struct Rights {
   uint64_t credentials_revision = 0;
   bool is_root = false;
   std::vector<std::string> roles;  // sorted by name
+  // The namespace that is named like one of the roles; the first, if there are several. Root belongs to none.
+  keyspace::NamespaceId namespace_id;
+  bool is_namespace_closed = false;
   keyspace::KeySet readable;
   keyspace::KeySet writable;
 };
@@ -54,6 +57,7 @@ class Rules {
   LogIndex last_change_index_;
   std::map<std::string, User, std::less<>> users_;
   std::map<std::string, Role, std::less<>> roles_;
+  std::map<std::string, keyspace::NamespaceRecord, std::less<>> namespaces_;
   std::unordered_map<UserId, std::string> user_names_by_id_;
   mutable std::unordered_map<UserId, Rights> rights_cache_;  // computed on first use after a change
 };

@@ -18,6 +18,22 @@ Refusal refusal_of(ErrorId error) {
       return {kResourceExhausted, "NO_SPACE", "the quota is used up; nothing was done: delete keys or raise the quota"};
     case ErrorId::kDiskFull:
       return {kResourceExhausted, "NO_SPACE", "the leader's disk is full; nothing was done: free some space there"};
+    case ErrorId::kNamespaceStoredBytes:
+      return {kResourceExhausted, "NO_SPACE",
+              "the namespace's quota is used up; nothing was done: delete keys or have the quota raised"};
+    case ErrorId::kNamespaceSessions:
+      return {kResourceExhausted, "NO_SPACE", "the namespace has reached its limit of sessions; nothing was done"};
+    case ErrorId::kNamespaceLeases:
+      return {kResourceExhausted, "NO_SPACE", "the namespace has reached its limit of leases; nothing was done"};
+    case ErrorId::kNamespaceWriteRate:
+      return {kResourceExhausted, "OVERLOADED", "the namespace writes faster than its write rate; nothing was done"};
+    case ErrorId::kNamespaceWatches:
+      return {kResourceExhausted, "OVERLOADED", "the namespace has reached its limit of watches on this server"};
+    case ErrorId::kNamespaceWaiters:
+      return {kResourceExhausted, "OVERLOADED",
+              "the namespace has reached its limit of waiters on this server; nothing was done"};
+    case ErrorId::kNamespaceClosed:
+      return {kPermissionDenied, "NAMESPACE_CLOSED", "the namespace is closed, as it is when it moves to another cluster"};
     case ErrorId::kCorrupt:
       return {kDataLoss, "CORRUPT", "the cluster refuses writes until an operator clears its CORRUPT alarm"};
     case ErrorId::kSessionExpired:

@@ -1,6 +1,6 @@
 conclave_library(conclave_keyspace
   SOURCES clearance.cc command.cc compare.cc condition_evaluator.cc conflicts.cc errors.cc execution.cc history_budget.cc interface.cc
-    internal_command.cc key_set.cc key_tree.cc key_tree_search.cc keyspace.cc
+    internal_command.cc key_set.cc key_tree.cc key_tree_search.cc keyspace.cc namespace_count.cc namespaces.cc
     pool.cc range_read.cc requests.cc snapshot.cc store.cc tables.cc txn_read.cc validate.cc watch_hub.cc
     watch_registry.cc watch_stream.cc wire.cc
   DEPENDS conclave_base conclave_proto)

@@ -13,7 +13,7 @@ constexpr uint8_t kHasLease = 8;
 constexpr uint8_t kHasRulesVersion = 16;
 constexpr uint8_t kHasUser = 32;
 constexpr uint8_t kHasLeaseKeys = 64;
-constexpr uint8_t kFlagsKnown = 127;
+constexpr uint8_t kHasOwner = 128;
 constexpr uint8_t kKindReserved = 8;
 
 }  // namespace
@@ -28,6 +28,7 @@ void encode_header(const CommandHeader& header, std::string& out) {
   if (header.rules_version != 0) flags |= kHasRulesVersion;
   if (header.user != 0) flags |= kHasUser;
   if (header.lease_keys) flags |= kHasLeaseKeys;
+  if (header.owner.is_set()) flags |= kHasOwner;
   writer.fixed(kFormatVersion);
   writer.fixed(static_cast<uint8_t>(header.kind));
   writer.fixed(flags);
@@ -49,6 +50,7 @@ void encode_header(const CommandHeader& header, std::string& out) {
   if (flags & kHasRulesVersion) writer.varint(header.rules_version);
   if (flags & kHasUser) writer.varint(header.user);
   if (header.lease_keys) writer.sized(*header.lease_keys);
+  if (flags & kHasOwner) writer.varint(header.owner.value());
 }
 
 SharedBytes encode_command(const CommandHeader& header, ByteView body) {
@@ -63,7 +65,7 @@ bool decode_command(ByteView bytes, Command& out) {
   uint8_t kind = reader.fixed<uint8_t>();
   uint8_t flags = reader.fixed<uint8_t>();
   bool kind_known = kind >= 1 && kind <= static_cast<uint8_t>(CommandKind::kInternal) && kind != kKindReserved;
-  if (!reader.ok() || version != kFormatVersion || !kind_known || (flags & ~kFlagsKnown) != 0) {
+  if (!reader.ok() || version != kFormatVersion || !kind_known) {
     return false;
   }
   CommandHeader& header = out.header;
@@ -102,6 +104,10 @@ bool decode_command(ByteView bytes, Command& out) {
     if (header.user == 0) reader.reject();
   }
   if (flags & kHasLeaseKeys) header.lease_keys = reader.sized();
+  if (flags & kHasOwner) {
+    header.owner = NamespaceId(reader.varint());
+    if (!header.owner.is_set()) reader.reject();
+  }
   out.body = reader.rest();
   return reader.ok();
 }

@@ -4,7 +4,7 @@
 //
 //   u8 version = 1, u8 kind, u8 flags, then the fields selected by the flags, each a varint:
 //   origin: node, boot, request | session: id, incarnation, sequence | term | lease: id as two's complement, ttl ms
-//   | rules | user | lease keys: length-prefixed
+//   | rules | user | lease keys: length-prefixed | owner
 //   then the body up to the end.
 #pragma once
 
@@ -14,6 +14,7 @@
 
 #include "base/bytes.h"
 #include "base/types.h"
+#include "keyspace/namespaces.h"
 
 namespace conclave::keyspace {
 
@@ -58,6 +59,8 @@ struct CommandHeader {
   uint64_t user = 0;
   // An encoded KeySet: the command has no effect unless the keys of all leases that it names lie within it.
   std::optional<ByteView> lease_keys;
+  // The namespace of the lease or session that the command creates. It is set from feature level 7 on.
+  NamespaceId owner;
   friend bool operator==(const CommandHeader&, const CommandHeader&) = default;
 };
 

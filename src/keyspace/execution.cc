@@ -145,6 +145,13 @@ ErrorId Execution::prepare_body() {
       if (error != ErrorId::kNone) return error;
       if (!header_.lease.is_set()) return ErrorId::kMalformed;
       internal({.kind = InternalOperation::Kind::kLeaseGrant, .lease = header_.lease, .milliseconds = header_.ttl_ms});
+      if (header_.owner.is_set()) {
+        owner_record_key_ = owner_record_key(header_.owner, header_.lease, false);
+        internal({.kind = InternalOperation::Kind::kRecordPut,
+                  .key = owner_record_key_,
+                  .value = kOwnerRecordValue,
+                  .lease = header_.lease});
+      }
       if (builds_response_) {
         append_int64_field(reply_.body, 2, header_.lease.value());
         append_int64_field(reply_.body, 3, header_.ttl_ms / 1000);
@@ -192,6 +199,11 @@ ErrorId Execution::prepare_body() {
         tables_.put_record(key, encode_number_record(header_.user), open.lease, reply_.index);
         effects_.records.push_back({.key = std::move(key)});
       }
+      if (header_.owner.is_set()) {
+        std::string key = owner_record_key(header_.owner, open.lease, true);
+        tables_.put_record(key, kOwnerRecordValue, open.lease, reply_.index);
+        effects_.records.push_back({.key = std::move(key)});
+      }
       return ErrorId::kNone;
     }
     case CommandKind::kInternal:
@@ -231,6 +243,10 @@ bool Execution::run(uint32_t& units) {
         break;
       case Stage::kCleanLeases:
         if (!clean_leases(units)) return false;
+        stage_ = Stage::kCountNamespaces;
+        break;
+      case Stage::kCountNamespaces:
+        if (!namespace_count_.run(store_, tables_, units)) return false;
         finish(ErrorId::kNone);
         if (response_too_large_) reply_.error = ErrorId::kAppliedButResponseTooLarge;
         break;
@@ -644,6 +660,11 @@ bool Execution::clean_keys(uint32_t& units) {
     if (before != nullptr && before->lease() != 0 && event->key->head->lease() != before->lease()) {
       Lease* lease = tables_.lease(LeaseId(before->lease()));
       if (lease != nullptr) lease->keys.erase(event->key);
+    }
+    if (Namespaces& namespaces = tables_.namespaces(); !namespaces.empty()) {
+      const ByteView key = event->key->bytes();
+      if (before != nullptr && !before->is_tombstone()) namespaces.add_key(key, before->value().size(), -1);
+      if (!event->is_tombstone()) namespaces.add_key(key, event->value().size(), 1);
     }
     watch_hub_.dispatch(event, units);
     ++next_event_to_clean_;

@@ -14,6 +14,7 @@
 #include "keyspace/condition_evaluator.h"
 #include "keyspace/internal_command.h"
 #include "keyspace/limits.h"
+#include "keyspace/namespace_count.h"
 #include "keyspace/range_read.h"
 #include "keyspace/requests.h"
 #include "keyspace/store.h"
@@ -66,7 +67,7 @@ class Execution {
   [[nodiscard]] const Effects& effects() const { return effects_; }
 
  private:
-  enum class Stage : uint8_t { kEvaluateConditions, kCheck, kExecute, kCleanKeys, kCleanLeases, kDone };
+  enum class Stage : uint8_t { kEvaluateConditions, kCheck, kExecute, kCleanKeys, kCleanLeases, kCountNamespaces, kDone };
   enum class BodyKind : uint8_t { kSingle, kTxn, kInternal, kExpire };
   // The stack frame of a possibly nested transaction that is being executed.
   struct TxnFrame {
@@ -123,6 +124,7 @@ class Execution {
   SharedBytes command_bytes_;  // keeps alive the bytes that the parsed command points to
   CommandHeader header_;
   ByteView request_body_;
+  std::string owner_record_key_;  // for a lease grant, whose operations point to it
   ParsedTxn parsed_txn_;
   InternalCommand internal_command_;
   int64_t write_revision_ = 0;  // the revision of the next events written
@@ -148,6 +150,7 @@ class Execution {
   uint64_t first_event_ordinal_ = 0;
   uint64_t next_event_to_clean_ = 0;
   size_t next_lease_to_clean_ = 0;
+  NamespaceCount namespace_count_;
 };
 
 }  // namespace conclave::keyspace

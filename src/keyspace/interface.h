@@ -58,6 +58,7 @@ class View {
   virtual void scan_lease_records(LeaseId id, ByteView from, size_t count,
                                   const std::function<bool(ByteView key, const Record&)>& visit) const = 0;
   [[nodiscard]] virtual const Session* session(SessionId id) const = 0;
+  [[nodiscard]] virtual const Namespaces& namespaces() const = 0;
 };
 
 // The changes made by one log entry. Valid only during Observer::on_applied().
@@ -98,6 +99,7 @@ class KeyspaceView final : public View {
   void scan_lease_records(LeaseId id, ByteView from, size_t count,
                           const std::function<bool(ByteView key, const Record&)>& visit) const override;
   [[nodiscard]] const Session* session(SessionId id) const override { return keyspace_.session(id); }
+  [[nodiscard]] const Namespaces& namespaces() const override { return keyspace_.namespaces(); }
 
  private:
   const Keyspace& keyspace_;

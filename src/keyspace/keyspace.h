@@ -71,6 +71,7 @@ class Keyspace {
   [[nodiscard]] std::vector<std::string> lease_keys(LeaseId id, ByteView from, size_t count) const;
   [[nodiscard]] const Session* session(SessionId id) const { return tables_.visible_session(id); }
   [[nodiscard]] const Record* system_record(ByteView key) const { return tables_.visible_record(key); }
+  [[nodiscard]] const Namespaces& namespaces() const { return tables_.namespaces(); }
   [[nodiscard]] Tables& tables() { return tables_; }
   [[nodiscard]] const Tables& tables() const { return tables_; }
 

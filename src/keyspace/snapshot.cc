@@ -279,6 +279,8 @@ Status SnapshotLoader::finish() {
   if (!keyspace_.store_.finish_load(revision_, compaction_revision_, event_digest_)) {
     return fail(ErrorCode::kMalformed, "snapshot: events out of order");
   }
+  NamespaceCount count;
+  for (uint32_t units = UINT32_MAX; !count.run(keyspace_.store_, keyspace_.tables_, units);) units = UINT32_MAX;
   keyspace_.applied_index_ = index_;
   keyspace_.applying_index_ = index_;
   keyspace_.watch_hub_.mark_all_dispatched();

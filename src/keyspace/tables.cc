@@ -182,6 +182,9 @@ void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex i
   const auto [at, added] = records_.try_emplace(key);
   Record& record = at->second;
   record_bytes_ += (added ? key.size() : 0) + value.size() - record.value.size();
+  if (!added) namespaces_.add_record(key, record.value.size(), -1);
+  namespaces_.add_record(key, value.size(), 1);
+  if (name.starts_with(kNamespaceRecordPrefix)) namespaces_.define(name.substr(kNamespaceRecordPrefix.size()), value);
   if (record.lease != lease) {
     auto old = leases_.find(record.lease);
     if (old != leases_.end()) old->second.records.erase(key);
@@ -202,6 +205,8 @@ void Tables::erase_record(ByteView name) {
   auto lease = leases_.find(at->second.lease);
   if (lease != leases_.end()) lease->second.records.erase(key);
   record_bytes_ -= key.size() + at->second.value.size();
+  namespaces_.add_record(key, at->second.value.size(), -1);
+  if (key.starts_with(kNamespaceRecordPrefix)) namespaces_.define(key.substr(kNamespaceRecordPrefix.size()), {});
   records_.erase(at);
   if (key == kAccessRulesVersionKey) access_rules_version_ = 0;
   after_change(TableKind::kRecord, key);

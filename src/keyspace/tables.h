@@ -18,6 +18,7 @@
 #include "base/bytes.h"
 #include "base/types.h"
 #include "keyspace/limits.h"
+#include "keyspace/namespaces.h"
 #include "keyspace/version.h"
 
 namespace conclave::keyspace {
@@ -120,6 +121,8 @@ class Tables {
   [[nodiscard]] uint64_t record_bytes() const { return record_bytes_; }
   // Returns the version of the access rules (clearance.h). It is cached because every command is checked against it.
   [[nodiscard]] uint64_t rules_version() const { return access_rules_version_; }
+  [[nodiscard]] const Namespaces& namespaces() const { return namespaces_; }
+  [[nodiscard]] Namespaces& namespaces() { return namespaces_; }
   [[nodiscard]] bool is_visible(const Lease& lease) const {
     return command_committed_ ? !lease.is_being_revoked : !lease.is_being_granted;
   }
@@ -167,6 +170,7 @@ class Tables {
   std::map<std::string, Record, std::less<>> records_;
   uint64_t record_bytes_ = 0;
   uint64_t access_rules_version_ = 0;
+  Namespaces namespaces_;
   bool command_committed_ = true;
   uint64_t digest_ = 0;
   std::vector<TablesSnapshot*> open_snapshots_;

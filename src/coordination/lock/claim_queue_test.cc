@@ -44,6 +44,7 @@ class CountingView final : public keyspace::View {
   void scan_lease_records(LeaseId, ByteView, size_t,
                           const std::function<bool(ByteView, const keyspace::Record&)>&) const override {}
   const keyspace::Session* session(SessionId id) const override { return view_.session(id); }
+  const keyspace::Namespaces& namespaces() const override { return view_.namespaces(); }
   mutable int oldest_lookups = 0;
 
  private:

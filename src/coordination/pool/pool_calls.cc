@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <google/protobuf/util/message_differencer.h>
 
+#include "coordination/namespace_room.h"
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/pool/pools.h"
@@ -120,10 +121,8 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
     } else if (is_queue(view(), pool())) {
       fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {
-      size_t count = 0;
-      pools().for_each([&](const std::string&, const Planner&) { ++count; });
-      if (count >= kPoolsMax) {
-        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the limit of 1,000 pools is reached"));
+      if (room_for(view(), keyspace::Limit::kPools, pool()) <= 0) {
+        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the namespace has reached its limit of pools, which is at most 1,000"));
       } else {
         write_command(encode_create_pool(pool(), request().settings()));
       }

@@ -81,12 +81,27 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   clean_up_owners(command);
   queues_to_plan_.merge(queues_behind_suspects_);
   queues_behind_suspects_.clear();
-  while (command.events_left > 0 && !queues_to_plan_.empty()) {
-    const std::string name = *queues_to_plan_.begin();
-    if (!assign_next(name, command)) queues_to_plan_.erase(name);
-  }
+  assign_in_turns(command);
   if (in_flight_changes_.empty()) return std::nullopt;
   return command.builder.build();
+}
+
+// Namespaces take turns task by task, however many queues each has.
+void Queues::assign_in_turns(Command& out) {
+  std::map<keyspace::NamespaceId, std::deque<std::string>> lines;
+  for (const std::string& name : queues_to_plan_) lines[id_of(out.view.namespaces().of_name(name))].push_back(name);
+  while (out.events_left > 0 && !lines.empty()) {
+    auto line = lines.upper_bound(last_served_namespace_);
+    if (line == lines.end()) line = lines.begin();
+    std::deque<std::string>& names = line->second;
+    if (assign_next(names.front(), out)) {
+      last_served_namespace_ = line->first;
+      continue;
+    }
+    queues_to_plan_.erase(names.front());
+    names.pop_front();
+    if (names.empty()) lines.erase(line);
+  }
 }
 
 void Queues::clean_up_owners(Command& out) {

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "base/mark.h"
+#include "coordination/namespace_room.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_refusals.h"
@@ -76,7 +77,7 @@ void add_queue_declaration(const keyspace::View& view, const std::string& queue,
   }
   command.if_create_revision(key, Revision());
   // At the limit the task is still wanted: a worker declares the queue when there is room again.
-  if (count_queues(view) < kQueuesMax) command.put(key, kNoQueueSettings, {});
+  if (room_for(view, keyspace::Limit::kQueues, queue) > 0) command.put(key, kNoQueueSettings, {});
 }
 
 // Guards the state that decides whether a task of this name is a duplicate.

@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include "coordination/namespace_room.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_commands.h"
@@ -106,7 +107,7 @@ class CreateQueueCall final : public QueueSettingsCall<v1::CreateQueue> {
     const v1::QueueSettings present = queues().settings_of(view(), queue());
     v1::QueueSettings wanted = request().settings();
     if (!wanted.has_paused()) wanted.set_paused(present.paused());
-    if (!existed_ && count_queues(view()) >= kQueuesMax) {
+    if (!existed_ && room_for(view(), keyspace::Limit::kQueues, queue()) <= 0) {
       fail(native_error(kTooManyQueues));
     } else if (text_without_pause(present) == kNoQueueSettings ||
                text_without_pause(present) == text_without_pause(wanted)) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/mark.h"
+#include "coordination/namespace_room.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_records.h"
@@ -80,12 +81,12 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
   if (consume.capacity() == 0) return command.erase_record(record_key);
   Refusal refusal;
   if (backend_.feature_level() < kQueuesFeatureLevel) refusal = kQueuesNotEnabled;
-  size_t queues = count_queues(view);
+  std::map<const keyspace::Namespace*, int64_t> added;
   for (const std::string& queue : consume.queues()) {
     const std::string key = queue_key(queue);
     const std::optional<keyspace::KeyValue> declared = view.get(key);
     if (view.get(pool_key(queue))) refusal = kIsAPool;
-    if (!declared && ++queues > kQueuesMax) refusal = kTooManyQueues;
+    if (!declared && ++added[view.namespaces().of_name(queue)] > room_for(view, keyspace::Limit::kQueues, queue)) refusal = kTooManyQueues;
     command.if_create_revision(pool_key(queue), Revision())
         .if_create_revision(key, declared ? declared->create : Revision());
     // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.

@@ -17,6 +17,6 @@ inline constexpr Refusal kKeyIsNoTask{keyspace::GrpcCode::kFailedPrecondition, "
                                       "a key of that name has a lease, so it is a group's member or a lock's claim"};
 inline constexpr Refusal kTooManyQueues{
     keyspace::GrpcCode::kResourceExhausted, "TOO_MANY_QUEUES",
-    "the limit of 1,000 queues is reached: remove unused ones with `conclave queue delete`"};
+    "the namespace has reached its limit of queues, which is at most 1,000: remove unused ones with `conclave queue delete`"};
 
 }  // namespace conclave::coordination

@@ -154,6 +154,7 @@ class Queues {
   [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view,
                                                              uint64_t feature_level);
   void clean_up_owners(Command& out);
+  void assign_in_turns(Command& out);
   // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
   [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
   [[nodiscard]] Choice choose_task(Instant now, LeaseId lease);
@@ -178,6 +179,7 @@ class Queues {
   std::vector<InFlightChange> in_flight_changes_;
   std::set<std::pair<Instant, std::string>> rate_deadlines_;
   std::set<std::string> queues_behind_suspects_;  // queues that a draining consumer has passed over
+  keyspace::NamespaceId last_served_namespace_;
   bool may_have_no_queue_ = false;                // if so, the sequencer's record has to go
 
   // These fields track the progress of a rebuild.
