@@ -9,7 +9,8 @@ namespace conclave::access {
 void Rules::load(const keyspace::Tables& tables) {
   *this = Rules();
   const auto& records = tables.records();
-  for (const std::string_view prefix : {kStateRecordKey, kUserRecordPrefix, kRoleRecordPrefix, keyspace::kNamespaceRecordPrefix}) {
+  for (const std::string_view prefix :
+       {kStateRecordKey, kUserRecordPrefix, kRoleRecordPrefix, keyspace::kNamespaceRecordPrefix}) {
     for (auto at = records.lower_bound(prefix); at != records.end() && at->first.starts_with(prefix); ++at) {
       on_record(tables, at->first);
     }
@@ -19,7 +20,8 @@ void Rules::load(const keyspace::Tables& tables) {
 // A record that cannot be decoded grants nothing.
 bool Rules::on_record(const keyspace::Tables& tables, ByteView key) {
   const bool is_namespace = key.starts_with(keyspace::kNamespaceRecordPrefix);
-  if (key != kStateRecordKey && !key.starts_with(kUserRecordPrefix) && !key.starts_with(kRoleRecordPrefix) && !is_namespace)
+  if (key != kStateRecordKey && !key.starts_with(kUserRecordPrefix) && !key.starts_with(kRoleRecordPrefix) &&
+      !is_namespace)
     return false;
   const keyspace::Record* const record = tables.visible_record(key);
   const ByteView value = record == nullptr ? ByteView() : record->value;

@@ -9,9 +9,9 @@ conclave_library(conclave_api
     etcd/watch.cc json.cc methods.cc monitoring/claim_history.cc monitoring/grpc_services.cc monitoring/http.cc
     monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc
-    native/sessions_host.cc service.cc
+    native/sessions_host.cc namespaces/accounts.cc namespaces/fair_writes.cc namespaces/limiter.cc service.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc)
+  BATCHED APART cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc namespaces/limiter.cc)
 
 conclave_test(api_test
   SOURCES auth/access_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc native/groups_test.cc native/inspection_test.cc json_test.cc

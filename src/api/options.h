@@ -13,6 +13,7 @@
 #include "base/types.h"
 #include "coordination/forced_action.h"
 #include "coordination/sessions_options.h"
+#include "node/write_window.h"
 
 namespace conclave::api {
 
@@ -83,6 +84,8 @@ struct ServiceOptions {
   std::function<void(const ForcedAction&)> on_forced_action;
   // The interval of watch progress notifications, with etcd's default. Zero disables them.
   Duration watch_progress_interval = std::chrono::minutes(10);
+  // The window that namespaces share (namespaces/fair_writes.h).
+  node::WriteWindow::Options fair_window{.period = std::chrono::milliseconds(50)};
   AccessOptions access;
   coordination::SessionsOptions sessions;
 };

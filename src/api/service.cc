@@ -82,11 +82,13 @@ void Service::on_write_applied(node::RequestId request_id, const keyspace::Reply
 
 void Service::on_write_refused(node::RequestId request_id, node::RequestRefusal refusal) {
   ++context_.metrics().writes_failed;
+  context_.requests().on_write_failed(request_id);
   refuse(request_id, error_of(refusal));
 }
 
 void Service::on_write_unknown(node::RequestId request_id) {
   ++context_.metrics().writes_failed;
+  context_.requests().on_write_failed(request_id);
   // etcd also reports an unknown outcome as a timeout. The write may still take effect.
   refuse(request_id, keyspace::ErrorId::kTimeout);
 }

@@ -33,7 +33,8 @@ Refusal refusal_of(ErrorId error) {
       return {kResourceExhausted, "OVERLOADED",
               "the namespace has reached its limit of waiters on this server; nothing was done"};
     case ErrorId::kNamespaceClosed:
-      return {kPermissionDenied, "NAMESPACE_CLOSED", "the namespace is closed, as it is when it moves to another cluster"};
+      return {kPermissionDenied, "NAMESPACE_CLOSED",
+              "the namespace is closed, as it is when it moves to another cluster"};
     case ErrorId::kCorrupt:
       return {kDataLoss, "CORRUPT", "the cluster refuses writes until an operator clears its CORRUPT alarm"};
     case ErrorId::kSessionExpired:

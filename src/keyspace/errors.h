@@ -126,14 +126,14 @@ enum class GrpcCode : uint8_t {
   X(kAuthNameTooLong, kInvalidArgument, "the name of a user or role has at most 256 bytes")                        \
   X(kTooManyUsers, kFailedPrecondition, "a cluster has at most 10,000 users")                                      \
   X(kTooManyRoles, kFailedPrecondition, "a cluster has at most 10,000 roles, and a user at most 1,000")            \
-  X(kTooManyPermissions, kFailedPrecondition, "a role has at most 1,000 permissions, of 1 MiB together") \
-  /* Namespaces, with the texts that etcd's clients know. */ \
-  X(kNamespaceStoredBytes, kResourceExhausted, "etcdserver: mvcc: database space exceeded") \
-  X(kNamespaceSessions, kResourceExhausted, "etcdserver: mvcc: database space exceeded") \
-  X(kNamespaceLeases, kResourceExhausted, "etcdserver: mvcc: database space exceeded") \
-  X(kNamespaceWriteRate, kResourceExhausted, "etcdserver: too many requests") \
-  X(kNamespaceWatches, kResourceExhausted, "etcdserver: too many requests") \
-  X(kNamespaceWaiters, kResourceExhausted, "etcdserver: too many requests") \
+  X(kTooManyPermissions, kFailedPrecondition, "a role has at most 1,000 permissions, of 1 MiB together")           \
+  /* Namespaces, with the texts that etcd's clients know. */                                                       \
+  X(kNamespaceStoredBytes, kResourceExhausted, "etcdserver: mvcc: database space exceeded")                        \
+  X(kNamespaceSessions, kResourceExhausted, "etcdserver: mvcc: database space exceeded")                           \
+  X(kNamespaceLeases, kResourceExhausted, "etcdserver: mvcc: database space exceeded")                             \
+  X(kNamespaceWriteRate, kResourceExhausted, "etcdserver: too many requests")                                      \
+  X(kNamespaceWatches, kResourceExhausted, "etcdserver: too many requests")                                        \
+  X(kNamespaceWaiters, kResourceExhausted, "etcdserver: too many requests")                                        \
   X(kNamespaceClosed, kPermissionDenied, "etcdserver: permission denied")
 
 enum class ErrorId : uint8_t {

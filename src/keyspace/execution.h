@@ -67,7 +67,15 @@ class Execution {
   [[nodiscard]] const Effects& effects() const { return effects_; }
 
  private:
-  enum class Stage : uint8_t { kEvaluateConditions, kCheck, kExecute, kCleanKeys, kCleanLeases, kCountNamespaces, kDone };
+  enum class Stage : uint8_t {
+    kEvaluateConditions,
+    kCheck,
+    kExecute,
+    kCleanKeys,
+    kCleanLeases,
+    kCountNamespaces,
+    kDone
+  };
   enum class BodyKind : uint8_t { kSingle, kTxn, kInternal, kExpire };
   // The stack frame of a possibly nested transaction that is being executed.
   struct TxnFrame {

@@ -33,7 +33,8 @@ bool NamespaceCount::run(const Store& store, Tables& tables, uint32_t& units) {
     const std::vector<CountedRange> ranges = ranges_of(*space);
     for (; ranges_done_ < ranges.size(); ++ranges_done_) {
       const auto& [prefix, has_records] = ranges[ranges_done_];
-      if (!(has_records ? count_records(tables, prefix, units) : count_keys(store, tables, prefix, units))) return false;
+      if (!(has_records ? count_records(tables, prefix, units) : count_keys(store, tables, prefix, units)))
+        return false;
       resume_key_.clear();
     }
     ranges_done_ = 0;

@@ -49,8 +49,8 @@ std::string owner_record_prefix(NamespaceId owner) {
 }
 
 std::string owner_record_key(NamespaceId owner, LeaseId lease, bool is_session) {
-  return fmt::format("{}{:x}{}{:x}", kOwnerRecordPrefix, owner.value(), is_session ? kSessionOwnerPart : kLeaseOwnerPart,
-                     static_cast<uint64_t>(lease.value()));
+  return fmt::format("{}{:x}{}{:x}", kOwnerRecordPrefix, owner.value(),
+                     is_session ? kSessionOwnerPart : kLeaseOwnerPart, static_cast<uint64_t>(lease.value()));
 }
 
 // ---- Usage ----

@@ -22,6 +22,7 @@ struct Caller {
   Kind kind = Kind::kAnonymous;
   access::UserId user = 0;
   uint64_t credentials_revision = 0;  // the user's credential revision at the time of the login
+  bool is_operator = false;           // it counts as root for namespaces while access control is disabled
   std::string name;
   std::string secret;
 };

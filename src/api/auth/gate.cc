@@ -4,6 +4,7 @@
 #include <cctype>
 
 #include "api/auth/reserved.h"
+#include "api/namespaces/limiter.h"
 #include "base/base64.h"
 #include "keyspace/clearance.h"
 
@@ -31,6 +32,11 @@ Caller caller_by_password(std::string_view encoded) {
   return {.kind = Caller::Kind::kPassword, .name = pair.substr(0, colon), .secret = pair.substr(colon + 1)};
 }
 
+access::Check check_of(const keyspace::Tables& tables, const access::Rights* rights, ErrorId unknown_user_error) {
+  if (rights != nullptr && rights->is_namespace_closed) return {tables, nullptr, ErrorId::kNamespaceClosed};
+  return {tables, rights, unknown_user_error};
+}
+
 }  // namespace
 
 // The header stays unchanged until access control is first enabled, so that older builds can still read the command.
@@ -38,12 +44,15 @@ void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
   header.rules_version = is_access_checked_ || rules == 0 ? rules_ : keyspace::kAnyRulesVersion;
   header.user = lease_key_ranges_ || header.kind == CommandKind::kSessionOpen ? user_ : 0;
   header.lease_keys = lease_key_ranges_;
+  const bool creates_lease = header.kind == CommandKind::kLeaseGrant || header.kind == CommandKind::kSessionOpen;
+  header.owner = creates_lease ? namespace_id_ : keyspace::NamespaceId();
 }
 
 // ---- State changes ----
 
 void Gate::load(const keyspace::Keyspace& keyspace) {
   rules_.load(keyspace.tables());
+  accounts_.refresh(keyspace.namespaces());
   tokens_.clear();
 }
 
@@ -51,6 +60,7 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
   bool changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
     changed |= rules_.on_record(keyspace.tables(), record.key);
+    if (record.key.starts_with(keyspace::kNamespaceRecordPrefix)) accounts_.refresh(keyspace.namespaces());
     if (record.deleted && record.key.starts_with(keyspace::kTokenKeyRecordPrefix)) tokens_.clear();
   }
   return changed;
@@ -60,7 +70,10 @@ bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effect
 
 Caller Gate::identify(const net::ServerCall& wire) const {
   const net::ClientIdentity identity = wire.identity();
-  if (identity.is_local) return {.kind = Caller::Kind::kVerifiedUser, .user = access::kAdminSocketUser};
+  if (identity.is_local)
+    return {.kind = Caller::Kind::kVerifiedUser, .user = access::kAdminSocketUser, .is_operator = true};
+  if (!rules_.enabled() && accounts_.has_namespaces() && wire.header("conclave-operator") == "true")
+    return {.is_operator = true};
   std::string_view token = wire.header("token");
   if (token.empty()) {
     token = wire.header("authorization");
@@ -74,7 +87,7 @@ Caller Gate::identify(const net::ServerCall& wire) const {
 }
 
 access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
-  if (!rules_.enabled()) return {};
+  if (!rules_.enabled()) return caller.is_operator ? access::Check::of_operator() : access::Check();
   if (caller.kind == Caller::Kind::kToken) tokens_.verify(keyspace, caller);
   const keyspace::Tables& tables = keyspace.tables();
   const access::Rights* rights = nullptr;
@@ -82,7 +95,7 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
     case Caller::Kind::kAnonymous:
       return {tables, nullptr, ErrorId::kUserEmpty};
     case Caller::Kind::kCertificate:
-      return {tables, rules_.rights(caller.name), ErrorId::kPermissionDenied};
+      return check_of(tables, rules_.rights(caller.name), ErrorId::kPermissionDenied);
     case Caller::Kind::kPassword:
       // The password is unverified because access control was enabled during the call. The client's retry verifies it.
       return {tables, nullptr, ErrorId::kAuthOldRevision};
@@ -97,20 +110,27 @@ access::Check Gate::check(const keyspace::Keyspace& keyspace, Caller& caller) {
     case Caller::Kind::kInvalid:
       break;
   }
-  return {tables, rights, ErrorId::kInvalidAuthToken};
+  return check_of(tables, rights, ErrorId::kInvalidAuthToken);
 }
 
 // ---- Writes ----
 
 Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& check, const Proposal& proposal) {
-  // Check access before the quota, so that a caller without permission cannot raise the NOSPACE alarm.
-  if (check.require_command(proposal.kind, proposal.canonical).allows()) {
-    if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
-    if (is_refused_under(memory_pressure_, proposal.kind, proposal.canonical, proposal.quota_class)) {
-      return std::unexpected(ErrorId::kTooManyRequests);
-    }
+  // Check access and namespaces before the quota, so that a caller whom they refuse cannot raise the NOSPACE alarm.
+  Admission permit = permit_for(check.require_command(proposal.kind, proposal.canonical), proposal.retries);
+  if (!permit) return permit;
+  if (accounts_.has_namespaces()) {
+    auto charge =
+        charge_for(clock_.now(), keyspace, accounts_, check, {proposal.kind, proposal.canonical, proposal.quota_class});
+    if (!charge) return std::unexpected(charge.error());
+    permit->charge_ = std::move(*charge);
+    permit->namespace_id_ = check.namespace_id();
   }
-  return permit_for(check, proposal.retries);
+  if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
+  if (is_refused_under(memory_pressure_, proposal.kind, proposal.canonical, proposal.quota_class)) {
+    return std::unexpected(ErrorId::kTooManyRequests);
+  }
+  return permit;
 }
 
 Gate::Admission Gate::admit_administration(access::Check& check, uint32_t retries) const {

@@ -15,7 +15,9 @@
 #include "api/auth/verified_tokens.h"
 #include "api/call/memory_pressure.h"
 #include "api/cluster/alarms.h"
+#include "api/namespaces/accounts.h"
 #include "base/bytes.h"
+#include "env/clock.h"
 #include "keyspace/command.h"
 #include "keyspace/errors.h"
 #include "keyspace/keyspace.h"
@@ -29,6 +31,7 @@ class Permit {
 
   // A checked command fails with kAuthOldRevision if a permission is revoked before the command is applied.
   [[nodiscard]] bool is_access_checked() const { return is_access_checked_; }
+  [[nodiscard]] const Charge& charge() const { return charge_; }
   // Adds the conditions that the state machine must confirm. `rules` is the current version of the access rules. This
   // permit must outlive the header.
   void stamp(keyspace::CommandHeader& header, uint64_t rules) const;
@@ -40,7 +43,9 @@ class Permit {
   bool is_access_checked_ = false;
   uint64_t rules_ = 0;
   access::UserId user_ = 0;
+  keyspace::NamespaceId namespace_id_;
   std::optional<std::string> lease_key_ranges_;
+  Charge charge_;
 };
 
 // A command that is submitted to the gate.
@@ -55,7 +60,7 @@ struct Proposal {
 class Gate {
  public:
   using Admission = std::expected<Permit, keyspace::ErrorId>;
-  explicit Gate(Alarms& alarms) : alarms_(alarms) {}
+  Gate(Alarms& alarms, env::Clock& clock) : alarms_(alarms), clock_(clock) {}
 
   // ---- State changes ----
   void load(const keyspace::Keyspace& keyspace);
@@ -63,6 +68,7 @@ class Gate {
   bool on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects);
   [[nodiscard]] const access::Rules& rules() const { return rules_; }
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
+  [[nodiscard]] const Accounts& accounts() const { return accounts_; }
   void set_memory_pressure(MemoryPressure pressure) { memory_pressure_ = pressure; }
   [[nodiscard]] MemoryPressure memory_pressure() const { return memory_pressure_; }
   // The largest response that there is memory to build as a whole.
@@ -88,6 +94,8 @@ class Gate {
   [[nodiscard]] Admission permit_for(const access::Check& check, uint32_t retries) const;
 
   Alarms& alarms_;
+  env::Clock& clock_;
+  Accounts accounts_;
   access::Rules rules_;
   VerifiedTokens tokens_;
   MemoryPressure memory_pressure_ = MemoryPressure::kNone;

@@ -113,6 +113,7 @@ void Context::run_low_priority_work() {
 void Context::turn_end(Instant now) {
   turn_requested_ = false;
   timers_.fire_due(now);
+  if (requests_.fair_writes().run(now)) request_turn();
   token_keys_->turn_end(now);
   has_background_work_ = keyspace().run_background_slice();
   stream_pump_.run(keyspace().watch_hub(), kStreamUnitsPerTurn);

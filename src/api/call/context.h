@@ -5,6 +5,7 @@
 // results, and then turn_end() runs.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <expected>
 #include <map>
@@ -110,7 +111,7 @@ class Context {
   void before_state_replaced();
   void on_state_loaded();
   void turn_end(Instant now);
-  [[nodiscard]] Instant next_deadline() const { return timers_.next_deadline(); }
+  [[nodiscard]] Instant next_deadline() const { return std::min(timers_.next_deadline(), requests_.next_deadline()); }
   [[nodiscard]] bool has_work() const {
     return turn_requested_ || jobs_.has_work() || has_background_work_ || stream_pump_.has_work();
   }
@@ -130,8 +131,8 @@ class Context {
   StreamPump stream_pump_;
   coordination::Ages ages_;
   Alarms alarms_;
-  Gate gate_{alarms_};
-  ReplicaRequests requests_{replica_, clock_, gate_};
+  Gate gate_{alarms_, clock_};
+  ReplicaRequests requests_{replica_, clock_, gate_, options_.fair_window};
   Audit audit_{options_.access};
   std::unique_ptr<Logins> logins_;
   std::unique_ptr<TokenKeys> token_keys_;

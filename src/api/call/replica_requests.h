@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 #include "api/auth/gate.h"
+#include "api/namespaces/fair_writes.h"
 #include "env/clock.h"
 #include "keyspace/internal_command.h"
 #include "node/replica.h"
@@ -28,10 +29,11 @@ class Waiter {
   virtual void on_refused(node::RequestId request_id, keyspace::ErrorId error) = 0;
 };
 
-class ReplicaRequests {
+class ReplicaRequests final : private FairWrites::Sink {
  public:
-  ReplicaRequests(node::Replica& replica, env::Clock& clock, const Gate& gate)
-      : replica_(replica), clock_(clock), gate_(gate) {}
+  ReplicaRequests(node::Replica& replica, env::Clock& clock, const Gate& gate,
+                  const node::WriteWindow::Options& fair_window)
+      : replica_(replica), clock_(clock), gate_(gate), fair_writes_(fair_window, *this) {}
 
   [[nodiscard]] node::RequestId register_waiter(Waiter& waiter);
   // Discards the request's result. A write may still take effect.
@@ -43,6 +45,10 @@ class ReplicaRequests {
   void write(node::RequestId request_id, const Permit& permit, const keyspace::InternalCommand& command);
   // Passes the reply to the request's waiter.
   void on_write_applied(node::RequestId request_id, const keyspace::Reply& reply);
+  // The write was refused, or its outcome is unknown.
+  void on_write_failed(node::RequestId request_id) { fair_writes_.on_finished(clock_.now(), request_id, false); }
+  [[nodiscard]] FairWrites& fair_writes() { return fair_writes_; }
+  [[nodiscard]] Instant next_deadline() const { return fair_writes_.next_deadline(); }
   void read(node::RequestId request_id) { replica_.read(clock_.now(), request_id); }
   void read_local(node::RequestId request_id) { replica_.read_local(clock_.now(), request_id); }
   void read_at_least(node::RequestId request_id, Revision revision) {
@@ -66,9 +72,18 @@ class ReplicaRequests {
     bool is_access_checked = false;  // the write's permit came from an access check
   };
 
+  void send(uint64_t request_id, const keyspace::CommandHeader& header, ByteView body) override {
+    replica_.write(clock_.now(), request_id, header, body);
+  }
+  void refuse(uint64_t request_id, keyspace::ErrorId error) override;
+  [[nodiscard]] bool is_wanted(uint64_t request_id) const override {
+    return slots_[static_cast<uint32_t>(request_id)].generation == request_id >> 32;
+  }
+
   node::Replica& replica_;
   env::Clock& clock_;
   const Gate& gate_;
+  FairWrites fair_writes_;
   std::vector<Slot> slots_;
   std::vector<uint32_t> free_slots_;
 };

@@ -27,13 +27,27 @@ int64_t record_bytes(ByteView key, ByteView value) {
   return static_cast<int64_t>(key.size() + value.size() + kRecordOverheadBytes);
 }
 
+// Selects the keys and records that count.
+struct Share {
+  const keyspace::Keyspace& keyspace;
+  const keyspace::Namespace* only = nullptr;
+  [[nodiscard]] bool has_key(ByteView key) const {
+    return only == nullptr || keyspace.namespaces().of_key(key) == only;
+  }
+  [[nodiscard]] bool has_record(ByteView key) const {
+    return only == nullptr || keyspace.namespaces().of_record(key) == only;
+  }
+};
+
 // Adds up one branch of a transaction. Each existing key is credited once, however often the branch removes it.
 class BranchGrowth {
  public:
-  explicit BranchGrowth(const Store& store) : store_(store) {}
+  explicit BranchGrowth(const Share& share) : share_(share), store_(share.keyspace.store()) {}
 
   [[nodiscard]] int64_t of_put(const keyspace::PutRequest& put) {
-    return put.ignore_value ? 0 : key_bytes(put.key, put.value) - freed_by(KeyRange::of(put.key, {}));
+    return put.ignore_value || !share_.has_key(put.key)
+               ? 0
+               : key_bytes(put.key, put.value) - freed_by(KeyRange::of(put.key, {}));
   }
 
   [[nodiscard]] int64_t of_operations(const keyspace::ParsedTxn& program, keyspace::IndexRange operations) {
@@ -67,30 +81,32 @@ class BranchGrowth {
       if (KeyTree::create_revision_at(at) != 0) {
         const keyspace::Key* const key = KeyTree::key_at(at);
         if (!range.contains(key->bytes()) || !spend(kDeletedKeysPerUnit)) break;
-        if (credited_.insert(key).second) bytes += key_bytes(key->bytes(), key->head->value());
+        if (share_.has_key(key->bytes()) && credited_.insert(key).second)
+          bytes += key_bytes(key->bytes(), key->head->value());
       }
       if (range.is_point() || !spend(1)) break;
     }
     return bytes;
   }
 
+  const Share& share_;
   const Store& store_;
   std::set<const keyspace::Key*> credited_;
   uint32_t budget_ = keyspace::kWorkUnitsPerSlice * kDeletedKeysPerUnit;
 };
 
-Growth growth_of_put(const Store& store, ByteView canonical) {
+Growth growth_of_put(const Share& share, ByteView canonical) {
   keyspace::PutRequest put;
   if (keyspace::parse(canonical, put) != ErrorId::kNone) return {};
-  return {.bytes = BranchGrowth(store).of_put(put), .has_puts = true};
+  return {.bytes = BranchGrowth(share).of_put(put), .has_puts = true};
 }
 
-Growth growth_of_transaction(const Store& store, ByteView canonical) {
+Growth growth_of_transaction(const Share& share, ByteView canonical) {
   keyspace::ParsedTxn program;
   if (keyspace::parse(canonical, program) != ErrorId::kNone || program.puts.empty()) return {};
   const keyspace::TxnNode& outermost = program.txns.front();
-  return {.bytes = std::max(BranchGrowth(store).of_operations(program, outermost.success),
-                            BranchGrowth(store).of_operations(program, outermost.failure)),
+  return {.bytes = std::max(BranchGrowth(share).of_operations(program, outermost.success),
+                            BranchGrowth(share).of_operations(program, outermost.failure)),
           .has_puts = true};
 }
 
@@ -100,7 +116,8 @@ int64_t user_data_bytes(ByteView key, ByteView value, bool has_lease) {
 }
 
 // Our own services build these commands, which name each key and record once.
-Growth growth_of_internal_command(const keyspace::Keyspace& keyspace, ByteView canonical) {
+Growth growth_of_internal_command(const Share& share, ByteView canonical) {
+  const keyspace::Keyspace& keyspace = share.keyspace;
   using enum keyspace::InternalOperation::Kind;
   keyspace::InternalCommand command;
   if (keyspace::decode(canonical, command) != ErrorId::kNone) return {};
@@ -113,10 +130,12 @@ Growth growth_of_internal_command(const keyspace::Keyspace& keyspace, ByteView c
     growth.has_puts = growth.has_puts || kind == kPut || puts_record;
     deletes_key = deletes_key || kind == kDelete;
     if (puts_record || kind == kRecordDelete) {
+      if (!share.has_record(key)) continue;
       if (puts_record) growth.bytes += record_bytes(key, value);
       if (const keyspace::Record* const old = keyspace.system_record(key))
         growth.bytes -= record_bytes(key, old->value);
     } else if ((kind == kPut && !ignore_value) || (kind == kDelete && range_end.empty())) {
+      if (!share.has_key(key)) continue;
       if (kind == kPut) {
         growth.bytes += key_bytes(key, value);
         user_data += user_data_bytes(key, value, lease.is_set());
@@ -135,19 +154,21 @@ Growth growth_of_internal_command(const keyspace::Keyspace& keyspace, ByteView c
 
 }  // namespace
 
-Growth estimate_growth(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical) {
+Growth estimate_growth(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical,
+                       const keyspace::Namespace* only) {
   using enum keyspace::CommandKind;
+  const Share share{.keyspace = keyspace, .only = only};
   switch (kind) {
     case kPut:
-      return growth_of_put(keyspace.store(), canonical);
+      return growth_of_put(share, canonical);
     case kTxn:
-      return growth_of_transaction(keyspace.store(), canonical);
+      return growth_of_transaction(share, canonical);
     case kLeaseGrant:
       return {.bytes = kLeaseOverheadBytes, .has_puts = true};
     case kSessionOpen:
       return {.bytes = static_cast<int64_t>(canonical.size() + kLeaseOverheadBytes), .has_puts = true};
     case kInternal:
-      return growth_of_internal_command(keyspace, canonical);
+      return growth_of_internal_command(share, canonical);
     default:
       return {};
   }

@@ -10,9 +10,8 @@
 
 namespace conclave::api {
 
-// The memory overhead of a system record and of a lease or session, as etcd estimates it for a key and a lease.
-inline constexpr size_t kRecordOverheadBytes = 256;
-inline constexpr size_t kLeaseOverheadBytes = 64;
+using keyspace::kLeaseOverheadBytes;
+using keyspace::kRecordOverheadBytes;
 
 struct Growth {
   // An upper bound on the bytes added, minus a lower bound on the bytes freed. It is negative if the command frees
@@ -25,8 +24,9 @@ struct Growth {
 };
 
 // A transaction counts with its worst branch. The estimate is for the newest state, including a partly applied entry,
-// because the command will be applied after it. It reads a bounded number of keys, and credits no others.
-[[nodiscard]] Growth estimate_growth(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind,
-                                     ByteView canonical);
+// because the command will be applied after it. It reads a bounded number of keys, and credits no others. With
+// `only`, it counts just the keys and records of that namespace.
+[[nodiscard]] Growth estimate_growth(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical,
+                                     const keyspace::Namespace* only = nullptr);
 
 }  // namespace conclave::api

@@ -19,8 +19,9 @@
 namespace conclave::api {
 
 // The causes of refusals: the limits in the order of keyspace::Limit, and then a closed namespace.
-inline constexpr auto kRefusalNames = std::to_array<std::string_view>(
-    {"stored_bytes", "written_bytes_per_second", "sessions", "leases", "watches", "waiters", "pools", "queues", "closed"});
+inline constexpr auto kRefusalNames =
+    std::to_array<std::string_view>({"stored_bytes", "written_bytes_per_second", "sessions", "leases", "watches",
+                                     "waiters", "pools", "queues", "closed"});
 
 // A counter that also knows its rate over the last two to four seconds.
 class RateCounter {

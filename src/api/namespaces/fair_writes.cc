@@ -15,6 +15,8 @@ using keyspace::ErrorId;
 constexpr Duration kRateBurst = std::chrono::seconds(1);
 // etcd's Go client does not retry a refused write, so a write waits this long for its rate first.
 constexpr Duration kRateWaitMax = std::chrono::seconds(2);
+// A write waits longer for its turn, because none comes during an election.
+constexpr Duration kTurnWaitMax = std::chrono::seconds(5);
 // These limit the waiting writes of one namespace and of all. A namespace may always have the least.
 constexpr size_t kLineCostMin = size_t{256} << 10;
 constexpr size_t kLineCostMax = size_t{48} << 20;
@@ -32,7 +34,8 @@ Instant rate_opens_at(const Account& account, bool is_release) {
 
 bool FairWrites::wants_upload(const Account& account) {
   const uint64_t rate = write_rate_of(account);
-  return account.writes.waiting_cost <= (rate == 0 ? kUploadsAheadBytes : std::min<uint64_t>(rate / 4, kUploadsAheadBytes));
+  return account.writes.waiting_cost <=
+         (rate == 0 ? kUploadsAheadBytes : std::min<uint64_t>(rate / 4, kUploadsAheadBytes));
 }
 
 bool FairWrites::has_room(Instant now, const WriteLine& line) const {
@@ -54,7 +57,8 @@ void FairWrites::write(Instant now, uint64_t request_id, const Charge& charge, c
   if (line.waiting.empty() && !is_too_fast && has_room(now, line)) return send(now, request_id, header, body);
   if (!may_hold(line)) {
     if (charge.is_release) return send(now, request_id, header, body);
-    return refuse(request_id, is_too_fast ? account.refuse(now, ErrorId::kNamespaceWriteRate) : ErrorId::kTooManyRequests);
+    return refuse(request_id,
+                  is_too_fast ? account.refuse(now, ErrorId::kNamespaceWriteRate) : ErrorId::kTooManyRequests);
   }
   REACHED(namespace_write_waits);
   if (std::ranges::none_of(backlogs_, [&](const Backlog& each) { return &each.line() == &line; })) {
@@ -76,7 +80,9 @@ void FairWrites::send(Instant now, uint64_t request_id, const keyspace::CommandH
   account.write_count.add(now, 1);
   account.written_bytes.add(now, cost);
   if (const uint64_t rate = write_rate_of(account); rate != 0 && !charge.is_release) {
-    account.rate_paid_until = std::max(account.rate_paid_until, now) + Duration(std::chrono::seconds(1)) * static_cast<int64_t>(cost) / static_cast<int64_t>(rate);
+    account.rate_paid_until = std::max(account.rate_paid_until, now) + Duration(std::chrono::seconds(1)) *
+                                                                           static_cast<int64_t>(cost) /
+                                                                           static_cast<int64_t>(rate);
   }
   sink_.send(request_id, header, body);
 }
@@ -120,7 +126,7 @@ bool FairWrites::run_first(Instant now, const Backlog& backlog) {
   const HeldWrite& first = line.waiting.front();
   const Instant opens_at = rate_opens_at(*backlog.account, backlog.is_release);
   const bool is_too_fast = opens_at > now;
-  const Instant gives_up_at = first.arrived_at + (is_too_fast ? kRateWaitMax : timeout_);
+  const Instant gives_up_at = first.arrived_at + (is_too_fast ? kRateWaitMax : kTurnWaitMax);
   const bool has_turn = !is_too_fast && has_room(now, line);
   if (!has_turn && now < gives_up_at) {
     next_deadline_ = std::min({next_deadline_, gives_up_at, is_too_fast ? opens_at : kNever});
@@ -135,7 +141,8 @@ bool FairWrites::run_first(Instant now, const Backlog& backlog) {
     send(now, write.request_id, write.header, write.body);
   } else {
     REACHED(namespace_write_refused);
-    refuse(write.request_id, is_too_fast ? backlog.account->refuse(now, ErrorId::kNamespaceWriteRate) : ErrorId::kTooManyRequests);
+    refuse(write.request_id,
+           is_too_fast ? backlog.account->refuse(now, ErrorId::kNamespaceWriteRate) : ErrorId::kTooManyRequests);
   }
   return true;
 }

@@ -31,11 +31,10 @@ class FairWrites {
     [[nodiscard]] virtual bool is_wanted(uint64_t request_id) const = 0;
   };
 
-  // A write that has not had its turn after `timeout` is refused.
-  FairWrites(const node::WriteWindow::Options& window, Duration timeout, Sink& sink)
-      : window_(window), timeout_(timeout), sink_(sink) {}
+  FairWrites(const node::WriteWindow::Options& window, Sink& sink) : window_(window), sink_(sink) {}
 
-  void write(Instant now, uint64_t request_id, const Charge& charge, const keyspace::CommandHeader& header, ByteView body);
+  void write(Instant now, uint64_t request_id, const Charge& charge, const keyspace::CommandHeader& header,
+             ByteView body);
   // Call this with every result of a write that was sent. It ignores other requests.
   void on_finished(Instant now, uint64_t request_id, bool was_applied);
   // Sends or refuses the waiting writes whose time has come. Returns true if there were any.
@@ -64,7 +63,6 @@ class FairWrites {
   bool run_first(Instant now, const Backlog& backlog);
 
   node::WriteWindow window_;
-  const Duration timeout_;
   Sink& sink_;
   std::unordered_map<uint64_t, Admitted> admitted_;  // waiting or in flight
   std::vector<Backlog> backlogs_;                    // the lines that have writes waiting

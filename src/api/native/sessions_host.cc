@@ -237,7 +237,7 @@ void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
 // ---- Access control ----
 
 access::Check SessionsHost::check_caller(StreamId stream) {
-  if (!context_.gate().rules().enabled()) return {};
+  if (!context_.gate().rules().enabled() && !context_.gate().accounts().has_namespaces()) return {};
   if (Call* const call = streams_.call_of(stream)) return call->check_caller();
   Caller nobody;
   return context_.gate().check(context_.keyspace(), nobody);
@@ -261,13 +261,15 @@ bool SessionsHost::may_renew(StreamId stream, SessionId session) {
   const access::Rules& rules = context_.gate().rules();
   if (!rules.enabled()) return true;
   const access::UserId owner = keyspace::user_of_session(context_.keyspace().tables(), session);
-  if (owner != 0) return rules.rights(owner) != nullptr;
+  if (owner != 0) return rules.rights(owner) != nullptr && !rules.rights(owner)->is_namespace_closed;
   if (const access::Rights* const rights = check_caller(stream).rights())
     adoptions_.adopt_if_unowned(session, rights->user);
   return true;
 }
 
 bool SessionsHost::may_work(SessionId session, ByteView name) {
+  const keyspace::Namespace* const space = context_.keyspace().namespaces().of_name(name);
+  if (space != nullptr && space->is_closed) return false;
   const access::Rules& rules = context_.gate().rules();
   if (!rules.enabled()) return true;
   const keyspace::Tables& tables = context_.keyspace().tables();

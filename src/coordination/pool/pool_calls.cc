@@ -122,7 +122,8 @@ class CreatePoolCall final : public PoolCall<v1::CreatePool> {
       fail(native_error(GrpcCode::kFailedPrecondition, "IS_A_QUEUE", fmt::format("{} is a queue", pool())));
     } else if (!view().get(pool_key(pool()))) {
       if (room_for(view(), keyspace::Limit::kPools, pool()) <= 0) {
-        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS", "the namespace has reached its limit of pools, which is at most 1,000"));
+        fail(native_error(GrpcCode::kResourceExhausted, "TOO_MANY_POOLS",
+                          "the namespace has reached its limit of pools, which is at most 1,000"));
       } else {
         write_command(encode_create_pool(pool(), request().settings()));
       }

@@ -86,7 +86,8 @@ Plan ConsumeOperation::plan(const OperationContext& context) {
     const std::string key = queue_key(queue);
     const std::optional<keyspace::KeyValue> declared = view.get(key);
     if (view.get(pool_key(queue))) refusal = kIsAPool;
-    if (!declared && ++added[view.namespaces().of_name(queue)] > room_for(view, keyspace::Limit::kQueues, queue)) refusal = kTooManyQueues;
+    if (!declared && ++added[view.namespaces().of_name(queue)] > room_for(view, keyspace::Limit::kQueues, queue))
+      refusal = kTooManyQueues;
     command.if_create_revision(pool_key(queue), Revision())
         .if_create_revision(key, declared ? declared->create : Revision());
     // Rewrite the declaration even if it exists, so that a concurrent deletion of the queue fails its guard.

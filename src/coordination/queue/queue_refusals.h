@@ -15,8 +15,8 @@ inline constexpr Refusal kIsAPool{keyspace::GrpcCode::kFailedPrecondition, "IS_A
                                   "a pool has that name, so its keys are items and not tasks"};
 inline constexpr Refusal kKeyIsNoTask{keyspace::GrpcCode::kFailedPrecondition, "NAME_TAKEN",
                                       "a key of that name has a lease, so it is a group's member or a lock's claim"};
-inline constexpr Refusal kTooManyQueues{
-    keyspace::GrpcCode::kResourceExhausted, "TOO_MANY_QUEUES",
-    "the namespace has reached its limit of queues, which is at most 1,000: remove unused ones with `conclave queue delete`"};
+inline constexpr Refusal kTooManyQueues{keyspace::GrpcCode::kResourceExhausted, "TOO_MANY_QUEUES",
+                                        "the namespace has reached its limit of queues, which is at most 1,000: remove "
+                                        "unused ones with `conclave queue delete`"};
 
 }  // namespace conclave::coordination

@@ -1,0 +1,173 @@
+#include "api/namespaces/limiter.h"
+
+#include <algorithm>
+#include <vector>
+
+#include "api/cluster/alarms.h"
+#include "api/cluster/growth.h"
+#include "base/mark.h"
+#include "keyspace/internal_command.h"
+#include "keyspace/requests.h"
+
+namespace conclave::api {
+namespace {
+
+using keyspace::CommandKind;
+using keyspace::ErrorId;
+using keyspace::KeyRange;
+using keyspace::Limit;
+using keyspace::Namespace;
+
+// A namespace's sessions and locks may exceed its quota by an eighth, and by at least this much.
+constexpr uint64_t kNamespaceReserveBytesMin = uint64_t{1} << 20;
+
+// What a command does to namespaces, in both branches of a transaction.
+class Footprint {
+ public:
+  Footprint(const keyspace::Keyspace& keyspace, CommandKind kind, ByteView canonical) : keyspace_(keyspace) {
+    if (kind == CommandKind::kPut) {
+      if (keyspace::PutRequest put; keyspace::parse(canonical, put) == ErrorId::kNone) add_put(put.key);
+    } else if (kind == CommandKind::kDeleteRange) {
+      if (keyspace::DeleteRangeRequest request; keyspace::parse(canonical, request) == ErrorId::kNone)
+        add_delete(KeyRange::of(request.key, request.range_end));
+    } else if (kind == CommandKind::kTxn) {
+      add_transaction(canonical);
+    } else if (kind == CommandKind::kInternal) {
+      add_internal_command(canonical);
+    } else {
+      adds = kind == CommandKind::kLeaseGrant || kind == CommandKind::kSessionOpen;
+    }
+  }
+
+  const Namespace* first = nullptr;
+  std::vector<const Namespace*> grown;  // those that it puts something into
+  const Namespace* closed = nullptr;    // a closed one that it changes, other than by giving something back
+  bool adds = false;                    // it is more than a release
+
+ private:
+  void add_transaction(ByteView canonical) {
+    keyspace::ParsedTxn program;
+    if (keyspace::parse(canonical, program) != ErrorId::kNone) return;
+    for (const keyspace::PutRequest& put : program.puts) add_put(put.key);
+    for (const keyspace::DeleteRangeRequest& request : program.deletes)
+      add_delete(KeyRange::of(request.key, request.range_end));
+    for (const keyspace::RangeRequest& range : program.ranges) add_first(keyspace_.namespaces().of_key(range.key));
+    // One that only reads costs as much as a write.
+    adds = adds || program.deletes.empty();
+  }
+
+  void add_internal_command(ByteView canonical) {
+    using enum keyspace::InternalOperation::Kind;
+    keyspace::InternalCommand command;
+    if (keyspace::decode(canonical, command) != ErrorId::kNone) return;
+    bool gives_back = false;
+    for (const keyspace::InternalOperation& operation : command.operations) {
+      if (operation.kind == kPut) {
+        add_put(operation.key);
+      } else if (operation.kind == kRecordPut || operation.kind == kRecordPutWithRevision) {
+        add_growth(keyspace_.namespaces().of_record(operation.key));
+      } else if (operation.kind == kDelete) {
+        const KeyRange range = KeyRange::of(operation.key, operation.range_end);
+        add_delete(range);
+        const keyspace::Version* const head = range.is_point() ? keyspace_.store().live_version(range.begin) : nullptr;
+        gives_back = gives_back || (head != nullptr && head->lease() != 0);
+      }
+    }
+    // The end of a task or a term must always pass, although it writes other state.
+    if (!gives_back) return;
+    adds = false;
+    closed = nullptr;
+  }
+
+  void add_put(ByteView key) { add_growth(keyspace_.namespaces().of_key(key)); }
+  void add_growth(const Namespace* space) {
+    adds = true;
+    if (space == nullptr) return;
+    add_first(space);
+    if (std::ranges::find(grown, space) == grown.end()) grown.push_back(space);
+    if (space->is_closed) closed = space;
+  }
+  void add_first(const Namespace* space) {
+    if (first == nullptr) first = space;
+  }
+
+  void add_delete(const KeyRange& range) {
+    const Namespace* const space = keyspace_.namespaces().of_key(range.begin);
+    add_first(space);
+    if (!keyspace_.namespaces().has_closed()) return;
+    if (range.is_point()) {
+      const keyspace::Version* const head = keyspace_.store().live_version(range.begin);
+      if (space != nullptr && space->is_closed && head != nullptr && head->lease() == 0) closed = space;
+      return;
+    }
+    for (const auto& [name, each] : keyspace_.namespaces().all()) {
+      if (each.is_closed && (&each == space || range.contains(each.prefix))) closed = &each;
+    }
+  }
+
+  const keyspace::Keyspace& keyspace_;
+};
+
+bool exceeds(const Namespace& space, Limit which, int64_t wanted, uint64_t reserve = 0) {
+  return space.limit(which) != 0 && wanted > static_cast<int64_t>(space.limit(which) + reserve);
+}
+
+// Returns the limit that the growth would exceed, or kNone.
+ErrorId refusal_of_growth(const Namespace& space, const Account& account, const keyspace::Usage& growth,
+                          QuotaClass quota_class) {
+  keyspace::Usage wanted = space.usage;
+  wanted.add(account.pending);
+  wanted.add(growth);
+  if (growth.sessions > 0 && exceeds(space, Limit::kSessions, wanted.sessions)) return ErrorId::kNamespaceSessions;
+  if (growth.leases > 0 && exceeds(space, Limit::kLeases, wanted.leases)) return ErrorId::kNamespaceLeases;
+  const uint64_t reserve =
+      quota_class != QuotaClass::kCoordination
+          ? 0
+          : std::clamp(space.limit(Limit::kStoredBytes) / 8, kNamespaceReserveBytesMin, kCoordinationReserveBytes);
+  const bool is_full = growth.stored_bytes > 0 && exceeds(space, Limit::kStoredBytes, wanted.stored_bytes, reserve);
+  return is_full ? ErrorId::kNamespaceStoredBytes : ErrorId::kNone;
+}
+
+}  // namespace
+
+std::expected<Charge, ErrorId> charge_for(Instant now, const keyspace::Keyspace& keyspace, const Accounts& accounts,
+                                          const access::Check& check, const LimitedWrite& write) {
+  const Footprint footprint(keyspace, write.kind, write.canonical);
+  if (check.is_root()) return Charge{.account = accounts.of({}), .is_release = !footprint.adds};
+  if (footprint.closed != nullptr) {
+    return std::unexpected(accounts.of(footprint.closed->id)->refuse(now, ErrorId::kNamespaceClosed));
+  }
+  const Namespace* const own = keyspace.namespaces().with_id(check.namespace_id());
+  Charge charge{.account = accounts.of(id_of(own != nullptr ? own : footprint.first)), .is_release = !footprint.adds};
+  const auto grow = [&](const Namespace& space, const keyspace::Usage& growth, QuotaClass quota_class) {
+    const std::shared_ptr<Account>& account = accounts.of(space.id);
+    const ErrorId error = refusal_of_growth(space, *account, growth, quota_class);
+    if (error != ErrorId::kNone) {
+      REACHED(namespace_limit_refused);
+      return account->refuse(now, error);
+    }
+    if (!charge.grown) {
+      charge.grown = account;
+      charge.growth = growth;
+    }
+    return ErrorId::kNone;
+  };
+  if (own != nullptr && (write.kind == CommandKind::kLeaseGrant || write.kind == CommandKind::kSessionOpen)) {
+    const std::string record =
+        keyspace::owner_record_key(own->id, LeaseId(INT64_MAX), write.kind == CommandKind::kSessionOpen);
+    const ErrorId error =
+        grow(*own, keyspace::Usage::of_record(record, keyspace::kOwnerRecordValue.size()), write.quota_class);
+    if (error != ErrorId::kNone) return std::unexpected(error);
+  }
+  for (const Namespace* const space : footprint.grown) {
+    if (space->limit(Limit::kStoredBytes) == 0) continue;
+    const Growth growth = estimate_growth(keyspace, write.kind, write.canonical, space);
+    if (growth.bytes <= 0) continue;
+    const ErrorId error =
+        grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data ? QuotaClass::kData : write.quota_class);
+    if (error != ErrorId::kNone) return std::unexpected(error);
+  }
+  return charge;
+}
+
+}  // namespace conclave::api
