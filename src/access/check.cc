@@ -66,7 +66,7 @@ std::string empty_description() {
 
 template <class IsMet, class Describe>
 Check& Check::require(IsMet is_met, Describe description) {
-  if (!allows() || allows_everything() || (rights_ != nullptr && is_met())) return *this;
+  if (!allows() || allows_everything() || notes_keys_ || (rights_ != nullptr && is_met())) return *this;
   error_ = rights_ == nullptr ? unknown_user_error_ : ErrorId::kPermissionDenied;
   unmet_requirement_ = description();
   return *this;
@@ -96,12 +96,18 @@ Check& Check::require_role(std::string_view role) {
 
 // ---- Keys ----
 
+void Check::note(const KeyRange& range) {
+  if (notes_keys_ && !namespace_id_.is_set()) namespace_id_ = id_of(tables_->namespaces().of_key(range.begin));
+}
+
 Check& Check::require_read(const KeyRange& range) {
+  note(range);
   return require([&] { return rights_->readable.covers(range) || covers_reserved(rights_->readable, range); },
                  [&] { return describe("read", range); });
 }
 
 Check& Check::require_write(const KeyRange& range) {
+  note(range);
   return require([&] { return rights_->writable.covers(range); }, [&] { return describe("write", range); });
 }
 

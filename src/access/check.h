@@ -22,6 +22,18 @@ class Check {
     check.is_operator_ = true;
     return check;
   }
+  // Fails no requirement, but notes the namespace of the first key that has one, for namespace_id().
+  [[nodiscard]] static Check of_keys_only(const keyspace::Tables& tables) {
+    Check check(tables, nullptr);
+    check.notes_keys_ = true;
+    return check;
+  }
+  // For a user of a closed namespace, who fails every requirement.
+  [[nodiscard]] static Check of_closed(const keyspace::Tables& tables, keyspace::NamespaceId id) {
+    Check check(tables, nullptr, keyspace::ErrorId::kNamespaceClosed);
+    check.namespace_id_ = id;
+    return check;
+  }
   // `rights` is null if the caller is not a known user. Every requirement then fails with `unknown_user_error`.
   Check(const keyspace::Tables& tables, const Rights* rights,
         keyspace::ErrorId unknown_user_error = keyspace::ErrorId::kPermissionDenied)
@@ -64,7 +76,7 @@ class Check {
   // Root is exempt from the limits of namespaces. Unlike allows_everything(), this is not true of everybody.
   [[nodiscard]] bool is_root() const { return is_operator_ || (rights_ != nullptr && rights_->is_root); }
   [[nodiscard]] keyspace::NamespaceId namespace_id() const {
-    return rights_ == nullptr ? keyspace::NamespaceId() : rights_->namespace_id;
+    return rights_ == nullptr ? namespace_id_ : rights_->namespace_id;
   }
   // Returns the caller's rights, or null if access control is disabled or the caller is not a known user.
   [[nodiscard]] const Rights* rights() const { return rights_; }
@@ -74,6 +86,7 @@ class Check {
  private:
   template <class IsMet, class Describe>
   Check& require(IsMet is_met, Describe description);
+  void note(const keyspace::KeyRange& range);
   void require_put(const keyspace::PutRequest& put);
   void require_delete(const keyspace::DeleteRangeRequest& request);
   void require_transaction(const keyspace::ParsedTxn& program);
@@ -83,6 +96,8 @@ class Check {
   keyspace::ErrorId unknown_user_error_ = keyspace::ErrorId::kNone;
   keyspace::ErrorId error_ = keyspace::ErrorId::kNone;
   bool is_operator_ = false;
+  bool notes_keys_ = false;
+  keyspace::NamespaceId namespace_id_;
   std::string unmet_requirement_;
   std::optional<keyspace::KeySet> lease_key_ranges_;
 };

@@ -1,7 +1,7 @@
 find_package(OpenSSL REQUIRED COMPONENTS Crypto)
 
 conclave_library(conclave_api
-  SOURCES auth/audit.cc auth/auth.cc auth/auth_change.cc auth/gate.cc auth/logins.cc auth/needs.cc auth/reserved.cc
+  SOURCES auth/audit.cc auth/auth.cc auth/auth_change.cc auth/gate.cc auth/logins.cc auth/needs.cc auth/reserved.cc auth/rules_change_call.cc
     auth/token_keys.cc auth/verified_tokens.cc call/call.cc call/context.cc call/jobs.cc call/memory_pressure.cc call/replica_requests.cc
     call/role_tracker.cc call/status.cc call/stream_call.cc call/stream_pump.cc call/timers.cc cluster/alarm_keeper.cc
     cluster/alarms.cc cluster/cluster.cc cluster/cluster_status.cc cluster/growth.cc cluster/members.cc cluster/server_calls.cc etcd/claims.cc
@@ -9,9 +9,11 @@ conclave_library(conclave_api
     etcd/watch.cc json.cc methods.cc monitoring/claim_history.cc monitoring/grpc_services.cc monitoring/http.cc
     monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc
-    native/sessions_host.cc namespaces/accounts.cc namespaces/fair_writes.cc namespaces/limiter.cc service.cc
+    native/sessions_host.cc namespaces/accounts.cc namespaces/description.cc namespaces/fair_writes.cc namespaces/limiter.cc
+    namespaces/namespace_calls.cc service.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc namespaces/limiter.cc)
+  BATCHED APART cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc
+    namespaces/description.cc namespaces/limiter.cc namespaces/namespace_calls.cc)
 
 conclave_test(api_test
   SOURCES auth/access_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc native/groups_test.cc native/inspection_test.cc json_test.cc

@@ -20,6 +20,7 @@
 #include "api/etcd/snapshot.h"
 #include "api/etcd/watch.h"
 #include "api/monitoring/grpc_services.h"
+#include "api/namespaces/namespace_calls.h"
 #include "api/native/groups.h"
 #include "api/native/inspection.h"
 #include "api/native/session_stream_calls.h"
@@ -125,6 +126,11 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Auth/SignOut", kAuthSignOutHandler, needs::root, kExempt, kAudited},
       {"/conclave.v1.Auth/Explain", kAuthExplainHandler, needs::user_named<&v1::ExplainAccess::user>, kExempt,
        kReadOnly},
+
+      {"/conclave.v1.Namespaces/Create", kCreateNamespaceHandler, needs::root, kExempt, kAudited},
+      {"/conclave.v1.Namespaces/Update", kUpdateNamespaceHandler, needs::root, kExempt, kAudited},
+      {"/conclave.v1.Namespaces/Delete", kDeleteNamespaceHandler, needs::root, kExempt, kAudited},
+      {"/conclave.v1.Namespaces/List", kListNamespacesHandler, needs::user, kExempt, kReadOnly | kOnLearners},
 
       {"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
        kOnLearners},

@@ -56,9 +56,10 @@ using Permission = void (*)(access::Check& check, ByteView message);
 
 // Determines how the quota limits a method's writes.
 enum class QuotaClass : uint8_t {
-  kData,          // ordinary keys, which must fit into the quota
-  kCoordination,  // sessions, locks and elections, which may use the reserve
-  kExempt,        // The method writes nothing, or only root's changes to users, members, settings and alarms.
+  kData,              // ordinary keys, which must fit into the quota
+  kCoordination,      // sessions, locks and elections, which may use the reserve
+  kRootCoordination,  // the same for root, whose reserve nobody else can use up
+  kExempt,            // The method writes nothing, or only root's changes to users, members, settings and alarms.
 };
 
 enum MethodTrait : uint8_t {

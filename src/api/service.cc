@@ -32,7 +32,11 @@ Service::Service(ServiceOptions options, node::Replica& replica, env::Clock& clo
       group_feeds_(context_),
       member_publisher_(context_),
       alarm_keeper_(context_),
-      http_(context_, sessions_) {}
+      http_(context_, sessions_) {
+  context_.accounts().set_waiter_count([this](const std::string& prefix) {
+    return claims_.waiting_below(prefix) + sessions_.sessions().waiters_below(prefix);
+  });
+}
 
 std::unique_ptr<net::CallHandler> Service::open(net::ServerCall& call) {
   const Method* const method = method_of(call.path());

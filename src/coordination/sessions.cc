@@ -297,6 +297,9 @@ size_t Sessions::attached() const {
 uint64_t Sessions::redirected_sessions() const {
   return impl_->lifecycle.redirected_sessions();
 }
+size_t Sessions::waiters_below(const std::string& prefix) const {
+  return impl_->claims.waiting_below(prefix);
+}
 size_t Sessions::waiters() const {
   return impl_->claims.waiting();
 }

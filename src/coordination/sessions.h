@@ -84,6 +84,8 @@ class Sessions {
   [[nodiscard]] size_t attached() const;
   [[nodiscard]] uint64_t redirected_sessions() const;  // the total number of sessions redirected to other servers
   [[nodiscard]] size_t waiters() const;                // the number of waiting claims of attached sessions
+  // Counts the waiting claims and the candidates of attached sessions whose keys begin with `prefix`.
+  [[nodiscard]] size_t waiters_below(const std::string& prefix) const;
   [[nodiscard]] const Pools& pools() const;
   [[nodiscard]] const Queues& queues() const;
   [[nodiscard]] const Timers& timers() const;

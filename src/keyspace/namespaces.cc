@@ -106,7 +106,9 @@ const Namespace* Namespaces::of_key(ByteView key) const {
 }
 
 const Namespace* Namespaces::of_name(ByteView name) const {
-  return empty() ? nullptr : containing(std::string(name) + '/');
+  if (empty()) return nullptr;
+  const Namespace* const space = containing(name);
+  return space != nullptr ? space : containing(std::string(name) + '/');
 }
 
 const Namespace* Namespaces::of_record(ByteView key) const {

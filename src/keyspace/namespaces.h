@@ -38,8 +38,18 @@ inline constexpr auto kNamedRecordKinds =
                                      "timer/item/", "timer/task/", "unique/", "worker/"});
 
 // The order is that of the record, and of the fields of conclave.v1.NamespaceLimits.
-enum class Limit : uint8_t { kStoredBytes, kWriteRate, kSessions, kLeases, kWatches, kWaiters, kPools, kQueues };
-inline constexpr size_t kLimitCount = 8;
+enum class Limit : uint8_t {
+  kStoredBytes,
+  kWriteRate,
+  kSessions,
+  kLeases,
+  kWatches,
+  kWaiters,
+  kPools,
+  kQueues,
+  kReadRate
+};
+inline constexpr size_t kLimitCount = 9;
 
 struct NamespaceRecord {
   NamespaceId id;

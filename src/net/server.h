@@ -83,6 +83,8 @@ class CallHandler {
   virtual void on_cancel() = 0;
   // Called when queued_bytes() drops back below 64 KiB, or has_room() has become true.
   virtual void on_drained() {}
+  // Returns false while a large first message had better stay with the client (grpc/upload_queue.h).
+  [[nodiscard]] virtual bool wants_upload() { return true; }
 };
 
 // A plain HTTP request, meaning any request that is not a gRPC call.

@@ -7,7 +7,7 @@
 #include "access/change.h"
 #include "access/passwords.h"
 #include "api/auth/logins.h"
-#include "api/call/call.h"
+#include "api/auth/rules_change_call.h"
 #include "base/assert.h"
 #include "base/base64.h"
 #include "conclave/v1/auth.pb.h"
@@ -20,20 +20,13 @@ namespace pb = etcdserverpb;
 using access::Change;
 using keyspace::ErrorId;
 
-// A new cluster needs a moment to reach its feature level, so a change waits this long for it.
-constexpr Duration kFeatureLevelTimeout = std::chrono::seconds(2);
-constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
-
-// Hashes the new password if there is one, waits for a read round, and proposes the change. It retries after a conflict
-// with a concurrent change.
-class AuthChangeCall : public UnaryCall, public TimerTarget {
+// Hashes the new password first, if there is one.
+class AuthChangeCall : public RulesChangeCall {
  public:
-  using UnaryCall::UnaryCall;
-  void on_timer(Instant) final { on_state_readable(); }
+  AuthChangeCall(Context& context, net::ServerCall& wire, const Method& method)
+      : RulesChangeCall(context, wire, method, access::kAccessFeatureLevel) {}
 
  protected:
-  [[nodiscard]] virtual ErrorId plan(Change& change) = 0;
-
   // Hashes the password in the background and then continues with the change.
   void hash_password(const std::string& password) {
     if (const ErrorId error = access::validate_password(password); error != ErrorId::kNone) return fail(error);
@@ -50,32 +43,34 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
     read();
   }
 
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthEnableRequest&) { return change.enable(); }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthDisableRequest&) { return change.disable(); }
-  [[nodiscard]] ErrorId plan(Change& change, const v1::InitAuth&) { return change.initialise(new_user(false)); }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserAddRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthEnableRequest&) { return change.enable(); }
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthDisableRequest&) { return change.disable(); }
+  [[nodiscard]] ErrorId apply(Change& change, const v1::InitAuth&) { return change.initialise(new_user(false)); }
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserAddRequest& request) {
     return change.add_user(request.name(), new_user(request.options().no_password()));
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserDeleteRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserDeleteRequest& request) {
     return change.delete_user(request.name());
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserChangePasswordRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserChangePasswordRequest& request) {
     return change.sign_out(request.name(), password_hash_);
   }
-  [[nodiscard]] ErrorId plan(Change& change, const v1::SignOutUser& request) { return change.sign_out(request.name()); }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserGrantRoleRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const v1::SignOutUser& request) {
+    return change.sign_out(request.name());
+  }
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserGrantRoleRequest& request) {
     return change.grant_role(request.user(), request.role());
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthUserRevokeRoleRequest& request) {
     return change.revoke_role(request.name(), request.role());
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleAddRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthRoleAddRequest& request) {
     return change.add_role(request.name());
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleDeleteRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthRoleDeleteRequest& request) {
     return change.delete_role(request.role());
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleGrantPermissionRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthRoleGrantPermissionRequest& request) {
     if (!request.has_perm()) return ErrorId::kPermissionNotGiven;
     const authpb::Permission& asked = request.perm();
     if (!authpb::Permission::Type_IsValid(asked.permtype())) return ErrorId::kUnknownEnum;
@@ -83,37 +78,17 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
                                                     .key = asked.key(),
                                                     .range_end = asked.range_end()});
   }
-  [[nodiscard]] ErrorId plan(Change& change, const pb::AuthRoleRevokePermissionRequest& request) {
+  [[nodiscard]] ErrorId apply(Change& change, const pb::AuthRoleRevokePermissionRequest& request) {
     return change.revoke_permission(request.role(), request.key(), request.range_end());
   }
 
  private:
-  void on_state_readable() final {
-    Change change(rules());
-    if (const ErrorId error = plan(change); error != ErrorId::kNone) {
-      fail(error);
-    } else if (change.is_no_op()) {
-      succeed();
-    } else if (context().replica().feature_level() >= access::kAccessFeatureLevel) {
-      write(change.command());
-    } else if (feature_level_polls_++ < kFeatureLevelTimeout / kFeatureLevelPollInterval) {
-      context().timers().set(*this, context().now() + kFeatureLevelPollInterval);
-    } else {
-      // An older server would not enforce access control, so no user may be created while one is a member.
-      fail(ErrorId::kNotCapable);
-    }
-  }
-  void applied(const keyspace::Reply& reply) final {
-    if (reply.error == ErrorId::kGuardFailed) return on_state_readable();
-    if (reply.error != ErrorId::kNone) return fail(reply.error);
-    succeed();
-  }
   void on_closed() final {
     if (hash_wait_id_) context().logins().cancel(*hash_wait_id_);
-    context().timers().stop(*this);
-    UnaryCall::on_closed();
+    RulesChangeCall::on_closed();
   }
-  void succeed() { answer(method().is_native() ? std::string() : context().response()); }
+  void succeed() final { answer(method().is_native() ? std::string() : context().response()); }
+  void fail_for_feature_level() final { fail(ErrorId::kNotCapable); }
 
   [[nodiscard]] access::User new_user(bool no_password) {
     const auto random = load_le<access::UserId>(context().secure_random_bytes(sizeof(access::UserId)).data());
@@ -124,7 +99,6 @@ class AuthChangeCall : public UnaryCall, public TimerTarget {
 
   std::string password_hash_;
   std::optional<Logins::WaitId> hash_wait_id_;
-  int feature_level_polls_ = 0;
 };
 
 template <class Request>
@@ -145,7 +119,9 @@ class TypedAuthChangeCall final : public AuthChangeCall {
       read();
     }
   }
-  ErrorId plan(Change& change) override { return AuthChangeCall::plan(change, request_); }
+  void plan(Change& change) override {
+    if (const ErrorId error = apply(change, request_); error != ErrorId::kNone) fail(error);
+  }
 
   Request request_;
 };

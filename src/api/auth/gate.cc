@@ -33,7 +33,7 @@ Caller caller_by_password(std::string_view encoded) {
 }
 
 access::Check check_of(const keyspace::Tables& tables, const access::Rights* rights, ErrorId unknown_user_error) {
-  if (rights != nullptr && rights->is_namespace_closed) return {tables, nullptr, ErrorId::kNamespaceClosed};
+  if (rights != nullptr && rights->is_namespace_closed) return access::Check::of_closed(tables, rights->namespace_id);
   return {tables, rights, unknown_user_error};
 }
 
@@ -120,13 +120,14 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
   Admission permit = permit_for(check.require_command(proposal.kind, proposal.canonical), proposal.retries);
   if (!permit) return permit;
   if (accounts_.has_namespaces()) {
-    auto charge =
-        charge_for(clock_.now(), keyspace, accounts_, check, {proposal.kind, proposal.canonical, proposal.quota_class});
-    if (!charge) return std::unexpected(charge.error());
-    permit->charge_ = std::move(*charge);
+    permit->charge_ = charge_for(keyspace, accounts_, check, {proposal.kind, proposal.canonical, proposal.quota_class});
     permit->namespace_id_ = check.namespace_id();
+    if (permit->charge_.kind == WriteKind::kRefused) return permit;
   }
-  if (Admission fits = admit_unchecked(keyspace, proposal); !fits) return fits;
+  Proposal sized = proposal;
+  if (check.is_root() && sized.quota_class == QuotaClass::kCoordination)
+    sized.quota_class = QuotaClass::kRootCoordination;
+  if (Admission fits = admit_unchecked(keyspace, sized); !fits) return fits;
   if (is_refused_under(memory_pressure_, proposal.kind, proposal.canonical, proposal.quota_class)) {
     return std::unexpected(ErrorId::kTooManyRequests);
   }

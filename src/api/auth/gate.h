@@ -17,7 +17,6 @@
 #include "api/cluster/alarms.h"
 #include "api/namespaces/accounts.h"
 #include "base/bytes.h"
-#include "env/clock.h"
 #include "keyspace/command.h"
 #include "keyspace/errors.h"
 #include "keyspace/keyspace.h"
@@ -60,7 +59,7 @@ struct Proposal {
 class Gate {
  public:
   using Admission = std::expected<Permit, keyspace::ErrorId>;
-  Gate(Alarms& alarms, env::Clock& clock) : alarms_(alarms), clock_(clock) {}
+  Gate(Alarms& alarms, Accounts& accounts) : alarms_(alarms), accounts_(accounts) {}
 
   // ---- State changes ----
   void load(const keyspace::Keyspace& keyspace);
@@ -68,7 +67,6 @@ class Gate {
   bool on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects);
   [[nodiscard]] const access::Rules& rules() const { return rules_; }
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
-  [[nodiscard]] const Accounts& accounts() const { return accounts_; }
   void set_memory_pressure(MemoryPressure pressure) { memory_pressure_ = pressure; }
   [[nodiscard]] MemoryPressure memory_pressure() const { return memory_pressure_; }
   // The largest response that there is memory to build as a whole.
@@ -94,8 +92,7 @@ class Gate {
   [[nodiscard]] Admission permit_for(const access::Check& check, uint32_t retries) const;
 
   Alarms& alarms_;
-  env::Clock& clock_;
-  Accounts accounts_;
+  Accounts& accounts_;
   access::Rules rules_;
   VerifiedTokens tokens_;
   MemoryPressure memory_pressure_ = MemoryPressure::kNone;

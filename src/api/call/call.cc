@@ -6,6 +6,7 @@
 
 #include "api/auth/logins.h"
 #include "api/auth/needs.h"
+#include "api/namespaces/check_keys.h"
 #include "base/assert.h"
 #include "base/mark.h"
 
@@ -208,6 +209,11 @@ void Call::fail(keyspace::ErrorId error) {
                                       "give it more memory"));
     }
     status.retry_after = context_.retry_after();
+  } else if (is_namespace_error(error)) {
+    // etcd's clients match the text, but ours can be told which limit it was.
+    const v1::Error detailed = native_error(error);
+    if (server_call_->header(kFailFastHeader) == "true") status = status_of(detailed);
+    if (detailed.reason() == kOverloadedReason) status.retry_after = context_.retry_after();
   }
   finish(status);
 }
@@ -245,7 +251,37 @@ void Call::on_half_close() {
 access::Check Call::check_access(ByteView message) {
   access::Check check = check_caller();
   if (!check.allows_everything()) method_.permission(check, message);
+  if (context_.accounts().has_namespaces() && method_.has(kReadOnly)) check_namespace(check, message);
   return check;
+}
+
+void Call::check_namespace(access::Check& check, ByteView message) {
+  const keyspace::NamespaceId id =
+      check_keys(context_.keyspace(), check, [&](access::Check& keys) { method_.permission(keys, message); });
+  if (!payer_.is_set()) payer_ = id;
+}
+
+bool Call::find_payer() {
+  payer_ = {};
+  if (!saved_request_ || !context_.accounts().has_namespaces()) return true;
+  access::Check check = check_caller();
+  check_namespace(check, *saved_request_);
+  return check.allows();
+}
+
+bool Call::wants_upload() {
+  if (!context_.accounts().has_namespaces()) return true;
+  const Account* const account =
+      rules().enabled() ? context_.accounts().of(check_caller().namespace_id()).get() : nullptr;
+  return context_.requests().fair_writes().wants_upload(account);
+}
+
+void Call::count_if_limit(const v1::Error& error) {
+  const bool is_pools = error.reason() == "TOO_MANY_POOLS";
+  if (!is_pools && error.reason() != "TOO_MANY_QUEUES") return;
+  context_.accounts()
+      .of(check_caller().namespace_id())
+      ->count_refusal(context_.now(), is_pools ? keyspace::Limit::kPools : keyspace::Limit::kQueues);
 }
 
 void Call::admit(ByteView message, const access::Check& check) {
@@ -268,7 +304,9 @@ void Call::record_denial(const access::Check& check) {
   audit_event_.reset();
   ++context_.metrics().of(method_).denials;
   if (!is_open()) return;
-  const bool is_known = check.error() == keyspace::ErrorId::kPermissionDenied;
+  const bool is_closed = check.error() == ErrorId::kNamespaceClosed;
+  if (is_closed) context_.accounts().of(check.namespace_id())->refuse(context_.now(), check.error());
+  const bool is_known = is_closed || check.error() == keyspace::ErrorId::kPermissionDenied;
   context_.audit().record_refusal(
       context_.now(), audit_event(check.rights(), check.unmet_requirement(), is_known ? "denied" : "unauthenticated"));
 }

@@ -27,6 +27,7 @@ class Call : public net::CallHandler, public Waiter {
   void on_message(ByteView message) final;
   void on_half_close() final;
   void on_cancel() final;
+  [[nodiscard]] bool wants_upload() final;
 
   [[nodiscard]] const Method& method() const { return method_; }
   // Returns the client's address as HOST:PORT, or an empty string if the call has ended.
@@ -39,6 +40,12 @@ class Call : public net::CallHandler, public Waiter {
   void deny(const access::Check& check);
   // Counts and audits a failed check without responding.
   void record_denial(const access::Check& check);
+
+  // ---- Namespaces ----
+  // Returns the namespace that pays for the call's reads and watches: the caller's, or else that of its first key.
+  [[nodiscard]] keyspace::NamespaceId payer() const { return payer_; }
+  // Counts the error if it is a refusal by the caller's limit of pools or queues.
+  void count_if_limit(const v1::Error& error);
 
  protected:
   // Handles a request that passed the access check. `message` is valid only during this call.
@@ -76,6 +83,9 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] access::Check recheck_access() {
     return saved_request_ ? check_access(*saved_request_) : check_caller();
   }
+  // Finds the payer of the saved request. This happens automatically for methods that only read. Returns false if the
+  // request has a key of a closed namespace.
+  bool find_payer();
   // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
   // happens automatically except in the KV service, which avoids the copy for writes.
   ByteView save_request(ByteView message) { return saved_request_.emplace(message); }
@@ -86,6 +96,7 @@ class Call : public net::CallHandler, public Waiter {
  private:
   class HeldRequests;
   [[nodiscard]] access::Check check_access(ByteView message);
+  void check_namespace(access::Check& check, ByteView message);
   [[nodiscard]] bool has_unverified_password() { return caller_.kind == Caller::Kind::kPassword && rules().enabled(); }
   void admit(ByteView message, const access::Check& check);
   // Called before each on_admitted().
@@ -98,6 +109,7 @@ class Call : public net::CallHandler, public Waiter {
   const Method& method_;
   Instant started_at_;
   Caller caller_;
+  keyspace::NamespaceId payer_;
   std::optional<std::string> saved_request_;
   std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
   std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends

@@ -52,7 +52,9 @@ std::string Context::secure_random_bytes(size_t count) const {
 
 bool Context::update_access_rules(const keyspace::Effects& effects) {
   const uint64_t number = gate_.rules().version();
+  const bool had_namespaces = accounts_.has_namespaces();
   const bool changed = gate_.on_applied(keyspace(), effects);
+  if (changed && (had_namespaces || accounts_.has_namespaces())) recount_watches_soon();
   notify_if_rules_changed(number);
   return changed;
 }
@@ -60,6 +62,11 @@ bool Context::update_access_rules(const keyspace::Effects& effects) {
 void Context::notify_if_rules_changed(uint64_t version_before) {
   if (gate_.rules().version() == version_before) return;
   rules_listeners_.notify([](RulesListener& listener) { listener.on_rules_changed(); });
+}
+
+// This visits every stream, so a series of changes causes it only once a second.
+void Context::recount_watches_soon() {
+  recount_watches_at_ = std::min(recount_watches_at_, now() + std::chrono::seconds(1));
 }
 
 // ---- Responses ----
@@ -102,6 +109,7 @@ void Context::on_state_loaded() {
   alarms_.refresh(keyspace());
   const uint64_t number = gate_.rules().version();
   gate_.load(keyspace());
+  recount_watches_soon();
   notify_if_rules_changed(number);
 }
 
@@ -114,10 +122,14 @@ void Context::turn_end(Instant now) {
   turn_requested_ = false;
   timers_.fire_due(now);
   if (requests_.fair_writes().run(now)) request_turn();
+  if (now >= recount_watches_at_) {
+    recount_watches_at_ = kNever;
+    rules_listeners_.notify([](RulesListener& listener) { listener.on_namespaces_changed(); });
+  }
   token_keys_->turn_end(now);
   has_background_work_ = keyspace().run_background_slice();
   stream_pump_.run(keyspace().watch_hub(), kStreamUnitsPerTurn);
-  jobs_.turn_end();
+  jobs_.turn_end(now);
   has_background_work_ |= keyspace().watch_hub().has_ready_streams();
 }
 

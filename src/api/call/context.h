@@ -69,6 +69,7 @@ class Context {
   [[nodiscard]] StreamPump& streams() { return stream_pump_; }
   [[nodiscard]] coordination::Ages& ages() { return ages_; }
   [[nodiscard]] Alarms& alarms() { return alarms_; }
+  [[nodiscard]] Accounts& accounts() { return accounts_; }
 
   // ---- Access control ----
   [[nodiscard]] Gate& gate() { return gate_; }
@@ -111,13 +112,16 @@ class Context {
   void before_state_replaced();
   void on_state_loaded();
   void turn_end(Instant now);
-  [[nodiscard]] Instant next_deadline() const { return std::min(timers_.next_deadline(), requests_.next_deadline()); }
+  [[nodiscard]] Instant next_deadline() const {
+    return std::min({timers_.next_deadline(), requests_.next_deadline(), jobs_.next_deadline(), recount_watches_at_});
+  }
   [[nodiscard]] bool has_work() const {
     return turn_requested_ || jobs_.has_work() || has_background_work_ || stream_pump_.has_work();
   }
 
  private:
   void notify_if_rules_changed(uint64_t version_before);
+  void recount_watches_soon();
 
   ServiceOptions options_;
   node::Replica& replica_;
@@ -126,17 +130,19 @@ class Context {
   std::string header_prefix_;  // the encoded cluster id and member id
   Metrics metrics_;
   RoleTracker role_tracker_;
-  Jobs jobs_;
+  Accounts accounts_{clock_};
+  Jobs jobs_{accounts_};
   Timers timers_;
-  StreamPump stream_pump_;
+  StreamPump stream_pump_{accounts_};
   coordination::Ages ages_;
   Alarms alarms_;
-  Gate gate_{alarms_, clock_};
+  Gate gate_{alarms_, accounts_};
   ReplicaRequests requests_{replica_, clock_, gate_, options_.fair_window};
   Audit audit_{options_.access};
   std::unique_ptr<Logins> logins_;
   std::unique_ptr<TokenKeys> token_keys_;
   Listeners<RulesListener> rules_listeners_;
+  Instant recount_watches_at_ = kNever;
   size_t held_request_bytes_ = 0;
 
   size_t range_response_bytes_ = 0;

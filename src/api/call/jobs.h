@@ -2,8 +2,10 @@
 #pragma once
 
 #include <cstdint>
-#include <list>
+
 #include "api/limits.h"
+#include "api/namespaces/accounts.h"
+#include "api/namespaces/turns.h"
 
 namespace conclave::api {
 
@@ -18,30 +20,40 @@ class Job {
 
  private:
   friend class Jobs;
-  std::list<Job*>* run_queue_ = nullptr;  // null unless the job is scheduled
-  std::list<Job*>::iterator position_;
+  friend class Turns<Job>;
+  Turns<Job>::Place place_;
   uint32_t units_used_ = 0;  // stops counting at kNormalPriorityUnitsMax
 };
 
+// `payer` is the namespace that the work is charged to.
 class Jobs {
  public:
-  void start(Job& job);
-  void stop(Job& job);
-  // The work budget that is left in this turn of the event loop.
-  [[nodiscard]] uint32_t& read_units_left() { return read_units_left_; }
+  explicit Jobs(const Accounts& accounts) : accounts_(accounts) {}
+
+  void start(Job& job, keyspace::NamespaceId payer = {});
+  void stop(Job& job) { Turns<Job>::remove(job); }
+  // Runs the job with what is left of this turn's budget, and starts it if that was not enough.
+  void run_or_start(Job& job, keyspace::NamespaceId payer = {});
+  // The work budget that is left in this turn of the event loop. Report what was used to spend().
+  [[nodiscard]] uint32_t units_left_for(keyspace::NamespaceId payer) const;
+  void spend(keyspace::NamespaceId payer, uint32_t units);
 
   [[nodiscard]] bool has_work() const { return !jobs_.empty(); }
-  void turn_end();
+  void turn_end(Instant now);
+  [[nodiscard]] Instant next_deadline() const { return resume_at_; }
   [[nodiscard]] bool has_low_priority_work() const { return !low_priority_jobs_.empty(); }
   void run_low_priority_work();
 
  private:
-  // Runs a slice of the first job and moves that job to the back. Returns the units of work used.
-  uint32_t run_next(std::list<Job*>& run_queue, uint32_t units);
+  // Runs a slice of the job whose turn it is. Returns the units of work used.
+  uint32_t run_next(Turns<Job>& run_queue, uint32_t units);
 
+  const Accounts& accounts_;
   uint32_t read_units_left_ = kReadUnitsPerTurn;
-  std::list<Job*> jobs_;
-  std::list<Job*> low_priority_jobs_;
+  Turns<Job> jobs_;
+  Turns<Job> low_priority_jobs_;
+  Turns<Job> delayed_jobs_;  // those that wait for their namespace's read rate
+  Instant resume_at_ = kNever;
 };
 
 }  // namespace conclave::api

@@ -59,6 +59,8 @@ class RulesListener {
  public:
   virtual ~RulesListener() = default;
   virtual void on_rules_changed() = 0;
+  // Called a moment after a user or a key may have got into another namespace.
+  virtual void on_namespaces_changed() {}
 
  private:
   friend class Listeners<RulesListener>;

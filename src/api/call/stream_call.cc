@@ -18,6 +18,29 @@ void StreamCall::on_rules_changed() {
   fail(keyspace::ErrorId::kLeaderChanged);
 }
 
+void StreamCall::on_namespaces_changed() {
+  if (watch_count_ == 0) return;
+  (void)find_payer();
+  set_watch_count(watch_count_);
+}
+
+bool StreamCall::add_watch() {
+  Account& account = *context().accounts().of(payer());
+  if (const uint64_t limit = account.record.limit(keyspace::Limit::kWatches); limit != 0 && account.watches >= limit) {
+    account.count_refusal(context().now(), keyspace::Limit::kWatches);
+    return false;
+  }
+  set_watch_count(watch_count_ + 1);
+  return true;
+}
+
+void StreamCall::set_watch_count(size_t count) {
+  if (watch_account_) watch_account_->watches -= watch_count_;
+  watch_account_ = context().accounts().of(payer());
+  watch_count_ = count;
+  watch_account_->watches += count;
+}
+
 void StreamCall::on_caller_checked() {
   const bool has_token = caller().kind == Caller::Kind::kVerifiedLogin || caller().kind == Caller::Kind::kToken;
   if (!has_token || std::exchange(has_started_confirmation_, true)) return;
@@ -61,6 +84,7 @@ void SlowReaderTimeout::on_timer(Instant) {
 }
 
 void StreamCall::on_closed() {
+  if (watch_count_ > 0) set_watch_count(0);
   context().rules_listeners().remove(*this);
   context().requests().forget(std::exchange(token_confirmation_.request_id, 0));
   if (!requires_leader_) return;

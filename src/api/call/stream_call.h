@@ -9,6 +9,7 @@
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <utility>
 
 #include "api/call/call.h"
@@ -21,12 +22,16 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   StreamCall(Context& context, net::ServerCall& wire, const Method& method);
   void on_role_changed() final;
   void on_rules_changed() final;
+  void on_namespaces_changed() final;
   void on_timer(Instant now) final;
 
  protected:
   // Called after the access rules changed. The stream is closed if this returns false.
   [[nodiscard]] virtual bool is_still_authorized() { return recheck_access().allows(); }
   void on_closed() override;
+  // Counts one more watch, or returns false if the payer has reached its limit on this server.
+  [[nodiscard]] bool add_watch();
+  void set_watch_count(size_t count);
 
  private:
   // Confirms the stream's token with a read round, after which the token is not checked again. Without the round, a
@@ -45,6 +50,8 @@ class StreamCall : public Call, public RoleListener, public RulesListener, publi
   void update_no_leader_timer();
 
   TokenConfirmation token_confirmation_{*this};
+  std::shared_ptr<Account> watch_account_;  // where this stream's watches are counted
+  size_t watch_count_ = 0;
   bool has_started_confirmation_ = false;
   bool requires_leader_ = false;
 };

@@ -1,7 +1,6 @@
 #include "api/call/stream_pump.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "api/limits.h"
 #include "base/assert.h"
@@ -13,17 +12,11 @@ void StreamPump::remove(keyspace::WatchStream& stream) {
   ASSERT(found != owners_.end());
   StreamOwner* owner = found->second;
   owners_.erase(found);
-  if (owner->queue_ != nullptr) std::exchange(owner->queue_, nullptr)->erase(owner->position_);
-}
-
-void StreamPump::schedule(StreamOwner& owner, Queue& queue) {
-  if (owner.queue_ != nullptr) return;
-  owner.queue_ = &queue;
-  owner.position_ = queue.insert(queue.end(), &owner);
+  Queue::remove(*owner);
 }
 
 void StreamPump::wake(StreamOwner& owner) {
-  schedule(owner, ready_owners_);
+  ready_owners_.push(owner, owner.stream_payer());
 }
 
 bool StreamPump::wake(const keyspace::WatchStream& stream) {
@@ -36,8 +29,7 @@ bool StreamPump::wake(const keyspace::WatchStream& stream) {
 void StreamPump::run(keyspace::WatchHub& hub, uint32_t units) {
   for (const keyspace::WatchStream* stream : hub.take_ready_streams()) (void)wake(*stream);
   run_queue(ready_owners_, backlog_.empty() ? units : std::min(units, kLowPrioritySliceUnits));
-  for (StreamOwner* owner : ready_owners_) owner->queue_ = &backlog_;
-  backlog_.splice(backlog_.end(), ready_owners_);
+  backlog_.take_all_from(ready_owners_);
 }
 
 size_t StreamPump::watchers() const {
@@ -52,15 +44,18 @@ void StreamPump::run_backlog() {
 
 void StreamPump::run_queue(Queue& queue, uint32_t units) {
   while (units > 0 && !queue.empty()) {
-    StreamOwner* owner = queue.front();
-    queue.pop_front();
-    owner->queue_ = nullptr;
+    StreamOwner& owner = queue.next();
+    Queue::remove(owner);
+    const keyspace::NamespaceId payer = owner.stream_payer();
     const uint32_t share = std::min(units, kFairShareUnits);
     uint32_t left = share;
-    const bool again = owner->pump(left);
+    const bool again = owner.pump(left);
     // Charge at least one unit, even if the stream sent nothing.
-    units -= std::max<uint32_t>(1, share - left);
-    if (again) schedule(*owner, queue);
+    const uint32_t used = std::max<uint32_t>(1, share - left);
+    units -= used;
+    queue.charge(used);
+    accounts_.charge_events(payer, used);
+    if (again) queue.push(owner, payer);
   }
 }
 

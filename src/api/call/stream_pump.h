@@ -5,9 +5,10 @@
 #pragma once
 
 #include <cstdint>
-#include <list>
 #include <unordered_map>
 
+#include "api/namespaces/accounts.h"
+#include "api/namespaces/turns.h"
 #include "keyspace/watch_hub.h"
 #include "keyspace/watch_stream.h"
 
@@ -19,15 +20,18 @@ class StreamOwner {
   // Sends events until `units` are used up or the connection is full. Returns true if it ran out of units and must be
   // called again.
   virtual bool pump(uint32_t& units) = 0;
+  // Returns the namespace whose turns the stream uses.
+  [[nodiscard]] virtual keyspace::NamespaceId stream_payer() = 0;
 
  private:
-  friend class StreamPump;
-  std::list<StreamOwner*>* queue_ = nullptr;  // null unless the owner is scheduled
-  std::list<StreamOwner*>::iterator position_;
+  friend class Turns<StreamOwner>;
+  Turns<StreamOwner>::Place place_;
 };
 
 class StreamPump {
  public:
+  explicit StreamPump(const Accounts& accounts) : accounts_(accounts) {}
+
   void add(keyspace::WatchStream& stream, StreamOwner& owner) { owners_.emplace(&stream, &owner); }
   void remove(keyspace::WatchStream& stream);
   // Schedules the owner because it has new events or its connection has drained.
@@ -35,7 +39,7 @@ class StreamPump {
   // Schedules the stream's owner. Returns false if the stream is not registered.
   bool wake(const keyspace::WatchStream& stream);
 
-  // Runs the scheduled streams and those that `hub` reports as ready, round-robin.
+  // Runs the scheduled streams and those that `hub` reports as ready. Namespaces take turns, and so do their streams.
   void run(keyspace::WatchHub& hub, uint32_t units);
   [[nodiscard]] bool has_work() const { return !ready_owners_.empty(); }
   [[nodiscard]] bool has_backlog() const { return !backlog_.empty(); }
@@ -45,10 +49,10 @@ class StreamPump {
   [[nodiscard]] size_t watchers() const;
 
  private:
-  using Queue = std::list<StreamOwner*>;
-  static void schedule(StreamOwner& owner, Queue& queue);
-  static void run_queue(Queue& queue, uint32_t units);
+  using Queue = Turns<StreamOwner>;
+  void run_queue(Queue& queue, uint32_t units);
 
+  const Accounts& accounts_;
   std::unordered_map<const keyspace::WatchStream*, StreamOwner*> owners_;
   Queue ready_owners_;
   Queue backlog_;

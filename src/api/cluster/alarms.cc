@@ -68,7 +68,9 @@ bool Alarms::is_active(AlarmKind kind) const {
 }
 
 bool Alarms::fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, QuotaClass quota_class) const {
-  const uint64_t reserve = quota_class == QuotaClass::kCoordination ? kCoordinationReserveBytes : 0;
+  const uint64_t reserve = quota_class == QuotaClass::kCoordination       ? kCoordinationReserveBytes
+                           : quota_class == QuotaClass::kRootCoordination ? kRootReserveBytes
+                                                                          : 0;
   return quota_bytes_ == 0 || live_bytes(keyspace) + bytes <= quota_bytes_ + reserve;
 }
 

@@ -27,6 +27,7 @@ inline constexpr uint64_t kQuotaBytesDefault = uint64_t{2} << 30;  // the same d
 inline constexpr uint64_t kQuotaBytesMin = uint64_t{1} << 20;
 // Sessions, locks and elections may exceed the quota by this much, which is room for about 200,000 claims.
 inline constexpr uint64_t kCoordinationReserveBytes = uint64_t{64} << 20;
+inline constexpr uint64_t kRootReserveBytes = kCoordinationReserveBytes + (uint64_t{16} << 20);
 // The value of an alarm's record says who raised the alarm.
 inline constexpr std::string_view kRaisedByServer = "server";
 inline constexpr std::string_view kRaisedByClient = "client";

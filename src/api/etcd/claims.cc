@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/namespaces/limiter.h"
 #include "base/assert.h"
 #include "base/mark.h"
 #include "coordination/recipe.h"
@@ -48,7 +49,7 @@ class Claims::Claim final : public Waiter, public TimerTarget {
   Context& context() { return claims_.context_; }
   void write(const Permit& permit, const keyspace::CommandHeader& header, ByteView body);
   // Returns nullopt if the gate refuses the claim. This object has been destroyed in that case.
-  [[nodiscard]] std::optional<Permit> admit();
+  [[nodiscard]] std::optional<Permit> admit(CommandKind kind, ByteView body);
   void grant_lease();
   [[nodiscard]] std::string encode() const;
   void put_claim_key();
@@ -93,19 +94,16 @@ void Claims::Claim::begin() {
   }
 }
 
-std::optional<Permit> Claims::Claim::admit() {
-  const std::string claim = encode();
-  if (claim.size() > kRequestBytesMax) {
+std::optional<Permit> Claims::Claim::admit(CommandKind kind, ByteView body) {
+  if (body.size() > kRequestBytesMax) {
     refuse(ErrorId::kRequestTooLarge);
     return std::nullopt;
   }
   access::Check check = owner_->check_caller();
   check.require_read_write_below(name_);
-  const Gate::Admission admission = context().gate().admit(context().keyspace(), check,
-                                                           {.kind = CommandKind::kTxn,
-                                                            .canonical = claim,
-                                                            .quota_class = owner_->method().quota_class,
-                                                            .retries = retries_});
+  const Gate::Admission admission = context().gate().admit(
+      context().keyspace(), check,
+      {.kind = kind, .canonical = body, .quota_class = owner_->method().quota_class, .retries = retries_});
   if (admission) return *admission;
   if (!check.allows()) std::exchange(owner_, nullptr)->deny(check);
   refuse(admission.error());
@@ -114,18 +112,23 @@ std::optional<Permit> Claims::Claim::admit() {
 
 // Checks first that the claim would be admitted, so that no lease is granted for a claim that is then refused.
 void Claims::Claim::grant_lease() {
-  const std::optional<Permit> permit = admit();
-  if (!permit) return;
+  const std::optional<Permit> for_claim = admit(CommandKind::kTxn, encode());
+  if (!for_claim) return;
+  if (for_claim->charge().kind == WriteKind::kRefused) return write(*for_claim, {.kind = CommandKind::kTxn}, encode());
   const int64_t seconds = std::max(kDefaultClaimTtlSeconds, context().ttl_seconds_min());
   std::string body;
   keyspace::append_int64_field(body, 1, seconds);
   keyspace::append_int64_field(body, 2, lease_.value());
+  const std::optional<Permit> permit = admit(CommandKind::kLeaseGrant, body);
+  if (!permit) return;
   write(*permit, {.kind = CommandKind::kLeaseGrant, .lease = lease_, .ttl_ms = seconds * 1000}, body);
 }
 
 void Claims::Claim::put_claim_key() {
   stage_ = Stage::kPuttingClaimKey;
-  if (const std::optional<Permit> permit = admit()) write(*permit, {.kind = CommandKind::kTxn}, encode());
+  const std::string claim = encode();
+  if (const std::optional<Permit> permit = admit(CommandKind::kTxn, claim))
+    write(*permit, {.kind = CommandKind::kTxn}, claim);
 }
 
 void Claims::Claim::on_applied(node::RequestId, const keyspace::Reply& reply) {
@@ -186,7 +189,8 @@ void Claims::Claim::on_queue_outcome(ClaimQueue::Outcome outcome) {
     // The permission may have been revoked during the wait. A caller from before access control has lost none.
     access::Check check = owner.check_caller();
     const ErrorId error = check.require_read_write_below(name_).error();
-    if (error == ErrorId::kPermissionDenied || error == ErrorId::kInvalidAuthToken) {
+    if (error == ErrorId::kPermissionDenied || error == ErrorId::kInvalidAuthToken ||
+        error == ErrorId::kNamespaceClosed) {
       owner.deny(check);
       return release();
     }
@@ -250,6 +254,11 @@ Claims::Id Claims::make(ClaimRequest request, Owner& owner) {
   if (claims_.size() >= kWaitingClaimsMax) {
     REACHED(claims_refused);
     owner.on_claim_refused(ErrorId::kTooManyRequests);
+    return 0;
+  }
+  if (context_.accounts().has_namespaces() && !owner.check_caller().is_root() &&
+      !admit_waiter(context_.keyspace(), context_.accounts(), request.name, request.lease)) {
+    owner.on_claim_refused(ErrorId::kNamespaceWaiters);
     return 0;
   }
   const Id id = ++last_id_;

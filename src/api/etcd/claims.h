@@ -54,6 +54,7 @@ class Claims {
   void before_state_replaced();
   [[nodiscard]] size_t size() const { return claims_.size(); }
   [[nodiscard]] size_t waiting() const { return queue_.waiters(); }
+  [[nodiscard]] size_t waiting_below(const std::string& prefix) const { return queue_.waiting_below(prefix); }
 
  private:
   class Claim;

@@ -197,6 +197,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
       fail(ErrorId::kMalformed);
       return;
     }
+    if (!add_watch()) return fail(ErrorId::kNamespaceWatches);
     prefix_ = coordination::claim_prefix(request.name());
     prefix_end_ = coordination::claim_prefix_end(prefix_);
     request_id_ = context().requests().register_waiter(*this);
@@ -233,6 +234,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
   }
   void on_range_refused(ErrorId error) override { fail(error); }
 
+  keyspace::NamespaceId stream_payer() override { return payer(); }
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax) {

@@ -85,6 +85,7 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
     if (!keyspace::TxnRead::has_only_ranges(canonical)) return false;
     if (keyspace::parse(save_request(canonical), program_) != ErrorId::kNone) return false;
     if (!std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable)) return false;
+    if (!find_payer()) return false;  // the gate refuses it
     REACHED(txn_answered_here);
     read_serializable();
     return true;
@@ -92,7 +93,7 @@ class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
   void on_state_readable() override {
     read_.emplace(context().keyspace().store(), program_);
     context().keyspace_listeners().add(*this);
-    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
+    context().jobs().run_or_start(*this, payer());
   }
   void on_closed() override {
     context().jobs().stop(*this);

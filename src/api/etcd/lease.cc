@@ -226,7 +226,7 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     keyspace::append_int64_field(body_, 3, left_ms / 1000);
     keyspace::append_int64_field(body_, 4, lease->ttl_ms / 1000);
     if (with_keys_) {
-      if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
+      context().jobs().run_or_start(*this, payer());
     } else {
       answer(context().response(context().keyspace().revision(), body_));
     }
@@ -288,7 +288,7 @@ class LeasesCall final : public UnaryCall, public Job {
   void on_request(ByteView) override { read(); }
   void on_state_readable() override {
     started_at_ = context().now();
-    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
+    context().jobs().run_or_start(*this, payer());
   }
   void on_closed() override {
     context().jobs().stop(*this);

@@ -229,7 +229,7 @@ class HashKvCall final : public UnaryCall, public Job, public KeyspaceListener {
     etcdserverpb::HashKVRequest request;
     if (!parse(message, request)) return;
     revision_ = request.revision();
-    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
+    context().jobs().run_or_start(*this, payer());
   }
   void on_closed() override {
     if (std::exchange(is_revision_pinned_, false)) {

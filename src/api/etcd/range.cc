@@ -65,7 +65,7 @@ class RangeCall final : public RangeRequestCall, public Job, public KeyspaceList
   void on_drained() override {
     if (!is_open() || !slices_) return;
     slices_->slow_reader_timeout.stop();
-    context().jobs().start(*this);
+    context().jobs().start(*this, payer());
   }
   // A read has no effect, so the client can safely retry it.
   void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
@@ -101,11 +101,10 @@ class RangeCall final : public RangeRequestCall, public Job, public KeyspaceList
     revision_ = context().keyspace().revision();
     unsent_ = context().response(revision_);
     const size_t header_bytes = unsent_.size();
-    uint32_t& left = context().jobs().read_units_left();
-    const uint32_t share = wire().has_room() ? std::min(left, kFairShareUnits) : 0;
+    const uint32_t share = wire().has_room() ? std::min(context().jobs().units_left_for(payer()), kFairShareUnits) : 0;
     uint32_t units = share;
     const bool done = first_read_->step(units, unsent_);
-    left -= share - units;
+    context().jobs().spend(payer(), share - units);
     if (done) return answer(std::move(unsent_));
     REACHED(range_in_slices);
     unsent_.erase(0, header_bytes);
@@ -113,7 +112,7 @@ class RangeCall final : public RangeRequestCall, public Job, public KeyspaceList
     const ErrorId error = slices_->second_read.emplace().begin(store, request);
     ASSERT(error == ErrorId::kNone);
     discard_if_large();
-    context().jobs().start(*this);
+    context().jobs().start(*this, payer());
     context().keyspace_listeners().add(*this);
   }
   void on_closed() override {
@@ -183,7 +182,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
       : RangeRequestCall(context, wire, method), slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
   void on_drained() override {
-    if (is_open() && read_) context().jobs().start(*this);
+    if (is_open() && read_) context().jobs().start(*this, payer());
   }
   void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
   bool run(uint32_t& units) override {
@@ -227,7 +226,7 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
     }
     revision_ = keyspace.revision();
     context().keyspace_listeners().add(*this);
-    context().jobs().start(*this);
+    context().jobs().start(*this, payer());
     slow_reader_timeout_.begin();
   }
   void on_closed() override {
@@ -272,13 +271,13 @@ void RangeReadJob::start(const keyspace::RangeRequest& request) {
   }
   revision_ = keyspace.revision();
   response_.clear();
-  uint32_t& left = context_.jobs().read_units_left();
-  const uint32_t share = std::min(left, kFairShareUnits);
+  const keyspace::NamespaceId payer = id_of(keyspace.namespaces().of_key(request.key));
+  const uint32_t share = std::min(context_.jobs().units_left_for(payer), kFairShareUnits);
   uint32_t units = share;
   const bool done = run(units);
-  left -= share - units;
+  context_.jobs().spend(payer, share - units);
   if (done) return;
-  context_.jobs().start(*this);
+  context_.jobs().start(*this, payer);
   context_.keyspace_listeners().add(*this);
 }
 

@@ -8,6 +8,7 @@
 
 #include "api/call/call.h"
 #include "api/call/stream_call.h"
+#include "api/namespaces/check_keys.h"
 #include "base/mark.h"
 #include "etcd/rpc.pb.h"
 #include "keyspace/wire.h"
@@ -30,9 +31,18 @@ bool is_cancelled_by_compaction(ByteView body) {
 
 // Formats the status as Go does, because etcd's clients compare the whole text to decide whether to log in again.
 std::string cancel_reason_of(ErrorId denial) {
-  const std::string_view code = denial == ErrorId::kPermissionDenied   ? "PermissionDenied"
-                                : denial == ErrorId::kInvalidAuthToken ? "Unauthenticated"
-                                                                       : "InvalidArgument";
+  const std::string_view code = [denial] {
+    switch (keyspace::grpc_code(denial)) {
+      case keyspace::GrpcCode::kPermissionDenied:
+        return "PermissionDenied";
+      case keyspace::GrpcCode::kUnauthenticated:
+        return "Unauthenticated";
+      case keyspace::GrpcCode::kResourceExhausted:
+        return "ResourceExhausted";
+      default:
+        return "InvalidArgument";
+    }
+  }();
   return fmt::format("rpc error: code = {} desc = {}", code, keyspace::error_text(denial));
 }
 
@@ -69,16 +79,26 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   bool pump(uint32_t& units) override {
     const bool more = send_events(units);
     if (is_open()) update_slow_reader_timeout();
+    // Compaction may have cancelled a watch.
+    if (is_open()) set_watch_count(stream_->watchers());
     return more;
   }
+  keyspace::NamespaceId stream_payer() override { return payer(); }
 
  protected:
   // Rechecks the active watches. Queued requests count too, because they were admitted under the old rules.
   bool is_still_authorized() override {
     access::Check check = check_caller();
-    if (check.allows_everything()) return true;
-    stream_->for_each_watched_range([&check](const keyspace::KeyRange& range) { check.require_read(range); });
-    for (const Request& request : queued_requests_) method().permission(check, request.message);
+    const auto require = [this, &check](const auto& requirement) {
+      if (!check.allows_everything()) requirement(check);
+      if (context().keyspace().namespaces().has_closed()) (void)check_keys(context().keyspace(), check, requirement);
+    };
+    stream_->for_each_watched_range([&require](const keyspace::KeyRange& range) {
+      require([&range](access::Check& each) { each.require_read(range); });
+    });
+    for (const Request& request : queued_requests_) {
+      require([&](access::Check& each) { method().permission(each, request.message); });
+    }
     return check.allows();
   }
   void on_closed() override {
@@ -189,9 +209,11 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
       case etcdserverpb::WatchRequest::REQUEST_UNION_NOT_SET:
         break;  // like etcd, ignore request types from newer clients
     }
+    set_watch_count(stream_->watchers());
   }
 
   void create(const etcdserverpb::WatchCreateRequest& request) {
+    if (!add_watch()) return stream_->refuse(cancel_reason_of(ErrorId::kNamespaceWatches));
     keyspace::WatchCreateParams create{.key = request.key(),
                                        .range_end = request.range_end(),
                                        .start_revision = request.start_revision(),

@@ -11,6 +11,7 @@
 #include <google/protobuf/descriptor.h>
 
 #include "api/methods.h"
+#include "api/namespaces/description.h"
 #include "base/metric_label.h"
 
 namespace conclave::api {
@@ -403,6 +404,7 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
       seconds(longest_lock_wait));
   if (context.role().is_leader() && context.options().own_view) add_leaders_view(context.options().own_view(), out);
   add_access(context, out);
+  add_namespace_metrics(context, out);
   add_sessions(sessions, out);
   sessions.sessions().add_metrics(keyspace.store(), context.now(), out);
   if (context.options().disk) add_disk(context.options().disk(), out);

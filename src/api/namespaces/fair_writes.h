@@ -40,22 +40,25 @@ class FairWrites {
   // Sends or refuses the waiting writes whose time has come. Returns true if there were any.
   bool run(Instant now);
   [[nodiscard]] Instant next_deadline() const { return next_deadline_; }
-  // Returns false while so much waits that further large requests had better stay with their clients.
-  [[nodiscard]] static bool wants_upload(const Account& account);
+  // Returns false while so much waits that further large requests had better stay with their clients. `account` is
+  // null if only the request itself will tell its namespace.
+  [[nodiscard]] bool wants_upload(const Account* account) const;
 
  private:
   struct Admitted {
     Charge charge;
     size_t cost = 0;
+    [[nodiscard]] WriteLine& line() const { return charge.account->line(charge.kind); }
   };
   struct Backlog {
     std::shared_ptr<Account> account;
-    bool is_release = false;
-    [[nodiscard]] WriteLine& line() const { return is_release ? account->releases : account->writes; }
+    WriteKind kind = WriteKind::kOrdinary;
+    [[nodiscard]] WriteLine& line() const { return account->line(kind); }
   };
 
   [[nodiscard]] bool has_room(Instant now, const WriteLine& line) const;
   [[nodiscard]] bool may_hold(const WriteLine& line) const;
+  void hold(Instant now, uint64_t request_id, const keyspace::CommandHeader& header, ByteView body);
   void send(Instant now, uint64_t request_id, const keyspace::CommandHeader& header, ByteView body);
   void refuse(uint64_t request_id, keyspace::ErrorId error);
   void forget(uint64_t request_id);
@@ -66,6 +69,7 @@ class FairWrites {
   Sink& sink_;
   std::unordered_map<uint64_t, Admitted> admitted_;  // waiting or in flight
   std::vector<Backlog> backlogs_;                    // the lines that have writes waiting
+  size_t lines_sharing_window_ = 0;                  // those of them that wait for room, and not for their rate
   size_t waiting_cost_ = 0;
   Instant next_deadline_ = kNever;
 };

@@ -1,11 +1,16 @@
 #include "api/namespaces/limiter.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 #include "api/cluster/alarms.h"
 #include "api/cluster/growth.h"
 #include "base/mark.h"
+#include "coordination/lock/claim_record.h"
+#include "coordination/lock/listing.h"
+#include "coordination/recipe.h"
+#include "keyspace/interface.h"
 #include "keyspace/internal_command.h"
 #include "keyspace/requests.h"
 
@@ -20,6 +25,9 @@ using keyspace::Namespace;
 
 // A namespace's sessions and locks may exceed its quota by an eighth, and by at least this much.
 constexpr uint64_t kNamespaceReserveBytesMin = uint64_t{1} << 20;
+
+constexpr int64_t kNearlyFullBytes = 4096;
+constexpr Duration kFullAfterRefusalFor = std::chrono::seconds(10);
 
 // What a command does to namespaces, in both branches of a transaction.
 class Footprint {
@@ -51,7 +59,11 @@ class Footprint {
     for (const keyspace::PutRequest& put : program.puts) add_put(put.key);
     for (const keyspace::DeleteRangeRequest& request : program.deletes)
       add_delete(KeyRange::of(request.key, request.range_end));
-    for (const keyspace::RangeRequest& range : program.ranges) add_first(keyspace_.namespaces().of_key(range.key));
+    for (const keyspace::RangeRequest& range : program.ranges) {
+      const Namespace* const space = keyspace_.namespaces().of_key(range.key);
+      add_first(space);
+      if (space != nullptr && space->is_closed) closed = space;
+    }
     // One that only reads costs as much as a write.
     adds = adds || program.deletes.empty();
   }
@@ -130,34 +142,33 @@ ErrorId refusal_of_growth(const Namespace& space, const Account& account, const 
 
 }  // namespace
 
-std::expected<Charge, ErrorId> charge_for(Instant now, const keyspace::Keyspace& keyspace, const Accounts& accounts,
-                                          const access::Check& check, const LimitedWrite& write) {
+Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, const access::Check& check,
+                  const LimitedWrite& write) {
   const Footprint footprint(keyspace, write.kind, write.canonical);
-  if (check.is_root()) return Charge{.account = accounts.of({}), .is_release = !footprint.adds};
-  if (footprint.closed != nullptr) {
-    return std::unexpected(accounts.of(footprint.closed->id)->refuse(now, ErrorId::kNamespaceClosed));
-  }
+  const WriteKind kind = footprint.adds ? WriteKind::kOrdinary : WriteKind::kRelease;
+  if (check.is_root()) return {.account = accounts.of({}), .kind = kind};
+  const auto refused = [&accounts](const Namespace& space, ErrorId error) {
+    REACHED(namespace_limit_refused);
+    const std::shared_ptr<Account>& account = accounts.of(space.id);
+    return Charge{.account = account, .kind = WriteKind::kRefused, .refusal = account->refuse(accounts.now(), error)};
+  };
+  if (footprint.closed != nullptr) return refused(*footprint.closed, ErrorId::kNamespaceClosed);
   const Namespace* const own = keyspace.namespaces().with_id(check.namespace_id());
-  Charge charge{.account = accounts.of(id_of(own != nullptr ? own : footprint.first)), .is_release = !footprint.adds};
+  Charge charge{.account = accounts.of(id_of(own != nullptr ? own : footprint.first)), .kind = kind};
   const auto grow = [&](const Namespace& space, const keyspace::Usage& growth, QuotaClass quota_class) {
     const std::shared_ptr<Account>& account = accounts.of(space.id);
-    const ErrorId error = refusal_of_growth(space, *account, growth, quota_class);
-    if (error != ErrorId::kNone) {
-      REACHED(namespace_limit_refused);
-      return account->refuse(now, error);
-    }
     if (!charge.grown) {
       charge.grown = account;
       charge.growth = growth;
     }
-    return ErrorId::kNone;
+    return refusal_of_growth(space, *account, growth, quota_class);
   };
   if (own != nullptr && (write.kind == CommandKind::kLeaseGrant || write.kind == CommandKind::kSessionOpen)) {
     const std::string record =
         keyspace::owner_record_key(own->id, LeaseId(INT64_MAX), write.kind == CommandKind::kSessionOpen);
     const ErrorId error =
         grow(*own, keyspace::Usage::of_record(record, keyspace::kOwnerRecordValue.size()), write.quota_class);
-    if (error != ErrorId::kNone) return std::unexpected(error);
+    if (error != ErrorId::kNone) return refused(*own, error);
   }
   for (const Namespace* const space : footprint.grown) {
     if (space->limit(Limit::kStoredBytes) == 0) continue;
@@ -165,9 +176,37 @@ std::expected<Charge, ErrorId> charge_for(Instant now, const keyspace::Keyspace&
     if (growth.bytes <= 0) continue;
     const ErrorId error =
         grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data ? QuotaClass::kData : write.quota_class);
-    if (error != ErrorId::kNone) return std::unexpected(error);
+    if (error != ErrorId::kNone) return refused(*space, error);
   }
   return charge;
+}
+
+bool admit_waiter(const keyspace::Keyspace& keyspace, const Accounts& accounts, ByteView name, LeaseId lease) {
+  const Namespace* const space = keyspace.namespaces().of_name(name);
+  // Keys cannot be read while a large entry is being applied.
+  if (space == nullptr || space->limit(Limit::kWaiters) == 0 || keyspace.is_busy()) return true;
+  const keyspace::KeyspaceView view(keyspace);
+  const bool is_repeated = view.get(coordination::claim_key(name, lease)) ||
+                           view.system_record(coordination::candidate_record_key(
+                               name, SessionId(static_cast<uint64_t>(lease.value())))) != nullptr;
+  if (is_repeated || !coordination::owner_of(view, name)) return true;
+  Account& account = *accounts.of(space->id);
+  if (std::exchange(account.waiters_counted_at, view.index()) != view.index())
+    account.waiters = accounts.waiters_below(space->prefix);
+  if (account.waiters >= space->limit(Limit::kWaiters)) {
+    account.count_refusal(accounts.now(), Limit::kWaiters);
+    return false;
+  }
+  ++account.waiters;
+  return true;
+}
+
+bool is_namespace_full(const keyspace::Keyspace& keyspace, const Accounts& accounts, ByteView name) {
+  const Namespace* const space = keyspace.namespaces().of_name(name);
+  if (space == nullptr || space->limit(Limit::kStoredBytes) == 0) return false;
+  // The write may have gone through another server, but then the usage usually tells.
+  return exceeds(*space, Limit::kStoredBytes, space->usage.stored_bytes + kNearlyFullBytes) ||
+         accounts.of(space->id)->quota_refused_at > accounts.now() - kFullAfterRefusalFor;
 }
 
 }  // namespace conclave::api

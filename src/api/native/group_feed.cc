@@ -136,6 +136,7 @@ class GroupFeeds::Feed final : public StreamOwner, public TimerTarget {
     watchers_.notify([](GroupWatcher& watcher) { watcher.on_feed_ended(); });
   }
 
+  keyspace::NamespaceId stream_payer() override { return id_of(context_.keyspace().namespaces().of_key(prefix_)); }
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
     while (stream_.next(units, response)) {

@@ -133,7 +133,7 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
       return;
     }
     context().keyspace_listeners().add(*this);
-    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
+    context().jobs().run_or_start(*this, payer());
   }
   void refused(ErrorId error) override { fail(native_error(error)); }
   void on_closed() override {
@@ -174,6 +174,8 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
                         "the number must not be negative"));
     } else if (feeds_.watchers() >= kWatchStreamsMax) {
       fail(native_error(ErrorId::kTooManyRequests));
+    } else if (!add_watch()) {
+      fail(native_error(ErrorId::kNamespaceWatches));
     } else {
       group_ = request.group();
       last_sent_revision_ = request.number();
@@ -227,7 +229,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   void on_drained() override {
     if (!is_open()) return;
     if (stage_ == Stage::kPausedForSlowReader) join();
-    if (stage_ == Stage::kSendingMembers) context().jobs().start(*this);
+    if (stage_ == Stage::kSendingMembers) context().jobs().start(*this, payer());
     if (stage_ == Stage::kReplayingHistory) context().streams().wake(*this);
   }
 
@@ -248,6 +250,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
 
   // ---- Replaying the history ----
+  keyspace::NamespaceId stream_payer() override { return payer(); }
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
     while (wire().queued_bytes() < kStreamBytesQueuedMax && history_watch_->next(units, response)) {
@@ -329,7 +332,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     }
     pending_change_.set_whole(true);
     slow_reader_timeout_.begin();
-    context().jobs().start(*this);
+    context().jobs().start(*this, payer());
   }
   void send_part(bool more) {
     pending_change_.set_number(feed_start_revision_);

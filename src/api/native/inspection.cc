@@ -29,9 +29,7 @@ class HostedInspection final : public UnaryCall, public Job, public TimerTarget,
   std::string address_of(int64_t session) override { return host_.streams().address_of(session); }
   access::Check check_caller() override { return UnaryCall::check_caller(); }
   void read() override { UnaryCall::read(); }
-  void begin() override {
-    if (!run(context().jobs().read_units_left())) context().jobs().start(*this);
-  }
+  void begin() override { context().jobs().run_or_start(*this, payer()); }
   void write(const keyspace::CommandHeader& header, ByteView body) override {
     has_proposed_write_ = true;
     UnaryCall::write(header, body);
@@ -43,7 +41,10 @@ class HostedInspection final : public UnaryCall, public Job, public TimerTarget,
     if (context().options().on_forced_action) context().options().on_forced_action(action);
   }
   void answer(std::string message) override { UnaryCall::answer(std::move(message)); }
-  void fail(const v1::Error& error) override { finish(status_with_retry_delay(context(), error)); }
+  void fail(const v1::Error& error) override {
+    count_if_limit(error);
+    finish(status_with_retry_delay(context(), error));
+  }
 
  protected:
   void on_request(ByteView message) override { call_->on_request(message); }

@@ -171,6 +171,8 @@ class SessionSubscriptionCall : public SessionPushCall {
     v1::SessionRequest request;
     if (!to_request(message, request)) {
       fail(native_error(ErrorId::kMalformed));
+    } else if (request.has_observe() && !add_watch()) {
+      fail(native_error(ErrorId::kNamespaceWatches));
     } else if (open_stream()) {
       host().request(*stream(), request);
     }

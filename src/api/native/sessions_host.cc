@@ -4,6 +4,8 @@
 
 #include "api/call/status.h"
 #include "api/limits.h"
+#include "api/namespaces/check_keys.h"
+#include "api/namespaces/limiter.h"
 #include "base/assert.h"
 #include "base/mark.h"
 #include "keyspace/clearance.h"
@@ -191,8 +193,13 @@ void SessionsHost::lease_ttl(coordination::BackendRequestId request_id, LeaseId 
   context_.requests().lease_time_to_live(track_request(request_id, PendingRequest::Kind::kLeaseTtl), lease);
 }
 
-bool SessionsHost::is_quota_full() const {
-  return context_.alarms().is_full();
+bool SessionsHost::is_quota_full(ByteView queue) const {
+  return context_.alarms().is_full() || is_namespace_full(context_.keyspace(), context_.accounts(), queue);
+}
+
+bool SessionsHost::may_queue_claim(StreamId stream, SessionId session, ByteView name) {
+  return !context_.accounts().has_namespaces() || check_caller(stream).is_root() ||
+         admit_waiter(context_.keyspace(), context_.accounts(), name, LeaseId(static_cast<int64_t>(session.value())));
 }
 
 // on_entry_applied() follows, and passes the entry on together with its request.
@@ -237,7 +244,7 @@ void SessionsHost::on_refused(node::RequestId request_id, ErrorId error) {
 // ---- Access control ----
 
 access::Check SessionsHost::check_caller(StreamId stream) {
-  if (!context_.gate().rules().enabled() && !context_.gate().accounts().has_namespaces()) return {};
+  if (!context_.gate().rules().enabled() && !context_.accounts().has_namespaces()) return {};
   if (Call* const call = streams_.call_of(stream)) return call->check_caller();
   Caller nobody;
   return context_.gate().check(context_.keyspace(), nobody);
@@ -248,6 +255,7 @@ std::optional<coordination::Refusal> SessionsHost::check_access(StreamId stream,
                                                                 bool is_state_current) {
   access::Check check = check_caller(stream);
   if (!check.allows_everything()) requirements(check);
+  if (context_.keyspace().namespaces().has_closed()) (void)check_keys(context_.keyspace(), check, requirements);
   if (!check.allows()) {
     if (Call* const call = streams_.call_of(stream); call != nullptr && is_state_current) call->record_denial(check);
     return coordination::refusal_of(check.error());
@@ -305,6 +313,8 @@ void SessionsHost::send(StreamId stream, v1::SessionResponse&& response) {
       if (!may_read(taken.queue())) hide_value(*taken.mutable_task());
     }
   }
+  if (Call* const call = response.has_error() ? streams_.call_of(stream) : nullptr)
+    call->count_if_limit(response.error());
   streams_.queue_response(stream, std::move(response));
 }
 

@@ -65,7 +65,8 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
   void lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) override;
-  [[nodiscard]] bool is_quota_full() const override;
+  [[nodiscard]] bool is_quota_full(ByteView queue) const override;
+  [[nodiscard]] bool may_queue_claim(StreamId stream, SessionId session, ByteView name) override;
   [[nodiscard]] std::string hash_of(ByteView secret) const override;
   void send(StreamId stream, v1::SessionResponse&& response) override;
   [[nodiscard]] std::optional<coordination::Refusal> check_access(StreamId stream, SessionId session,

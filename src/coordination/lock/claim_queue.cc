@@ -53,6 +53,14 @@ ClaimQueue::Outcome ClaimQueue::wait(const keyspace::View& view, WaiterId waiter
   return outcome;
 }
 
+size_t ClaimQueue::waiting_below(const std::string& prefix) const {
+  size_t count = 0;
+  for (auto at = locks_.lower_bound(prefix); at != locks_.end() && at->first.starts_with(prefix); ++at) {
+    count += at->second->waiters.size();
+  }
+  return count;
+}
+
 void ClaimQueue::forget(WaiterId waiter) {
   if (waiters_.contains(waiter)) remove(waiter);
 }

@@ -75,6 +75,8 @@ class ClaimQueue final : public keyspace::Observer {
   [[nodiscard]] std::vector<Decision> take_decisions() { return std::exchange(decisions_, {}); }
   // Counts only the waiters whose claim has not been granted yet.
   [[nodiscard]] size_t waiting() const { return waiting_count_; }
+  // The same, for the locks whose keys begin with `prefix`. It visits each of these locks.
+  [[nodiscard]] size_t waiting_below(const std::string& prefix) const;
   [[nodiscard]] size_t waiters() const { return waiters_.size(); }
 
  private:

@@ -35,6 +35,13 @@ bool SessionClaims::are_claims_loaded(SessionId session) const {
   return found != sessions_.end() && found->second.are_claims_loaded;
 }
 
+size_t SessionClaims::waiting_below(const std::string& prefix) const {
+  size_t count = queue_.waiting_below(prefix);
+  for (auto at = candidacies_.lower_bound(prefix); at != candidacies_.end() && at->first.starts_with(prefix); ++at)
+    ++count;
+  return count;
+}
+
 size_t SessionClaims::count_of(SessionId session) const {
   const auto found = sessions_.find(session);
   return found == sessions_.end() ? 0 : found->second.claims.size();

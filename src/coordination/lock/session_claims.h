@@ -89,6 +89,8 @@ class SessionClaims final : public ClaimTracker {
     return queue_.waiters() > 0 || !candidacies_.empty() || !lease_scans_.empty() || !shared_queues_.empty();
   }
   [[nodiscard]] size_t waiting() const { return queue_.waiting(); }
+  // Counts the waiting claims and the candidates whose keys begin with `prefix`.
+  [[nodiscard]] size_t waiting_below(const std::string& prefix) const;
   [[nodiscard]] bool has_work() const {
     return queue_.is_rechecking() || !lease_scans_.empty() || shared_queues_.has_work();
   }
@@ -108,10 +110,6 @@ class SessionClaims final : public ClaimTracker {
     std::string from;
     std::set<std::string> names;
     std::move_only_function<void(Instant now)> callback;
-  };
-  struct Hash {
-    using is_transparent = void;
-    size_t operator()(std::string_view key) const { return std::hash<std::string_view>()(key); }
   };
 
   [[nodiscard]] bool scan_lease_batch(LeaseScan& scan) const;
@@ -133,8 +131,8 @@ class SessionClaims final : public ClaimTracker {
   ClaimQueue queue_{ClaimQueue::Scope::kDirectChildren, &shared_queues_};
   std::unordered_map<ClaimQueue::WaiterId, std::pair<SessionId, std::string>> waiters_;
   ClaimQueue::WaiterId last_waiter_id_ = 0;
-  // Indexes candidates by the key that their claim will have. Sort before iterating, to stay deterministic.
-  std::unordered_map<std::string, std::pair<SessionId, std::string>, Hash, std::equal_to<>> candidacies_;
+  // Indexes candidates by the key that their claim will have.
+  std::map<std::string, std::pair<SessionId, std::string>, std::less<>> candidacies_;
   // the candidates whose claim the current entry created
   std::vector<std::pair<SessionId, std::string>> changed_candidacies_;
   std::deque<LeaseScan> lease_scans_;

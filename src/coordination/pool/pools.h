@@ -31,8 +31,6 @@ namespace conclave::coordination {
 class CommandBuilder;
 class Timers;
 
-inline constexpr size_t kPoolsMax = 1000;
-
 class Pools {
  public:
   Pools(const Timers& timers, WorkerPermissionCheck may_work) : timers_(timers), may_work_(std::move(may_work)) {}

@@ -1,5 +1,6 @@
 // Tests of what goes wrong in queues only with time: delays, blame, putting again, and leftovers.
 #include "coordination/lock/session_end.h"
+#include "coordination/namespace_room.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/testing/queues_fixture.h"
 
@@ -281,7 +282,7 @@ TEST_F(QueueLifeTest, EnqueueDeclaresTheQueueWhileThereIsRoom) {
   (void)enqueue("a");
   EXPECT_EQ(backend_.sessions().queues().summary("q")->waiting, 1U);
   CommandBuilder others;
-  for (size_t i = 1; i < kQueuesMax; ++i) others.put(queue_key(fmt::format("q{}", i)), kNoQueueSettings, {});
+  for (size_t i = 1; i < kPoolsOrQueuesMax; ++i) others.put(queue_key(fmt::format("q{}", i)), kNoQueueSettings, {});
   apply(others.build());
   EXPECT_EQ(enqueue_later("a", 0s, "one-more"), "enqueued");
   EXPECT_TRUE(exists("one-more/a"));

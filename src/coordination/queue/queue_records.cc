@@ -27,10 +27,6 @@ std::string queue_key(ByteView queue) {
 bool is_queue(const keyspace::View& view, ByteView name) {
   return view.get(queue_key(name)).has_value();
 }
-size_t count_queues(const keyspace::View& view) {
-  const std::string end = claim_prefix_end(kQueueKeyPrefix);
-  return static_cast<size_t>(view.count(keyspace::KeyRange::of(kQueueKeyPrefix, end)));
-}
 std::string dead_letter_queue_name(ByteView queue) {
   return concat({queue, kDeadLetterSuffix});
 }

@@ -32,7 +32,6 @@ namespace conclave::coordination {
 
 // Queues are available from this feature level on (node/features.h).
 inline constexpr uint64_t kQueuesFeatureLevel = 4;
-inline constexpr size_t kQueuesMax = 1000;
 inline constexpr size_t kQueuesPerConsumerMax = 32;
 inline constexpr uint32_t kTasksPerConsumerMax = 1000;
 inline constexpr int64_t kTasksPerQueueMax = 1'000'000;  // per queue
@@ -54,7 +53,6 @@ inline constexpr std::string_view kQueueSequencerRecordKey = "handed-out";
 
 [[nodiscard]] std::string queue_key(ByteView queue);
 [[nodiscard]] bool is_queue(const keyspace::View& view, ByteView name);
-[[nodiscard]] size_t count_queues(const keyspace::View& view);
 // Returns the name of the queue's dead-letter queue.
 [[nodiscard]] std::string dead_letter_queue_name(ByteView queue);
 

@@ -166,6 +166,12 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
   }
   const Plan plan = entry->kind->plan(context);
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
+    const auto may_queue = [&](const std::string& name) {
+      return backend_.may_queue_claim(entry->stream, session, name);
+    };
+    // A fence would use up the sequence number, with which the client may try again.
+    if (entry->kind->queues_claim() && !std::ranges::all_of(entry->names, may_queue))
+      return on_write_failed(now, session, sequence, *entry, ErrorId::kNamespaceWaiters);
     propose_command(session, sequence, *entry, Stage::kWrite, *command);
   } else if (const auto* refusal = std::get_if<Refusal>(&plan)) {
     refuse_without_proposing(now, session, sequence, *entry, *refusal);

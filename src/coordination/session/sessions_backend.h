@@ -37,8 +37,10 @@ class SessionsBackend {
   virtual void keep_alive(BackendRequestId request_id, std::vector<LeaseId> leases) = 0;
   // Asks the leader how long the lease has left. The result goes to Sessions::on_lease_ttl() or on_read_refused().
   virtual void lease_ttl(BackendRequestId request_id, LeaseId lease) = 0;
-  // Returns whether the quota makes the cluster refuse writes.
-  [[nodiscard]] virtual bool is_quota_full() const { return false; }
+  // Returns whether the cluster's quota, or that of the queue's namespace, makes it refuse writes.
+  [[nodiscard]] virtual bool is_quota_full(ByteView /*queue*/) const { return false; }
+  // Returns false if a new claim on the name would have to wait, and its namespace has reached its limit of waiters.
+  [[nodiscard]] virtual bool may_queue_claim(StreamId, SessionId, ByteView /*name*/) { return true; }
   // Returns a hash of kSecretHashBytes bytes.
   [[nodiscard]] virtual std::string hash_of(ByteView secret) const = 0;
   // Sends a response on an open stream. It must not call back into Sessions.

@@ -43,7 +43,7 @@ class FakeBackend final : public SessionsBackend {
     keep_alives_.emplace_back(request_id, std::move(leases));
   }
   void lease_ttl(BackendRequestId request_id, LeaseId lease) override { ttl_queries_.emplace_back(request_id, lease); }
-  bool is_quota_full() const override { return has_full_quota; }
+  bool is_quota_full(ByteView) const override { return has_full_quota; }
   std::string hash_of(ByteView secret) const override {
     std::string hash(keyspace::kSecretHashBytes, '\0');
     for (size_t i = 0; i < secret.size(); ++i)

@@ -207,7 +207,7 @@ void GrpcCall::queue_upload() {
                         "the server is busy with other large requests; nothing was done: try again later", kRetryAfter);
     });
   }
-  upload_ = std::make_unique<UploadQueue::Ticket>(connection_.uploads(), connection_.upload_sender(),
+  upload_ = std::make_unique<UploadQueue::Ticket>(connection_.uploads(), connection_.upload_sender(), *handler_,
                                                   reader_.expected_size(), [this] {
                                                     connection_.loop().cancel(std::exchange(patience_timer_, 0));
                                                     widen_window();

@@ -12,8 +12,9 @@ constexpr size_t kSenderBytesMax = size_t{4} << 20;
 
 }  // namespace
 
-UploadQueue::Ticket::Ticket(UploadQueue& queue, Sender& sender, size_t bytes, std::function<void()> on_admitted)
-    : queue_(queue), sender_(sender), bytes_(bytes), on_admitted_(std::move(on_admitted)) {
+UploadQueue::Ticket::Ticket(UploadQueue& queue, Sender& sender, CallHandler& handler, size_t bytes,
+                            std::function<void()> on_admitted)
+    : queue_(queue), sender_(sender), handler_(handler), bytes_(bytes), on_admitted_(std::move(on_admitted)) {
   if (sender_.waiting.empty()) sender_.position = queue_.senders_.insert(queue_.senders_.end(), &sender_);
   position_ = sender_.waiting.insert(sender_.waiting.end(), this);
 }
@@ -37,7 +38,7 @@ void UploadQueue::admit() {
   for (size_t passed_over = 0; admitted_bytes_ < room && passed_over < senders_.size();) {
     Sender& sender = *senders_.front();
     senders_.splice(senders_.end(), senders_, senders_.begin());
-    if (sender.admitted_bytes < kSenderBytesMax) {
+    if (sender.admitted_bytes < kSenderBytesMax && sender.waiting.front()->handler_.wants_upload()) {
       admit_next_of(sender);
       passed_over = 0;
     } else {

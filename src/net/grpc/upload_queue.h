@@ -26,8 +26,8 @@ class UploadQueue {
   // One upload's place in the queue, and then its share of the room. Destroy it when the request has arrived.
   class Ticket {
    public:
-    // `on_admitted` is called from admit(), and must not destroy a ticket.
-    Ticket(UploadQueue& queue, Sender& sender, size_t bytes, std::function<void()> on_admitted);
+    // `on_admitted` is called from admit(), and must not destroy a ticket. The handler must outlive the ticket.
+    Ticket(UploadQueue& queue, Sender& sender, CallHandler& handler, size_t bytes, std::function<void()> on_admitted);
     Ticket(const Ticket&) = delete;
     Ticket& operator=(const Ticket&) = delete;
     ~Ticket();
@@ -37,6 +37,7 @@ class UploadQueue {
     enum class State : uint8_t { kWaiting, kAdmitted, kOverdue };
     UploadQueue& queue_;
     Sender& sender_;
+    CallHandler& handler_;
     const size_t bytes_;
     std::function<void()> on_admitted_;
     State state_ = State::kWaiting;

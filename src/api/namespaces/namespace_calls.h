@@ -1,0 +1,13 @@
+// The service conclave.v1.Namespaces.
+#pragma once
+
+#include "api/methods.h"
+
+namespace conclave::api {
+
+extern const Handler kCreateNamespaceHandler;
+extern const Handler kUpdateNamespaceHandler;
+extern const Handler kDeleteNamespaceHandler;
+extern const Handler kListNamespacesHandler;
+
+}  // namespace conclave::api
