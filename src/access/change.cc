@@ -64,7 +64,11 @@ ErrorId Change::grant_role(std::string_view name, const std::string& role) {
   if (!user) return ErrorId::kUserNotFound;
   const std::optional<uint64_t> id = rules_.role_id(role);
   if (!id) return ErrorId::kRoleNotFound;
-  if (!user->roles.emplace(role, *id).second) return ErrorId::kNone;
+  const auto [granted, is_new] = user->roles.emplace(role, *id);
+  if (!is_new && granted->second == *id) return ErrorId::kNone;
+  // A role that was added under the name of a built-in one replaces it.
+  if (!is_new) revokes_access_ = true;
+  granted->second = *id;
   if (user->roles.size() > kRolesPerUserMax) return ErrorId::kTooManyRoles;
   return write_record(user_record_key(name), encode(*user));
 }
@@ -82,7 +86,7 @@ std::optional<User> Change::find_user(std::string_view name) const {
   const User* const found = rules_.user(name);
   if (found == nullptr) return std::nullopt;
   User user = *found;
-  std::erase_if(user.roles, [this](const auto& role) { return rules_.role_id(role.first) != role.second; });
+  std::erase_if(user.roles, [this](const auto& role) { return !rules_.is_in_force(role.first, role.second); });
   return user;
 }
 

@@ -123,6 +123,17 @@ Check& Check::require_write_below(ByteView name) {
   return allows_everything() ? *this : require_write(Prefix::below(name).range());
 }
 
+bool Check::may_read_below(ByteView name) const {
+  return Check(*this).require_read_below(name).allows();
+}
+
+bool Check::may_list_all(ByteView prefix) const {
+  if (may_monitor()) return true;
+  // The lowest key is a zero byte, which is where a permission for all keys begins.
+  const KeyRange all{.begin = ByteView("\0", 1), .kind = KeyRange::Kind::kFrom};
+  return Check(*this).require_read(prefix.empty() ? all : Prefix(prefix).range()).allows();
+}
+
 // ---- Leases and sessions ----
 
 Check& Check::require_read_lease(LeaseId lease) {

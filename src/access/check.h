@@ -73,6 +73,14 @@ class Check {
   [[nodiscard]] bool allows_everything() const {
     return tables_ == nullptr || (rights_ != nullptr && rights_->is_root);
   }
+  // Returns whether the caller may see the names, counts and health of everything, though perhaps no values.
+  [[nodiscard]] bool may_monitor() const { return allows_everything() || (rights_ != nullptr && rights_->is_monitor); }
+  // Returns whether the caller may read the keys below NAME/.
+  [[nodiscard]] bool may_read_below(ByteView name) const;
+  // Returns whether a list may show the lock, election, group, pool or queue of that name.
+  [[nodiscard]] bool may_list(ByteView name) const { return may_monitor() || may_read_below(name); }
+  // Returns whether may_list() is true for all names with the prefix.
+  [[nodiscard]] bool may_list_all(ByteView prefix = {}) const;
   // Root is exempt from the limits of namespaces. Unlike allows_everything(), this is not true of everybody.
   [[nodiscard]] bool is_root() const { return is_operator_ || (rights_ != nullptr && rights_->is_root); }
   [[nodiscard]] keyspace::NamespaceId namespace_id() const {

@@ -30,6 +30,10 @@ inline constexpr std::string_view kRoleRecordPrefix = "auth/role/";
 
 // "root" names both the user that must exist and the role that has all permissions.
 inline constexpr std::string_view kRoot = "root";
+// A built-in role that sees names, counts and health, but no values. A cluster that has added a role of this name
+// grants that one instead, so the built-in role is known by its id, which no other role can have.
+inline constexpr std::string_view kMonitor = "monitor";
+inline constexpr uint64_t kMonitorRoleId = UINT64_MAX;
 
 // User ids are random, so that a token never matches another user, even after a restore. Zero means no user.
 using UserId = uint64_t;

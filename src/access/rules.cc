@@ -60,7 +60,8 @@ const Role* Rules::role(std::string_view name) const {
 std::optional<uint64_t> Rules::role_id(std::string_view name) const {
   if (name == kRoot) return state_.root_role_id;
   const Role* const found = role(name);
-  return found == nullptr ? std::nullopt : std::optional(found->id);
+  if (found != nullptr) return found->id;
+  return name == kMonitor ? std::optional(kMonitorRoleId) : std::nullopt;
 }
 
 const Rights* Rules::rights(UserId id) const {
@@ -72,8 +73,12 @@ const Rights* Rules::rights(UserId id) const {
   Rights& all =
       rights_cache_[id] = {.name = name->second, .user = id, .credentials_revision = record.credentials_revision};
   for (const auto& [granted, granted_id] : record.roles) {
-    if (role_id(granted) != granted_id) continue;
+    if (!is_in_force(granted, granted_id)) continue;
     all.roles.push_back(granted);
+    if (granted_id == kMonitorRoleId) {
+      all.is_monitor = true;
+      continue;
+    }
     if (granted == kRoot) {
       all.is_root = true;
       continue;

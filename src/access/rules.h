@@ -22,6 +22,7 @@ struct Rights {
   UserId user = 0;
   uint64_t credentials_revision = 0;
   bool is_root = false;
+  bool is_monitor = false;
   std::vector<std::string> roles;  // sorted by name
   // The namespace that is named like one of the roles; the first, if there are several. Root belongs to none.
   keyspace::NamespaceId namespace_id;
@@ -50,6 +51,10 @@ class Rules {
   [[nodiscard]] std::optional<uint64_t> role_id(std::string_view name) const;
   [[nodiscard]] const Rights* rights(UserId id) const;
   [[nodiscard]] const Rights* rights(std::string_view name) const;
+  // Returns whether a user's grant of a role still counts.
+  [[nodiscard]] bool is_in_force(std::string_view role, uint64_t granted_id) const {
+    return granted_id == kMonitorRoleId || role_id(role) == granted_id;
+  }
 
  private:
   State state_;

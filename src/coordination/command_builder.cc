@@ -147,6 +147,12 @@ CommandBuilder& CommandBuilder::revoke(LeaseId lease) {
   append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke), .lease = lease});
   return *this;
 }
+CommandBuilder& CommandBuilder::raise_revision(Revision revision) {
+  std::string value;
+  ByteWriter(value).varint(static_cast<uint64_t>(revision.value()));
+  append_operation({.kind = static_cast<uint8_t>(InternalOperation::Kind::kRaiseRevision), .value = value});
+  return *this;
+}
 
 std::string CommandBuilder::build() const {
   std::string out;

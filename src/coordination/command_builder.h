@@ -40,6 +40,8 @@ class CommandBuilder {
   CommandBuilder& erase_record(ByteView key);
   CommandBuilder& grant(LeaseId lease, int64_t ttl_ms);
   CommandBuilder& revoke(LeaseId lease);
+  // It must be the only operation. This needs feature level 7.
+  CommandBuilder& raise_revision(Revision revision);
 
   [[nodiscard]] std::string build() const;
 

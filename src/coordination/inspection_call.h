@@ -33,6 +33,7 @@ class InspectionHost {
   // Returns the address of the session's client, or an empty string if the session is not attached to this server.
   [[nodiscard]] virtual std::string address_of(int64_t session) = 0;
   [[nodiscard]] virtual access::Check check_caller() = 0;
+  [[nodiscard]] virtual const access::Rules& access_rules() = 0;
 
   // Starts a linearizable read round, and then does as begin().
   virtual void read() = 0;

@@ -403,6 +403,7 @@ ErrorId Execution::check_internal(const InternalOperation& operation) {
       return !operation.lease.is_set() || lease_exists(operation.lease) ? ErrorId::kNone : ErrorId::kLeaseNotFound;
     case InternalOperation::Kind::kDelete:
     case InternalOperation::Kind::kRecordDelete:
+    case InternalOperation::Kind::kRaiseRevision:
       return ErrorId::kNone;
     case InternalOperation::Kind::kLeaseGrant:
       // A lease id that this command revoked cannot be reused yet.
@@ -612,6 +613,10 @@ bool Execution::execute_internal(uint32_t& units) {
         break;
       case InternalOperation::Kind::kLeaseRevoke:
         if (!revoke(operation.lease, units)) return false;
+        break;
+      case InternalOperation::Kind::kRaiseRevision:
+        // It is the only operation, so nothing else becomes visible early.
+        store_.publish(std::max(store_.written_revision(), static_cast<int64_t>(ByteReader(operation.value).varint())));
         break;
     }
     units -= std::min<uint32_t>(units, 1);

@@ -143,7 +143,8 @@ ErrorId decode(ByteView bytes, InternalCommand& out) {
     operation.lease = lease_of(reader.varint());
     operation.milliseconds = read_milliseconds(reader);
     const bool is_known = (kind >= 1 && kind <= static_cast<uint8_t>(InternalOperation::Kind::kLeaseRevoke)) ||
-                          kind == static_cast<uint8_t>(InternalOperation::Kind::kRecordPutWithRevision);
+                          kind == static_cast<uint8_t>(InternalOperation::Kind::kRecordPutWithRevision) ||
+                          kind == static_cast<uint8_t>(InternalOperation::Kind::kRaiseRevision);
     if (!is_known || ignore_value > 1) reader.reject();
     if (!reader.ok()) return ErrorId::kMalformed;
     operation.kind = static_cast<InternalOperation::Kind>(kind);
@@ -168,6 +169,11 @@ ErrorId decode(ByteView bytes, InternalCommand& out) {
       case InternalOperation::Kind::kLeaseRevoke:
         if (!operation.lease.is_set()) return ErrorId::kMalformed;
         break;
+      case InternalOperation::Kind::kRaiseRevision: {
+        ByteReader value(operation.value);
+        if (value.varint() > kRaisedRevisionMax || !value.finished() || operations != 1) return ErrorId::kMalformed;
+        break;
+      }
     }
     out.operations.push_back(operation);
   }

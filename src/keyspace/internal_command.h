@@ -56,6 +56,9 @@ struct InternalOperation {
     // Like kRecordPut, but appends the keyspace's revision after the command to the value, as a varint. A record can so
     // refer to a key that the same command writes. This needs feature level 6.
     kRecordPutWithRevision = 8,
+    // Raises the keyspace's revision to the varint in `value`, unless it is higher already. It must be the command's
+    // only operation. This needs feature level 7.
+    kRaiseRevision = 9,
   };
   Kind kind = Kind::kPut;
   bool ignore_value = false;
@@ -65,6 +68,9 @@ struct InternalOperation {
   LeaseId lease;
   int64_t milliseconds = 0;
 };
+
+// The highest revision that kRaiseRevision accepts, which leaves room for all later ones.
+inline constexpr uint64_t kRaisedRevisionMax = uint64_t{1} << 61;
 
 // An internal command is applied atomically, in one revision. A command without operations only records its session's
 // sequence number as applied.

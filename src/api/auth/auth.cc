@@ -141,7 +141,8 @@ class AuthQueryCall final : public UnaryCall {
     explanation.set_enabled(rules().enabled());
     explanation.set_root(rights->is_root);
     for (const std::string& role : rights->roles) {
-      if (role != access::kRoot) add_overlapping_permissions(role, range, explanation);
+      const bool is_built_in = role == access::kRoot || (role == access::kMonitor && rights->is_monitor);
+      if (!is_built_in) add_overlapping_permissions(role, range, explanation);
     }
     answer(explanation.SerializeAsString());
   }

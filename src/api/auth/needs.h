@@ -28,6 +28,12 @@ void nothing(access::Check& check, ByteView message);
 void user(access::Check& check, ByteView message);
 void root(access::Check& check, ByteView message);
 
+// The role "monitor" may call too. The handler hides the values from it.
+template <auto kNeeds>
+void or_monitor(access::Check& check, ByteView message) {
+  if (!check.may_monitor()) kNeeds(check, message);
+}
+
 // ---- Permissions that depend on one field of the request, which is given by its getter ----
 template <auto kField>
 void read_below(access::Check& check, ByteView message) {

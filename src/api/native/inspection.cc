@@ -28,6 +28,7 @@ class HostedInspection final : public UnaryCall, public Job, public TimerTarget,
   const coordination::Ages& ages() override { return context().ages(); }
   std::string address_of(int64_t session) override { return host_.streams().address_of(session); }
   access::Check check_caller() override { return UnaryCall::check_caller(); }
+  const access::Rules& access_rules() override { return rules(); }
   void read() override { UnaryCall::read(); }
   void begin() override { context().jobs().run_or_start(*this, payer()); }
   void write(const keyspace::CommandHeader& header, ByteView body) override {

@@ -45,7 +45,8 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
                            .capacity = worker.capacity(),
                            .weight = worker.weight(),
                            .is_drained = worker.is_drained(),
-                           .has_left = worker.has_left()});
+                           .has_left = worker.has_left(),
+                           .lacks_permission = worker.lacks_permission()});
   }
   return out;
 }

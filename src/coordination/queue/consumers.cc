@@ -17,6 +17,7 @@ void Consumers::clear() {
   consumers_.clear();
   available_.clear();
   counts_.clear();
+  forbidden_counts_.clear();
   take_deadlines_.clear();
 }
 
@@ -29,7 +30,7 @@ Consumers::Consumer& Consumers::find_or_add(const keyspace::View& view, LeaseId 
 }
 
 void Consumers::set_record(Instant now, const keyspace::View& view, LeaseId lease, ConsumerRecord record,
-                           LogIndex written_at, bool loaded) {
+                           std::vector<std::string> forbidden_queues, LogIndex written_at, bool loaded) {
   Consumer& consumer = find_or_add(view, lease, loaded);
   remove_from_available(lease, consumer);
   for (const std::string& queue : consumer.record.queues) {
@@ -40,6 +41,11 @@ void Consumers::set_record(Instant now, const keyspace::View& view, LeaseId leas
   }
   consumer.record = std::move(record);
   for (const std::string& queue : consumer.record.queues) ++counts_[queue];
+  for (const std::string& queue : std::exchange(consumer.forbidden_queues, std::move(forbidden_queues))) {
+    const auto count = forbidden_counts_.find(queue);
+    if (--count->second == 0) forbidden_counts_.erase(count);
+  }
+  for (const std::string& queue : consumer.forbidden_queues) ++forbidden_counts_[queue];
   if (written_at != std::exchange(consumer.record_written_at, written_at)) {
     const std::optional<uint64_t> wait_ms = consumer.record.take_wait_ms;
     Instant abandoned_at = kNever;
@@ -89,6 +95,11 @@ const Consumers::Available* Consumers::available_for(const std::string& queue) c
 size_t Consumers::count_for(const std::string& queue) const {
   const auto found = counts_.find(queue);
   return found == counts_.end() ? 0 : found->second;
+}
+
+size_t Consumers::count_forbidden_for(const std::string& queue) const {
+  const auto found = forbidden_counts_.find(queue);
+  return found == forbidden_counts_.end() ? 0 : found->second;
 }
 
 bool Consumers::is_excused(Instant now, LeaseId lease) const {

@@ -9,6 +9,7 @@
 #include <set>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "base/time.h"
 #include "base/types.h"
@@ -21,6 +22,7 @@ class Consumers {
  public:
   struct Consumer {
     ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
+    std::vector<std::string> forbidden_queues;  // those that it asks for without permission; not in `record`
     LogIndex record_written_at;
     uint32_t tasks = 0;                   // including those that the command in flight assigns
     std::multiset<uint32_t> task_limits;  // the runs_among_max of its suspects
@@ -37,8 +39,8 @@ class Consumers {
   void clear();
 
   // A consumer that is `loaded` from the state may be older than the last outage.
-  void set_record(Instant now, const keyspace::View& view, LeaseId lease, ConsumerRecord record, LogIndex written_at,
-                  bool loaded);
+  void set_record(Instant now, const keyspace::View& view, LeaseId lease, ConsumerRecord record,
+                  std::vector<std::string> forbidden_queues, LogIndex written_at, bool loaded);
   void add_task(const keyspace::View& view, LeaseId lease, uint32_t runs_among_max, bool loaded);
   void remove_task(LeaseId lease, uint32_t runs_among_max);
   void on_outage(Instant now);
@@ -47,6 +49,7 @@ class Consumers {
   // Returns null if no consumer of the queue has room.
   [[nodiscard]] const Available* available_for(const std::string& queue) const;
   [[nodiscard]] size_t count_for(const std::string& queue) const;
+  [[nodiscard]] size_t count_forbidden_for(const std::string& queue) const;
   // Returns whether the session's tasks are not to blame if it has ended now.
   [[nodiscard]] bool is_excused(Instant now, LeaseId lease) const;
   // The consumers that Take registered, by Consumer::abandoned_at.
@@ -63,6 +66,7 @@ class Consumers {
   std::map<LeaseId, Consumer> consumers_;
   std::map<std::string, Available, std::less<>> available_;
   std::map<std::string, size_t, std::less<>> counts_;
+  std::map<std::string, size_t, std::less<>> forbidden_counts_;
   Deadlines take_deadlines_;
   Instant outage_at_ = Instant::min();
 };

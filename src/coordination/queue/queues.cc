@@ -87,9 +87,16 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
   const keyspace::Record* const record = view.system_record(consumer_record_key(lease));
   ConsumerRecord decoded;
   if (record == nullptr || !decode(record->value, decoded)) decoded = {.capacity = 0};
-  std::erase_if(decoded.queues, [&](const std::string& queue) { return !may_work_(lease, queue); });
-  consumers_.set_record(now, view, lease, std::move(decoded), record == nullptr ? LogIndex() : record->last_write_index,
-                        loaded);
+  std::vector<std::string> forbidden;
+  for (std::string& queue : std::exchange(decoded.queues, {})) {
+    if (may_work_(lease, queue)) {
+      decoded.queues.push_back(std::move(queue));
+    } else if (decoded.capacity > 0) {
+      forbidden.push_back(std::move(queue));
+    }
+  }
+  consumers_.set_record(now, view, lease, std::move(decoded), std::move(forbidden),
+                        record == nullptr ? LogIndex() : record->last_write_index, loaded);
 }
 
 void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
@@ -308,6 +315,7 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
               .running = known.running.size(),
               .delayed = known.delayed.size(),
               .workers = consumers_.count_for(queue),
+              .workers_without_permission = consumers_.count_forbidden_for(queue),
               .is_paused = known.settings.paused(),
               .oldest = known.waiting.oldest()};
   if (!known.running_by_token.empty()) {

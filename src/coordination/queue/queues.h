@@ -76,6 +76,7 @@ class Queues {
     size_t running = 0;
     size_t delayed = 0;
     size_t workers = 0;
+    size_t workers_without_permission = 0;
     bool is_paused = false;
     Revision oldest;                   // the create revision of the oldest waiting task; zero if none waits
     std::string longest_running_task;  // the name of the longest-running task; empty if none runs

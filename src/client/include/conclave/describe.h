@@ -51,6 +51,7 @@ struct ListOptions {
 struct LockPage {
   std::vector<LockDescription> locks{};
   std::optional<std::string> next{};  // the `after` value for the next page; unset on the last page
+  bool is_partial = false;            // The user may not see everything, and the list has only what it may see.
 };
 
 struct ForceReleaseOptions {
@@ -73,11 +74,13 @@ struct ElectionDescription {
   int64_t waiting = 0;  // the total number of candidates; zero in list_elections()
   // The number of claims queued behind the leader, from etcd clients and from sessions that queued after them.
   int64_t claims_waiting = 0;
+  bool values_hidden = false;  // The user may monitor the election but not read it, so all values are empty.
 };
 
 struct ElectionPage {
   std::vector<ElectionDescription> elections{};
   std::optional<std::string> next{};  // see LockPage::next
+  bool is_partial = false;            // see LockPage::is_partial
 };
 
 // ---- Sessions ----
@@ -99,6 +102,7 @@ struct SessionDescription {
   std::optional<std::chrono::milliseconds> remaining{};
   uint64_t incarnation = 0;            // incremented each time the client reattaches the session
   std::vector<SessionClaim> claims{};  // at most 1,000; empty in list_sessions()
+  std::string user{};                  // empty if it has none, or if the user was deleted
 };
 
 // Selects one page of a listing that is sorted by session id.
@@ -110,6 +114,7 @@ struct SessionListOptions {
 struct SessionPage {
   std::vector<SessionDescription> sessions{};
   std::optional<int64_t> next{};  // see LockPage::next
+  bool is_partial = false;        // see LockPage::is_partial
 };
 
 }  // namespace conclave::client

@@ -30,6 +30,7 @@ struct Member {
 struct GroupView {
   int64_t number = 0;
   std::vector<Member> members{};  // in the order of their names
+  bool values_hidden = false;     // The user may monitor the group but not read it, so all values are empty.
 };
 
 struct GroupChange {

@@ -149,6 +149,7 @@ struct PoolWorker {
   uint32_t weight = 1;
   bool is_drained = false;
   bool has_left = false;  // The worker has stopped serving but still owns items.
+  bool lacks_permission = false;  // Its user may not serve the pool, so it gets nothing new.
 };
 struct PoolDescription {
   std::string name{};

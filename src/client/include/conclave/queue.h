@@ -173,6 +173,7 @@ struct TaskDescription {
   // Only describe_task() sets these. A value of more than 64 KiB is left out.
   std::string value{};
   int64_t value_bytes = 0;
+  bool values_hidden = false;  // The user may monitor the queue but not read it, so `error` and `value` are empty.
 };
 struct QueueDescription {
   std::string name{};
@@ -184,6 +185,7 @@ struct QueueDescription {
   std::chrono::milliseconds oldest{0};     // how long the oldest waiting task has waited
   std::optional<TaskDescription> longest;  // the task that has been running the longest
   QueueSettings settings{};
+  int64_t workers_without_permission = 0;  // further sessions that ask for its tasks, and get none
 };
 struct Retried {
   int64_t tasks = 0;

@@ -40,6 +40,8 @@ inline constexpr char kClustersDiffer[] = "CLUSTERS_DIFFER";
 inline constexpr char kCompacted[] = "COMPACTED";
 // The cluster has the CORRUPT alarm, and refuses new sessions and claims until an operator clears it.
 inline constexpr char kCorrupt[] = "CORRUPT";
+// An operator has closed the namespace, usually because it is moving to another cluster.
+inline constexpr char kNamespaceClosed[] = "NAMESPACE_CLOSED";
 // The cluster had no leader in time.
 inline constexpr char kNoQuorum[] = "NO_QUORUM";
 // No server could be reached in time.
