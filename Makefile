@@ -80,6 +80,7 @@ compare:
 hostile:
 	$(call release,test,conclave hostile)
 	@tests/hostile/loads.py
+	@tests/hostile/teams.py
 	@tests/hostile/hostile.py --rounds 9 --json
 
 ## make sim       simulated seeds: make sim SEEDS=1-300 SECONDS_SIMULATED=120

@@ -143,3 +143,24 @@ groups:
         annotations:
           summary: "The oldest task in the queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
           runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong
+
+      - alert: ConclaveNamespaceNearQuota
+        expr: >-
+          max by (job, name) (conclave_namespace_stored_bytes{job=~"conclave.*"})
+          / max by (job, name) (conclave_namespace_limit{job=~"conclave.*", limit="stored_bytes"}) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The namespace {{ $labels.name }} has used {{ $value | humanizePercentage }} of its quota."
+          runbook_url: docs/monitoring.md#conclavenamespacenearquota
+
+      # Closing a namespace is meant to refuse it.
+      - alert: ConclaveNamespaceRefused
+        expr: sum by (job, name, limit) (rate(conclave_namespace_refusals_total{job=~"conclave.*", limit!="closed"}[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The namespace {{ $labels.name }} keeps running into its limit {{ $labels.limit }}."
+          runbook_url: docs/monitoring.md#conclavenamespacerefused

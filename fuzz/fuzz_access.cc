@@ -6,6 +6,7 @@
 #include "access/tokens.h"
 #include "base/assert.h"
 #include "keyspace/clearance.h"
+#include "keyspace/namespaces.h"
 
 namespace conclave::access {
 namespace {
@@ -22,6 +23,7 @@ void run(ByteView bytes) {
   round_trip<State>(bytes);
   round_trip<User>(bytes);
   round_trip<Role>(bytes);
+  round_trip<keyspace::NamespaceRecord>(bytes);
   if (const auto keys = keyspace::KeySet::decode(bytes)) {
     ASSERT(keyspace::KeySet::decode(keys->encode()).value().encode() == keys->encode());
   }

@@ -27,10 +27,11 @@ conclave_library(conclave_sim_node
     coordination/checks/service_time.cc coordination/checks/task_delay_check.cc coordination/group_watcher.cc
     coordination/layers_suite.cc coordination/pool_operator.cc coordination/pool_worker.cc coordination/queue_operator.cc
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
-    coordination/session_owner.cc coordination/session_process.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc
+    coordination/session_owner.cc coordination/session_process.cc namespaces/limits_check.cc namespaces/recount.cc
+    namespaces/suite.cc namespaces/teams.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc
     node/node_check.cc node/node_cluster.cc node/node_server.cc node/node_suite.cc node/service_host.cc node/upkeep_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
-  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc)
+  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc namespaces/teams.cc)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
@@ -119,6 +120,9 @@ simulation(layers.twice layers --seeds 1-4 --seconds 30 --twice)
 # Access control: the whole API against an oracle, while the rules change.
 simulated_range(access access "--seeds;1-2;--seconds;15" "${access_range}")
 simulation(access.twice access --seeds 1-2 --seconds 15 --twice)
+# Teams that run into their limits and flood the servers.
+simulated_range(namespaces namespaces "--seeds;1-3;--seconds;15" "${access_range}")
+simulation(namespaces.twice namespaces --seeds 1-2 --seconds 15 --twice)
 # Founding, wiping and restoring, by an operator who makes mistakes.
 simulated_range(formation formation "--seeds;1-10;--seconds;120" "--seeds;1-300;--seconds;120;--coverage")
 simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)

@@ -10,6 +10,7 @@
 #include "sim/access/access_suite.h"
 #include "sim/coordination/layers_suite.h"
 #include "sim/formation/suite.h"
+#include "sim/namespaces/suite.h"
 #include "sim/node/node_suite.h"
 #include "sim/node/upkeep_suite.h"
 #include "sim/raft/raft_suite.h"
@@ -190,6 +191,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_upkeep_suite();
   conclave::sim::add_layers_suite();
   conclave::sim::add_access_suite();
+  conclave::sim::add_namespaces_suite();
   conclave::sim::add_formation_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();

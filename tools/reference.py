@@ -55,16 +55,18 @@ def configuration(conclave: str) -> str:
 
 
 def leader_metrics(conclave: str) -> str:
-    """Some metrics exist only on a leader that has peers and a certificate."""
+    """Some metrics exist only on a leader that has peers, a certificate and a namespace."""
     servers = cluster.Cluster("conclave", 3, conclave, tls=True)
     try:
         servers.start()
+        subprocess.run([conclave, "namespace", "create", "example", "--endpoints", servers.endpoints, *servers.client_arguments()],
+                       stdout=subprocess.DEVNULL, timeout=60, check=True)
 
         def scrape() -> str:
             url = f"https://{servers.leader().endpoint}/metrics"
             with urllib.request.urlopen(url, timeout=10, context=servers.tls.context()) as answer:
                 text: str = answer.read().decode()
-            return text if "conclave_pool_items" in text and "conclave_failures_tolerated" in text else ""
+            return text if all(f"conclave_{name}" in text for name in ("pool_items", "failures_tolerated", "namespace_keys")) else ""
         return str(cluster.wait_until("the leader's metrics", scrape))
     finally:
         servers.close()
@@ -102,7 +104,7 @@ def errors() -> str:
         table(["reason", "meaning"], [["`READ_ONLY`", "The server's [console](../console.md) is read-only or off."]]),
         "## etcd's API",
         "These calls fail with etcd's codes and texts.",
-        table(["text", "gRPC code"], [[f"`{text}`", code] for code, text in etcd_errors]))
+        table(["text", "gRPC code"], [[f"`{text}`", code] for code, text in dict.fromkeys(etcd_errors)]))
 
 
 def snake_case(name: str) -> str:

@@ -70,6 +70,10 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   if (!is_fault_free && knobs.upgrade_at_boot == 1 && knobs.membership_per_thousand == 0 && random.chance(1, 3)) {
     knobs.rolling_upgrade_after = random.between(seconds(5), Duration(seconds(15)));
   }
+  if (random.chance(1, 4)) {
+    knobs.namespace_per_thousand = 500;
+    knobs.fair_window = {.bytes_min = 4096, .bytes_max = 16'384};
+  }
   return run_node_cluster(context, parameters, knobs, {.is_fault_free = is_fault_free});
 }
 

@@ -11,6 +11,7 @@
 #include "keyspace/command.h"
 #include "keyspace/interface.h"
 #include "node/features.h"
+#include "sim/namespaces/recount.h"
 #include "sim/node/lease_lateness.h"
 
 namespace conclave::sim {
@@ -19,6 +20,8 @@ namespace {
 // The slack allowed in a fault-free run for a request to reach the leader and for an expiry to be committed and
 // applied.
 constexpr Duration kCommitSlack = std::chrono::milliseconds(50);
+// A wrong usage stays wrong, so it need not be looked for after every entry.
+constexpr uint64_t kEntriesPerRecount = 8;
 
 // Returns whether the recovered state is behind `kept` or contradicts it.
 bool has_lost_state(const RecoveredState& recovered, const NodeCheck::PersistentState& kept) {
@@ -96,9 +99,16 @@ void NodeCheck::note_state_digest(uint64_t server, LogIndex index, uint64_t dige
   }
 }
 
+void NodeCheck::note_state(uint64_t server, keyspace::Keyspace& keyspace) {
+  note_state_digest(server, keyspace.applied(), keyspace.digest());
+  if (const std::string why = compare_usage_with_recount(keyspace); !why.empty())
+    report_violation(fmt::format("server {} at index {}: {}", server, keyspace.applied(), why));
+}
+
 void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace) {
   const bool first = !digest_by_index_.contains(entry.index);
   note_state_digest(server, entry.index, keyspace.digest());
+  if (entry.index.value() % kEntriesPerRecount == 0) note_state(server, keyspace);
   if (first && std::exchange(applied_term_, entry.term) != entry.term) term_began_at_ = now;
   if (!first || entry.type != EntryType::kCommand) return;
   keyspace::Command command;
@@ -125,6 +135,7 @@ void NodeCheck::note_applied(uint64_t server, Instant now, const Entry& entry, k
     commanded.records.push_back(
         {.key = change.key, .value = record == nullptr ? "" : record->value, .is_put = record != nullptr});
   }
+  for (const auto& [name, space] : keyspace.namespaces().all()) commanded.namespace_usage[name] = space.usage;
   for (Observer* observer : observers_) observer->on_command(commanded);
   keyspace::last_applied_changes(keyspace).events([&](const keyspace::Version& version) {
     Event event{.key = std::string(version.key->bytes()), .is_put = !version.is_tombstone()};

@@ -2,6 +2,7 @@
 // servers must match it. Client results are checked against that history:
 // - Acknowledged writes appear exactly once, and rejected writes never.
 // - Reads and watches match the history and never go back in real time.
+// - The usage of every namespace equals a recount.
 // - No lease expires while its holder may rely on it, or late in a run without faults.
 //
 // Each value is written by only one operation, except the empty value and values that start with
@@ -85,8 +86,8 @@ class NodeCheck {
 
   // Call this right after a server's `keyspace` has applied `entry`.
   void note_applied(uint64_t server, Instant now, const Entry& entry, keyspace::Keyspace& keyspace);
-  // Checks the digest of a state that a server loaded from a snapshot.
-  void note_state_digest(uint64_t server, LogIndex index, uint64_t digest);
+  // Checks a state that a server loaded from a snapshot.
+  void note_state(uint64_t server, keyspace::Keyspace& keyspace);
 
   // Records an acknowledged grant or renewal: the holder relies on the lease for `ttl` after `sent`.
   void note_lease_acknowledged(LeaseId lease, Instant sent, Duration ttl);
@@ -124,6 +125,7 @@ class NodeCheck {
     keyspace::ErrorId error = keyspace::ErrorId::kNone;
     Instant term_began_at{};  // when a server first applied an entry of this entry's term
     uint64_t feature_level = 1;
+    std::map<std::string, keyspace::Usage> namespace_usage;
   };
   // An Observer is notified once of each committed entry: first its command, then its events, then the leases it ended,
   // and then that the entry is complete.
@@ -169,6 +171,7 @@ class NodeCheck {
     bool has_undetected_loss = false;  // recovery lost durable data without noticing
     Incarnation incarnation_at_loss;
   };
+  void note_state_digest(uint64_t server, LogIndex index, uint64_t digest);
   void check_not_expired_early(LeaseId lease);
   void check_not_expired_late(LeaseId lease, Instant now);
 

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "conclave/v1/cluster.pb.h"
+#include "conclave/v1/namespaces.pb.h"
 #include "etcd/rpc.pb.h"
 #include "sim/run/cluster_run.h"
 
@@ -632,6 +633,7 @@ void NodeCluster::run_admin_action() {
     if (leads != SIZE_MAX && world_.now() >= next_membership_change_at_) change_membership(leads);
   }
   if (random_.chance(knobs_.clock_lease_per_thousand, 1000)) change_settings();
+  if (knobs_.namespace_per_thousand > 0 && random_.chance(knobs_.namespace_per_thousand, 1000)) change_namespaces();
   if (random_.chance(knobs_.compact_per_thousand, 1000)) {
     // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
@@ -655,6 +657,26 @@ void NodeCluster::change_settings() {
   // No run reaches this quota. It changes so that a server has a new one to learn from a snapshot.
   request.mutable_settings()->set_quota_bytes((uint64_t{1} << 30) + random_.below(1000));
   call(pick_server(), "/conclave.v1.Cluster/ChangeSettings", request);
+}
+
+// Puts a namespace without limits around what the clients use, or takes one away.
+void NodeCluster::change_namespaces() {
+  static constexpr auto kPrefixes = std::to_array<std::string_view>(
+      {"key1", "lock0/", "lock", "election0/", "group0/", "pool0/", "pool1", "queue0", "queue0/", "queue1/"});
+  const size_t which = random_.below(kPrefixes.size());
+  const std::string name = fmt::format("team{}", which);
+  if (random_.chance(1, 5)) {
+    v1::DeleteNamespace request;
+    request.set_name(name);
+    call(pick_server(), "/conclave.v1.Namespaces/Delete", request);
+    return;
+  }
+  v1::CreateNamespace request;
+  request.set_name(name);
+  request.set_prefix(std::string(kPrefixes.at(which)));
+  call(pick_server(), "/conclave.v1.Namespaces/Create", request, [this](const NodeResponse& answer) {
+    if (answer.is_ok()) ++result_.counts["namespaces created"];
+  });
 }
 
 // Sends a random change of the leader's membership to any server. Only one change is in flight at a time, because a

@@ -164,6 +164,7 @@ class NodeCluster final : public Host {
   void run_admin_action();
   void schedule_rolling_upgrade();
   void change_settings();
+  void change_namespaces();
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);
   // Returns false if the node is not in the leader's membership.

@@ -177,11 +177,11 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
   options.raft.boot = boot_;
   options.feature_level_max = boot_.value() >= knobs_.upgrade_at_boot ? node::kFeatureLevelMax : 1;
   if (world_.now() < Scheduler::kStartTime + knobs_.rolling_upgrade_after) {
-    options.feature_level_max = node::kFeatureLevelMax - 1;
+    options.feature_level_max = kTimersLevel - 1;
   }
   options.raft.seed = world_.decisions().generator("node.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (found.keyspace->applied().value() > 0) {
-    check_.note_state_digest(id_.value(), found.keyspace->applied(), found.keyspace->digest());
+    check_.note_state(id_.value(), *found.keyspace);
   }
   node::ReplicaHost& world = *this;
   replica_ = std::make_unique<node::Replica>(options, std::move(found.recovered), std::move(found.keyspace), world);
@@ -190,6 +190,7 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
                               .peer_urls = {"http://" + peer_address_of(node_)},
                               .seed = options.raft.seed};
   service.sessions = knobs_.sessions;
+  service.fair_window = knobs_.fair_window;
   service_ = std::make_unique<ServiceHost>(world_, check_, node_, *replica_, service, [this] { schedule_turn(); });
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   replica_->start(now());

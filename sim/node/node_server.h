@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "api/options.h"
 #include "coordination/sessions_options.h"
 #include "node/replica.h"
 #include "node/storage.h"
@@ -29,6 +30,7 @@ struct NodeKnobs {
   node::ReplicaOptions replica;  // identity and seed are set for each start
   node::StorageOptions storage;
   coordination::SessionsOptions sessions;
+  node::WriteWindow::Options fair_window = api::ServiceOptions().fair_window;
   uint64_t clients = 8;
   uint64_t lease_clients = 4;
   uint64_t lock_clients = 4;
@@ -65,10 +67,11 @@ struct NodeKnobs {
   uint32_t clock_lease_per_thousand = 0;
   uint32_t transfer_per_thousand = 0;
   uint32_t membership_per_thousand = 0;
+  uint32_t namespace_per_thousand = 0;
   uint64_t upgrade_at_boot =
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;
-  // A server that starts within this time lacks the newest feature level. Then all servers are restarted in turn.
+  // A server that starts within this time supports only feature level 5. Then all servers are restarted in turn.
   Duration rolling_upgrade_after{};
   std::vector<bool> is_spare;  // machines outside the first configuration
 };

@@ -219,8 +219,7 @@ void ServiceHost::before_state_replaced() {
   service_->before_state_replaced();
 }
 void ServiceHost::on_state_loaded() {
-  check_.note_state_digest(SimNetwork::id_of(node_).value(), replica_.keyspace().applied(),
-                           replica_.keyspace().digest());
+  check_.note_state(SimNetwork::id_of(node_).value(), replica_.keyspace());
   service_->on_state_loaded();
   api::Alarms reloaded;
   reloaded.refresh(replica_.keyspace());

@@ -172,7 +172,7 @@ TEST(Command, HeaderRoundTrip) {
   other[0] = 2;  // an unknown version
   EXPECT_FALSE(decode_command(other, decoded));
   other[0] = 1;
-  other[2] = '\x80';  // an unknown flag
+  other[1] = 11;  // an unknown kind
   EXPECT_FALSE(decode_command(other, decoded));
 }
 

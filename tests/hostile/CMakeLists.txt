@@ -19,3 +19,9 @@ add_test(NAME hostile.memory
 set_tests_properties(hostile.memory PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
   DISABLED $<BOOL:${CONCLAVE_SANITIZE}> ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(hostile.memory)
+add_test(NAME hostile.teams
+  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/teams.py --conclave $<TARGET_FILE:conclave>
+          --kinds quota,sessions,writers --limited-only --seconds 2 --rounds 1)
+set_tests_properties(hostile.teams PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
+  DISABLED $<BOOL:${CONCLAVE_SANITIZE}> ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(hostile.teams)

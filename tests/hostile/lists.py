@@ -14,18 +14,26 @@ def frame(kind, flags, stream, body=b""):
     return struct.pack(">I", len(body))[1:] + struct.pack(">BBI", kind, flags, stream) + body
 
 
-def range_of_everything(stream):
+def header_text(text):
+    """Encodes up to 254 bytes as HPACK does."""
+    return bytes([len(text)] if len(text) < 127 else [127, len(text) - 127]) + text
+
+
+def range_of_everything(stream, token=b"", prefix=b""):
+    """With a token, it lists only the short prefix, which ends with a slash."""
     fields = [(b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/etcdserverpb.KV/Range"), (b":authority", b"here"),
-              (b"content-type", b"application/grpc"), (b"te", b"trailers")]
-    head = b"".join(bytes([0, len(name)]) + name + bytes([len(value)]) + value for name, value in fields)
-    request = b"\x0a\x01\x00\x12\x01\x00"
+              (b"content-type", b"application/grpc"), (b"te", b"trailers"), *([(b"token", token)] if token else [])]
+    head = b"".join(b"\x00" + header_text(name) + header_text(value) for name, value in fields)
+    begin, end = (prefix, prefix[:-1] + b"0") if token else (b"\x00", b"\x00")
+    request = bytes([0x0a, len(begin)]) + begin + bytes([0x12, len(end)]) + end
     return frame(HEADERS, END_HEADERS, stream, head) + frame(DATA, END_STREAM, stream, struct.pack(">BI", 0, len(request)) + request)
 
 
 class Reader:
     """One connection, with one list at a time."""
 
-    def __init__(self, host, port):
+    def __init__(self, host, port, team=()):
+        self.team = team
         self.socket = socket.create_connection((host, port), timeout=SILENCE_SECONDS_MAX)
         self.socket.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, struct.pack(">HI", 4, WINDOW_BYTES))
                             + frame(SETTINGS, ACK, 0) + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW_BYTES)))
@@ -38,7 +46,7 @@ class Reader:
         credit = frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", self.size)) if self.size else b""
         self.stream += 2
         self.size = 0
-        self.socket.sendall(credit + range_of_everything(self.stream))
+        self.socket.sendall(credit + range_of_everything(self.stream, *self.team))
 
     def read(self, buffer):
         """Returns whether the list has ended."""
@@ -60,11 +68,14 @@ class Reader:
         return has_ended
 
 
-def list_everything(addresses, readers, stop: threading.Event | None = None):
-    """Each reader lists once, or again and again until `stop`. Returns the sizes of the responses that have ended."""
+def list_everything(addresses, readers, stop: threading.Event | None = None, team=()):
+    """Each reader lists once, or again and again until `stop`. Returns the sizes of the responses that have ended.
+
+    `team` is a token and a prefix.
+    """
     sizes = []
     buffer = bytearray(1 << 20)
-    clients = [Reader(*addresses[number % len(addresses)]) for number in range(readers)]
+    clients = [Reader(*addresses[number % len(addresses)], team) for number in range(readers)]
     try:
         with selectors.DefaultSelector() as selector:
             for client in clients:

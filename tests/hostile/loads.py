@@ -102,12 +102,12 @@ class Servers(cluster.Cluster):
         return self.client("bench", *arguments, "--for", f"{seconds}s", "--json", endpoints=endpoints)
 
     @contextlib.contextmanager
-    def listing(self, readers):
+    def listing(self, readers, team=()):
         """Lists in a loop during the block. Yields a future of the responses' sizes."""
         stop = threading.Event()
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             try:
-                yield pool.submit(lists.list_everything, self.addresses, readers, stop)
+                yield pool.submit(lists.list_everything, self.addresses, readers, stop, team)
             finally:
                 stop.set()
 

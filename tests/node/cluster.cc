@@ -87,7 +87,7 @@ void Cluster::begin(Server& server, Storage::Opened opened) {
   check_.note_recovered(server.id.value(), found.recovered, false);
   check_.note_started(server.id.value());
   if (found.keyspace->applied().value() > 0) {
-    check_.note_state_digest(server.id.value(), found.keyspace->applied(), found.keyspace->digest());
+    check_.note_state(server.id.value(), *found.keyspace);
   }
   if (!violation().empty()) return;
   ReplicaOptions options = options_.replica;
@@ -327,7 +327,7 @@ void Cluster::turn(Server& server) {
   server.replica->tick(now_);
   server.replica->flush(now_);
   if (std::exchange(server.is_replaced, false)) {
-    check_.note_state_digest(server.id.value(), server.replica->applied(), server.replica->keyspace().digest());
+    check_.note_state(server.id.value(), server.replica->keyspace());
   }
   keyspace::Keyspace& keyspace = server.replica->keyspace();
   server.has_background = !keyspace.is_busy() && keyspace.run_background_slice();

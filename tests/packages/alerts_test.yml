@@ -261,3 +261,35 @@ tests:
             exp_annotations:
               summary: "The oldest task in the queue emails has waited 16m 0s."
               runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong
+
+  - name: Only a namespace with a quota can be near it
+    interval: 1m
+    input_series:
+      - {series: 'conclave_namespace_stored_bytes{job="conclave", instance="n1", name="payments"}', values: 80x9 90x9}
+      - {series: 'conclave_namespace_limit{job="conclave", instance="n1", name="payments", limit="stored_bytes"}', values: 100x19}
+      - {series: 'conclave_namespace_stored_bytes{job="conclave", instance="n1", name="search"}', values: 900x19}
+      - {series: 'conclave_namespace_limit{job="conclave", instance="n1", name="search", limit="sessions"}', values: 10x19}
+    alert_rule_test:
+      - {alertname: ConclaveNamespaceNearQuota, eval_time: 9m, exp_alerts: []}
+      - alertname: ConclaveNamespaceNearQuota
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, name: payments}
+            exp_annotations:
+              summary: "The namespace payments has used 90% of its quota."
+              runbook_url: docs/monitoring.md#conclavenamespacenearquota
+
+  - name: A short burst of refusals and a closed namespace do not count
+    interval: 1m
+    input_series:
+      - {series: 'conclave_namespace_refusals_total{job="conclave", instance="n1", name="payments", limit="sessions"}', values: 0 9x9 10+1x10}
+      - {series: 'conclave_namespace_refusals_total{job="conclave", instance="n1", name="search", limit="closed"}', values: 0+9x20}
+    alert_rule_test:
+      - {alertname: ConclaveNamespaceRefused, eval_time: 6m, exp_alerts: []}
+      - alertname: ConclaveNamespaceRefused
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, name: payments, limit: sessions}
+            exp_annotations:
+              summary: "The namespace payments keeps running into its limit sessions."
+              runbook_url: docs/monitoring.md#conclavenamespacerefused

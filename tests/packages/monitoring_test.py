@@ -41,7 +41,7 @@ class Runbook(harness.Case):
 
 
 class Metrics(harness.Case):
-    """Three servers with TLS, a lock, a pool and a queue, so that they have something to report for every metric."""
+    """Three servers with TLS, a namespace, a pool and a queue, so that they have something to report for every metric."""
 
     def setUp(self):
         super().setUp()
@@ -90,6 +90,7 @@ class Metrics(harness.Case):
 
     def test_servers_have_every_metric_and_real_trouble_raises_alerts(self):
         self.conclave("kv", "put", "greeting", "hello")
+        self.conclave("namespace", "create", "payments", "--quota", "1MiB")
         self.conclave("pool", "create", "tenants", "--shards", "2")
         self.conclave("queue", "put", "emails", "first")
         self.conclave("queue", "take", "emails")

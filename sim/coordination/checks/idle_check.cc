@@ -12,7 +12,8 @@ constexpr Duration kQuietPeriod = std::chrono::seconds(2);
 constexpr Duration kTickSpacingMin = std::chrono::milliseconds(300);
 
 bool belongs_to_cluster(const std::string& record) {
-  return record == "feature-level" || record.starts_with("member") || record.starts_with("setting/");
+  return record == "feature-level" || record.starts_with("member") || record.starts_with("setting/") ||
+         record.starts_with("namespace/") || record.starts_with("auth/");
 }
 
 }  // namespace

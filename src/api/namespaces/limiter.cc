@@ -120,6 +120,13 @@ class Footprint {
   const keyspace::Keyspace& keyspace_;
 };
 
+// A client repeats an Open whose answer it has missed, and that needs no more room.
+bool creates_lease(const keyspace::Keyspace& keyspace, const LimitedWrite& write) {
+  if (write.kind != CommandKind::kSessionOpen) return write.kind == CommandKind::kLeaseGrant;
+  keyspace::SessionOpen open;
+  return !keyspace::decode(write.canonical, open) || !keyspace.tables().sessions().contains(open.session);
+}
+
 bool exceeds(const Namespace& space, Limit which, int64_t wanted, uint64_t reserve = 0) {
   return space.limit(which) != 0 && wanted > static_cast<int64_t>(space.limit(which) + reserve);
 }
@@ -163,7 +170,7 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
     }
     return refusal_of_growth(space, *account, growth, quota_class);
   };
-  if (own != nullptr && (write.kind == CommandKind::kLeaseGrant || write.kind == CommandKind::kSessionOpen)) {
+  if (own != nullptr && creates_lease(keyspace, write)) {
     const std::string record =
         keyspace::owner_record_key(own->id, LeaseId(INT64_MAX), write.kind == CommandKind::kSessionOpen);
     const ErrorId error =

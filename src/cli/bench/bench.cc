@@ -176,6 +176,7 @@ void add_bench(const Command& top) {
     add_duration_flag(added, "--for", options.run_duration, "how long to measure, after a short warm-up (default 10s)");
     added.add_bounded("--connections", options.connections, {1, 10'000},
                       "connections, spread over the endpoints (default 16)");
+    added.add_string("--prefix", "PREFIX", options.prefix, "where its keys, locks and queues go (default bench/)");
     added.add_switch("--json", arguments->json, "print the results as one line of JSON");
     added.on_run([arguments, make, name] {
       auto parsed = load_endpoints(arguments->common);

@@ -19,6 +19,7 @@ struct BenchOptions {
   std::vector<Endpoint> endpoints;
   std::string token;  // empty without access control
   std::string workload;
+  std::string prefix = "bench/";
   size_t clients = 16;
   size_t connections = 16;
   Duration run_duration = std::chrono::seconds(10);

@@ -46,11 +46,12 @@ std::string grant_request(int64_t lease, int64_t seconds) {
 class KeyedRequest {
  public:
   static constexpr size_t kKeyNumberDigits = 10;
-  static std::string key(size_t number) { return fmt::format("bench/{:010}", number); }
-
-  explicit KeyedRequest(std::string encoded) : encoded_(std::move(encoded)) {
-    key_digits_offset_ = encoded_.find("bench/") + std::strlen("bench/");
+  static std::string key(const BenchOptions& options, size_t number) {
+    return fmt::format("{}{:010}", options.prefix, number);
   }
+
+  KeyedRequest(const BenchOptions& options, std::string encoded)
+      : encoded_(std::move(encoded)), key_digits_offset_(encoded_.find(key(options, 0)) + options.prefix.size()) {}
   std::string_view with_key_number(uint64_t number) {
     for (size_t i = kKeyNumberDigits; i > 0; --i, number /= 10)
       encoded_[key_digits_offset_ + i - 1] = static_cast<char>('0' + number % 10);
@@ -66,12 +67,12 @@ class KvLoad final : public BenchLoad {
  public:
   explicit KvLoad(BenchContext& context) : context_(context), random_(context.options().seed) {
     etcdserverpb::PutRequest put;
-    put.set_key(KeyedRequest::key(0));
+    put.set_key(KeyedRequest::key(context_.options(), 0));
     put.set_value(std::string(context.options().value_bytes, 'v'));
-    put_request_ = std::make_unique<KeyedRequest>(put.SerializeAsString());
+    put_request_ = std::make_unique<KeyedRequest>(context.options(), put.SerializeAsString());
     etcdserverpb::RangeRequest range;
-    range.set_key(KeyedRequest::key(0));
-    range_request_ = std::make_unique<KeyedRequest>(range.SerializeAsString());
+    range.set_key(KeyedRequest::key(context_.options(), 0));
+    range_request_ = std::make_unique<KeyedRequest>(context.options(), range.SerializeAsString());
   }
   void prepare(std::function<void()> ready) override {
     if (context_.options().workload != "get") return ready();
@@ -113,7 +114,7 @@ class KvLoad final : public BenchLoad {
                   [this, client, lease, from](bool ok, ByteView) {
                     if (!ok) return grant(client);
                     etcdserverpb::PutRequest put;
-                    put.set_key(KeyedRequest::key(random_.below(context_.options().keys)));
+                    put.set_key(KeyedRequest::key(context_.options(), random_.below(context_.options().keys)));
                     put.set_lease(lease);
                     context_.call(client, kPutPath, put.SerializeAsString(),
                                   [this, client, from](bool put_ok, ByteView) {
@@ -140,7 +141,8 @@ class LockLoad final : public BenchLoad {
     for (size_t i = 0; i < context.options().clients; ++i) {
       Client client{.lease = random_lease(random), .lock_request = {}, .unlock_request = {}};
       v3lockpb::LockRequest lock;
-      lock.set_name(is_contended_ ? fmt::format("bench/lock/{:x}", run) : fmt::format("bench/lock/{:x}/{}", run, i));
+      lock.set_name(is_contended_ ? fmt::format("{}lock/{:x}", context.options().prefix, run)
+                                  : fmt::format("{}lock/{:x}/{}", context.options().prefix, run, i));
       lock.set_lease(client.lease);
       v3lockpb::UnlockRequest unlock;
       unlock.set_key(fmt::format("{}/{:x}", lock.name(), static_cast<uint64_t>(client.lease)));
@@ -217,7 +219,7 @@ class WatchLoad final : public BenchLoad {
  public:
   explicit WatchLoad(BenchContext& context) : context_(context) {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
-    key_ = fmt::format("bench/watched/{:x}", random.next());
+    key_ = fmt::format("{}watched/{:x}", context.options().prefix, random.next());
   }
   void prepare(std::function<void()> ready) override {
     etcdserverpb::WatchRequest create;
@@ -289,7 +291,7 @@ class FailoverLoad final : public BenchLoad {
   }
   void attempt() {
     etcdserverpb::PutRequest put;
-    put.set_key("bench/failover");
+    put.set_key(context_.options().prefix + "failover");
     put.set_value(fmt::format("{}", write_number_));
     const size_t endpoint = endpoint_;
     context_.channel(endpoint).call(kPutPath, put.SerializeAsString(), kAttemptTimeout,

@@ -31,7 +31,7 @@ class QueueLoad final : public BenchLoad {
  public:
   explicit QueueLoad(BenchContext& context) : context_(context) {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
-    queue_ = fmt::format("bench/queue{:x}", random.next());
+    queue_ = fmt::format("{}queue{:x}", context.options().prefix, random.next());
     streams_.resize(std::min(context.options().connections, context.options().clients));
     for (size_t i = 0; i < context.options().clients; ++i) {
       const auto session = static_cast<int64_t>(random.next() >> 1 | 1);

@@ -35,7 +35,8 @@ class SessionLockLoad final : public BenchLoad {
       Client client;
       client.session = static_cast<int64_t>(random.next() >> 1 | 1);
       client.stream = i % streams;
-      client.name = is_contended_ ? fmt::format("bench/locks/{:x}", run) : fmt::format("bench/locks/{:x}/{}", run, i);
+      client.name = is_contended_ ? fmt::format("{}locks/{:x}", context.options().prefix, run)
+                                  : fmt::format("{}locks/{:x}/{}", context.options().prefix, run, i);
       client_index_by_session_.emplace(client.session, clients_.size());
       clients_.push_back(std::move(client));
     }

@@ -192,5 +192,22 @@ TEST(QueueSettings, ABadSettingIsNamed) {
   EXPECT_EQ(encode(settings), kNoQueueSettings);
 }
 
+TEST_F(QueueControlsTest, ABacklogOfOneNamespaceDoesNotDelayAnother) {
+  backend_.sessions().set_leading(Term());
+  apply(CommandBuilder()
+            .put_record(keyspace::namespace_record_key("a"),
+                        keyspace::encode(keyspace::NamespaceRecord{.id = keyspace::NamespaceId(1), .prefix = "a/"}), {})
+            .build());
+  consume(1, 1000, {"a/q"});
+  consume(2, 1);
+  for (int i = 1000; i < 2000; ++i) put(fmt::format("a/q/{}", i));
+  put("q/t");
+  backend_.sessions().set_leading(Term(++backend_.term));
+  backend_.settle();
+  const int64_t first_token = backend_.view().get(ownership_key("a/q", "1000"))->create.value();
+  EXPECT_GT(backend_.view().get(ownership_key("a/q", "1999"))->create.value(), first_token);
+  EXPECT_EQ(token_of("t"), first_token);
+}
+
 }  // namespace
 }  // namespace conclave::coordination

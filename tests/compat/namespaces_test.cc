@@ -1,0 +1,53 @@
+// The records and commands of namespaces, as frozen with feature level 7.
+#include <gtest/gtest.h>
+
+#include "coordination/command_builder.h"
+#include "keyspace/command.h"
+#include "keyspace/internal_command.h"
+#include "keyspace/namespaces.h"
+#include "tests/compat/golden.h"
+
+namespace conclave::compat {
+namespace {
+
+using keyspace::NamespaceId;
+
+constexpr const char* kGoldenNamespaces = "7/namespaces.txt";
+
+keyspace::NamespaceRecord payments() {
+  return {
+      .id = NamespaceId(300), .prefix = "payments/", .is_closed = true, .limits = {1 << 28, 2, 3, 4, 5, 6, 7, 8, 9}};
+}
+
+TEST(Namespaces, AreWrittenAsTheyWere) {
+  std::string header;
+  keyspace::encode_header({.kind = keyspace::CommandKind::kSessionOpen, .user = 9, .owner = NamespaceId(300)}, header);
+  expect_golden_text(kGoldenNamespaces, "Records and commands of namespaces: docs/internals/namespaces.md",
+                     {{"namespace-key", keyspace::namespace_record_key("payments")},
+                      {"session-key", keyspace::owner_record_key(NamespaceId(300), LeaseId(0x1f), true)},
+                      {"lease-key", keyspace::owner_record_key(NamespaceId(300), LeaseId(-2), false)},
+                      {"namespace", keyspace::encode(payments())},
+                      {"owner", std::string(keyspace::kOwnerRecordValue)},
+                      {"header", header},
+                      {"raise", coordination::CommandBuilder().raise_revision(Revision(1000)).build()}});
+}
+
+TEST(Namespaces, WhatWasWrittenIsRead) {
+  auto golden = read_golden_text(kGoldenNamespaces);
+  keyspace::NamespaceRecord record;
+  EXPECT_TRUE(keyspace::decode(golden.at("namespace"), record));
+  EXPECT_TRUE(record == payments());
+  golden.at("namespace")[0] = 2;
+  EXPECT_FALSE(keyspace::decode(golden.at("namespace"), record)) << "a later version must be refused";
+  EXPECT_EQ(keyspace::Usage::of_record(golden.at("session-key"), 1).sessions, 1);
+  EXPECT_EQ(keyspace::Usage::of_record(golden.at("lease-key"), 1).leases, 1);
+  keyspace::Command command;
+  ASSERT_TRUE(keyspace::decode_command(golden.at("header"), command));
+  EXPECT_EQ(command.header.owner, NamespaceId(300));
+  keyspace::InternalCommand raise;
+  ASSERT_EQ(keyspace::decode(golden.at("raise"), raise), keyspace::ErrorId::kNone);
+  EXPECT_EQ(raise.operations.at(0).kind, keyspace::InternalOperation::Kind::kRaiseRevision);
+}
+
+}  // namespace
+}  // namespace conclave::compat
