@@ -7,12 +7,12 @@ conclave_library(conclave_api
     cluster/alarms.cc cluster/cluster.cc cluster/cluster_status.cc cluster/growth.cc cluster/members.cc cluster/server_calls.cc etcd/claims.cc
     etcd/election.cc etcd/kv.cc etcd/lease.cc etcd/lock.cc etcd/maintenance.cc etcd/range.cc etcd/snapshot.cc etcd/snapshot_frame.cc
     etcd/watch.cc json.cc methods.cc monitoring/claim_history.cc monitoring/grpc_services.cc monitoring/http.cc
-    monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc
+    monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc
     native/sessions_host.cc namespaces/accounts.cc namespaces/description.cc namespaces/fair_writes.cc namespaces/limiter.cc
     namespaces/namespace_calls.cc service.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED APART cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc
+  BATCHED APART native/key_usage.cc cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc
     namespaces/description.cc namespaces/limiter.cc namespaces/namespace_calls.cc)
 
 conclave_test(api_test

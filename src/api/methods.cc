@@ -23,6 +23,7 @@
 #include "api/namespaces/namespace_calls.h"
 #include "api/native/groups.h"
 #include "api/native/inspection.h"
+#include "api/native/key_usage.h"
 #include "api/native/session_stream_calls.h"
 #include "api/native/sessions.h"
 #include "conclave/v1/auth.pb.h"
@@ -30,6 +31,7 @@
 #include "coordination/election/election_calls.h"
 #include "coordination/group/group_calls.h"
 #include "coordination/lock/lock_calls.h"
+#include "coordination/move/move_calls.h"
 #include "coordination/pool/pool_calls.h"
 #include "coordination/queue/queue_calls.h"
 #include "coordination/session/session_calls.h"
@@ -132,6 +134,18 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Namespaces/Delete", kDeleteNamespaceHandler, needs::root, kExempt, kAudited},
       {"/conclave.v1.Namespaces/List", kListNamespacesHandler, needs::user, kExempt, kReadOnly | kOnLearners},
 
+      {"/conclave.v1.Keys/Usage", inspection<kKeyUsage>, needs::or_monitor<key_usage_needs>, kExempt, kReadOnly},
+
+      {"/conclave.v1.Moves/Holders", inspection<coordination::kListHolders>, needs::root, kExempt,
+       kReadOnly | kGrpcOnly},
+      {"/conclave.v1.Moves/Export", inspection<coordination::kExportFacts>, needs::root, kExempt,
+       kReadOnly | kGrpcOnly},
+      {"/conclave.v1.Moves/RaiseRevision", inspection<coordination::kRaiseRevision>, needs::root, kCoordination,
+       kAudited | kGrpcOnly},
+      {"/conclave.v1.Moves/Import", inspection<coordination::kImportFacts>, needs::root, kData, kGrpcOnly},
+      {"/conclave.v1.Moves/Clear", inspection<coordination::kClearFacts>, needs::root, kCoordination,
+       kAudited | kGrpcOnly},
+
       {"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
        kOnLearners},
       {"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", kReflectionHandler, needs::nothing, kExempt,
@@ -163,7 +177,7 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Sessions/Attach", kSessionsAttachHandler, needs::own_session<v1::AttachRequest>, kCoordination},
       {"/conclave.v1.Sessions/Cancel", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Sessions/Describe", inspection<coordination::kDescribeSession>,
-       needs::read_lease<&v1::DescribeSession::session>, kExempt, kReadOnly},
+       needs::or_monitor<needs::read_lease<&v1::DescribeSession::session>>, kExempt, kReadOnly},
       {"/conclave.v1.Sessions/List", inspection<coordination::kListSessions>, needs::user, kExempt, kReadOnly},
       {"/conclave.v1.Sessions/Kill", inspection<coordination::kKillSession>,
        needs::write_lease<&v1::KillSession::session>, kCoordination, kAudited},
@@ -173,9 +187,9 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Locks/Validate", inspection<coordination::kValidateLock>,
        needs::read_below<&v1::ValidateLock::name>, kExempt, kReadOnly},
       {"/conclave.v1.Locks/Describe", inspection<coordination::kDescribeLock>,
-       needs::read_below<&v1::DescribeLock::name>, kExempt, kReadOnly},
-      {"/conclave.v1.Locks/List", inspection<coordination::kListLocks>, needs::list_prefix<&v1::ListLocks::prefix>,
-       kExempt, kReadOnly},
+       needs::or_monitor<needs::read_below<&v1::DescribeLock::name>>, kExempt, kReadOnly},
+      {"/conclave.v1.Locks/List", inspection<coordination::kListLocks>,
+       needs::or_monitor<needs::list_prefix<&v1::ListLocks::prefix>>, kExempt, kReadOnly},
       {"/conclave.v1.Locks/ForceRelease", inspection<coordination::kForceRelease>,
        needs::write_below<&v1::ForceReleaseLock::name>, kCoordination, kAudited},
       {"/conclave.v1.Locks/RequestRelease", inspection<coordination::kRequestRelease>,
@@ -190,19 +204,20 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Elections/Observe", kElectionsObserveHandler, needs::read_below<&v1::ObserveElection::name>,
        kExempt, kReadOnly},
       {"/conclave.v1.Elections/Describe", inspection<coordination::kDescribeElection>,
-       needs::read_below<&v1::DescribeElection::name>, kExempt, kReadOnly},
+       needs::or_monitor<needs::read_below<&v1::DescribeElection::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Elections/List", inspection<coordination::kListElections>,
-       needs::list_prefix<&v1::ListElections::prefix>, kExempt, kReadOnly},
+       needs::or_monitor<needs::list_prefix<&v1::ListElections::prefix>>, kExempt, kReadOnly},
       {"/conclave.v1.Elections/HandOver", inspection<coordination::kHandOver>,
        needs::read_write_below<&v1::HandOverElection::name>, kCoordination, kAudited},
 
       {"/conclave.v1.Groups/Join", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Groups/Update", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Groups/Leave", kOperationHandler, needs::nothing, kCoordination},
-      {"/conclave.v1.Groups/View", kGroupsViewHandler, needs::read_below<&v1::ViewGroup::group>, kExempt, kReadOnly},
-      {"/conclave.v1.Groups/Watch", kGroupsWatchHandler, needs::read_below<&v1::WatchGroup::group>, kExempt, kReadOnly},
-      {"/conclave.v1.Groups/List", inspection<coordination::kListGroups>, needs::list_prefix<&v1::ListGroups::prefix>,
+      {"/conclave.v1.Groups/View", kGroupsViewHandler, needs::or_monitor<needs::read_below<&v1::ViewGroup::group>>,
        kExempt, kReadOnly},
+      {"/conclave.v1.Groups/Watch", kGroupsWatchHandler, needs::read_below<&v1::WatchGroup::group>, kExempt, kReadOnly},
+      {"/conclave.v1.Groups/List", inspection<coordination::kListGroups>,
+       needs::or_monitor<needs::list_prefix<&v1::ListGroups::prefix>>, kExempt, kReadOnly},
 
       {"/conclave.v1.Pools/Serve", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Pools/StopServing", kOperationHandler, needs::nothing, kCoordination},
@@ -216,10 +231,10 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Pools/Delete", inspection<coordination::kDeletePool>, needs::write_below<&v1::DeletePool::name>,
        kCoordination},
       {"/conclave.v1.Pools/Describe", inspection<coordination::kDescribePool>,
-       needs::read_below<&v1::DescribePool::name>, kExempt, kReadOnly},
+       needs::or_monitor<needs::read_below<&v1::DescribePool::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Pools/List", inspection<coordination::kListPools>, needs::user, kExempt, kReadOnly},
-      {"/conclave.v1.Pools/Items", inspection<coordination::kListItems>, needs::read_below<&v1::ListItems::pool>,
-       kExempt, kReadOnly},
+      {"/conclave.v1.Pools/Items", inspection<coordination::kListItems>,
+       needs::or_monitor<needs::read_below<&v1::ListItems::pool>>, kExempt, kReadOnly},
       {"/conclave.v1.Pools/Move", inspection<coordination::kMoveItem>, needs::write_below<&v1::MoveItem::pool>,
        kCoordination},
       {"/conclave.v1.Pools/Drain", inspection<coordination::kDrainWorker>, needs::write_below<&v1::DrainWorker::pool>,
@@ -232,16 +247,16 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Queues/EnqueueMany", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Queues/Take", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Queues/Describe", inspection<coordination::kDescribeQueue>,
-       needs::read_below<&v1::DescribeQueue::name>, kExempt, kReadOnly},
+       needs::or_monitor<needs::read_below<&v1::DescribeQueue::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Queues/List", inspection<coordination::kListQueues>, needs::user, kExempt, kReadOnly},
-      {"/conclave.v1.Queues/Tasks", inspection<coordination::kListTasks>, needs::read_tasks<&v1::ListTasks::queue>,
-       kExempt, kReadOnly},
+      {"/conclave.v1.Queues/Tasks", inspection<coordination::kListTasks>,
+       needs::or_monitor<needs::read_tasks<&v1::ListTasks::queue>>, kExempt, kReadOnly},
       {"/conclave.v1.Queues/Create", inspection<coordination::kCreateQueue>, needs::write_below<&v1::CreateQueue::name>,
        kCoordination},
       {"/conclave.v1.Queues/Update", inspection<coordination::kUpdateQueue>, needs::write_below<&v1::UpdateQueue::name>,
        kCoordination},
-      {"/conclave.v1.Queues/Task", inspection<coordination::kDescribeTask>, needs::read_below<&v1::DescribeTask::queue>,
-       kExempt, kReadOnly},
+      {"/conclave.v1.Queues/Task", inspection<coordination::kDescribeTask>,
+       needs::or_monitor<needs::read_below<&v1::DescribeTask::queue>>, kExempt, kReadOnly},
       {"/conclave.v1.Queues/Cancel", inspection<coordination::kCancelTask>, needs::write_below<&v1::CancelTask::queue>,
        kCoordination},
       {"/conclave.v1.Queues/Purge", inspection<coordination::kPurgeQueue>, needs::write_tasks<&v1::PurgeQueue::queue>,

@@ -48,7 +48,8 @@ ElectionDescription election_of(const v1::ElectionDescription& election) {
                                      .lease = leader.lease(),
                                      .revision = leader.mod_revision()},
                           .waiting = election.waiting(),
-                          .claims_waiting = election.claims_waiting()};
+                          .claims_waiting = election.claims_waiting(),
+                          .values_hidden = election.values_hidden()};
   for (const v1::Candidate& candidate : election.candidates()) {
     out.candidates.push_back({.session = candidate.session(),
                               .description = candidate.description(),
@@ -62,7 +63,8 @@ SessionDescription session_of(const v1::SessionDescription& session) {
   SessionDescription out{.session = session.session(),
                          .description = session.description(),
                          .ttl = milliseconds(session.ttl_ms()),
-                         .incarnation = session.incarnation()};
+                         .incarnation = session.incarnation(),
+                         .user = session.user()};
   for (const v1::Claim& claim : session.claims()) {
     out.claims.push_back(
         {.name = claim.name(),
@@ -111,7 +113,7 @@ std::expected<LockPage, Error> Client::list_locks(const ListOptions& options) {
   const auto list = call_unary<v1::LockList>(*io_, "/conclave.v1.Locks/List", request_of<v1::ListLocks>(options),
                                              UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
-  LockPage page;
+  LockPage page{.is_partial = list->partial()};
   for (const v1::LockDescription& lock : list->locks()) page.locks.push_back(lock_of(lock));
   auto next = next_page_cursor(list->more(), options.after, page.locks.empty() ? nullptr : &page.locks.back().name);
   if (!next) return std::unexpected(std::move(next).error());
@@ -165,7 +167,7 @@ std::expected<ElectionPage, Error> Client::list_elections(const ListOptions& opt
       call_unary<v1::ElectionList>(*io_, "/conclave.v1.Elections/List", request_of<v1::ListElections>(options),
                                    UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
-  ElectionPage page;
+  ElectionPage page{.is_partial = list->partial()};
   for (const v1::ElectionDescription& election : list->elections()) page.elections.push_back(election_of(election));
   auto next =
       next_page_cursor(list->more(), options.after, page.elections.empty() ? nullptr : &page.elections.back().name);
@@ -194,7 +196,7 @@ std::expected<SessionPage, Error> Client::list_sessions(const SessionListOptions
   const auto list =
       call_unary<v1::SessionList>(*io_, "/conclave.v1.Sessions/List", request, UnaryCaller::RetryPolicy::kIdempotent);
   if (!list) return std::unexpected(list.error());
-  SessionPage page;
+  SessionPage page{.is_partial = list->partial()};
   for (const v1::SessionDescription& session : list->sessions()) page.sessions.push_back(session_of(session));
   auto next =
       next_page_cursor(list->more(), options.after, page.sessions.empty() ? nullptr : &page.sessions.back().session);

@@ -14,6 +14,8 @@ import cluster  # noqa: E402
 
 # Each of these callers is the user of the same name, with this permission on GRANTED.
 USERS = {"no-role": None, "read": "READ", "write": "WRITE", "both": "READWRITE", "certificate": "READWRITE", "root": "READ"}
+# It has the built-in role of that name, which etcd lacks, and no permission.
+MONITOR = "monitor"
 STRANGERS = ("nobody", "bad-token", "deleted")
 
 # The scopes are names too: users have all of own/, the first half of edge/, and nothing of other/.
@@ -64,12 +66,16 @@ class Servers(cluster.Cluster):
 class World:
     """A server with all the users, and a client for each caller. Access control is disabled at first."""
 
-    def __init__(self, server, channel):
+    def __init__(self, server, channel, has_monitor=False):
         self.server = server
+        self.users = [*USERS, MONITOR] if has_monitor else [*USERS]
         self.anonymous = rpc.Client(channel)
         for user, kind in USERS.items():
             self.anonymous.add_user(user, kind, GRANTED)
         self.anonymous.add_user("neighbour", "READWRITE", [rpc.below("other")])
+        if has_monitor:
+            self.anonymous.call("Auth/UserAdd", name=MONITOR, password=rpc.password_of(MONITOR))
+            self.anonymous.call("Auth/UserGrantRole", user=MONITOR, role=MONITOR)
         self.clients = {}
 
     def client(self, caller):
@@ -81,7 +87,7 @@ class World:
         self.anonymous.add_user("deleted")
         self.anonymous.call("Auth/UserGrantRole", user="deleted", role="root")
         self.anonymous.call("Auth/AuthEnable")
-        tokens = {user: self.anonymous.token_of(user) for user in (*USERS, "neighbour", "deleted") if user != "certificate"}
+        tokens = {user: self.anonymous.token_of(user) for user in (*self.users, "neighbour", "deleted") if user != "certificate"}
         # One wrong character in Conclave's signature, or in etcd's random part.
         good = tokens["root"]
         tokens["bad-token"] = good[:-10] + ("b" if good[-10] == "a" else "a") + good[-9:]
@@ -104,7 +110,7 @@ class Cell(contextlib.ExitStack):
         self.client = world.client(caller)
         self.root = world.client("root")
         # A caller who is no user tries to pass for this one.
-        self.user = caller if caller in USERS else "both"
+        self.user = caller if caller in world.users else "both"
         self._scope = scope
         self.uses_scope = False
 
@@ -181,13 +187,13 @@ def ask_rows(world, rows, caller):
                 break  # the other scopes would send the same request
 
 
-def ask_all(system, binary, certificates, rows):
+def ask_all(system, binary, certificates, rows, has_monitor=False):
     """The outcome of each (row, caller, scope). A port with a CA admits nobody without a certificate, so it takes two servers."""
     outcomes = {}
-    with_tokens = [user for user in USERS if user != "certificate"]
+    with_tokens = [user for user in USERS if user != "certificate"] + [MONITOR] * has_monitor
     for tls, callers in ((None, ["disabled", *STRANGERS, *with_tokens]), (certificates, ["certificate"])):
         with Servers(system, binary, tls) as servers, rpc.connect(servers.endpoints, tls, "client-certificate") as channel:
-            world = World(servers.servers[0], channel)
+            world = World(servers.servers[0], channel, has_monitor)
             for caller in callers:
                 if caller != "disabled":
                     world.enable()

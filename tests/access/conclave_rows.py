@@ -2,7 +2,7 @@
 import contextlib
 
 import grpc
-from cells import OK, SECRET, STRANGERS, USERS, Row, cluster
+from cells import MONITOR, OK, SECRET, STRANGERS, USERS, Row, cluster
 
 
 def anybody(_caller, _scope):
@@ -18,14 +18,19 @@ def root(caller, _scope):
 
 
 def owner(caller, scope):
-    return caller == "root" or (caller in USERS and scope == "own")
+    return caller == "root" or (caller in (*USERS, MONITOR) and scope == "own")
 
 
 def needs(kind):
     return lambda caller, scope: caller == "root" or (scope == "own" and USERS.get(caller) in (kind, "READWRITE"))
 
 
+def or_monitor(allows):
+    return lambda caller, scope: caller == MONITOR or allows(caller, scope)
+
+
 READ, WRITE, BOTH = needs("READ"), needs("WRITE"), needs("READWRITE")
+SEE = or_monitor(READ)
 # The outcome of a list that leaves out what the caller may not see. It counts as a refusal.
 HIDDEN = "hidden"
 CODES = {code.value[0]: code.name for code in grpc.StatusCode}
@@ -64,6 +69,20 @@ def take(cell):
     name = queue(cell)
     cell.root.call("KV/Put", key=f"{name}/t".encode())
     return {"queues": [name], "count": 1, "worker": "w", "up_to_ms": 60_000}
+
+
+def new_namespace(cell):
+    cell.afterwards("v1.Namespaces/Delete", name="team")
+    cell.afterwards("Auth/RoleDelete", role="team")
+    return {"name": "team", "prefix": f"{cell.name}/".encode()}
+
+
+def namespace(cell):
+    return cell.root.call("v1.Namespaces/Create", **new_namespace(cell)).name
+
+
+def prefix(cell):
+    return {"prefix": f"{cell.name}/".encode()}
 
 
 def held_lock(cell):
@@ -166,15 +185,29 @@ ROWS = [
     row(root, "v1.Auth/SignOut", {"name": "absent"}),
     row(owner, "v1.Auth/Explain", lambda c: {"user": c.owner, "key": c.key, "read": True}),
 
+    row(root, "v1.Namespaces/Create", new_namespace),
+    row(root, "v1.Namespaces/Update", lambda c: {"name": namespace(c), "limits": {"sessions": 1}}),
+    row(root, "v1.Namespaces/Delete", lambda c: {"name": namespace(c)}),
+    list_row(SEE, "v1.Namespaces/List", namespace, "namespaces", "name"),
+    row(SEE, "v1.Namespaces/List", lambda c: {"name": namespace(c)}, "of one"),
+    row(or_monitor(root), "v1.Namespaces/List", {"name": "absent"}, "of one that does not exist"),
+    row(SEE, "v1.Keys/Usage", prefix),
+    row(or_monitor(root), "v1.Keys/Usage", variant="of all"),
+    row(root, "v1.Moves/Holders", prefix),
+    row(root, "v1.Moves/Export", prefix),
+    row(root, "v1.Moves/RaiseRevision", {"revision": 1}),
+    row(root, "v1.Moves/Import", lambda c: {"fence": {"key": c.key}, "facts": [{"name": queue(c).encode(), "queue": {"attempts": 2}}]}),
+    row(root, "v1.Moves/Clear", lambda c: {"fence": {"key": c.key}, **prefix(c)}),
+
     row(any_user, "v1.Sessions/Open", lambda c: c.new_session()),
     row(owner, "v1.Sessions/KeepAlive", lambda c: {"identity": owned(c)}),
     row(owner, "v1.Sessions/Close", owned),
     events_row("v1.Sessions/Events", owned),
     events_row("v1.Sessions/Attach", lambda c: attached(c, c.owner)[0]),
     unary_row(anybody, "v1.Sessions/Cancel", "cancel", lambda c: {"operation": 2, "names": [c.name]}),
-    row(owner, "v1.Sessions/Describe", lambda c: {"session": owned(c)["session"]}),
+    row(or_monitor(owner), "v1.Sessions/Describe", lambda c: {"session": owned(c)["session"]}),
     row(owner, "v1.Sessions/Kill", lambda c: {"session": owned(c)["session"], "reason": "a test"}),
-    list_row(owner, "v1.Sessions/List", lambda c: owned(c)["session"], "sessions", "session"),
+    list_row(or_monitor(owner), "v1.Sessions/List", lambda c: owned(c)["session"], "sessions", "session"),
     stream_row(any_user, "open", opening),
     stream_row(owner, "attach", lambda c: attached(c, c.owner)),
     stream_row(owner, "close", lambda c: attached(c, c.owner, {"close": {}})),
@@ -191,8 +224,8 @@ ROWS = [
     row(BOTH, "v1.Locks/Acquire", lambda c: {"identity": c.session(c.owner), "acquire": {"names": ["own"]}}, "by whose session"),
     *operation(anybody, "v1.Locks/Release", "release", with_token),
     row(READ, "v1.Locks/Validate", with_token),
-    row(READ, "v1.Locks/Describe", named),
-    row(READ, "v1.Locks/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(SEE, "v1.Locks/Describe", named),
+    row(SEE, "v1.Locks/List", lambda c: {"prefix": f"{c.name}/"}),
     row(any_user, "v1.Locks/List", variant="of all"),
     row(WRITE, "v1.Locks/ForceRelease", lambda c: {**held_lock(c), "reason": "a test", "now": True}),
     row(WRITE, "v1.Locks/RequestRelease", held_lock),
@@ -203,17 +236,17 @@ ROWS = [
     *operation(BOTH, "v1.Elections/Transfer", "transfer", lambda c: {**with_token(c), "to": 1}),
     row(READ, "v1.Elections/Leader", named),
     row(READ, "v1.Elections/Observe", named),
-    row(READ, "v1.Elections/Describe", named),
-    row(READ, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(SEE, "v1.Elections/Describe", named),
+    row(SEE, "v1.Elections/List", lambda c: {"prefix": f"{c.name}/"}),
     row(any_user, "v1.Elections/List", variant="of all"),
     row(BOTH, "v1.Elections/HandOver", lambda c: {**with_token(c), "to": 1}),
 
     *operation(WRITE, "v1.Groups/Join", "join", member),
     *operation(WRITE, "v1.Groups/Update", "update", member),
     *operation(anybody, "v1.Groups/Leave", "leave", member),
-    row(READ, "v1.Groups/View", lambda c: {"group": c.name}),
+    row(SEE, "v1.Groups/View", lambda c: {"group": c.name}),
     row(READ, "v1.Groups/Watch", lambda c: {"group": c.name}),
-    row(READ, "v1.Groups/List", lambda c: {"prefix": f"{c.name}/"}),
+    row(SEE, "v1.Groups/List", lambda c: {"prefix": f"{c.name}/"}),
     row(any_user, "v1.Groups/List", variant="of all"),
 
     *operation(BOTH, "v1.Pools/Serve", "serve", lambda c: {"pool": pool(c), "worker": "w"}),
@@ -224,9 +257,9 @@ ROWS = [
     row(WRITE, "v1.Pools/Update", lambda c: {"name": pool(c), "delay_ms": 1}),
     row(WRITE, "v1.Pools/Retry", lambda c: {"pool": pool(c)}),
     row(WRITE, "v1.Pools/Delete", lambda c: {"name": pool(c)}),
-    row(READ, "v1.Pools/Describe", lambda c: {"name": pool(c)}),
-    list_row(READ, "v1.Pools/List", pool, "pools", "name"),
-    row(READ, "v1.Pools/Items", lambda c: {"pool": pool(c)}),
+    row(SEE, "v1.Pools/Describe", lambda c: {"name": pool(c)}),
+    list_row(SEE, "v1.Pools/List", pool, "pools", "name"),
+    row(SEE, "v1.Pools/Items", lambda c: {"pool": pool(c)}),
     row(WRITE, "v1.Pools/Move", lambda c: {"pool": pool(c), "item": "i", "to": "w"}),
     row(WRITE, "v1.Pools/Drain", lambda c: {"pool": pool(c), "worker": "w"}),
 
@@ -241,12 +274,12 @@ ROWS = [
                lambda c: {"queue": queue(c), "tasks": [{"task": "t"}], "guards": [{"key": f"{c.name}/g".encode(), "create_revision": 0}]},
                "with a guard"),
     *operation(BOTH, "v1.Queues/Take", "take", take),
-    row(READ, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
-    list_row(READ, "v1.Queues/List", served_queue, "queues", "name"),
-    row(READ, "v1.Queues/Tasks", lambda c: {"queue": served_queue(c)}),
+    row(SEE, "v1.Queues/Describe", lambda c: {"name": served_queue(c)}),
+    list_row(SEE, "v1.Queues/List", served_queue, "queues", "name"),
+    row(SEE, "v1.Queues/Tasks", lambda c: {"queue": served_queue(c)}),
     row(WRITE, "v1.Queues/Create", lambda c: {"name": queue(c)}),
     row(WRITE, "v1.Queues/Update", lambda c: {"name": served_queue(c), "settings": {"paused": True}}),
-    row(READ, "v1.Queues/Task", lambda c: {"queue": served_queue(c), "task": "t"}),
+    row(SEE, "v1.Queues/Task", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(WRITE, "v1.Queues/Cancel", lambda c: {"queue": served_queue(c), "task": "t"}),
     row(WRITE, "v1.Queues/Purge", lambda c: {"queue": served_queue(c)}),
     row(WRITE, "v1.Queues/Retry", lambda c: {"queue": served_queue(c)}),

@@ -101,7 +101,7 @@ def main():
             outcomes = cells.ask_all("conclave", options.conclave, certificates, etcd_rows.ROWS)
             failures += mismatches(expected, outcomes, etcd_rows.DIFFERENCES)
         else:
-            outcomes = cells.ask_all("conclave", options.conclave, certificates, conclave_rows.ROWS)
+            outcomes = cells.ask_all("conclave", options.conclave, certificates, conclave_rows.ROWS, has_monitor=True)
             outcomes = {cell: without_details(outcome) for cell, outcome in outcomes.items()}
             failures += mismatches(expected_by_rows(outcomes), outcomes, [])
     if options.print:

@@ -114,10 +114,12 @@ class AuthQueryCall final : public UnaryCall {
     etcdserverpb::AuthRoleGetRequest request;
     if (!parse(saved_request(), request)) return;
     const access::Role* const role = rules().role(request.role());
+    etcdserverpb::AuthRoleGetResponse response;
+    // The built-in role has no permission for any key.
+    if (role == nullptr && request.role() == access::kMonitor) return respond(response);
     if (role == nullptr) return fail(ErrorId::kRoleNotFound);
     const std::vector<access::Permission> everything = {
         {.type = access::Permission::Type::kReadWrite, .range_end = std::string(1, '\0')}};
-    etcdserverpb::AuthRoleGetResponse response;
     for (const access::Permission& permission : request.role() == access::kRoot ? everything : role->permissions) {
       authpb::Permission& permission_message = *response.add_perm();
       permission_message.set_permtype(static_cast<authpb::Permission::Type>(permission.type));

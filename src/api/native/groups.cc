@@ -104,6 +104,10 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
         context().ages().of_revision(context().now(), Revision(member.since())).write_to(member);
       }
     }
+    view_.set_values_hidden(!check_caller().may_read_below(request_.group()));
+    if (view_.values_hidden()) {
+      for (v1::GroupMember& member : *view_.mutable_members()) member.clear_value();
+    }
     answer(view_.SerializeAsString());
     return true;
   }

@@ -9,7 +9,8 @@
 namespace conclave::client {
 
 [[nodiscard]] inline bool is_access_refusal(std::string_view reason) {
-  return reason == reason::kUnauthenticated || reason == reason::kPermissionDenied;
+  return reason == reason::kUnauthenticated || reason == reason::kPermissionDenied ||
+         reason == reason::kNamespaceClosed;
 }
 
 [[nodiscard]] inline bool is_wrong_password(const net::GrpcStatus& status) {
@@ -30,7 +31,8 @@ namespace conclave::client {
 }
 
 [[nodiscard]] inline bool is_access_refusal(const net::GrpcStatus& status) {
-  return is_unauthenticated(status) || is_permission_denied(status);
+  return is_unauthenticated(status) || is_permission_denied(status) ||
+         status.message.starts_with(reason::kNamespaceClosed);
 }
 
 [[nodiscard]] inline bool do_clusters_differ(const net::GrpcStatus& status) {

@@ -69,6 +69,7 @@ std::expected<GroupView, Error> Client::view_group(const std::string& group) {
         call_unary<v1::GroupView>(*io_, "/conclave.v1.Groups/View", request, UnaryCaller::RetryPolicy::kIdempotent);
     if (!page) return std::unexpected(page.error());
     view.number = page->number();
+    view.values_hidden = view.values_hidden || page->values_hidden();
     for (const v1::GroupMember& member : page->members()) view.members.push_back(member_of(member));
     if (!page->more() || page->members().empty()) return view;
     request.set_number(view.number);

@@ -55,7 +55,8 @@ TaskDescription description_of(const v1::TaskDescription& task) {
           .due_in = std::chrono::milliseconds(task.due_in_ms()),
           .runs_among_max = task.runs_among_max(),
           .value = task.payload(),
-          .value_bytes = task.payload_bytes()};
+          .value_bytes = task.payload_bytes(),
+          .values_hidden = task.values_hidden()};
 }
 
 QueueDescription description_of(const v1::QueueDescription& queue) {
@@ -67,7 +68,8 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
                        .workers = queue.workers(),
                        .oldest = std::chrono::milliseconds(queue.oldest_ms()),
                        .longest = std::nullopt,
-                       .settings = settings_of(queue.settings())};
+                       .settings = settings_of(queue.settings()),
+                       .workers_without_permission = queue.workers_without_permission()};
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }

@@ -15,7 +15,14 @@ using keyspace::GrpcCode;
 
 constexpr uint32_t kAttemptsMax = 20;
 
+void hide_values(v1::ElectionDescription& election) {
+  election.set_values_hidden(true);
+  if (election.has_leader()) election.mutable_leader()->clear_value();
+  for (v1::Candidate& candidate : *election.mutable_candidates()) candidate.clear_value();
+}
+
 v1::ElectionDescription with_leader_details(InspectionHost& host, v1::ElectionDescription election) {
+  if (!host.check_caller().may_read_below(election.name())) hide_values(election);
   const v1::Leadership& leader = election.leader();
   if (leader.token() == 0) return election;
   host.ages().of_claim(host.now(), election.name(), Revision(leader.token())).write_to(election);

@@ -23,6 +23,7 @@ class ListGroupsCall final : public InspectionCall {
   bool run_step(uint32_t& units) override {
     if (!scan_.step(host().keyspace(), units, [this](const keyspace::KeyValue& key) { count(key); })) return false;
     v1::GroupList list;
+    list.set_partial(!host().check_caller().may_list_all(request_.prefix()));
     list.set_more(member_counts_.size() > page_size_of(request_));
     if (list.more()) member_counts_.erase(std::prev(member_counts_.end()));
     for (const auto& [name, members] : member_counts_) {
@@ -38,7 +39,7 @@ class ListGroupsCall final : public InspectionCall {
   void count(const keyspace::KeyValue& key) {
     const ByteView name = name_of(key.key);
     if (name <= request_.after() || !name.starts_with(request_.prefix()) || !is_member(name, key)) return;
-    if (!host().check_caller().require_read_below(name).allows()) return;
+    if (!host().check_caller().may_list(name)) return;
     ++member_counts_[std::string(name)];
     // One name beyond the page shows that another page follows.
     if (member_counts_.size() > page_size_of(request_) + 1) member_counts_.erase(std::prev(member_counts_.end()));

@@ -68,12 +68,13 @@ class ListNamesCall : public InspectionCall {
       const bool has_found_names_left = next_name_ < found_names_->size();
       if (added_count_ == page_size_of(request_) || (!has_found_names_left && !scan_->has_more())) {
         list_.set_more(has_found_names_left || scan_->has_more());
+        list_.set_partial(!host().check_caller().may_list_all(request_.prefix()));
         answer(list_.SerializeAsString());
         return true;
       }
       if (has_found_names_left) {
         const FoundName& name = (*found_names_)[next_name_];
-        const bool is_visible = host().check_caller().require_read_below(name.name).allows();
+        const bool is_visible = host().check_caller().may_list(name.name);
         const AddResult result = is_visible ? add(name, list_) : AddResult::kLeftOut;
         spend_budget(units, result == AddResult::kNeedsAnotherStep ? kClaimKeysPerStep : kWorkUnitsPerClaim);
         if (result != AddResult::kNeedsAnotherStep) ++next_name_;
@@ -87,7 +88,7 @@ class ListNamesCall : public InspectionCall {
 
  private:
   void scan_after(const std::string& name) {
-    const bool may_leave_out = has_filter() || !host().check_caller().allows_everything();
+    const bool may_leave_out = has_filter() || !host().check_caller().may_monitor();
     scan_.emplace(NameScan::Options{.name_kind = name_kind(),
                                     .prefix = request_.prefix(),
                                     .after = name,

@@ -8,6 +8,7 @@
 #include <google/protobuf/util/message_differencer.h>
 
 #include "coordination/namespace_room.h"
+#include "coordination/pool/declared_list_call.h"
 #include "coordination/pool/pool_commands.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/pool/pools.h"
@@ -247,6 +248,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     out.set_weight(worker.weight);
     out.set_has_left(!worker.is_registered);
     if (!worker.is_registered) return out;
+    out.set_lacks_permission(worker.takes_no_more);
     WorkerRecord record;
     const keyspace::KeyspaceView state = view();
     const keyspace::Record* const found = state.system_record(worker_record_key(pool(), worker.name));
@@ -378,40 +380,17 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
   }
 };
 
-class ListPoolsCall final : public InspectionCall {
+class ListPoolsCall final : public DeclaredListCall<v1::ListPools, v1::PoolList> {
  public:
-  using InspectionCall::InspectionCall;
+  explicit ListPoolsCall(InspectionHost& host) : DeclaredListCall(host, kPoolKeyPrefix) {}
 
  protected:
-  void on_request(ByteView message) override {
-    if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kPageEntriesMax, "at most 1,000 pools fit into one page")) read();
+  void add(const std::string& name, v1::PoolList& list) override {
+    v1::PoolDescription& pool = *list.add_pools();
+    pool.set_name(name);
+    *pool.mutable_settings() = pool_settings(view(), name).value_or(v1::PoolSettings());
+    if (const Planner* const planner = host().sessions().pools().find(name)) add_counts(*planner, pool);
   }
-  bool run_step(uint32_t&) override {
-    const int most = static_cast<int>(request_.count() == 0 ? kPageEntriesMax : request_.count());
-    const std::string from = pool_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
-    v1::PoolList list;
-    (void)view().scan(keyspace::KeyRange::of(from, claim_prefix_end(kPoolKeyPrefix)), 2 * kPageEntriesMax,
-                      [&](const keyspace::KeyValue& key) {
-                        const std::string name(key.key.substr(kPoolKeyPrefix.size()));
-                        if (!host().check_caller().require_read_below(name).allows()) return true;
-                        if (list.pools_size() == most) {
-                          list.set_more(true);
-                          return false;
-                        }
-                        v1::PoolDescription& pool = *list.add_pools();
-                        pool.set_name(name);
-                        *pool.mutable_settings() = pool_settings(view(), name).value_or(v1::PoolSettings());
-                        if (const Planner* const planner = host().sessions().pools().find(name))
-                          add_counts(*planner, pool);
-                        return true;
-                      });
-    answer(list.SerializeAsString());
-    return true;
-  }
-
- private:
-  v1::ListPools request_;
 };
 
 }  // namespace

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "coordination/namespace_room.h"
+#include "coordination/pool/declared_list_call.h"
 #include "coordination/pool/pool_records.h"
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_commands.h"
@@ -41,6 +42,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_running(static_cast<int64_t>(summary->running));
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
+  out.set_workers_without_permission(static_cast<int64_t>(summary->workers_without_permission));
   if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
   const std::string owned = ownership_key(name, summary->longest_running_task);
   const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);
@@ -195,36 +197,14 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
   void done() override { answer(v1::QueueDeleted().SerializeAsString()); }
 };
 
-class ListQueuesCall final : public InspectionCall {
+class ListQueuesCall final : public DeclaredListCall<v1::ListQueues, v1::QueueList> {
  public:
-  using InspectionCall::InspectionCall;
+  explicit ListQueuesCall(InspectionHost& host) : DeclaredListCall(host, kQueueKeyPrefix) {}
 
  protected:
-  void on_request(ByteView message) override {
-    if (!parse_request(message, request_)) return;
-    if (check(request_.count() <= kQueuePageEntriesMax, "at most 1,000 queues fit into one page")) read();
+  void add(const std::string& name, v1::QueueList& list) override {
+    *list.add_queues() = describe(host().sessions().queues(), view(), host().now(), name);
   }
-  bool run_step(uint32_t&) override {
-    const int most = static_cast<int>(request_.count() == 0 ? kQueuePageEntriesMax : request_.count());
-    const std::string from = queue_key(request_.after()) + (request_.after().empty() ? "" : std::string(1, '\0'));
-    const std::string end = claim_prefix_end(kQueueKeyPrefix);
-    v1::QueueList list;
-    (void)view().scan(keyspace::KeyRange::of(from, end), 2 * kQueuePageEntriesMax, [&](const keyspace::KeyValue& key) {
-      const std::string name(key.key.substr(kQueueKeyPrefix.size()));
-      if (!host().check_caller().require_read_below(name).allows()) return true;
-      if (list.queues_size() == most) {
-        list.set_more(true);
-        return false;
-      }
-      *list.add_queues() = describe(host().sessions().queues(), view(), host().now(), name);
-      return true;
-    });
-    answer(list.SerializeAsString());
-    return true;
-  }
-
- private:
-  v1::ListQueues request_;
 };
 
 }  // namespace

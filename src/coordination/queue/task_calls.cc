@@ -1,4 +1,5 @@
 // The operators' calls for the tasks of a queue (conclave/v1/queue.proto).
+#include <algorithm>
 #include <deque>
 #include <functional>
 #include <map>
@@ -51,6 +52,21 @@ v1::TaskDescription describe_task(InspectionHost& host, ByteView queue, const ke
   return task;
 }
 
+// Returns whether the caller is here only as a monitor. Dead letters go with the permission for their queue.
+bool hides_tasks(InspectionHost& host, ByteView queue) {
+  const access::Check caller = host.check_caller();
+  const std::string suffix = dead_letter_queue_name({});
+  return !caller.may_read_below(queue) &&
+         !(queue.ends_with(suffix) && caller.may_read_below(queue.substr(0, queue.size() - suffix.size())));
+}
+
+// An error often quotes the payload.
+void hide_values(v1::TaskDescription& task) {
+  task.clear_error();
+  task.clear_payload();
+  task.set_values_hidden(true);
+}
+
 // A task that an operator deletes is not done, so its name is free again. The leader erases its other records.
 void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
                        CommandBuilder& command) {
@@ -75,6 +91,7 @@ class ListTasksCall final : public QueueCall<v1::ListTasks> {
             return key.lease.is_set() || !is_item_name(name) || add_to_page(key);
           });
       if (!next) {
+        if (hides_tasks(host(), queue())) std::ranges::for_each(*list_.mutable_tasks(), hide_values);
         answer(list_.SerializeAsString());
         return true;
       }
@@ -137,6 +154,7 @@ class DescribeTaskCall final : public TaskCall<v1::DescribeTask> {
   void on_found(const std::string& /*queue*/, const keyspace::KeyValue& task,
                 v1::TaskDescription description) override {
     if (task.value.size() <= kTaskBytesMax) description.set_payload(std::string(task.value));
+    if (!host().check_caller().may_read_below(queue())) hide_values(description);
     answer(description.SerializeAsString());
   }
   void on_missing() override {

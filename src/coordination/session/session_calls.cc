@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "coordination/lock/lock_calls.h"
+#include "keyspace/clearance.h"
 
 namespace conclave::coordination {
 namespace {
@@ -32,7 +33,10 @@ class SessionDetailsCall : public InspectionCall {
  protected:
   [[nodiscard]] std::optional<v1::SessionDescription> describe(SessionId id) {
     std::optional<v1::SessionDescription> session = describe_session(view(), id);
-    if (session) session->set_address(host().address_of(session->session()));
+    if (!session) return std::nullopt;
+    session->set_address(host().address_of(session->session()));
+    const access::UserId user = keyspace::user_of_session(host().keyspace().tables(), id);
+    if (const access::Rights* const rights = host().access_rules().rights(user)) session->set_user(rights->name);
     return session;
   }
   enum class Progress : uint8_t { kAskedLeader, kOutOfUnits, kComplete };
@@ -99,6 +103,7 @@ class ListSessionsCall final : public SessionDetailsCall {
     v1::ListSessions request;
     if (!parse_request(message, request)) return;
     wants_details_ = request.details();
+    user_ = request.user();
     const uint32_t count_max = wants_details_ ? kDetailedSessionsMax : kListedSessionsMax;
     if (!check(request.after() >= 0, "a session id must be positive")) return;
     if (!check(request.count() <= count_max, wants_details_ ? "at most 100 sessions with details fit into one page"
@@ -121,6 +126,7 @@ class ListSessionsCall final : public SessionDetailsCall {
       list_.mutable_sessions()->DeleteSubrange(detailed_count_, list_.sessions_size() - detailed_count_);
       list_.set_more(true);
     }
+    list_.set_partial(!host().check_caller().may_monitor());
     answer(list_.SerializeAsString());
     return true;
   }
@@ -135,7 +141,9 @@ class ListSessionsCall final : public SessionDetailsCall {
       after_ = at->first;
       std::optional<v1::SessionDescription> session = describe(at->first);
       if (!session) continue;  // the session has ended and is still being removed
-      if (!host().check_caller().require_read_lease(at->second.lease).allows()) continue;
+      if (!user_.empty() && session->user() != user_) continue;
+      access::Check caller = host().check_caller();
+      if (!caller.may_monitor() && !caller.require_read_lease(at->second.lease).allows()) continue;
       if (list_.sessions_size() == page_size_) {
         list_.set_more(true);
         return true;
@@ -146,6 +154,7 @@ class ListSessionsCall final : public SessionDetailsCall {
   }
 
   SessionId after_;
+  std::string user_;
   int page_size_ = 0;
   bool wants_details_ = false;
   bool is_page_filled_ = false;
