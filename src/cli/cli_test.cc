@@ -9,6 +9,7 @@
 #include "cli/calls/prefix.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/failure.h"
+#include "cli/framework/sizes.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "client/testing/fake_cluster.h"
@@ -17,6 +18,22 @@ namespace conclave::cli {
 namespace {
 
 using namespace std::chrono_literals;
+
+TEST(Sizes, AreReadAsPeopleTypeThem) {
+  for (const char* text : {"256MiB", "256M", "256mb", "256 MiB", "256Mi", "0.25G", "262144k", "268435456B"}) {
+    EXPECT_EQ(parse_size(text).value_or(0), uint64_t{256} << 20) << text;
+  }
+  EXPECT_EQ(parse_size("0.0001k").value_or(0), 1U);
+  for (const char* text : {"", "M", "-1", "1e3", "1X", "1i", "1MM", "1,5G", "inf", "1M/s", "9000T"}) {
+    EXPECT_FALSE(parse_size(text).has_value()) << text;
+  }
+}
+
+TEST(Sizes, AreRoundedForPeople) {
+  EXPECT_EQ(describe_size(0), "0 B");
+  EXPECT_EQ(describe_size(1536), "1.5 KiB");
+  EXPECT_EQ(describe_size_of(12'600'000, uint64_t{256} << 20), "12 / 256 MiB");
+}
 
 TEST(Durations, AreRead) {
   const std::pair<std::string_view, Duration> good[] = {

@@ -13,10 +13,15 @@ namespace conclave::cli {
 void add_dev(const Command& top, std::vector<std::string> after_dashes);
 // `conclave elect NAME [-- CMD ...]` runs a command while this process is the leader.
 void add_elect(const Command& top, std::vector<std::string> after_dashes);
-// `conclave locks|elections|groups|pools|queues|sessions|members` list those objects, or describe one of them.
+// `conclave locks|elections|groups|pools|queues|sessions|namespaces|members` list those objects, or describe one.
 void add_list_commands(const Command& top);
 // `conclave kv txn` changes several keys in one transaction. Call add_kv() first.
 void add_kv_txn(const Command& top);
+// `conclave kv usage` shows which prefixes use the quota. Call add_kv() first.
+void add_kv_usage(const Command& top);
+// `conclave namespace create|set|get|delete|move` manages namespaces. It calls add_namespace_move().
+void add_namespace(const Command& top);
+void add_namespace_move(const Command& parent);
 // `conclave import` copies the keys and leases of a running etcd cluster.
 void add_import(const Command& top);
 // `conclave doctor` checks a cluster for problems and suggests fixes.

@@ -150,8 +150,10 @@ int main(int argc, char** argv) {
   conclave::cli::add_queue(top, std::move(command));
   conclave::cli::add_kv(top);
   conclave::cli::add_kv_txn(top);
+  conclave::cli::add_kv_usage(top);
   conclave::cli::add_list_commands(top);
   conclave::cli::add_access(top);  // after kv, so that a bare `get` suggests `kv get`
+  conclave::cli::add_namespace(top);
   conclave::cli::add_bench(top);
   conclave::cli::add_cert(top);
   conclave::cli::add_inspect(top);

@@ -60,6 +60,80 @@ class Teams(shell.Shell):
             self.assertIn("your user may see", self.refusal(noun, *ANN, code=0))
             self.assertNotIn("your user may see", self.refusal(noun, code=0))
         self.assertIn("only what your user may see", self.conclave("doctor", *ANN))
+        self.assertTrue(self.json("locks", *ANN)["partial"])
+        self.assertTrue(self.json("doctor", *ANN)["partial"])
+        self.assertNotIn("partial", self.json("locks"))
+        self.assertNotIn("partial", self.json("locks", "--prefix", "a/", *ANN))
+        self.assertIn("Queues: 0 that your user may see", self.conclave("top", "--once", *ANN))
+        for noun in ("pool", "queue"):
+            self.assertIn("only what your user may see", self.refusal(noun, "status", *ANN, code=0))
+
+    def test_a_queue_worker_without_permission_is_reported_as_that(self):
+        self.enable()
+        self.start("queue", "work", "a/q", *ANN, "--", "true")
+        wait_until("it works", lambda: "1 workers" in self.conclave("queue", "status", "a/q", code=None))
+        self.conclave("user", "revoke", "ann", "a")
+        self.conclave("queue", "put", "a/q", "task")
+        said = "has 1 worker without the permission"
+        wait_until("it is explained", lambda: said in self.conclave("queue", "status", "a/q", code=None))
+        self.assertIn(said, self.refusal("queues", code=0))
+        self.assertEqual([each["name"] for each in self.json("doctor", code=FALSE)["findings"]], ["workers_lack_permission"])
+
+    def test_a_monitor_sees_names_and_counts_but_no_values(self):
+        self.enable()
+        self.conclave("user", "add", "mo", "--new-password-file", "password")
+        self.conclave("user", "grant", "mo", "monitor")
+        self.hold("b/l")
+        self.start("elect", "b/e", "--value", "secret", "--", "sh", "-c", "echo began; exec sleep 600").wait_for("began")
+        self.start("elect", "b/e", "--value", "secret", "--", "true")
+        wait_until("it is a candidate", lambda: self.json("elections", "b/e")["candidates"])
+        self.start("group", "join", "b/g", "m", "--value", "secret")
+        self.conclave("group", "wait", "b/g", "--members", "1")
+        self.conclave("pool", "create", "b/p", "--shards", "1")
+        self.conclave("queue", "create", "b/q", "--attempts", "1")
+        self.conclave("queue", "put", "b/q", "secret", "--task", "letter")
+        self.conclave("queue", "failed", self.json("queue", "take", "b/q")["ticket"], "--error", "secret")
+        self.conclave("queue", "put", "b/q", "secret", "--task", "waits")
+        for name, command in [("b/l", "locks"), ("holds", "locks b/l"), ("b/e", "elections"), ("b/e", "elections b/e"),
+                              ("b/g", "groups"), ("m", "groups b/g"), ("m", "group view b/g"), ("b/p", "pools"),
+                              ("b/p", "pools b/p"), ("b/q", "queues"), ("waits", "queues b/q"), ("letter", "queue status b/q"),
+                              ("6", "queue show b/q letter"), ("root", "sessions"), ("b/", "kv usage"),
+                              ("default", "namespaces"), ("b/q", "doctor")]:
+            for output in ("table", "json"):
+                done = self.run_command(shell.CONCLAVE, *command.split(), "-o", output, "--user", "mo", code=None)
+                self.assertIn(name, done.stdout, f"{command}: {done.stderr}")
+                self.assertNotRegex(done.stdout + done.stderr, "secret|partial|may see", command)
+        self.assertIn("(hidden)", self.conclave("elections", "--user", "mo"))
+        self.assertIsNone(self.json("groups", "b/g", "--user", "mo")["members"][0]["value"])
+        for command in ("elections b/e -o value", "kv get b/q/waits", "kv put k v", "group watch b/g", "locks break b/l --now --yes",
+                        "namespace create n", "user list"):
+            self.conclave(*command.split(), "--user", "mo", code=PERMISSION)
+        self.conclave("user", "revoke", "mo", "monitor")
+        self.assertTrue(self.json("locks", "--user", "mo")["partial"])
+
+    def test_a_role_that_is_named_monitor_gains_nothing(self):
+        self.conclave("role", "add", "monitor")
+        self.conclave("user", "grant", "ann", "monitor")
+        self.enable()
+        self.assertTrue(self.json("locks", *ANN)["partial"])
+        self.conclave("role", "delete", "monitor")
+        self.assertTrue(self.json("locks", *ANN)["partial"])
+
+    def test_all_sessions_of_a_user_can_be_ended(self):
+        self.enable()
+        self.hold("b/l")
+        for flag in ("--user", "--of"):
+            holders = [self.hold(f"a/{i}", *ANN) for i in range(2)]
+            self.assertEqual(sorted(each["user"] for each in self.json("sessions")["sessions"]), ["ann", "ann", "root"])
+            self.assertEqual(len(self.json("sessions", "--of", "ann")["sessions"]), 2)
+            self.assertEqual(self.conclave("sessions", "kill", flag, "ann", "--yes"), "ended 2 sessions of ann\n")
+            self.assertEqual([holder.wait() for holder in holders], [shell.LOST, shell.LOST])
+        self.conclave("sessions", "kill", "--of", "ann", "--yes", code=FALSE)
+        # A script whose ID is an empty variable logs in with this flag.
+        self.conclave("sessions", "kill", "--user", "root", "--yes", code=shell.USAGE)
+        del self.environment["CONCLAVE_USER"]
+        self.conclave("sessions", "kill", "--user", "root", "--yes", code=shell.USAGE)
+        self.conclave("locks", "b/l", "--user", "root")
 
     def test_the_permission_for_a_queue_covers_its_dead_letters(self):
         self.enable()

@@ -16,6 +16,9 @@ namespace conclave::cli {
 namespace {
 
 constexpr uint32_t kPageSize = 1000;
+// From this feature level on, all servers say whether a list is partial.
+constexpr uint64_t kPartialListsFeatureLevel = 7;
+constexpr const char* kOnlyWhatUserMaySee = "only what your user may see is shown";
 
 // Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
 // `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
@@ -26,6 +29,7 @@ Outcome<ListResult<Entry>> read_pages(Endpoints& cluster, std::string_view path,
   ListResult<Entry> found;
   while (true) {
     ASSIGN_OR_RETURN(const Page page, cluster.read<Page>(path, request));
+    if constexpr (requires { page.partial(); }) found.is_partial = found.is_partial || page.partial();
     for (const Entry& entry : entries_of(page)) {
       if (!continue_after(request, page, entry)) continue;
       found.has_more = query.limit > 0 && std::ssize(found.entries) == query.limit;
@@ -47,27 +51,15 @@ auto continue_after_name(const Query& query) {
 
 template <class Entry, class ToRow>
 Section section_of(const char* name, const ListResult<Entry>& found, ToRow to_row) {
-  Section section{.name = name, .has_more = found.has_more};
+  Section section{.name = name, .has_more = found.has_more, .is_partial = found.is_partial};
   for (const Entry& entry : found.entries) section.rows.push_back(to_row(entry));
   return section;
 }
 
-Listing listing_of(Section section, const Query& query) {
-  Listing listing;
-  if (section.rows.empty()) {
-    listing.notice = fmt::format("there are no {}{}{}", section.name, query.only_contended ? " with waiters" : "",
-                                 query.prefix.empty() ? "" : fmt::format(" that begin with '{}'", query.prefix));
-  }
-  listing.sections.push_back(std::move(section));
-  return listing;
-}
-
 // For lists from which the server leaves out what the user may not see.
 Listing filtered_listing_of(Endpoints& cluster, Section section, const Query& query) {
-  Listing listing = listing_of(std::move(section), query);
-  if (listing.sections.front().has_more || !may_hide_names(cluster)) return listing;
-  listing.notice += listing.notice.empty() ? "only what your user may see is shown" : " that your user may see";
-  return listing;
+  section.is_partial = may_hide_names(cluster, section.is_partial);
+  return listing_of(std::move(section), query);
 }
 
 // Fetches the remaining TTLs of several leases. A lease that has ended, or that the user may not see, gets an empty
@@ -162,7 +154,7 @@ Row election_row(const v1::ElectionDescription& election, const RemainingTtls& t
           times.field(leader.lease()),
           number_field("waiters", election.waiting() + election.claims_waiting()),
           id_field("session", leader.lease()),
-          text_field("value", leader.value()),
+          value_field("value", leader.value(), election.values_hidden()),
           text_field("leader", election.leader_description())};
 }
 
@@ -171,7 +163,8 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
   Section candidates{.name = "candidates", .has_more = election.waiting() > election.candidates_size()};
   for (const v1::Candidate& each : election.candidates()) {
     candidates.rows.push_back({id_field("session", each.session()), number_field("priority", each.priority()),
-                               text_field("value", each.value()), text_field("candidate", each.description())});
+                               value_field("value", each.value(), election.values_hidden()),
+                               text_field("candidate", each.description())});
   }
   Listing listing{.summary = election_row(election, RemainingTtls(cluster, {election.leader().lease()})),
                   .values = std::vector<std::string>(),
@@ -180,6 +173,8 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
     listing.notice = fmt::format("of {} candidates, only the first are shown", election.waiting());
   if (listing.is_missing_or_free) {
     listing.notice = fmt::format("nobody leads '{}'", name);
+  } else if (election.values_hidden()) {
+    listing.are_values_hidden = true;
   } else {
     listing.values->push_back(election.leader().value());
   }
@@ -193,11 +188,13 @@ Outcome<Listing> query_group(Endpoints& cluster, const std::string& name, const 
   v1::ViewGroup request;
   request.set_group(name);
   request.set_ages(true);
+  bool is_hidden = false;
   ASSIGN_OR_RETURN(
       const auto members,
       (read_pages<v1::GroupMember, v1::GroupView>(
           cluster, "/conclave.v1.Groups/View", request, query, [](const auto& page) -> auto& { return page.members(); },
-          [](v1::ViewGroup& next, const v1::GroupView& page, const v1::GroupMember& member) {
+          [&](v1::ViewGroup& next, const v1::GroupView& page, const v1::GroupMember& member) {
+            is_hidden = is_hidden || page.values_hidden();
             next.set_after(member.name());
             next.set_number(page.number());
             return true;
@@ -210,7 +207,7 @@ Outcome<Listing> query_group(Endpoints& cluster, const std::string& name, const 
   listing.sections.push_back(section_of("members", members, [&](const v1::GroupMember& member) {
     return Row{text_field("member", member.name()), age_field(member.age_ms(), member.age_at_least()),
                times.field(member.session()), id_field("session", member.session()),
-               text_field("value", member.value())};
+               value_field("value", member.value(), is_hidden)};
   }));
   if (listing.is_missing_or_free) listing.notice = fmt::format("the group '{}' has no members", name);
   return listing;
@@ -255,7 +252,7 @@ Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Q
   const RemainingTtls times(cluster, std::move(leases));
   Section workers{.name = "workers"};
   for (const v1::WorkerDescription& worker : pool.workers()) {
-    const char* const state = worker.is_drained() ? "drained" : "serving";
+    const char* const state = worker.lacks_permission() ? "no permission" : worker.is_drained() ? "drained" : "serving";
     workers.rows.push_back({text_field("worker", worker.name()), number_field("items", worker.items()),
                             number_field("capacity", worker.capacity()), number_field("weight", worker.weight()),
                             times.field(worker.session()), id_field("session", worker.session()),
@@ -272,7 +269,13 @@ Row queue_row(const v1::QueueDescription& queue) {
           number_field("dead", queue.dead()),
           number_field("workers", queue.workers()),
           duration_field("oldest_ms", queue.waiting() > 0 ? std::optional(queue.oldest_ms()) : std::nullopt),
-          text_field("state", queue.settings().paused() ? "paused" : "active")};
+          text_field("state", queue.settings().paused() ? "paused" : "active"),
+          only_in_json(number_field("workers_without_permission", queue.workers_without_permission()))};
+}
+
+void remark_on_workers(const v1::QueueDescription& queue, Listing& listing) {
+  if (queue.workers_without_permission() == 0) return;
+  listing.remarks.push_back(describe_workers_without_permission(queue.name(), queue.workers_without_permission()));
 }
 
 Row task_row(const v1::TaskDescription& task) {
@@ -285,7 +288,7 @@ Row task_row(const v1::TaskDescription& task) {
           token_field(task.token()),
           duration_field("running_for_ms", is_running ? std::optional(task.for_ms()) : std::nullopt),
           number_field("failures", task.attempts()),
-          text_field("error", task.error()),
+          value_field("error", task.error(), task.values_hidden()),
           only_in_json(id_field("session", task.session())),
           only_in_json(
               duration_field("due_in_ms", task.state() == v1::LATER ? std::optional(task.due_in_ms()) : std::nullopt))};
@@ -304,23 +307,28 @@ Outcome<Listing> query_queue(Endpoints& cluster, const std::string& name, const 
                                            next.set_after(task.task());
                                            return true;
                                          })));
-  return Listing{.summary = queue_row(queue), .sections = {section_of("tasks", tasks, task_row)}};
+  Listing listing{.summary = queue_row(queue), .sections = {section_of("tasks", tasks, task_row)}};
+  remark_on_workers(queue, listing);
+  return listing;
 }
 
 // ---- Sessions ----
 
 // Older servers report neither the remaining TTL nor the claims of a listed session.
-Row session_row(const v1::SessionDescription& session) {
+Row session_row(const v1::SessionDescription& session, bool shows_user) {
   const bool has_details = session.remaining_ms() > 0 || !session.claims().empty();
   const auto count = [&](std::string name, int64_t number) {
     return has_details ? number_field(std::move(name), number) : Field{.name = std::move(name)};
   };
   const int64_t held = std::ranges::count_if(session.claims(), [](const v1::Claim& claim) { return claim.granted(); });
+  Field user = text_field("user", session.user());
+  user.is_in_table = shows_user;
   return {id_field("session", session.session()),
           duration_field("ttl_ms", session.ttl_ms()),
           duration_field("ttl_left_ms", has_details ? std::optional(session.remaining_ms()) : std::nullopt),
           count("holds", held),
           count("waits", session.claims_size() - held),
+          std::move(user),
           text_field("address", session.address()),
           text_field("client", session.description())};
 }
@@ -334,10 +342,24 @@ Outcome<Listing> query_session(Endpoints& cluster, const std::string& id) {
                            text_field("kind", claim.kind() == v1::ELECTION ? "election" : "lock"),
                            text_field("state", claim.granted() ? "holds" : "waits"), token_field(claim.token())});
   }
-  return Listing{.summary = session_row(session), .sections = {std::move(claims)}};
+  return Listing{.summary = session_row(session, !session.user().empty()), .sections = {std::move(claims)}};
 }
 
 }  // namespace
+
+Listing listing_of(Section section, const Query& query) {
+  Listing listing;
+  if (section.rows.empty()) {
+    listing.notice = fmt::format("there are no {}{}{}{}{}", section.name, query.only_contended ? " with waiters" : "",
+                                 query.user.empty() ? "" : " of " + query.user,
+                                 query.prefix.empty() ? "" : fmt::format(" that begin with '{}'", query.prefix),
+                                 section.is_partial ? " that your user may see" : "");
+  } else if (section.is_partial) {
+    listing.remarks.emplace_back(kOnlyWhatUserMaySee);
+  }
+  listing.sections.push_back(std::move(section));
+  return listing;
+}
 
 Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query) {
   v1::ListLocks request;
@@ -362,6 +384,19 @@ Outcome<ListResult<v1::QueueDescription>> list_queues(Endpoints& cluster, const 
   return read_pages<v1::QueueDescription, v1::QueueList>(
       cluster, "/conclave.v1.Queues/List", v1::ListQueues(), query,
       [](const auto& page) -> auto& { return page.queues(); }, continue_after_name(query));
+}
+
+Outcome<ListResult<v1::SessionDescription>> list_sessions(Endpoints& cluster, const Query& query, bool with_details) {
+  v1::ListSessions request;
+  request.set_details(with_details);
+  request.set_user(query.user);
+  return read_pages<v1::SessionDescription, v1::SessionList>(
+      cluster, "/conclave.v1.Sessions/List", request, query, [](const auto& page) -> auto& { return page.sessions(); },
+      [&](v1::ListSessions& next, const auto&, const v1::SessionDescription& session) {
+        next.set_after(session.session());
+        // An older server ignores the user.
+        return session.description().starts_with(query.prefix) && (query.user.empty() || session.user() == query.user);
+      });
 }
 
 Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name) {
@@ -478,21 +513,16 @@ Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {
   ASSIGN_OR_RETURN(const auto queues, list_queues(cluster, query));
   Listing listing = filtered_listing_of(cluster, section_of("queues", queues, queue_row), query);
   if (queues.entries.empty()) listing.notice += "; a queue is listed after `conclave queue create`, `put` or `work`";
+  for (const v1::QueueDescription& queue : queues.entries) remark_on_workers(queue, listing);
   return listing;
 }
 
 Outcome<Listing> query_sessions(Endpoints& cluster, const Query& query) {
   if (query.name) return query_session(cluster, *query.name);
-  v1::ListSessions request;
-  request.set_details(true);
-  ASSIGN_OR_RETURN(const auto sessions, (read_pages<v1::SessionDescription, v1::SessionList>(
-                                            cluster, "/conclave.v1.Sessions/List", request, query,
-                                            [](const auto& page) -> auto& { return page.sessions(); },
-                                            [&](v1::ListSessions& next, const auto&, const auto& session) {
-                                              next.set_after(session.session());
-                                              return session.description().starts_with(query.prefix);
-                                            })));
-  return filtered_listing_of(cluster, section_of("sessions", sessions, session_row), query);
+  ASSIGN_OR_RETURN(const auto sessions, list_sessions(cluster, query, true));
+  const bool has_users = std::ranges::any_of(sessions.entries, [](const auto& each) { return !each.user().empty(); });
+  return filtered_listing_of(
+      cluster, section_of("sessions", sessions, [&](const auto& each) { return session_row(each, has_users); }), query);
 }
 
 Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
@@ -525,7 +555,20 @@ bool has_workers(Endpoints& cluster, const std::string& pool) {
   return found && !std::ranges::all_of(found->workers(), &v1::WorkerDescription::has_left);
 }
 
-bool may_hide_names(Endpoints& cluster) {
+void tell_if_names_are_hidden(const ConnectionFlags& common) {
+  Outcome<Endpoints> cluster = open_endpoints(common);
+  if (!cluster) return;
+  v1::ListQueues request;
+  request.set_count(1);
+  const auto page = cluster->read<v1::QueueList>("/conclave.v1.Queues/List", request);
+  if (page && may_hide_names(*cluster, page->partial())) print_progress(kOnlyWhatUserMaySee);
+}
+
+bool may_hide_names(Endpoints& cluster, bool is_partial) {
+  if (is_partial) return true;
+  const auto settings =
+      cluster.read<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
+  if (settings && settings->feature_level() >= kPartialListsFeatureLevel) return false;
   etcdserverpb::RangeRequest all;
   all.set_key(std::string(1, '\0'));
   all.set_range_end(all.key());
@@ -549,6 +592,11 @@ std::string describe_claim_client(const v1::LockClaim& claim) {
   if (!claim.description().empty()) return claim.description();
   return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",
                      static_cast<uint64_t>(claim.lease()));
+}
+
+std::string describe_workers_without_permission(const std::string& queue, int64_t workers) {
+  return fmt::format("the queue '{}' has {} without the permission to work on it", queue,
+                     workers == 1 ? "1 worker" : fmt::format("{} workers", workers));
 }
 
 std::string describe_unserved(v1::Unserved why) {

@@ -18,6 +18,7 @@ struct Query {
   std::string prefix{};
   int64_t limit = 10'000;       // the maximum number of rows; zero means no limit
   bool only_contended = false;  // list only locks that have waiters
+  std::string user{};           // list only the sessions of this user
 };
 
 [[nodiscard]] Outcome<Listing> query_locks(Endpoints& cluster, const Query& query);
@@ -32,10 +33,13 @@ template <class Entry>
 struct ListResult {
   std::vector<Entry> entries;
   bool has_more = false;  // Query::limit truncated the list
+  bool is_partial = false;  // the server says that the user may not see everything; see may_hide_names()
 };
 [[nodiscard]] Outcome<ListResult<v1::LockDescription>> list_locks(Endpoints& cluster, const Query& query);
 [[nodiscard]] Outcome<ListResult<v1::PoolDescription>> list_pools(Endpoints& cluster, const Query& query);
 [[nodiscard]] Outcome<ListResult<v1::QueueDescription>> list_queues(Endpoints& cluster, const Query& query);
+[[nodiscard]] Outcome<ListResult<v1::SessionDescription>> list_sessions(Endpoints& cluster, const Query& query,
+                                                                        bool with_details);
 
 [[nodiscard]] Outcome<v1::LockDescription> describe_lock(Endpoints& cluster, const std::string& name);
 [[nodiscard]] Outcome<v1::ElectionDescription> describe_election(Endpoints& cluster, const std::string& name);
@@ -43,8 +47,13 @@ struct ListResult {
 // Returns the cluster's status as the leader sees it, or as another server does if there is no leader.
 [[nodiscard]] Outcome<v1::StatusResponse> cluster_view(Endpoints& cluster);
 
-// Returns whether access control may keep names from the user, so that a list can be incomplete.
-[[nodiscard]] bool may_hide_names(Endpoints& cluster);
+// Returns whether access control may keep names from the user, so that a list can be incomplete. `is_partial` is
+// what that list has said, which older servers do not.
+[[nodiscard]] bool may_hide_names(Endpoints& cluster, bool is_partial);
+// Says on standard error that a list of pools or queues is incomplete, if it is.
+void tell_if_names_are_hidden(const ConnectionFlags& common);
+// Returns the listing of one section, with a notice if it is empty or partial.
+[[nodiscard]] Listing listing_of(Section section, const Query& query);
 
 // Parses a session's id, which is hexadecimal.
 [[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
@@ -54,6 +63,7 @@ struct ListResult {
 [[nodiscard]] std::string describe_unserved(v1::Unserved why);
 // The meaning of NO_WORKERS in a pool that has workers.
 inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
+[[nodiscard]] std::string describe_workers_without_permission(const std::string& queue, int64_t workers);
 // Returns whether workers are registered with the pool. It is false if that cannot be found out.
 [[nodiscard]] bool has_workers(Endpoints& cluster, const std::string& pool);
 

@@ -43,6 +43,9 @@ std::string describe_critical_finding(const std::optional<v1::StatusResponse>& v
 }
 
 Failure access_failure(std::string_view reason, std::string message) {
+  if (reason == client::reason::kNamespaceClosed) {
+    return {kPermission, std::move(message), "Ask the cluster's operator. If it has moved, change the endpoints."};
+  }
   return {
       kPermission, std::move(message),
       reason == client::reason::kUnauthenticated
@@ -218,6 +221,13 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
   if (credentials && answer.status.code == net::grpc_code::kDeadlineExceeded) {
     return {kUnavailable, fmt::format("{} ({})", text, client::kLoginDelayHint),
             "Nothing was changed. If a password was mistyped just now, wait or raise --timeout."};
+  }
+  if (answer.status.message.starts_with(client::reason::kNamespaceClosed)) {
+    return access_failure(client::reason::kNamespaceClosed, text);
+  }
+  if (answer.status.code == net::grpc_code::kResourceExhausted && answer.status.message.contains("the namespace")) {
+    return {kUnavailable, text,
+            "`conclave namespaces` shows the namespaces, and `conclave namespace get NAME` their limits."};
   }
   if (client::reason_of_temporary_failure(answer.status.message) == client::reason::kNoSpace) {
     return {kUnavailable, text,

@@ -17,6 +17,7 @@
 #include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
+#include "cli/output/listing_format.h"
 #include "cli/output/table.h"
 #include "conclave/client.h"
 
@@ -70,12 +71,18 @@ Json json_of(const client::Member& member) {
 
 void print_view(const client::GroupView& view, bool json) {
   if (json) {
-    print_json(Json::object({{"number", json_number(view.number)}, {"members", json_array(view.members, json_of)}}));
+    const Json members = json_array(view.members, [&](const client::Member& member) {
+      Json fields = json_of(member);
+      if (view.values_hidden) fields.set({"value", Json()});
+      return fields;
+    });
+    print_json(Json::object({{"number", json_number(view.number)}, {"members", members}}));
     return;
   }
   Table table({"MEMBER", "VALUE", "SESSION"});
   for (const client::Member& member : view.members) {
-    table.add({member.name, member.value, fmt::format("{:x}", static_cast<uint64_t>(member.session))});
+    table.add({member.name, view.values_hidden ? kHiddenValue : member.value,
+               fmt::format("{:x}", static_cast<uint64_t>(member.session))});
   }
   fmt::print("{}", table.text());
 }

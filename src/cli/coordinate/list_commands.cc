@@ -1,5 +1,5 @@
-// Implements the read-only list commands: `conclave locks`, `elections`, `groups`, `pools`, `queues`, `sessions` and
-// `members`.
+// Implements the read-only list commands: `conclave locks`, `elections`, `groups`, `pools`, `queues`, `sessions`,
+// `namespaces` and `members`.
 #include <algorithm>
 #include <cstdio>
 #include <limits>
@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "cli/commands.h"
 #include "cli/coordinate/list_commands.h"
+#include "cli/namespace/report.h"
 #include "cli/output/screen.h"
 
 namespace conclave::cli {
@@ -36,6 +37,8 @@ constexpr ListCommand kListCommands[] = {
     {"queues", query_queues, "list the queues, or one queue's tasks", "NAME", "one queue"},
     {"sessions", query_sessions, "list the sessions, or the locks and elections of one session", "ID",
      "one session, in hexadecimal"},
+    {"namespaces", query_namespaces, "list the namespaces with their usage and load, or one's limits", "NAME",
+     "one namespace"},
     {"members", query_members, "list the servers of the cluster", "NAME", "one server's name or id"},
 };
 
@@ -43,22 +46,34 @@ std::string format_listing(const Listing& listing, const std::string& output) {
   return output == "json" ? as_json(listing) : output == "value" ? as_values(listing) : as_tables(listing);
 }
 
-std::string notice_for(const Listing& listing, const Query& query) {
-  if (!listing.notice.empty() || std::ranges::none_of(listing.sections, &Section::has_more)) return listing.notice;
-  return fmt::format("only the first {} are shown; --limit 0 shows all", query.limit);
+std::vector<std::string> notices_for(const Listing& listing, const Query& query) {
+  std::vector<std::string> notices = listing.remarks;
+  if (!listing.notice.empty()) {
+    notices.insert(notices.begin(), listing.notice);
+  } else if (std::ranges::any_of(listing.sections, &Section::has_more)) {
+    notices.insert(notices.begin(), fmt::format("only the first {} are shown; --limit 0 shows all", query.limit));
+  }
+  return notices;
+}
+
+Outcome<Listing> query_for(const ListCommand& list_command, Endpoints& cluster, const ListCommandArguments& arguments) {
+  Outcome<Listing> listing = list_command.query(cluster, arguments.query);
+  if (!listing || !listing->are_values_hidden || arguments.output != "value") return listing;
+  return std::unexpected(access_failure(client::reason::kPermissionDenied, "your user may not read the value"));
 }
 
 int watch(const ListCommand& list_command, Endpoints& cluster, const ListCommandArguments& arguments) {
   const bool is_machine_readable = arguments.output != "table";
   return watch_frames(
       [&]() -> Outcome<Frame> {
-        Outcome<Listing> listing = list_command.query(cluster, arguments.query);
+        Outcome<Listing> listing = query_for(list_command, cluster, arguments);
         // If the named object does not exist, say so and keep watching, because it may be created later.
         if (!listing && listing.error().code == kNegativeResult) listing = Listing{.notice = listing.error().message};
         if (!listing) return std::unexpected(listing.error());
         std::string text = format_listing(*listing, arguments.output);
-        const std::string notice = notice_for(*listing, arguments.query);
-        if (!is_machine_readable && !notice.empty()) text += escape_controls(notice) + '\n';
+        for (const std::string& notice : notices_for(*listing, arguments.query)) {
+          if (!is_machine_readable) text += escape_controls(notice) + '\n';
+        }
         return Frame{.text = text, .fingerprint = arguments.output == "value" ? "" : fingerprint(*listing)};
       },
       is_machine_readable);
@@ -70,13 +85,12 @@ int run(const ListCommand& list_command, const ListCommandArguments& arguments) 
   Outcome<Endpoints> cluster = open_endpoints(arguments.common);
   if (!cluster) return report(cluster.error());
   if (arguments.watches) return watch(list_command, *cluster, arguments);
-  const Outcome<Listing> listing = list_command.query(*cluster, query);
+  const Outcome<Listing> listing = query_for(list_command, *cluster, arguments);
   if (!listing) return report(listing.error());
   const std::string text = format_listing(*listing, arguments.output);
   std::fwrite(text.data(), 1, text.size(), stdout);
   std::fflush(stdout);
-  const std::string notice = notice_for(*listing, query);
-  if (!notice.empty() && arguments.output != "json") print_progress(notice);
+  if (arguments.output != "json") std::ranges::for_each(notices_for(*listing, query), print_progress);
   // Users of other tools may type `locks ls` to list all locks, but here that describes the lock named "ls". Print a
   // hint.
   if (listing->is_missing_or_free && arguments.output == "table" && (query.name == "ls" || query.name == "list")) {
@@ -104,6 +118,10 @@ void add_list_commands(const Command& top) {
     if (list_command.query == query_locks) {
       command.add_switch("--contended", arguments->query.only_contended, "list only locks that have waiters");
       command.forbid_together("--contended", list_command.argument);
+    }
+    if (list_command.query == query_sessions) {
+      command.add_string("--of", "USER", arguments->query.user, "list only the sessions of this user");
+      command.forbid_together("--of", list_command.argument);
     }
     command.add_switch("-w,--watch", arguments->watches,
                        "look every second; a terminal is redrawn, and a pipe gets each change");

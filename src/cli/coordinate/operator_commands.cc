@@ -11,6 +11,7 @@
 #include "cli/coordinate/claim_command.h"
 #include "cli/coordinate/list_commands.h"
 #include "cli/framework/confirmation.h"
+#include "cli/framework/password.h"
 #include "cli/output/quoting.h"
 
 namespace conclave::cli {
@@ -22,6 +23,7 @@ struct Arguments {
   std::optional<std::string> name;
   std::string reason;
   std::string successor;
+  std::string user;  // whose sessions to end
   int64_t token = 0;
   bool skips_grace_period = false;
   bool skips_confirmation = false;
@@ -122,6 +124,44 @@ Outcome<> kill_session(Endpoints& cluster, const Arguments& arguments) {
   return {};
 }
 
+Outcome<> kill_sessions_of_user(Endpoints& cluster, const Arguments& arguments) {
+  ASSIGN_OR_RETURN(const auto sessions, list_sessions(cluster, {.limit = 0, .user = arguments.user}, false));
+  if (sessions.entries.empty()) {
+    return failed(kNegativeResult, fmt::format("there are no sessions of {}{}", arguments.user,
+                                               sessions.is_partial ? " that your user may see" : ""));
+  }
+  const auto describe = [&](size_t count) {
+    return fmt::format("{} session{} of {}", count, count == 1 ? "" : "s", arguments.user);
+  };
+  RETURN_IF_ERROR(confirm(
+      arguments, fmt::format("End {}? They lose everything that they hold.", describe(sessions.entries.size()))));
+  std::vector<std::string> requests;
+  for (const v1::SessionDescription& session : sessions.entries) {
+    v1::KillSession request;
+    request.set_session(session.session());
+    request.set_reason(arguments.reason);
+    requests.push_back(request.SerializeAsString());
+  }
+  std::vector<Answer> failures = cluster.call_many("/conclave.v1.Sessions/Kill", requests, cluster.timeout());
+  // A session that is not found has ended by itself, or by an earlier attempt of the same call.
+  std::erase_if(failures, [](const Answer& answer) {
+    return answer.status.ok() || answer.status.code == net::grpc_code::kNotFound;
+  });
+  print_result("ended " + describe(requests.size() - failures.size()));
+  if (failures.empty()) return {};
+  return std::unexpected(cluster.failure_of(failures.front()));
+}
+
+// In `sessions kill --user ann`, the flag says whose sessions to end, unless it is needed to log in. A script whose ID
+// is an empty variable must not end all sessions of its own user.
+bool user_flag_names_victim(const ConnectionFlags& common) {
+  if (common.user.empty()) return false;
+  ConnectionFlags without_flag = common;
+  without_flag.user.clear();
+  const std::string login = user_of(without_flag);
+  return login.empty() ? common.password_file.empty() && take_password_variable().empty() : login != common.user;
+}
+
 Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const int64_t successor, parse_session_id(arguments.successor));
@@ -157,13 +197,18 @@ struct OperatorCommand {
   Outcome<> (*execute)(Endpoints& cluster, const Arguments& arguments);
 };
 
-Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun, const Arguments& arguments) {
+Outcome<> run(const OperatorCommand& operation, ListCommandArguments noun, Arguments arguments) {
   if (noun.query.name) {
     return failed(kUsage,
                   fmt::format("the name goes after the verb: conclave {} {} NAME", operation.noun, operation.verb));
   }
-  if (!arguments.name && operation.execute == kill_session) return failed(kUsage, "ID is required");
-  if (!arguments.name) {
+  const bool kills_many = !arguments.name && operation.execute == kill_session;
+  if (kills_many && arguments.user.empty()) {
+    if (!user_flag_names_victim(noun.common))
+      return failed(kUsage, "ID is required", "To end all sessions of a user: conclave sessions kill --of USER");
+    arguments.user = std::exchange(noun.common.user, {});
+  }
+  if (!arguments.name && !kills_many) {
     return failed(
         kUsage, "NAME is required",
         fmt::format("To look at the one that is named {1}: conclave {0} -- {1}", operation.noun, operation.verb));
@@ -172,12 +217,12 @@ Outcome<> run(const OperatorCommand& operation, const ListCommandArguments& noun
     return failed(kUsage, "--to is required",
                   fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(*arguments.name)));
   }
-  if (!is_utf8(*arguments.name)) return failed(kUsage, "a name must be text in UTF-8");
+  if (!is_utf8(arguments.name.value_or(""))) return failed(kUsage, "a name must be text in UTF-8");
   if (arguments.reason.size() > kReasonBytesMax || !is_utf8(arguments.reason)) {
     return failed(kUsage, "--reason must be text of at most 256 bytes");
   }
   ASSIGN_OR_RETURN(Endpoints cluster, open_endpoints(noun.common));
-  return operation.execute(cluster, arguments);
+  return kills_many ? kill_sessions_of_user(cluster, arguments) : operation.execute(cluster, arguments);
 }
 
 }  // namespace
@@ -189,7 +234,8 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
     const Command command = top.subcommand(operation.noun).add_subcommand(operation.verb, text);
     add_connection_flags(command, noun->common);
     // The name is declared optional and checked in run(), which gives a better hint than CLI11 would.
-    command.add_optional(argument, arguments->name, argument_text + " (required)");
+    command.add_optional(argument, arguments->name,
+                         argument_text + (operation.execute == kill_session ? "" : " (required)"));
     command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
     command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");
     command.on_run([operation, noun, arguments] { return exit_code_of(run(operation, *noun, *arguments)); });
@@ -205,7 +251,12 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
     command.add_number("--token", arguments->token, {1, std::numeric_limits<int64_t>::max()},
                        "only the holder with this token; needed if there are several");
   }
-  (void)add({"sessions", "kill", kill_session}, "end a session as if it had expired", "ID", "the session");
+  const Command kill_command = add({"sessions", "kill", kill_session},
+                                   "end a session, or all of a user's, as if it had expired", "ID", "the session");
+  kill_command.add_string("--of", "USER", arguments->user,
+                          "end all sessions of this user; without ID, --user means the same if you log in by "
+                          "CONCLAVE_USER or a certificate");
+  kill_command.forbid_together("--of", "ID");
   add({"elections", "transfer", transfer_leadership}, "end the leader's term now, and elect a given candidate", "NAME",
       "the election")
       .add_string("--to", "SESSION", arguments->successor, "the candidate's session, in hexadecimal (required)");

@@ -166,7 +166,8 @@ Json worker_json(const client::PoolWorker& worker) {
                        {"capacity", json_number(worker.capacity)},
                        {"weight", json_number(worker.weight)},
                        {"is_drained", worker.is_drained},
-                       {"has_left", worker.has_left}});
+                       {"has_left", worker.has_left},
+                       {"lacks_permission", worker.lacks_permission}});
 }
 
 Json pool_json(const client::PoolDescription& pool) {
@@ -201,6 +202,7 @@ int64_t count_unserved(const client::PoolDescription& pool) {
 int list(const Arguments& arguments, client::Client& client) {
   const auto pools = client.list_pools();
   if (!pools) return report_pool_error(pools.error());
+  tell_if_names_are_hidden(arguments.common);
   if (arguments.json) {
     print_json(json_array(*pools, pool_json));
     return kOk;
@@ -219,6 +221,7 @@ void print_workers(const client::PoolDescription& pool) {
   Table table({"WORKER", ">ITEMS", ">ASKED BACK", ">TAKES", ">WEIGHT", ""});
   for (const client::PoolWorker& worker : pool.workers) {
     std::string note = worker.is_drained ? "drained" : "";
+    if (worker.lacks_permission) note = "lacks the permission";
     if (worker.has_left) note = "has left, and has items still";
     table.add({worker.name, fmt::format("{}", worker.items), fmt::format("{}", worker.asked_back),
                worker.has_left ? "-" : fmt::format("{}", worker.capacity), fmt::format("{}", worker.weight), note});

@@ -4,6 +4,7 @@
 
 #include <fmt/format.h>
 
+#include "cli/calls/cluster_queries.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
 #include "cli/framework/durations.h"
@@ -28,7 +29,7 @@ Json task_json(const client::TaskDescription& task) {
                        {"token", json_number(task.token)},
                        {"runs_for_ms", json_number(task.runs_for.count())},
                        {"attempts", json_number(task.attempts)},
-                       json_bytes("error", task.error),
+                       task.values_hidden ? Json::Member{"error", Json()} : json_bytes("error", task.error),
                        {"due_in_ms", json_number(task.due_in.count())},
                        {"runs_among_max", json_number(task.runs_among_max)}});
 }
@@ -56,6 +57,7 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"later", json_number(queue.later)},
                               {"dead", json_number(queue.dead)},
                               {"workers", json_number(queue.workers)},
+                              {"workers_without_permission", json_number(queue.workers_without_permission)},
                               {"oldest_ms", json_number(queue.oldest.count())},
                               {"paused", is_paused(queue)},
                               {"settings", settings_json(queue.settings)}});
@@ -63,9 +65,15 @@ Json queue_json(const client::QueueDescription& queue) {
   return fields;
 }
 
+const char* note_on(const client::QueueDescription& queue) {
+  if (is_paused(queue)) return "paused";
+  return queue.workers_without_permission > 0 ? "workers lack the permission" : "";
+}
+
 int list(const Arguments& arguments, client::Client& client) {
   const auto queues = client.list_queues();
   if (!queues) return report_queue_error(queues.error());
+  tell_if_names_are_hidden(arguments.common);
   if (arguments.json) {
     print_json(json_array(*queues, queue_json));
     return kOk;
@@ -74,7 +82,7 @@ int list(const Arguments& arguments, client::Client& client) {
   for (const client::QueueDescription& queue : *queues) {
     table.add({queue.name, fmt::format("{}", queue.waiting), fmt::format("{}", queue.running),
                fmt::format("{}", queue.later), fmt::format("{}", queue.dead), fmt::format("{}", queue.workers),
-               queue.waiting == 0 ? "-" : describe(queue.oldest), is_paused(queue) ? "paused" : ""});
+               queue.waiting == 0 ? "-" : describe(queue.oldest), note_on(queue)});
   }
   fmt::print("{}", table.text());
   return kOk;
@@ -94,6 +102,10 @@ int run_status(const Arguments& arguments, client::Client& client) {
   }
   fmt::print("{} wait, {} run, {} are to be tried later, {} are dead; {} workers\n", queue->waiting, queue->running,
              queue->later, queue->dead, queue->workers);
+  if (queue->workers_without_permission > 0) {
+    fmt::print("{}\n",
+               escape_controls(describe_workers_without_permission(queue->name, queue->workers_without_permission)));
+  }
   if (is_paused(*queue)) fmt::print("the queue is paused\n");
   if (const std::string settings = describe_settings(queue->settings); !settings.empty())
     fmt::print("settings: {}\n", settings);
@@ -104,7 +116,8 @@ int run_status(const Arguments& arguments, client::Client& client) {
   }
   if (dead->empty()) return is_healthy ? kOk : kNegativeResult;
   Table table({"DEAD", "WHY"});
-  for (const client::TaskDescription& task : *dead) table.add({task.name, task.error});
+  for (const client::TaskDescription& task : *dead)
+    table.add({task.name, task.values_hidden ? kHiddenValue : task.error});
   fmt::print("\n{}", table.text());
   if (queue->dead > static_cast<int64_t>(dead->size())) fmt::print("and more\n");
   return kNegativeResult;
@@ -124,11 +137,13 @@ std::string state_text(const client::TaskDescription& task) {
 int run_show(const Arguments& arguments, client::Client& client) {
   const auto task = client.describe_task(arguments.queue, arguments.task);
   if (!task) return report_queue_error(task.error());
-  const bool has_value = static_cast<int64_t>(task->value.size()) == task->value_bytes && task->state != "DONE";
+  const bool has_value =
+      !task->values_hidden && static_cast<int64_t>(task->value.size()) == task->value_bytes && task->state != "DONE";
   if (arguments.json) {
     Json fields = task_json(*task);
     fields.set({"value_bytes", json_number(task->value_bytes)});
     if (has_value) fields.set(json_bytes("value", task->value));
+    if (task->values_hidden) fields.set({"values_hidden", true});
     print_json(fields);
     return kOk;
   }
@@ -140,9 +155,12 @@ int run_show(const Arguments& arguments, client::Client& client) {
   if (!task->error.empty()) line("error", task->error);
   if (task->runs_among_max > 0)
     line("suspect", fmt::format("it was lost with others, and runs among at most {} tasks", task->runs_among_max));
-  if (task->state != "DONE")
+  if (task->values_hidden) {
+    line("value", fmt::format("({} bytes; your user may not read them, or the error)", task->value_bytes));
+  } else if (task->state != "DONE") {
     line("value",
          has_value ? task->value : fmt::format("({} bytes; `conclave kv get` prints them)", task->value_bytes));
+  }
   return kOk;
 }
 

@@ -35,7 +35,7 @@ Result<std::string> password_of(const std::string& user, const ConnectionFlags& 
 }
 
 Result<std::shared_ptr<const net::Credentials>> load_credentials(const ConnectionFlags& common) {
-  std::string user = flag_or_variable(common.user, "CONCLAVE_USER");
+  std::string user = user_of(common);
   if (user.contains(':')) return fail(ErrorCode::kIo, "CONCLAVE_USER takes only a name: {}", kPasswordSourcesHint);
   if (user.empty() && !common.password_file.empty())
     return fail(ErrorCode::kIo, "--password-file is for logging in, and needs --user or CONCLAVE_USER");
@@ -74,6 +74,10 @@ void add_connection_flags(const Command& verb, ConnectionFlags& common) {
   verb.add_parsed("--password", "TEXT", "",
                   [](const std::string&) { throw UsageError("--password", std::string(kPasswordSourcesHint)); });
   verb.hide("--password");
+}
+
+std::string user_of(const ConnectionFlags& common) {
+  return flag_or_variable(common.user, "CONCLAVE_USER");
 }
 
 net::TlsFiles tls_files(const ConnectionFlags& common) {

@@ -26,6 +26,7 @@ struct ConnectionFlags {
 void add_connection_flags(const Command& verb, ConnectionFlags& common);
 // Flags override CONCLAVE_ENDPOINTS, _CACERT, _CERT, _KEY, _USER and _PASSWORD. An empty variable counts as unset.
 [[nodiscard]] std::string endpoint_list(const ConnectionFlags& common);
+[[nodiscard]] std::string user_of(const ConnectionFlags& common);
 [[nodiscard]] net::TlsFiles tls_files(const ConnectionFlags& common);
 [[nodiscard]] Result<std::vector<Endpoint>> load_endpoints(const ConnectionFlags& common);
 // Fails with kUsage if the flags are wrong. It connects only at the first call.

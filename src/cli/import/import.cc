@@ -10,7 +10,6 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
-#include "cli/framework/password.h"
 #include "cli/import/import_changes.h"
 #include "cli/import/import_comparison.h"
 #include "cli/import/import_leases.h"
@@ -34,6 +33,13 @@ constexpr Duration kPollInterval = 20ms;
 constexpr Duration kQuietTimeBeforeSwitch = 1s;
 // If changes that are known to exist do not arrive within this time, the watch is opened again.
 constexpr Duration kStalledWatchTime = 10s;
+
+constexpr ImportConnection::Side kEtcdSide{
+    .name = "the source",
+    .access_hint = "--from-user must name a user of etcd who may read all keys, such as root.",
+    .address_hint =
+        "--from names etcd's client port. With TLS it needs https:// and --from-cacert, and often --from-cert and "
+        "--from-key."};
 
 struct Arguments {
   ConnectionFlags common{.timeout = 30s};
@@ -299,37 +305,18 @@ Outcome<> Import::finish(size_t keys, int64_t compared_revision) {
   return {};
 }
 
-Outcome<std::shared_ptr<const net::Credentials>> source_login(const Arguments& arguments) {
-  const std::string& user = arguments.from_user;
-  if (user.contains(':')) {
-    return failed(kUsage, "--from-user takes only a name, because `ps` shows command lines",
-                  "The password is read from --from-password-file or the terminal.");
-  }
-  if (user.empty() && !arguments.from_password_file.empty())
-    return failed(kUsage, "--from-password-file needs --from-user");
-  if (user.empty()) return nullptr;
-  if (arguments.from_password_file.empty() && !has_terminal()) {
-    return failed(kUsage, fmt::format("etcd's user '{}' needs a password: give --from-password-file", user));
-  }
-  auto password = arguments.from_password_file.empty()
-                      ? prompt_for_password(fmt::format("Password of {} in etcd: ", escape_controls(user)))
-                      : read_password_file(arguments.from_password_file);
-  if (!password) return std::unexpected(usage_failure(password.error()));
-  return std::make_shared<const net::Credentials>(net::Credentials{user, std::move(*password)});
-}
-
 Outcome<> run(const Arguments& arguments) {
   if (arguments.from.empty())
     return failed(kUsage, "--from is required", "It names the etcd to copy: --from HOST:PORT");
   auto from = load_endpoints(arguments.from, arguments.from_tls);
   if (!from) return failed(kUsage, "--from: " + from.error().message);
-  ASSIGN_OR_RETURN(auto login, source_login(arguments));
+  ASSIGN_OR_RETURN(auto login, load_login("--from", arguments.from_user, arguments.from_password_file, "etcd"));
   auto to = load_endpoints(arguments.common);
   if (!to) return std::unexpected(usage_failure(to.error()));
   ImportConsole console;
   const Duration timeout = arguments.common.timeout;
-  ImportConnection source(ImportConnection::Side::kSource, std::move(*from), std::move(login), timeout, console);
-  ImportConnection destination(ImportConnection::Side::kDestination, std::move(*to), nullptr, timeout, console);
+  ImportConnection source(kEtcdSide, std::move(*from), std::move(login), timeout, console);
+  ImportConnection destination({.name = "the destination"}, std::move(*to), nullptr, timeout, console);
   Import job(arguments, source, destination);
   Outcome<> outcome = job.run();
   if (!outcome && job.has_written()) {

@@ -47,8 +47,12 @@ void check_creation_order(std::vector<CreateRevisions> creations, Differences& d
 
 Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revision, ImportConnection& destination) {
   ASSIGN_OR_RETURN(const int64_t destination_revision, destination.revision());
-  RevisionReader originals(source, source_revision);
-  RevisionReader copies(destination, destination_revision);
+  return compare_keys(RevisionReader(source, source_revision), source_revision,
+                      RevisionReader(destination, destination_revision), source.console());
+}
+
+Outcome<size_t> compare_keys(RevisionReader originals, int64_t source_revision, RevisionReader copies,
+                             ImportConsole& console) {
   ASSIGN_OR_RETURN(auto original, originals.next());
   ASSIGN_OR_RETURN(auto copy, copies.next());
   Differences differences;
@@ -66,7 +70,7 @@ Outcome<size_t> compare_clusters(ImportConnection& source, int64_t source_revisi
       if (copy->create_revision() <= source_revision) differences.add(copy->key(), "has a revision that is too low");
       creations.push_back({original->create_revision(), copy->create_revision(), copy->key()});
       if (creations.size() % 1000 == 0) {
-        source.console().show_progress(fmt::format("compared {} of {} keys", creations.size(), originals.total()));
+        console.show_progress(fmt::format("compared {} of {} keys", creations.size(), originals.total()));
       }
     }
     if (takes_original) {

@@ -11,6 +11,9 @@
 
 #include <fmt/format.h>
 
+#include "cli/calls/prefix.h"
+#include "cli/framework/password.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -25,10 +28,31 @@ constexpr int64_t kPageKeysMax = 2000;
 bool is_outage(const net::GrpcStatus& status) {
   return status.code == net::grpc_code::kUnavailable || status.code == net::grpc_code::kDeadlineExceeded ||
          status.code == net::grpc_code::kCancelled || status.message.ends_with("too many requests") ||
+         status.message.starts_with(client::reason::kOverloaded) ||
          status.message.ends_with("context deadline exceeded") || status.message.ends_with("context canceled");
 }
 
 }  // namespace
+
+Outcome<std::shared_ptr<const net::Credentials>> load_login(std::string_view flag, const std::string& user,
+                                                            const std::string& password_file,
+                                                            std::string_view cluster) {
+  if (user.contains(':')) {
+    return failed(kUsage, fmt::format("{}-user takes only a name, because `ps` shows command lines", flag),
+                  fmt::format("The password is read from {}-password-file or the terminal.", flag));
+  }
+  if (user.empty() && !password_file.empty())
+    return failed(kUsage, fmt::format("{0}-password-file needs {0}-user", flag));
+  if (user.empty()) return nullptr;
+  if (password_file.empty() && !has_terminal()) {
+    return failed(kUsage, fmt::format("{}'s user '{}' needs a password: give {}-password-file", cluster, user, flag));
+  }
+  auto password = password_file.empty()
+                      ? prompt_for_password(fmt::format("Password of {} in {}: ", escape_controls(user), cluster))
+                      : read_password_file(password_file);
+  if (!password) return std::unexpected(usage_failure(password.error()));
+  return std::make_shared<const net::Credentials>(net::Credentials{user, std::move(*password)});
+}
 
 std::string format_count(size_t count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
@@ -38,10 +62,13 @@ Outcome<> ImportConsole::pause(Duration duration) {
   const Instant end = now() + duration;
   do {
     const int signal = waiter_.wait(end).signal;
-    if (is_termination_signal(signal)) return failed(static_cast<ExitCode>(128 + signal), "the import was interrupted");
+    if (is_termination_signal(signal)) {
+      return failed(static_cast<ExitCode>(128 + signal),
+                    job_ == Job::kImport ? "the import was interrupted" : "the move was interrupted");
+    }
     if (signal == SIGUSR1) is_switch_requested_ = true;
   } while (now() < end);
-  read_terminal();
+  if (job_ == Job::kImport) read_terminal();
   return {};
 }
 
@@ -149,14 +176,10 @@ Failure ImportConnection::failure_for(const Answer& answer) const {
   }
   if (cause.ends_with("database space exceeded")) {
     failure.hint = "The keys do not fit into its quota. `conclave setting quota SIZE` raises it.";
-  } else if (side_ == Side::kSource) {
-    // The default hints name the destination's flags, so give hints about the --from flags instead.
-    failure.hint = failure.code == kPermission
-                       ? "--from-user must name a user of etcd who may read all keys, such as root."
-                   : failure.code == kUnavailable
-                       ? "--from names etcd's client port. With TLS it needs https:// and --from-cacert, and often "
-                         "--from-cert and --from-key."
-                       : "";
+  } else if (side_.access_hint != nullptr) {
+    failure.hint = failure.code == kPermission    ? side_.access_hint
+                   : failure.code == kUnavailable ? side_.address_hint
+                                                  : "";
   }
   return failure;
 }
@@ -181,9 +204,9 @@ Outcome<std::set<int64_t>> ImportConnection::leases() {
   return ids;
 }
 
-RevisionReader::RevisionReader(ImportConnection& link, int64_t revision) : link_(link) {
-  request_.set_key(std::string(kZeroByte));
-  request_.set_range_end(std::string(kZeroByte));
+RevisionReader::RevisionReader(ImportConnection& link, int64_t revision, std::string_view prefix) : link_(link) {
+  request_.set_key(std::string(prefix.empty() ? kZeroByte : prefix));
+  request_.set_range_end(end_of_prefix(prefix));
   request_.set_revision(revision);
   request_.set_limit(kFirstPageKeys);
   page_.set_more(true);

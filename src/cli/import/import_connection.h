@@ -1,4 +1,5 @@
-// The connections of `conclave import` to its source and destination clusters, and its terminal interaction.
+// The connections of `conclave import` and `conclave namespace move` to their source and destination clusters, and
+// their terminal interaction.
 //
 // In all parts of the import, a failure with the code kLost means that the copy has a gap and must be made again.
 #pragma once
@@ -20,6 +21,9 @@ namespace conclave::cli {
 // Handles the import's signals, terminal input and progress messages. Construct it before starting any thread.
 class ImportConsole {
  public:
+  enum class Job : uint8_t { kImport, kMove };
+  explicit ImportConsole(Job job = Job::kImport) : job_(job) {}
+
   // Sleeps, and fails if a signal asks the process to end.
   [[nodiscard]] Outcome<> pause(Duration duration);
   // Returns whether the user has asked for the cutover, by sending SIGUSR1 or by typing "switch".
@@ -32,6 +36,7 @@ class ImportConsole {
  private:
   void read_terminal();
 
+  const Job job_;
   const EventWaiter waiter_;
   env::PosixClock clock_;
   bool is_switch_requested_ = false;
@@ -42,7 +47,12 @@ class ImportConsole {
 // A connection to the source or the destination cluster. It makes idempotent calls, and retries them during outages.
 class ImportConnection {
  public:
-  enum class Side : uint8_t { kSource, kDestination };
+  // The default hints name the usual connection flags, so a cluster that other flags name needs hints of its own.
+  struct Side {
+    const char* name;
+    const char* access_hint = nullptr;
+    const char* address_hint = nullptr;
+  };
   // etcd does not accept a password with each call, so the connection to the source uses `login` to get an auth token.
   // A null `login` means no login.
   ImportConnection(Side side, std::vector<Endpoint> endpoints, std::shared_ptr<const net::Credentials> login,
@@ -75,12 +85,12 @@ class ImportConnection {
   // The cluster's id, which is zero until revision() has been called.
   [[nodiscard]] uint64_t cluster_id() const { return cluster_id_; }
 
+  [[nodiscard]] const char* name() const { return side_.name; }
   [[nodiscard]] Endpoints& endpoints() { return endpoints_; }
   [[nodiscard]] Duration timeout() const { return timeout_; }
   [[nodiscard]] ImportConsole& console() { return console_; }
 
  private:
-  [[nodiscard]] const char* name() const { return side_ == Side::kSource ? "the source" : "the destination"; }
   [[nodiscard]] Failure failure_for(const Answer& answer) const;
   [[nodiscard]] Outcome<> pause_before_retry(const Answer& answer);
 
@@ -95,10 +105,11 @@ class ImportConnection {
   uint64_t cluster_id_ = 0;
 };
 
-// Reads all keys at one revision, in the order of the keys and a page at a time.
+// Reads all keys with a prefix at one revision, in the order of the keys and a page at a time. With revision zero, each
+// page is read at the newest one.
 class RevisionReader {
  public:
-  RevisionReader(ImportConnection& link, int64_t revision);
+  RevisionReader(ImportConnection& link, int64_t revision, std::string_view prefix = {});
   // Returns nullopt after the last key.
   [[nodiscard]] Outcome<std::optional<mvccpb::KeyValue>> next();
   // The total number of keys, which is zero until next() has been called.
@@ -117,6 +128,13 @@ class RevisionReader {
 // In etcd's API, a single zero byte is the lowest key. As a range end, it means no upper bound.
 inline constexpr std::string_view kZeroByte("\0", 1);
 inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
+
+// Reads the password for the flags FLAG-user and FLAG-password-file, which log in to the cluster that FLAG names.
+// Returns null if there is no user.
+[[nodiscard]] Outcome<std::shared_ptr<const net::Credentials>> load_login(std::string_view flag,
+                                                                          const std::string& user,
+                                                                          const std::string& password_file,
+                                                                          std::string_view cluster);
 
 // Returns "1 key", "2 keys" and so on.
 [[nodiscard]] std::string format_count(size_t count, std::string_view noun);

@@ -7,6 +7,8 @@
 
 #include <fmt/format.h>
 
+#include "cli/calls/prefix.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -16,22 +18,22 @@ using etcdserverpb::TxnResponse;
 
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kReservedPrefix = "/.conclave/";
-// A server accepts 128 operations and 1.5 MiB in a request. These limits leave room for updating kImportMarkerKey.
+// A server accepts 128 operations and 1.5 MiB in a request. These limits leave room for updating the marker.
 constexpr int kTxnOperationsMax = 120;
 constexpr size_t kTxnBytesMax = (size_t{3} << 19) - 4096;
 constexpr size_t kPendingTxnsMax = 256;
 constexpr size_t kPendingBytesMax = size_t{4} << 20;
 
-Compare& compare_marker(TxnRequest& txn, Compare::CompareTarget target) {
+Compare& compare_marker(TxnRequest& txn, const std::string& key, Compare::CompareTarget target) {
   Compare& compare = *txn.add_compare();
-  compare.set_key(std::string(kImportMarkerKey));
+  compare.set_key(key);
   compare.set_target(target);
   return compare;
 }
 
-void put_marker(TxnRequest& txn, const std::string& value) {
+void put_marker(TxnRequest& txn, const std::string& key, const std::string& value) {
   etcdserverpb::PutRequest& put = *txn.add_success()->mutable_request_put();
-  put.set_key(std::string(kImportMarkerKey));
+  put.set_key(key);
   put.set_value(value);
 }
 
@@ -61,33 +63,39 @@ Outcome<uint64_t> ImportWriter::parse_marker_position(const std::optional<mvccpb
     if (position >= position_ && position <= position_ + pending_.size()) return position;
   }
   return failed(kNegativeResult,
-                fmt::format("another import has taken over the destination, or somebody changed {}", kImportMarkerKey));
+                fmt::format("another import has taken over the destination, or somebody changed {}", marker_.key));
 }
 
 Outcome<std::optional<mvccpb::KeyValue>> ImportWriter::read_marker() {
   etcdserverpb::RangeRequest request;
-  request.set_key(std::string(kImportMarkerKey));
+  request.set_key(marker_.key);
   ASSIGN_OR_RETURN(const auto found, destination_.call<etcdserverpb::RangeResponse>(kRangePath, request));
   if (found.kvs().empty()) return std::nullopt;
   return found.kvs(0);
 }
 
-Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
+Outcome<> ImportWriter::take_over(int64_t mod_revision) {
   std::random_device random;
-  attempt_id_ = fmt::format("{:08x}{:08x} ", random(), random());
+  attempt_id_ = fmt::format("{}{:08x}{:08x} ", marker_.label, random(), random());
   position_ = 0;
   pending_.clear();
   pending_bytes_ = 0;
   TxnRequest txn;
-  compare_marker(txn, Compare::MOD).set_mod_revision(marker ? marker->mod_revision() : 0);
-  put_marker(txn, marker_value(0));
+  compare_marker(txn, marker_.key, Compare::MOD).set_mod_revision(mod_revision);
+  put_marker(txn, marker_.key, marker_value(0));
   // Ignore `succeeded`, because a retry of an applied transaction fails its comparison. The flush() below detects
   // whether this import owns the marker key.
   RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
-  TxnRequest& clearing = pending_.emplace_back();
+  pending_.emplace_back();
+  return flush();
+}
+
+Outcome<> ImportWriter::begin(const std::optional<mvccpb::KeyValue>& marker) {
+  RETURN_IF_ERROR(take_over(marker ? marker->mod_revision() : 0));
   if (marker) {
-    *clearing.add_success() = delete_operation(kZeroByte, kImportMarkerKey);
-    *clearing.add_success() = delete_operation(std::string(kImportMarkerKey) + '\0', kZeroByte);
+    TxnRequest& clearing = pending_.emplace_back();
+    *clearing.add_success() = delete_operation(kZeroByte, marker_.key);
+    *clearing.add_success() = delete_operation(marker_.key + '\0', kZeroByte);
   }
   return flush();
 }
@@ -99,7 +107,7 @@ Outcome<> ImportWriter::restart() {
 }
 
 Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
-  if (kv.key().starts_with(kReservedPrefix) || kv.key() == kImportMarkerKey) {
+  if (kv.key().starts_with(kReservedPrefix) || kv.key() == marker_.key) {
     return failed(kNegativeResult, fmt::format("the source has the key '{}', which Conclave reserves", kv.key()),
                   "Delete it there. To copy a cluster of Conclave, use `conclave snapshot`.");
   }
@@ -124,6 +132,11 @@ Outcome<> ImportWriter::remove(const std::string& key, int64_t source_revision) 
   return add(delete_operation(key), source_revision);
 }
 
+Outcome<> ImportWriter::remove_prefix(const std::string& prefix) {
+  *pending_.emplace_back().add_success() = delete_operation(prefix, end_of_prefix(prefix));
+  return flush();
+}
+
 Outcome<> ImportWriter::add(etcdserverpb::RequestOp operation, int64_t source_revision) {
   const size_t bytes = operation.ByteSizeLong();
   const bool fits_in_last = !pending_.empty() && source_revision == last_source_revision_ &&
@@ -140,8 +153,8 @@ Outcome<> ImportWriter::add(etcdserverpb::RequestOp operation, int64_t source_re
 }
 
 std::string ImportWriter::serialize_with_marker_check(TxnRequest changes, uint64_t position) const {
-  compare_marker(changes, Compare::VALUE).set_value(marker_value(position));
-  put_marker(changes, marker_value(position + 1));
+  compare_marker(changes, marker_.key, Compare::VALUE).set_value(marker_value(position));
+  put_marker(changes, marker_.key, marker_value(position + 1));
   return changes.SerializeAsString();
 }
 
@@ -170,11 +183,19 @@ Outcome<> ImportWriter::flush() {
   return {};
 }
 
+Outcome<int64_t> ImportWriter::fence() {
+  pending_.emplace_back();
+  RETURN_IF_ERROR(flush());
+  ASSIGN_OR_RETURN(const auto marker, read_marker());
+  RETURN_IF_ERROR(parse_marker_position(marker));
+  return marker->mod_revision();
+}
+
 Outcome<> ImportWriter::finish() {
   RETURN_IF_ERROR(flush());
   TxnRequest txn;
-  compare_marker(txn, Compare::VALUE).set_value(marker_value(position_));
-  *txn.add_success() = delete_operation(kImportMarkerKey);
+  compare_marker(txn, marker_.key, Compare::VALUE).set_value(marker_value(position_));
+  *txn.add_success() = delete_operation(marker_.key);
   RETURN_IF_ERROR(destination_.call<TxnResponse>(kTxnPath, txn));
   ASSIGN_OR_RETURN(const auto marker, read_marker());
   if (marker) return failed(kNegativeResult, "another import has taken over the destination");

@@ -6,11 +6,13 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "base/bytes.h"
 #include "cli/calls/prefix.h"
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/framework/password.h"
+#include "cli/namespace/survey.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/auth.pb.h"
@@ -145,6 +147,9 @@ class AccessCommands {
   }
 
   int add_user() {
+    if (!arguments_.role.empty()) {
+      if (const Outcome<> found = check_namespace(); !found) return report(found.error());
+    }
     pb::AuthUserAddRequest request;
     request.set_name(arguments_.user);
     request.mutable_options()->set_no_password(arguments_.no_password);
@@ -159,7 +164,8 @@ class AccessCommands {
       if (!password) return report(usage_failure(password.error()));
       request.set_password(*password);
     }
-    return change(etcd_path("UserAdd"), request, "added user " + arguments_.user);
+    const int code = change(etcd_path("UserAdd"), request, "added user " + arguments_.user);
+    return code == kOk && !arguments_.role.empty() ? grant_role() : code;
   }
 
   int delete_user() {
@@ -273,6 +279,16 @@ class AccessCommands {
   }
 
  private:
+  // A mistyped name must not leave a user without a namespace behind.
+  [[nodiscard]] Outcome<> check_namespace() {
+    if (arguments_.role == "default" || !is_utf8(arguments_.role))
+      return failed(kUsage, "--namespace takes a name from `conclave namespace create`; other users are in default");
+    v1::ListNamespaces request;
+    request.set_name(arguments_.role);
+    RETURN_IF_ERROR(endpoints_.read<v1::NamespaceList>(kListNamespacesPath, request));
+    return {};
+  }
+
   int change(std::string_view path, const MessageLite& request, const std::string& done) {
     const Answer answer =
         endpoints_.call(path, request.SerializeAsString(), RetryPolicy::kNonIdempotent, arguments_.common.timeout);
@@ -287,6 +303,9 @@ class AccessCommands {
       failure.hint = "`conclave auth init` creates root and enables access control.";
     } else if (path.ends_with("/Init") && failure.message.ends_with("already exists")) {
       failure.hint = "There is a user root already. `conclave auth enable` enables access control.";
+    } else if (path.ends_with("/UserAdd") && !arguments_.role.empty() && failure.message.ends_with("already exists")) {
+      failure.hint = escape_controls(
+          fmt::format("`conclave user grant {} {}` puts it into the namespace.", arguments_.user, arguments_.role));
     } else if (failure.message.ends_with("invalid auth management") && path.contains("/User")) {
       failure.hint = "The user root and its role root must stay while access control is enabled.";
     }
@@ -373,6 +392,10 @@ class SubcommandBuilder {
                      "the password to set; - is the standard input (default: ask on the terminal)");
     return *this;
   }
+  SubcommandBuilder& in_namespace() {
+    verb_.add_string("--namespace", "NAME", arguments_->role, "put the user into this namespace, by granting its role");
+    return *this;
+  }
   void allow_no_password() {
     verb_.add_switch("--no-password", arguments_->no_password, "the user is known by a client certificate only");
     verb_.forbid_together("--no-password", "--new-password-file");
@@ -404,14 +427,14 @@ void add_access(const Command& top) {
 
   parent = top.add_subcommand("user", "manage users, their passwords and their roles");
   parent.require_subcommand();
-  verb("add", "create a user without roles", &AccessCommands::add_user).user().new_password().allow_no_password();
+  verb("add", "create a user", &AccessCommands::add_user).user().in_namespace().new_password().allow_no_password();
   verb("delete", "delete a user", &AccessCommands::delete_user).user();
   verb("get", "list a user's roles", &AccessCommands::get_user).user().output();
   verb("list", "list all users", &AccessCommands::list_users).output();
   verb("passwd", "change a user's password and revoke its tokens", &AccessCommands::change_password)
       .user()
       .new_password();
-  verb("grant", "give a role to a user", &AccessCommands::grant_role).user().role();
+  verb("grant", "give a role to a user; root and monitor are built in", &AccessCommands::grant_role).user().role();
   verb("revoke", "take a role from a user", &AccessCommands::revoke_role).user().role();
   verb("sign-out", "revoke a user's tokens; the password stays valid", &AccessCommands::sign_out).user();
 

@@ -1,5 +1,7 @@
 #include "cli/operate/diagnosis.h"
 
+#include <algorithm>
+#include <iterator>
 #include <map>
 #include <set>
 #include <utility>
@@ -8,6 +10,8 @@
 #include <fmt/ranges.h>
 
 #include "cli/calls/cluster_queries.h"
+#include "cli/kv/kv_usage.h"
+#include "cli/namespace/report.h"
 #include "cli/output/json.h"
 #include "cli/output/quoting.h"
 #include "server/build.h"
@@ -30,14 +34,17 @@ class Doctor {
     ASSIGN_OR_RETURN(const bool is_reachable, check_endpoints());
     const bool has_one_cluster = is_reachable && check_clusters();
     if (has_one_cluster) {
-      ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
+      ASSIGN_OR_RETURN(v1::StatusResponse view, cluster_view(cluster_));
+      name_largest_prefixes(cluster_, view);
       check_servers(view);
     }
     if (has_one_cluster && diagnosis_.has_quorum) {
+      warn_if_check_failed("namespaces", check_namespaces());
       warn_if_check_failed("locks", check_locks());
       warn_if_check_failed("pools", check_pools());
       warn_if_check_failed("queues", check_queues());
-      if (may_hide_names(cluster_)) diagnosis_.checked.emplace_back("only what your user may see");
+      diagnosis_.is_partial = may_hide_names(cluster_, diagnosis_.is_partial);
+      if (diagnosis_.is_partial) diagnosis_.checked.emplace_back("only what your user may see");
     }
     const std::vector<v1::Finding> unsorted = std::exchange(diagnosis_.findings, {});
     for (const char* severity : {kCritical, kWarning, kNote}) {
@@ -123,6 +130,17 @@ class Doctor {
     }
   }
 
+  Outcome<> check_namespaces() {
+    ASSIGN_OR_RETURN(const NamespaceSurvey survey, survey_namespaces_if_any(cluster_));
+    if (survey.namespaces.empty()) return {};
+    std::ranges::move(namespace_findings(survey), std::back_inserter(diagnosis_.findings));
+    if (!survey.missing_servers.empty()) {
+      add(kNote, "load_incomplete", survey.describe_missing_load(), "Name all servers in --endpoints.");
+    }
+    diagnosis_.checked.push_back(fmt::format("namespaces: {}", survey.namespaces.size()));
+    return {};
+  }
+
   Outcome<> check_locks() {
     ASSIGN_OR_RETURN(const auto locks, list_locks(cluster_, {.limit = kContendedLocksMax, .only_contended = true}));
     for (const v1::LockDescription& listed : locks.entries) {
@@ -142,6 +160,7 @@ class Doctor {
 
   Outcome<> check_pools() {
     ASSIGN_OR_RETURN(const auto pools, list_pools(cluster_, {.limit = 0}));
+    diagnosis_.is_partial = pools.is_partial;
     for (const v1::PoolDescription& pool : pools.entries) {
       const std::string name = quote_final_argument(pool.name());
       for (const v1::UnservedCount& count : pool.unserved()) {
@@ -178,6 +197,12 @@ class Doctor {
             fmt::format("the queue '{}' has {} dead task{}", queue.name(), queue.dead(), queue.dead() == 1 ? "" : "s"),
             fmt::format("`conclave queue status {}` shows why they failed. Then: `conclave queue retry --all {}`.",
                         quote_final_argument(queue.name()), quote_final_argument(queue.name())));
+      }
+      if (queue.workers_without_permission() > 0) {
+        add(kWarning, "workers_lack_permission",
+            describe_workers_without_permission(queue.name(), queue.workers_without_permission()),
+            fmt::format("The workers must log in as a user with readwrite on {}.", shell_quote(queue.name() + '/')));
+        if (queue.workers() == 0) continue;
       }
       if (queue.waiting() == 0 || queue.settings().paused()) continue;
       if (queue.workers() > 0 && queue.oldest_ms() < long_wait_ms_) continue;
@@ -226,7 +251,9 @@ std::string as_text(const Diagnosis& diagnosis) {
 std::string as_json(const Diagnosis& diagnosis) {
   const Json findings =
       json_array(diagnosis.findings, [](const v1::Finding& finding) { return Json::parse(json_message(finding)); });
-  return Json::object({{"has_quorum", diagnosis.has_quorum}, {"findings", findings}}).text() + '\n';
+  Json document = Json::object({{"has_quorum", diagnosis.has_quorum}, {"findings", findings}});
+  if (diagnosis.is_partial) document.set({"partial", true});
+  return document.text() + '\n';
 }
 
 }  // namespace conclave::cli

@@ -12,6 +12,7 @@ struct Diagnosis {
   std::vector<v1::Finding> findings;  // the worst first
   std::vector<std::string> checked;   // what could be examined, such as "servers: 3"
   bool has_quorum = false;
+  bool is_partial = false;  // access control may have hidden something
 };
 
 inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);

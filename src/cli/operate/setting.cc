@@ -8,6 +8,7 @@
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
+#include "cli/framework/sizes.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
@@ -22,17 +23,6 @@ struct Arguments {
   bool json = false;
 };
 
-// Formats a size in the largest unit that divides it evenly.
-std::string size_text(uint64_t bytes) {
-  constexpr std::string_view kUnits[] = {"B", "KiB", "MiB", "GiB", "TiB"};
-  size_t unit = 0;
-  while (unit + 1 < std::size(kUnits) && bytes % 1024 == 0 && bytes > 0) {
-    bytes /= 1024;
-    ++unit;
-  }
-  return fmt::format("{}{}", bytes, kUnits[unit]);
-}
-
 void print(const v1::SettingsResponse& answer, bool json) {
   const v1::Settings& settings = answer.settings();
   const bool on = settings.clock_lease_reads();
@@ -46,7 +36,7 @@ void print(const v1::SettingsResponse& answer, bool json) {
   Table table({"SETTING", "VALUE", "MEANING"});
   table.add({"clock-lease-reads", on ? "on" : "off",
              on ? "reads rest on the leader's clock lease" : "each read is proven by a round of heartbeats"});
-  table.add({"quota", settings.quota_bytes() == 0 ? "off" : size_text(settings.quota_bytes()),
+  table.add({"quota", settings.quota_bytes() == 0 ? "off" : format_size_flag(settings.quota_bytes()),
              "of what lives; a put beyond it is refused"});
   // Older servers do not report a feature level.
   if (answer.feature_level() != 0) {

@@ -12,6 +12,7 @@
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
+#include "cli/kv/kv_usage.h"
 #include "cli/output/json.h"
 #include "cli/output/screen.h"
 #include "cli/output/table.h"
@@ -227,7 +228,8 @@ std::string fingerprint_of(const v1::StatusResponse& view) {
 }
 
 Outcome<Frame> render_frame(Endpoints& endpoints, const Arguments& arguments, bool& is_available) {
-  const std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
+  std::optional<v1::StatusResponse> view = endpoints.view(arguments.common.timeout);
+  if (view && !arguments.watches) name_largest_prefixes(endpoints, *view);
   if (const auto& refusal = endpoints.view_access_failure(); refusal && !view) return std::unexpected(*refusal);
   // The table needs only the cluster view. The JSON output also includes each endpoint's own status.
   if (view && !arguments.json) {

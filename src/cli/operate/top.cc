@@ -1,18 +1,21 @@
-// Implements `conclave top`, which shows the servers and the busiest locks, pools and queues on one screen.
+// Implements `conclave top`, which shows the servers and the busiest namespaces, locks, pools and queues.
 #include <algorithm>
 #include <memory>
+#include <ranges>
 #include <utility>
 
 #include <fmt/format.h>
 
 #include "cli/calls/cluster_queries.h"
 #include "cli/commands.h"
+#include "cli/namespace/report.h"
 #include "cli/output/screen.h"
 
 namespace conclave::cli {
 namespace {
 
 constexpr size_t kRowsMax = 5;
+constexpr const char* kVisibleOnly = " that your user may see";
 // At most this many locks, pools or queues are fetched to pick the busiest, so that refreshing every second stays cheap
 // for the servers.
 constexpr int64_t kExaminedRowsMax = 1000;
@@ -32,7 +35,27 @@ std::string busiest_rows_table(std::string_view title, Outcome<Listing> listing,
     return std::pair(-std::stoll(std::ranges::find(row, by, &Field::name)->text), row.front().text);
   });
   section.rows.resize(std::min(count, kRowsMax));
-  return fmt::format("\n{}: {}{}\n{}", title, section.has_more ? "more than " : "", count, as_table(section));
+  return fmt::format("\n{}: {}{}{}\n{}", title, section.has_more ? "more than " : "", count,
+                     section.is_partial ? kVisibleOnly : "", as_table(section));
+}
+
+std::string namespaces_table(Outcome<NamespaceSurvey> survey) {
+  if (!survey) return fmt::format("\nNamespaces: {}\n", escape_controls(survey.error().message));
+  if (survey->namespaces.empty()) return "";
+  const std::string title =
+      fmt::format("Namespaces: {}{}", survey->namespaces.size(), survey->is_partial() ? kVisibleOnly : "");
+  const std::vector<v1::Finding> findings = namespace_findings(*survey);
+  std::string remarks;
+  for (const v1::Finding& finding : findings | std::views::take(kRowsMax)) {
+    remarks += fmt::format("{}: {}\n", finding.severity(), finding.text());
+  }
+  if (!survey->missing_servers.empty()) remarks += escape_controls(survey->describe_missing_load()) + '\n';
+  sort_busiest_first(survey->namespaces);
+  Section section;
+  for (const v1::NamespaceDescription& space : survey->namespaces | std::views::take(kRowsMax)) {
+    section.rows.push_back(namespace_row(space));
+  }
+  return fmt::format("\n{}\n{}{}", title, as_table(section), remarks);
 }
 
 std::string servers_table(const v1::StatusResponse& view) {
@@ -64,6 +87,7 @@ class TopScreen {
     }
     if (view.has_quorum()) {
       const Query query{.limit = kExaminedRowsMax};
+      text += namespaces_table(survey_namespaces_if_any(cluster_));
       text += busiest_rows_table("Locks with waiters",
                                  query_locks(cluster_, {.limit = query.limit, .only_contended = true}), "waiters");
       text += busiest_rows_table("Pools", query_pools(cluster_, query), "unowned");
@@ -109,7 +133,7 @@ int run(const Arguments& arguments) {
 void add_top(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   const Command command =
-      top.add_subcommand("top", "watch the servers and the busiest locks, pools and queues, until Ctrl-C");
+      top.add_subcommand("top", "watch the servers and the busiest namespaces, locks, pools and queues, until Ctrl-C");
   add_connection_flags(command, arguments->common);
   command.add_switch("--once", arguments->once, "print one screen and exit, which is the default outside a terminal");
   command.on_run([arguments] { return run(*arguments); });

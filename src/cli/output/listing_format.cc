@@ -68,6 +68,10 @@ Field age_field(int64_t milliseconds, bool is_lower_bound) {
   return age;
 }
 
+Field value_field(const std::string& name, std::string_view bytes, bool is_hidden) {
+  return is_hidden ? Field{.name = name, .text = kHiddenValue} : text_field(name, bytes);
+}
+
 Field only_in_json(Field field) {
   field.is_in_table = false;
   return field;
@@ -85,7 +89,7 @@ std::string as_table(const Section& section) {
   if (section.rows.empty()) return "";
   std::vector<std::string> headings;
   for (const Field& field : section.rows.front()) {
-    if (field.is_in_table) headings.push_back(heading_of(field.name));
+    if (field.is_in_table) headings.push_back(field.heading.empty() ? heading_of(field.name) : field.heading);
   }
   Table table(std::move(headings));
   for (const Row& row : section.rows) {
@@ -113,6 +117,7 @@ std::string as_json(const Listing& listing) {
   Json document = json_of(listing.summary);
   for (const Section& section : listing.sections) document.set({section.name, json_array(section.rows, json_of)});
   document.set({"more", std::ranges::any_of(listing.sections, &Section::has_more)});
+  if (std::ranges::any_of(listing.sections, &Section::is_partial)) document.set({"partial", true});
   return document.text() + '\n';
 }
 

@@ -12,6 +12,8 @@
 
 namespace conclave::cli {
 
+inline constexpr const char* kHiddenValue = "(hidden)";
+
 struct Field {
   std::string name;  // the key in JSON; the table's heading is derived from it
   std::string text;
@@ -19,6 +21,7 @@ struct Field {
   std::optional<bool> is_lower_bound;  // set for an age; it becomes "age_at_least" in JSON
   bool is_in_table = true;
   bool changes_with_time = false;  // true for ages and remaining TTLs, which fingerprint() ignores
+  std::string heading{};           // replaces the derived heading
 };
 using Row = std::vector<Field>;
 
@@ -31,6 +34,8 @@ using Row = std::vector<Field>;
 [[nodiscard]] Field duration_field(std::string name, std::optional<int64_t> milliseconds);
 // Adds "age_ms" and "age_at_least" to the JSON. Older servers report no age, which arrives as zero.
 [[nodiscard]] Field age_field(int64_t milliseconds, bool is_lower_bound);
+// Returns a field for a value that access control may hide, which must not look like an empty one.
+[[nodiscard]] Field value_field(const std::string& name, std::string_view bytes, bool is_hidden);
 [[nodiscard]] Field only_in_json(Field field);
 // Formats a duration for a table, such as "8s", "3m20s" or "2d4h".
 [[nodiscard]] std::string format_short_duration(int64_t milliseconds);
@@ -39,6 +44,7 @@ struct Section {
   std::string name;  // the key in JSON
   std::vector<Row> rows{};
   bool has_more = false;  // `rows` was truncated
+  bool is_partial = false;  // access control may have left rows out
 };
 
 struct Listing {
@@ -48,6 +54,8 @@ struct Listing {
   std::optional<std::vector<std::string>> values{};
   std::string notice{};             // tells the user why the listing is empty or incomplete
   bool is_missing_or_free = false;  // the named object does not exist, or has no holder, leader or members
+  bool are_values_hidden = false;   // access control keeps `values` from the user
+  std::vector<std::string> remarks{};  // further lines for people, after the notice
 };
 
 [[nodiscard]] std::string as_table(const Section& section);

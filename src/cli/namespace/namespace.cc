@@ -1,0 +1,151 @@
+// Implements `conclave namespace create|set|get|delete`.
+#include <memory>
+#include <string>
+#include <vector>
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "base/bytes.h"
+#include "cli/commands.h"
+#include "cli/framework/confirmation.h"
+#include "cli/namespace/limits.h"
+#include "cli/namespace/move_marker.h"
+#include "cli/namespace/report.h"
+
+namespace conclave::cli {
+namespace {
+
+struct Arguments {
+  ConnectionFlags common;
+  std::string name;
+  std::string prefix;
+  v1::NamespaceLimits limits;
+  bool closes = false;
+  bool opens = false;
+  bool skips_confirmation = false;
+  bool json = false;
+};
+
+void print_result(const std::string& what, const v1::NamespaceDescription& space) {
+  std::vector<std::string> parts;
+  for (const NamespaceLimit& limit : namespace_limits()) {
+    if (const uint64_t value = limit.of(space.limits()); value != 0)
+      parts.push_back(fmt::format("{} {}", limit.flag, limit.describe(value)));
+  }
+  if (parts.empty()) parts.emplace_back("no limits");
+  fmt::print("{}: {}{}\n", escape_controls(what), space.closed() ? "closed, " : "", fmt::join(parts, ", "));
+}
+
+Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
+  v1::CreateNamespace request;
+  request.set_name(arguments.name);
+  request.set_prefix(arguments.prefix);
+  request.set_closed(arguments.closes);
+  *request.mutable_limits() = arguments.limits;
+  ASSIGN_OR_RETURN(const auto space,
+                   cluster.write<v1::NamespaceDescription>("/conclave.v1.Namespaces/Create", request));
+  print_result(fmt::format("created namespace {0} with the prefix {1} and the role {0}", space.name(), space.prefix()),
+               space);
+  return {};
+}
+
+Failure unfinished_move(const std::string& name, const MoveMarker& marker) {
+  return {kNegativeResult, fmt::format("the namespace {} {}", name, marker.describe()),
+          "Run `conclave namespace move` again to finish that, or add --abort to undo it."};
+}
+
+Outcome<> set(const Arguments& arguments, Endpoints& cluster) {
+  if (arguments.limits.ByteSizeLong() == 0 && !arguments.closes && !arguments.opens)
+    return failed(kUsage, "nothing to change: give a limit such as --quota, or --close or --open");
+  if (arguments.opens) {
+    ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(cluster, arguments.name));
+    if (marker.state == MoveMarker::State::kMoved) {
+      return failed(kNegativeResult, fmt::format("the namespace {} {}", arguments.name, marker.describe()),
+                    "Opening it would let two clusters grant the same locks. Move it back, or delete it.");
+    }
+    if (marker.state != MoveMarker::State::kNone) return std::unexpected(unfinished_move(arguments.name, marker));
+  }
+  v1::UpdateNamespace request;
+  request.set_name(arguments.name);
+  *request.mutable_limits() = arguments.limits;
+  if (arguments.closes || arguments.opens) request.set_closed(arguments.closes);
+  ASSIGN_OR_RETURN(const auto space,
+                   cluster.ask<v1::NamespaceDescription>("/conclave.v1.Namespaces/Update", request,
+                                                         RetryPolicy::kIdempotent, cluster.timeout()));
+  print_result("changed namespace " + space.name(), space);
+  return {};
+}
+
+Outcome<> get(const Arguments& arguments, Endpoints& cluster) {
+  ASSIGN_OR_RETURN(const Listing listing, query_namespaces(cluster, {.name = arguments.name}));
+  fmt::print("{}", arguments.json ? as_json(listing) : as_tables(listing));
+  std::fflush(stdout);
+  if (!arguments.json) std::ranges::for_each(listing.remarks, print_progress);
+  return {};
+}
+
+Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
+  ASSIGN_OR_RETURN(const MoveMarker marker, read_move_marker(cluster, arguments.name));
+  if (marker.state == MoveMarker::State::kMoved) {
+    if (!arguments.skips_confirmation) {
+      RETURN_IF_ERROR(ask_for_confirmation(
+          fmt::format("The namespace {} {}. A client that still comes here is no longer refused then. Delete it?",
+                      arguments.name, marker.describe())));
+    }
+    RETURN_IF_ERROR(replace_move_marker(cluster, arguments.name, marker, {}));
+  } else if (marker.state != MoveMarker::State::kNone) {
+    return std::unexpected(unfinished_move(arguments.name, marker));
+  }
+  v1::DeleteNamespace request;
+  request.set_name(arguments.name);
+  RETURN_IF_ERROR(cluster.write<v1::NamespaceDeleted>("/conclave.v1.Namespaces/Delete", request));
+  fmt::print("deleted namespace {}; its keys, its role and its users stay, without limits\n", arguments.name);
+  return {};
+}
+
+void add_limit_flags(const Command& verb, v1::NamespaceLimits& limits) {
+  for (const NamespaceLimit& limit : namespace_limits()) {
+    const std::string flag = fmt::format("--{}", limit.flag);
+    verb.add_parsed(flag, limit.unit == NamespaceLimit::Unit::kCount ? "N" : "SIZE", limit.text,
+                    [flag, &limit, &limits](const std::string& typed) {
+                      const Result<uint64_t> value = limit.parse(typed);
+                      if (!value) throw UsageError(flag, value.error().message);
+                      limit.set(limits, *value);
+                    });
+  }
+}
+
+}  // namespace
+
+void add_namespace(const Command& top) {
+  const Command parent = top.add_subcommand("namespace", "give a team a key prefix with limits, or move it elsewhere");
+  parent.require_subcommand();
+  const auto arguments = std::make_shared<Arguments>();
+  const auto verb = [&](const char* name, const char* text, Outcome<> (*run)(const Arguments&, Endpoints&)) {
+    const Command added = parent.add_subcommand(name, text);
+    add_connection_flags(added, arguments->common);
+    added.add_required("NAME", arguments->name, "the namespace");
+    added.on_run([arguments, run] {
+      if (!is_utf8(arguments->name)) return report({kUsage, "a name must be text in UTF-8", ""});
+      Outcome<Endpoints> cluster = open_endpoints(arguments->common);
+      return cluster ? exit_code_of(run(*arguments, *cluster)) : report(cluster.error());
+    });
+    return added;
+  };
+  const Command creating = verb("create", "create a namespace, and a role of the same name for its users", create);
+  creating.add_string("--prefix", "TEXT", arguments->prefix, "the prefix of its keys (default NAME/)");
+  add_limit_flags(creating, arguments->limits);
+  creating.add_switch("--closed", arguments->closes, "create it closed, to add its users before it moves here");
+  const Command setting = verb("set", "change limits, where 0 or none removes one; or close or open it", set);
+  add_limit_flags(setting, arguments->limits);
+  setting.add_switch("--close", arguments->closes, "refuse its users and its keys, so that its sessions expire");
+  setting.add_switch("--open", arguments->opens, "serve it again");
+  setting.forbid_together("--close", "--open");
+  add_output_flag(verb("get", "show each limit, and how much of it is used", get), arguments->json);
+  verb("delete", "delete a namespace and its limits; its keys, its role and its users stay", erase)
+      .add_switch("-y,--yes", arguments->skips_confirmation, "do not ask before deleting one that has moved away");
+  add_namespace_move(parent);
+}
+
+}  // namespace conclave::cli

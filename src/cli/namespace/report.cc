@@ -1,0 +1,211 @@
+#include "cli/namespace/report.h"
+
+#include <algorithm>
+#include <cmath>
+#include <map>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "cli/framework/sizes.h"
+#include "cli/namespace/limits.h"
+#include "cli/output/json.h"
+
+namespace conclave::cli {
+namespace {
+
+using Space = v1::NamespaceDescription;
+using Unit = NamespaceLimit::Unit;
+
+constexpr double kNearlyFullShare = 0.9;
+
+// Having most of something is worth a word only from this amount on.
+uint64_t notable_amount(const NamespaceLimit& limit) {
+  if (limit.unit == Unit::kCount) return 500;
+  return limit.unit == Unit::kBytes ? uint64_t{64} << 20 : uint64_t{512} << 10;
+}
+
+uint64_t total_use(const NamespaceLimit& limit, const std::vector<Space>& namespaces) {
+  uint64_t total = 0;
+  for (const Space& space : namespaces) total += limit.used_by(space);
+  return total;
+}
+
+// A rate that is not zero is never shown as zero.
+Field rate_field(std::string name, double per_second) {
+  Field field = number_field(std::move(name), static_cast<int64_t>(std::ceil(per_second)));
+  field.changes_with_time = true;
+  return field;
+}
+
+Field with_heading(Field field, std::string heading) {
+  field.heading = std::move(heading);
+  return field;
+}
+
+Field count_field(std::string name, uint64_t count) {
+  return number_field(std::move(name), static_cast<int64_t>(count));
+}
+
+class Findings {
+ public:
+  std::vector<v1::Finding> take() { return std::move(findings_); }
+
+  void check(const Space& space) {
+    const std::string& name = space.name();
+    const NamespaceLimit* const refusing =
+        space.load().refusals_per_second() > 0 ? limit_with_field(space.load().last_refusal()) : nullptr;
+    const uint64_t quota = space.limits().stored_bytes();
+    if (space.closed()) {
+      add("note", "namespace_closed", fmt::format("the namespace '{}' is closed", name),
+          fmt::format("Unless it has moved to another cluster: `conclave namespace set {} --open`.", name));
+    } else if (refusing != nullptr && name != "default") {
+      add("warning", "namespace_refused",
+          fmt::format("the namespace '{}' is refused {:.0f} times a second, by its limit --{}", name,
+                      std::ceil(space.load().refusals_per_second()), refusing->flag),
+          fmt::format("Tell its team, or raise the limit: `conclave namespace set {} --{} ...`.", name,
+                      refusing->flag));
+    } else if (quota > 0 &&
+               static_cast<double>(space.usage().stored_bytes()) >= kNearlyFullShare * static_cast<double>(quota)) {
+      add("warning", "namespace_nearly_full",
+          fmt::format("the namespace '{}' is full or nearly so: {}", name,
+                      describe_size_of(space.usage().stored_bytes(), quota)),
+          fmt::format("`conclave kv usage` shows with what. To raise it: `conclave namespace set {} --quota SIZE`.",
+                      name));
+    }
+  }
+
+  // Within its limit, a namespace has what the operator gave it.
+  void check_share(const NamespaceLimit& limit, const std::vector<Space>& namespaces) {
+    const Space& most = *std::ranges::max_element(namespaces, {}, limit.used_by);
+    const uint64_t used = limit.used_by(most);
+    const uint64_t total = total_use(limit, namespaces);
+    if (used < notable_amount(limit) || used <= total / 2 || limit.of(most.limits()) != 0) return;
+    const std::string_view flag = limit.flag;
+    const std::string_view what = flag == "quota"        ? "stored bytes"
+                                  : flag == "write-rate" ? "writes"
+                                  : flag == "read-rate"  ? "reads"
+                                                         : flag;
+    add("note", "namespace_uses_most",
+        fmt::format("the namespace '{}' has {:.0f}% of the cluster's {}: {}", most.name(),
+                    100 * static_cast<double>(used) / static_cast<double>(total), what, limit.describe(used)),
+        most.name() == "default"
+            ? "Only a namespace of its own can limit a team: `conclave namespace create NAME`."
+            : fmt::format("If that hurts the others: `conclave namespace set {} --{} ...`.", most.name(), flag));
+  }
+
+ private:
+  void add(const char* severity, const char* name, const std::string& text, const std::string& what_to_do) {
+    v1::Finding& finding = findings_.emplace_back();
+    finding.set_severity(severity);
+    finding.set_name(name);
+    finding.set_text(text);
+    finding.set_what_to_do(what_to_do);
+  }
+
+  std::vector<v1::Finding> findings_;
+};
+
+Row limit_row(const NamespaceLimit& limit, const Space& space) {
+  Field used = count_field("used", limit.used_by(space));
+  used.text = limit.describe(limit.used_by(space));
+  used.changes_with_time = limit.unit == Unit::kBytesPerSecond;
+  Field most{.name = "at_most"};
+  if (const uint64_t value = limit.of(space.limits()); value != 0) {
+    most = count_field("at_most", value);
+    most.text = limit.describe(value) + (limit.is_per_server ? " on each server" : "");
+  }
+  return {text_field("limit", limit.flag), std::move(used), std::move(most)};
+}
+
+Listing details_of(const Space& space) {
+  Section limits{.name = "limits"};
+  for (const NamespaceLimit& limit : namespace_limits()) limits.rows.push_back(limit_row(limit, space));
+  return {
+      .summary = {text_field("name", space.name()), text_field("prefix", space.prefix()),
+                  text_field("state", space.closed() ? "closed" : "open"), count_field("keys", space.usage().keys()),
+                  with_heading(rate_field("writes_per_second", space.load().writes_per_second()), "WRITES/S"),
+                  with_heading(rate_field("refusals_per_second", space.load().refusals_per_second()), "REFUSED/S")},
+      .sections = {std::move(limits)}};
+}
+
+}  // namespace
+
+std::vector<v1::Finding> namespace_findings(const NamespaceSurvey& survey) {
+  Findings findings;
+  for (const Space& space : survey.namespaces) findings.check(space);
+  if (!survey.is_partial() && survey.namespaces.size() > 1) {
+    for (const NamespaceLimit& limit : namespace_limits()) findings.check_share(limit, survey.namespaces);
+  }
+  return findings.take();
+}
+
+void sort_busiest_first(std::vector<Space>& namespaces) {
+  std::map<std::string, double> largest_share;
+  for (const NamespaceLimit& limit : namespace_limits()) {
+    const auto total = static_cast<double>(std::max(total_use(limit, namespaces), notable_amount(limit)));
+    for (const Space& space : namespaces) {
+      double& share = largest_share[space.name()];
+      share = std::max(share, static_cast<double>(limit.used_by(space)) / total);
+    }
+  }
+  std::ranges::stable_sort(namespaces, std::greater(), [&](const Space& space) {
+    return std::pair(space.load().refusals_per_second(), largest_share.at(space.name()));
+  });
+}
+
+Row namespace_row(const Space& space) {
+  const v1::NamespaceUsage& usage = space.usage();
+  const v1::NamespaceLoad& load = space.load();
+  const v1::NamespaceLimits& limits = space.limits();
+  Field stored = with_heading(count_field("stored_bytes", usage.stored_bytes()), "STORED");
+  stored.text = limits.stored_bytes() == 0 ? describe_size(usage.stored_bytes())
+                                           : describe_size_of(usage.stored_bytes(), limits.stored_bytes());
+  Field sessions = count_field("sessions", usage.sessions());
+  if (limits.sessions() != 0) sessions.text += fmt::format(" / {}", limits.sessions());
+  Json limits_json = Json::object({});
+  for (const NamespaceLimit& limit : namespace_limits()) {
+    if (limit.of(limits) != 0) limits_json.set({limit.field, json_number(limit.of(limits))});
+  }
+  return {text_field("name", space.name()),
+          std::move(stored),
+          std::move(sessions),
+          count_field("watches", load.watches()),
+          with_heading(rate_field("writes_per_second", load.writes_per_second()), "WRITES/S"),
+          with_heading(rate_field("refusals_per_second", load.refusals_per_second()), "REFUSED/S"),
+          only_in_json(text_field("prefix", space.prefix())),
+          only_in_json(bool_field("closed", space.closed())),
+          only_in_json(count_field("keys", usage.keys())),
+          only_in_json(count_field("leases", usage.leases())),
+          only_in_json(count_field("waiters", load.waiters())),
+          only_in_json(count_field("pools", usage.pools())),
+          only_in_json(count_field("queues", usage.queues())),
+          only_in_json(rate_field("written_bytes_per_second", load.written_bytes_per_second())),
+          only_in_json(rate_field("read_bytes_per_second", load.read_bytes_per_second())),
+          only_in_json(text_field("last_refusal", load.last_refusal())),
+          only_in_json({.name = "limits", .json = std::move(limits_json)})};
+}
+
+Outcome<Listing> query_namespaces(Endpoints& cluster, const Query& query) {
+  if (query.name == "") return failed(kUsage, "the namespace's name is empty");
+  ASSIGN_OR_RETURN(const NamespaceSurvey survey, survey_namespaces(cluster, query.name.value_or("")));
+  Listing listing;
+  if (query.name && !survey.namespaces.empty()) {
+    listing = details_of(survey.namespaces.front());
+  } else {
+    Section rows{.name = "namespaces", .is_partial = survey.is_partial()};
+    for (const Space& space : survey.namespaces) {
+      if (!space.name().starts_with(query.prefix)) continue;
+      rows.has_more = query.limit > 0 && std::ssize(rows.rows) == query.limit;
+      if (rows.has_more) break;
+      rows.rows.push_back(namespace_row(space));
+    }
+    listing = listing_of(std::move(rows), query);
+  }
+  listing.summary.push_back(only_in_json({.name = "servers_not_counted", .json = json_array(survey.missing_servers)}));
+  for (const v1::Finding& finding : namespace_findings(survey)) listing.remarks.push_back(finding.text());
+  if (!survey.missing_servers.empty()) listing.remarks.push_back(survey.describe_missing_load());
+  return listing;
+}
+
+}  // namespace conclave::cli
