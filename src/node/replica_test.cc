@@ -303,9 +303,14 @@ bool carries_entries(const std::string& frame) {
   return fetched != nullptr && fetched->entries.size() > 0;
 }
 
-// The follower receives heartbeats, but every message with entries is dropped.
+// The heartbeats to a follower that is being probed carry entries too, and it must not give up its leader meanwhile.
+ReplicaOptions patient_options() {
+  return {.raft = {.election_timeout = milliseconds(1800)}};
+}
+
+// Every message with entries is dropped on its way to the follower.
 TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
-  Group group(3);
+  Group group(3, patient_options());
   const uint64_t leader = group.elect();
   const uint64_t slow = leader % 3 + 1;
   const uint64_t other = slow % 3 + 1;
@@ -329,7 +334,7 @@ TEST(ReplicaLag, AFollowerKnowsThatItIsBehindForMoreThanASecond) {
 
 // Without a leader, no server reports that it lags. None is known to be ahead, so moving clients would not help.
 TEST(ReplicaLag, WithoutALeaderNobodyLags) {
-  Group group(3);
+  Group group(3, patient_options());
   const uint64_t leader = group.elect();
   const uint64_t slow = leader % 3 + 1;
   group.should_drop = [&](uint64_t, uint64_t to, const std::string& frame) {

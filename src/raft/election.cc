@@ -1,6 +1,7 @@
 // Leader election with pre-votes (dissertation 3.4, 4.2.3, 9.6). This file owns the server's role, the election
 // timer and its promises not to vote, which make a leader's clock lease safe.
 #include <algorithm>
+#include <utility>
 
 #include "base/assert.h"
 #include "base/mark.h"
@@ -10,7 +11,7 @@ namespace conclave::raft {
 
 bool Raft::has_live_leader() const {
   if (role_ == Role::kLeader) return true;
-  return leader_.is_set() && !leader_link_broken_ && context_.now < last_leader_contact_ + options_.election_timeout;
+  return leader_.is_set() && !leader_link_broken_ && context_.now < last_leader_contact_ + leader_timeout_;
 }
 
 bool Raft::can_campaign() const {
@@ -20,8 +21,8 @@ bool Raft::can_campaign() const {
 }
 
 void Raft::start_election_timer() {
-  // The disk records that this server promised not to vote, but not until when, so assume a full election timeout.
-  if (vote_.has_promised_not_to_vote) no_vote_after_restart_until_ = context_.now + options_.election_timeout;
+  // The disk records that this server promised not to vote, but not until when, so assume the longest promise.
+  if (vote_.has_promised_not_to_vote) no_vote_after_restart_until_ = context_.now + default_election_timeout_;
   election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.startup_campaign_delay_max);
 }
 
@@ -43,6 +44,22 @@ void Raft::on(const WillingToLead& input) {
     willing_to_lead_ = input.willing_to_lead;
   } else if (Peer* const peer = peers_.find_peer(input.server)) {
     peer->willing_to_lead = input.willing_to_lead;
+  }
+}
+
+void Raft::on(const ElectionTimeoutSetting& input) {
+  const Duration timeout = input.timeout > Duration::zero() ? input.timeout : default_election_timeout_;
+  if (std::exchange(leader_timeout_, timeout) == timeout) return;
+  REACHED(election_timeout_changed);
+  // Only the wait for the leader gets shorter. Transfers, reads and snapshots take as long as they did.
+  context_.options.election_timeout = std::max(timeout, default_election_timeout_);
+  context_.options.heartbeat_interval =
+      timeout / std::max<int64_t>(1, default_election_timeout_ / default_heartbeat_interval_);
+  if (role_ == Role::kLeader) {
+    forget_promises();
+    heartbeat_deadline_ = std::min(heartbeat_deadline_, context_.now + options_.heartbeat_interval);
+  } else if (leader_.is_set() && !leader_link_broken_) {
+    wait_for_leader();
   }
 }
 
@@ -85,7 +102,7 @@ void Raft::on_leader_message(const Header& header) {
   }
   last_leader_contact_ = context_.now;
   leader_link_broken_ = false;
-  reset_election_deadline();
+  wait_for_leader();
 }
 
 void Raft::handle(const Header& header, const VoteRequest& request) {
@@ -255,15 +272,25 @@ void Raft::promise_not_to_vote(Duration duration) {
   promised_term_ = vote_.term;
 }
 
+// Half a timeout is many round trips, and so enough to keep two candidates apart. A server that does not vote may be
+// far away, and gains nothing by giving up early.
+void Raft::wait_for_leader() {
+  const Duration timeout = state_.is_voter() ? leader_timeout_ : options_.election_timeout;
+  election_deadline_ = context_.now + timeout + context_.random.between(Duration::zero(), timeout / 2) +
+                       extra_campaign_delay(timeout / 2);
+}
+
+// The longer there has been no leader, the more time an attempt gets. Otherwise a setting that is too short for the
+// network would allow no election, and could never be changed again.
 void Raft::reset_election_deadline() {
-  election_deadline_ = context_.now + options_.election_timeout +
-                       context_.random.between(Duration::zero(), options_.election_timeout - Duration(1)) +
-                       extra_campaign_delay(options_.election_timeout);
+  const Duration timeout = std::clamp(context_.now - last_leader_contact_, leader_timeout_, options_.election_timeout);
+  election_deadline_ = context_.now + timeout + context_.random.between(Duration::zero(), timeout - Duration(1)) +
+                       extra_campaign_delay(timeout);
 }
 
 void Raft::retry_election_soon() {
-  election_deadline_ = context_.now + context_.random.between(Duration::zero(), options_.election_timeout / 4) +
-                       extra_campaign_delay(options_.election_timeout / 4);
+  election_deadline_ = context_.now + context_.random.between(Duration::zero(), leader_timeout_ / 4) +
+                       extra_campaign_delay(leader_timeout_ / 4);
 }
 
 void Raft::campaign(bool transfer) {

@@ -29,7 +29,7 @@ void Raft::handle(const Header& header, const AppendRequest& request) {
   peers_.merge_watermarks(request.durable_watermarks);
 
   AppendReply reply{.round = request.round};
-  if (request.promise_duration > Duration::zero() && request.promise_duration <= options_.election_timeout) {
+  if (request.promise_duration > Duration::zero() && request.promise_duration <= default_election_timeout_) {
     promise_not_to_vote(request.promise_duration);
     reply.promised_not_to_vote = true;
   }

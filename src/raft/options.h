@@ -19,7 +19,9 @@ struct Options {
 
   // A tenth of the election timeout, so that several heartbeats can be lost without causing an election.
   Duration heartbeat_interval = std::chrono::milliseconds(100);
-  // Each actual timeout is drawn from [election_timeout, 2 * election_timeout) (dissertation 3.4, 9.3).
+  // Each actual timeout is drawn at random from this on (dissertation 3.4, 9.3). An ElectionTimeoutSetting can raise
+  // it. A lower setting only shortens Raft::leader_timeout(). It must be the same on all servers and across restarts,
+  // because it bounds their promises not to vote.
   Duration election_timeout = std::chrono::milliseconds(1000);
   // A starting server that knows no leader campaigns within this time. That cannot disrupt an existing leader, whose
   // followers reject the pre-vote.

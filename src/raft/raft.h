@@ -78,12 +78,14 @@ class Raft {
   [[nodiscard]] const SnapshotMetadata& snapshot() const { return state_.snapshot(); }
   [[nodiscard]] const std::vector<Peer>& peers() const { return peers_.all(); }
   [[nodiscard]] const Options& options() const { return context_.options; }
+  // Returns how long a silent leader is waited for.
+  [[nodiscard]] Duration leader_timeout() const { return leader_timeout_; }
   // Returns the durable watermarks of all other members. The driver persists them along with the commit index.
   [[nodiscard]] std::vector<DurableWatermark> durable_watermarks() const { return peers_.durable_watermarks(); }
   // Returns true if this server is the leader and a peer is able to take over.
   [[nodiscard]] bool can_transfer() const { return role_ == Role::kLeader && best_transferee() != nullptr; }
   // Returns the time until which the leader may serve reads on its clock lease (dissertation 6.4.1), or Instant::min()
-  // without a lease. A quorum has promised not to vote for one election timeout. The lease counts from the start of the
+  // without a lease. A quorum has promised not to vote for promise_duration(). The lease counts from the start of the
   // heartbeat round, which precedes the promises, and is shortened to allow for both clocks drifting in opposite
   // directions.
   [[nodiscard]] Instant clock_lease_expiry() const;
@@ -142,6 +144,7 @@ class Raft {
   void start_election_timer();
   void tick_election();
   void on(const WillingToLead& input);
+  void on(const ElectionTimeoutSetting& input);
   void on_leader_link_broken(const LinkBroken& input);
   void on_peer_restarted(const Header& header);
   void on_identity_proven();
@@ -156,6 +159,7 @@ class Raft {
   void count_votes();
   void abandon_campaign();
   void promise_not_to_vote(Duration duration);
+  void wait_for_leader();
   void reset_election_deadline();
   // Schedules the next attempt after a failed election. A quarter of the timeout is enough to separate two candidates
   // that just collided.
@@ -224,6 +228,9 @@ class Raft {
   // Gives up the clock lease for the rest of the term.
   void forfeit_clock_lease() { clock_lease_forfeited_ = true; }
   [[nodiscard]] bool uses_clock_lease() const { return clock_lease_enabled_ && !clock_lease_forfeited_; }
+  [[nodiscard]] Duration promise_duration() const { return std::min(leader_timeout_, default_election_timeout_); }
+  // Gives up the promises that were asked for so far, because their duration may have been another.
+  void forget_promises();
   void add_read(PendingRead read);
   // Starts one heartbeat round for all waiting reads.
   void start_read_round();
@@ -322,6 +329,9 @@ class Raft {
   Role role_ = Role::kFollower;
   NodeId leader_;
   bool willing_to_lead_ = true;
+  const Duration default_election_timeout_ = options_.election_timeout;
+  const Duration default_heartbeat_interval_ = options_.heartbeat_interval;
+  Duration leader_timeout_ = default_election_timeout_;
   Instant election_deadline_ = kNever;
   Instant last_leader_contact_{};
   bool leader_link_broken_ = false;
@@ -348,6 +358,7 @@ class Raft {
   ReadId last_read_id_;
   bool clock_lease_enabled_ = false;
   bool clock_lease_forfeited_ = false;
+  ReadId first_promise_round_;  // promises of earlier rounds do not count
 
   // Leadership transfer.
   NodeId transfer_target_;

@@ -117,6 +117,11 @@ void Raft::on(const ClockLeaseSetting& input) {
   clock_lease_enabled_ = input.enabled;
 }
 
+void Raft::forget_promises() {
+  first_promise_round_ = heartbeat_round_.next();
+  for (Peer& peer : peers_) peer.promised_not_to_vote = false;
+}
+
 Instant Raft::clock_lease_expiry() const {
   if (role_ != Role::kLeader || !clock_lease_enabled_ || clock_lease_forfeited_) return Instant::min();
   auto held_at = [&](Instant from) {
@@ -134,7 +139,7 @@ Instant Raft::clock_lease_expiry() const {
       from = peer.promise_round_started_at;
   }
   if (from == Instant::min()) return from;
-  const int64_t timeout = options_.election_timeout.count();
+  const int64_t timeout = promise_duration().count();
   return from + Duration(timeout - timeout / 1'000'000 * 2 * options_.clock_drift_ppm_max);
 }
 

@@ -27,6 +27,7 @@ void Raft::start_replication() {
   }
   heartbeat_deadline_ = context_.now + options_.heartbeat_interval;
   heartbeat_round_ = ReadId();
+  first_promise_round_ = ReadId();
   uncommitted_bytes_ = 0;
   // Entries from earlier terms can only be committed together with an entry of this term (dissertation 3.6.2).
   first_index_of_term_ = append_as_leader(EntryType::kNoop, {});
@@ -104,7 +105,8 @@ void Raft::handle(const Header& header, const AppendReply& reply) {
   peer->last_response_at = context_.now;
   peer->has_responded = true;
   if (reply.round > peer->round) peer->round = reply.round;
-  if (reply.promised_not_to_vote && heartbeat_round_ - reply.round < round_start_times_.size()) {
+  if (reply.promised_not_to_vote && reply.round >= first_promise_round_ &&
+      heartbeat_round_ - reply.round < round_start_times_.size()) {
     const Instant started_at = round_start_times_[reply.round.value() % round_start_times_.size()];
     if (!peer->promised_not_to_vote || started_at > peer->promise_round_started_at)
       peer->promise_round_started_at = started_at;
@@ -182,7 +184,7 @@ void Raft::send_append(Peer& peer, size_t count) {
       .prev = log_.position_at(peer.next.prev()),
       .commit = state_.commit(),
       .round = heartbeat_round_,
-      .promise_duration = uses_clock_lease() ? options_.election_timeout : Duration::zero(),
+      .promise_duration = uses_clock_lease() ? promise_duration() : Duration::zero(),
       // Only the number of entries matters here. They are attached again at the end of the step, when the log is final.
       .entries = log_.slices(peer.next, count),
   };

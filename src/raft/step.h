@@ -106,6 +106,11 @@ struct ClockLeaseSetting {
   bool enabled = false;
 };
 
+// Reports the cluster setting for the election timeout, or zero if there is none. The heartbeat interval follows it.
+struct ElectionTimeoutSetting {
+  Duration timeout{};
+};
+
 // Reports whether this server or a peer is willing to lead. A server is unwilling if its disk is full or it is shutting
 // down. It then campaigns later than the others and receives no leadership transfer. The default is willing.
 struct WillingToLead {
@@ -113,9 +118,9 @@ struct WillingToLead {
   bool willing_to_lead = true;
 };
 
-using Input =
-    std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken, LinkUp,
-                 Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLeaseSetting, WillingToLead>;
+using Input = std::variant<Start, Tick, Receive, WriteDone, Propose, ProposeMembership, Read, Transfer, LinkBroken,
+                           LinkUp, Compact, SnapshotUnreadable, ChunkStored, HoleFound, ClockLeaseSetting,
+                           ElectionTimeoutSetting, WillingToLead>;
 
 // ---- Outputs ----
 

@@ -8,7 +8,7 @@
 namespace conclave::raft {
 
 struct StepContext {
-  const Options options;
+  Options options;  // only the cluster's setting of the election timeout changes them
   Random random;
   Instant now{};
   Output* output = nullptr;  // null between steps
