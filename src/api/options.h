@@ -13,6 +13,7 @@
 #include "base/types.h"
 #include "coordination/forced_action.h"
 #include "coordination/sessions_options.h"
+#include "node/placement.h"
 #include "node/write_window.h"
 
 namespace conclave::api {
@@ -58,6 +59,7 @@ struct ServiceOptions {
   std::string name;
   std::vector<std::string> client_urls;
   std::vector<std::string> peer_urls;
+  node::Placement placement;
   // The etcd version that is reported to clients.
   std::string version = "3.6.0";
   // Returns the version with its patch number set to zero, as etcd reports the cluster version.

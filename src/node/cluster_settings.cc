@@ -26,6 +26,10 @@ void ClusterSettings::reload(Instant now) {
   const std::optional<uint64_t> level = node::feature_level(state_.keyspace());
   feature_level_ = std::max(feature_level_, level.value_or(0));
   if (!level || *level > options_.feature_level_max) host_.on_unsupported_feature_level(level.value_or(0));
+  if (const Duration timeout = election_timeout_setting(state_.keyspace()); timeout != election_timeout_) {
+    election_timeout_ = timeout;
+    driver_.step(now, raft::ElectionTimeoutSetting{.timeout = timeout});
+  }
   const bool clock_lease = node::clock_lease_reads(state_.keyspace());
   if (clock_lease == clock_lease_reads_) return;
   clock_lease_reads_ = clock_lease;

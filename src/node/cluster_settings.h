@@ -36,6 +36,7 @@ class ClusterSettings {
 
   uint64_t feature_level_ = 1;
   bool clock_lease_reads_ = false;
+  Duration election_timeout_{};
 
   std::map<NodeId, uint64_t> peer_feature_levels_;  // the replies received in query_term_
   Term query_term_;

@@ -1,6 +1,9 @@
 // Lets a follower detect that it lags, by comparing its applied index with the one that the leader announces.
 #pragma once
 
+#include <deque>
+#include <utility>
+
 #include "node/applied_state.h"
 #include "node/follower_lag.h"
 #include "node/raft_driver.h"
@@ -12,7 +15,10 @@ class LagMonitor {
  public:
   LagMonitor(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
 
+  void start(Instant now) { current_at_ = now; }
   [[nodiscard]] bool is_lagging(Instant now) const;
+  // Returns the age of the newest announcement that this server has applied. It keeps growing without a leader.
+  [[nodiscard]] Duration lag(Instant now) const;
   [[nodiscard]] Instant next_deadline() const;
   // Broadcasts the leader's applied index. It uses the consensus lane so that it overtakes queued bulk data.
   void announce_if_due(Instant now);
@@ -25,6 +31,8 @@ class LagMonitor {
   const raft::Raft& raft_;
 
   FollowerLag lag_;
+  Instant current_at_{};
+  std::deque<std::pair<Instant, LogIndex>> announcements_;  // those after current_at_, oldest first
   Instant announced_at_{};
 };
 

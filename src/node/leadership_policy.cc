@@ -119,7 +119,10 @@ Instant LeadershipPolicy::next_announcement() const {
 }
 
 bool LeadershipPolicy::has_willing_peer() const {
-  return std::ranges::any_of(peer_willing_to_lead_, [](const auto& server) { return server.second; });
+  return std::ranges::any_of(peer_willing_to_lead_, [this](const auto& server) {
+    const Member* const member = raft_.membership().find(server.first);
+    return server.second && member != nullptr && member->role == MemberRole::kVoter;
+  });
 }
 
 void LeadershipPolicy::schedule_transfer(Instant now) {

@@ -7,11 +7,17 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "node/placement.h"
 
 namespace conclave::node {
 
-MemberChangeQueue::MemberChangeQueue(ReplicaContext& context, RaftDriver& driver)
-    : context_(context), driver_(driver), options_(context.options), host_(context.host), raft_(driver.raft()) {}
+MemberChangeQueue::MemberChangeQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
+    : context_(context),
+      driver_(driver),
+      state_(state),
+      options_(context.options),
+      host_(context.host),
+      raft_(driver.raft()) {}
 
 Instant MemberChangeQueue::next_deadline() const {
   Instant next = kNever;
@@ -206,15 +212,17 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const Me
                                                            Membership& target) const {
   target = raft_.membership();
   const Member* known = target.find(change.id);
+  const auto is_replica = [this](NodeId id) { return is_marked_as_replica(state_.keyspace(), id); };
   switch (change.kind) {
     case MemberChangeKind::kAddLearner:
     case MemberChangeKind::kAddPromotable: {
       if (known != nullptr) return ChangeRefusal::kAlreadyMember;
       const bool promotable = change.kind == MemberChangeKind::kAddPromotable;
-      const bool has_learner = std::ranges::any_of(
-          target.members(), [](const Member& member) { return member.role == MemberRole::kLearner; });
+      const bool has_learner = std::ranges::any_of(target.members(), [&](const Member& member) {
+        return member.role == MemberRole::kLearner && !is_replica(member.id);
+      });
       // Like etcd, allow only one learner, because every leader has to keep replicating to a forgotten learner.
-      if (!promotable && has_learner) return ChangeRefusal::kTooManyLearners;
+      if (!promotable && has_learner && !is_replica(change.id)) return ChangeRefusal::kTooManyLearners;
       const MemberRole role = promotable ? MemberRole::kPromotable : MemberRole::kLearner;
       return target.set({.id = change.id, .role = role}) ? ChangeRefusal::kNone : ChangeRefusal::kTooManyMembers;
     }
@@ -224,7 +232,7 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const Me
       break;
     case MemberChangeKind::kPromote: {
       if (known == nullptr) return ChangeRefusal::kNotMember;
-      if (known->role == MemberRole::kVoter) return ChangeRefusal::kNotLearner;
+      if (known->role == MemberRole::kVoter || is_replica(change.id)) return ChangeRefusal::kNotLearner;
       Member voter = *known;
       voter.role = MemberRole::kVoter;
       target.set(voter);

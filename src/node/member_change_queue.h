@@ -10,6 +10,7 @@
 #include <map>
 #include <string>
 
+#include "node/applied_state.h"
 #include "node/raft_driver.h"
 #include "node/replica_context.h"
 
@@ -17,7 +18,7 @@ namespace conclave::node {
 
 class MemberChangeQueue {
  public:
-  MemberChangeQueue(ReplicaContext& context, RaftDriver& driver);
+  MemberChangeQueue(ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
 
   [[nodiscard]] bool empty() const { return changes_.empty(); }
   [[nodiscard]] Instant next_deadline() const;
@@ -71,6 +72,7 @@ class MemberChangeQueue {
 
   ReplicaContext& context_;
   RaftDriver& driver_;
+  const AppliedState& state_;
   const ReplicaOptions& options_;
   ReplicaHost& host_;
   const raft::Raft& raft_;

@@ -35,8 +35,9 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
       forward_receiver_(context_, driver_),
       lease_manager_(context_, driver_, state_),
       read_queue_(context_, driver_, state_, settings_, lease_manager_),
-      member_changes_(context_, driver_),
+      member_changes_(context_, driver_, state_),
       leadership_policy_(context_, driver_),
+      preferred_leader_(driver_, state_),
       compactor_(context_, driver_, state_),
       digest_exchange_(context_, driver_, state_),
       lag_monitor_(context_, driver_, state_),
@@ -45,6 +46,7 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
 
 void Replica::start(Instant now) {
   read_queue_.start(now);
+  lag_monitor_.start(now);
   driver_.step(now, raft::Start{});
   settings_.reload(now);
 }
@@ -125,6 +127,7 @@ void Replica::flush(Instant now) {
   lag_monitor_.announce_if_due(now);
   leadership_policy_.announce_if_due(now);
   leadership_policy_.transfer_if_due(now);
+  preferred_leader_.transfer_if_due(now);
   // Apply again in case the steps above committed entries, as can happen in a single-server cluster.
   applier_.apply_committed(now);
   read_queue_.recheck_unknown_leases(now);
@@ -152,6 +155,7 @@ bool Replica::has_work() const {
 void Replica::on_role_changed(Instant now) {
   if (!driver_.is_leader()) lease_manager_.stop_leading();
   leadership_policy_.on_role_changed(now);
+  preferred_leader_.on_role_changed(now);
   read_queue_.on_role_changed(now);
   context_.clients->on_role_changed(driver_.raft().status());
 }

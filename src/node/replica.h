@@ -26,6 +26,8 @@
 #include "node/lease_clock.h"
 #include "node/lease_manager.h"
 #include "node/member_change_queue.h"
+#include "node/placement.h"
+#include "node/preferred_leader.h"
 #include "node/raft_driver.h"
 #include "node/read_queue.h"
 #include "node/replica_context.h"
@@ -115,6 +117,13 @@ class Replica final : private RaftDriver::Listener {
   [[nodiscard]] size_t write_window_bytes(Instant now) const { return write_queue_.window_bytes(now); }
   // Returns true if this follower is behind the index that the leader had applied a second ago.
   [[nodiscard]] bool is_lagging(Instant now) const { return lag_monitor_.is_lagging(now); }
+  // Returns how long ago this server's state was last known to be the leader's.
+  [[nodiscard]] Duration lag(Instant now) const { return lag_monitor_.lag(now); }
+  // Returns whether the member serves clients but never votes (placement.h).
+  [[nodiscard]] bool is_serving_replica(NodeId id) const {
+    const Member* const member = raft().membership().find(id);
+    return member != nullptr && member->role == MemberRole::kLearner && is_marked_as_replica(keyspace(), id);
+  }
   // Returns true if this server was removed from the cluster while running. It then refuses all requests.
   [[nodiscard]] bool is_removed() const { return state_.is_removed(); }
   // Returns true while a snapshot from a peer is being loaded.
@@ -140,6 +149,7 @@ class Replica final : private RaftDriver::Listener {
   ReadQueue read_queue_;
   MemberChangeQueue member_changes_;
   LeadershipPolicy leadership_policy_;
+  PreferredLeader preferred_leader_;
   HistoryCompactor compactor_;
   DigestExchange digest_exchange_;
   LagMonitor lag_monitor_;

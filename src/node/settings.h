@@ -2,8 +2,10 @@
 // missing or unrecognized value means the default.
 #pragma once
 
+#include <charconv>
 #include <string_view>
 
+#include "base/time.h"
 #include "keyspace/keyspace.h"
 
 namespace conclave::node {
@@ -15,6 +17,20 @@ inline constexpr std::string_view kSettingOff = "off";
 
 // Keeps the feature level (features.h) from rising, so that a downgrade stays possible. Off by default.
 inline constexpr std::string_view kFeatureLevelHeldSettingKey = "setting/feature-level-held";
+
+// The election timeout, in milliseconds as decimal text.
+inline constexpr std::string_view kElectionTimeoutSettingKey = "setting/election-timeout";
+inline constexpr std::chrono::milliseconds kElectionTimeoutMin(100);
+inline constexpr std::chrono::milliseconds kElectionTimeoutMax(10'000);
+
+// Returns zero for the default.
+[[nodiscard]] inline Duration election_timeout_setting(const keyspace::Keyspace& keyspace) {
+  const keyspace::Record* record = keyspace.system_record(kElectionTimeoutSettingKey);
+  int64_t number = 0;
+  if (record != nullptr) std::from_chars(record->value.data(), record->value.data() + record->value.size(), number);
+  const std::chrono::milliseconds timeout(number);
+  return timeout >= kElectionTimeoutMin && timeout <= kElectionTimeoutMax ? timeout : Duration::zero();
+}
 
 [[nodiscard]] inline bool is_setting_on(const keyspace::Keyspace& keyspace, std::string_view setting) {
   const keyspace::Record* record = keyspace.system_record(setting);

@@ -19,7 +19,7 @@ conclave_library(conclave_server
           peers/peer_directory.cc peers/peer_network.cc plan.cc preflight.cc recovery/prepared_state.cc monitoring/process.cc recovery/rebuild_cluster.cc log/recent_log.cc recovery/recover.cc
           recovery/restore.cc peers/round_trips.cc server.cc service_manager.cc monitoring/slow_write_monitor.cc data/small_file.cc ports/startup_calls.cc
           memory/free_memory.cc memory/memory_budget.cc memory/memory_limit.cc memory/memory_monitor.cc
-          log/state_change_logger.cc monitoring/status_exchange.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
+          log/state_change_logger.cc monitoring/status_exchange.cc monitoring/zones.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
   BATCHED APART log/audit.cc build.cc log/log.cc monitoring/process.cc recovery/recover.cc ${console_source})
 target_link_libraries(conclave_server PRIVATE conclave_json spdlog::spdlog)

@@ -36,6 +36,8 @@ enum class ConsoleMode : uint8_t {
 
 struct ServerOptions {
   std::string name = "default";
+  std::string zone;
+  uint64_t leader_priority = 0;
   std::string data = "conclave-data";
   Address client_listen{.port = 2379};
   // The URLs advertised to clients, as "http://HOST:PORT,...". If empty, they derive from the listen address

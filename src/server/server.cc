@@ -151,6 +151,8 @@ class ServerProcess final : public Server,
   std::vector<node::StorageResult> early_storage_results_;
   Term term_led_;  // the last term in which this server led
   Instant leads_since_;
+  NodeId last_leader_;
+  NodeId replaced_leader_;  // set until it is heard again
   bool low_priority_work_posted_ = false;
   bool was_member_ = false;            // An applied configuration has included this server since it started.
   Instant removal_deadline_ = kNever;  // when a removed server shuts down
@@ -288,6 +290,7 @@ api::ServiceOptions ServerProcess::service_options() {
   const auto url = [this](const net::Address& address) {
     return fmt::format("{}://{}", options_.peer_tls == net::TlsFiles() ? "http" : "https", address.text());
   };
+  api.placement = {.zone = options_.zone, .leader_priority = static_cast<uint32_t>(options_.leader_priority)};
   api.client_urls = ports_.advertised_urls();
   api.peer_urls = {url(peers_->own_address())};
   for (const JoinEntry& server : plan_.servers) {
@@ -405,6 +408,7 @@ v1::ServerCondition ServerProcess::condition() const {
 
 v1::StatusResponse ServerProcess::view() {
   const std::vector<net::PeerLinkState> links = peers_->links().states();
+  const std::vector<api::RoundTripMetrics> round_trips = peers_->round_trip_metrics();
   return build_cluster_view({.now = loop_.now(),
                              .wall_seconds = clock_.wall_milliseconds() / 1000,
                              .identity = identity(),
@@ -412,6 +416,7 @@ v1::StatusResponse ServerProcess::view() {
                              .waits_for = formation_->waits_for(),
                              .peers = peers_->directory(),
                              .links = links,
+                             .round_trips = round_trips,
                              .status_exchange = *status_exchange_,
                              .generation = formation_->core().generation(),
                              .leads_since = leads_since_,
@@ -462,6 +467,10 @@ void ServerProcess::end_turn(Instant now) {
     track_membership(now);
     const raft::Raft& raft = replica_->raft();
     if (raft.role() == raft::Role::kLeader && raft.term() != std::exchange(term_led_, raft.term())) leads_since_ = now;
+    if (raft.leader().is_set() && raft.leader() != last_leader_) {
+      replaced_leader_ = last_leader_ == identity().node ? NodeId() : last_leader_;
+      last_leader_ = raft.leader();
+    }
   }
   // Requests wait for the peers and the disk, so flush those first. The peers go before the disk, because the disk
   // thread may preempt this thread as soon as it wakes.
@@ -501,6 +510,7 @@ Instant ServerProcess::next_deadline() const {
 
 void ServerProcess::on_frame(NodeId from, ByteView frame) {
   if (!formation_->core().on_frame(loop_.now(), from, frame)) return;
+  if (from == replaced_leader_) replaced_leader_ = NodeId();
   if (frame.starts_with(kConditionFrame)) {
     status_exchange_->on_frame(loop_.now(), from, frame);
     return;
@@ -553,7 +563,8 @@ void ServerProcess::on_unsupported_feature_level(uint64_t level) {
 ServedCluster ServerProcess::served_cluster() const {
   return {.name = {.id = identity().cluster.value(), .generation = formation_->core().generation().record().number},
           .self = identity().node,
-          .raft = replica_ ? &replica_->raft() : nullptr};
+          .raft = replica_ ? &replica_->raft() : nullptr,
+          .replaced_leader = replaced_leader_};
 }
 
 std::unique_ptr<net::CallHandler> ServerProcess::open(net::ServerCall& call) {

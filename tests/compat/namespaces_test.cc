@@ -1,10 +1,12 @@
-// The records and commands of namespaces, as frozen with feature level 7.
+// The records and commands of namespaces, zones and replicas, as frozen with feature level 7.
 #include <gtest/gtest.h>
 
 #include "coordination/command_builder.h"
 #include "keyspace/command.h"
 #include "keyspace/internal_command.h"
 #include "keyspace/namespaces.h"
+#include "node/placement.h"
+#include "node/settings.h"
 #include "tests/compat/golden.h"
 
 namespace conclave::compat {
@@ -47,6 +49,22 @@ TEST(Namespaces, WhatWasWrittenIsRead) {
   keyspace::InternalCommand raise;
   ASSERT_EQ(keyspace::decode(golden.at("raise"), raise), keyspace::ErrorId::kNone);
   EXPECT_EQ(raise.operations.at(0).kind, keyspace::InternalOperation::Kind::kRaiseRevision);
+}
+
+TEST(Placement, IsWrittenAndReadAsItWas) {
+  const node::Placement placement{.zone = "east-1", .leader_priority = 100};
+  expect_golden_text("7/placement.txt", "Zones, replicas and the election timeout: docs/internals/replica.md",
+                     {{"placement-key", node::placement_record_key(NodeId(0x1f))},
+                      {"replica-key", node::replica_record_key(NodeId(0x1f))},
+                      {"timeout-key", std::string(node::kElectionTimeoutSettingKey)},
+                      {"placement", node::encode(placement)},
+                      {"replica", std::string(node::kReplicaRecordValue)}});
+  std::string golden = read_golden_text("7/placement.txt").at("placement");
+  node::Placement read;
+  EXPECT_TRUE(node::decode(golden, read));
+  EXPECT_TRUE(read == placement);
+  golden[0] = 2;
+  EXPECT_FALSE(node::decode(golden, read)) << "a later version must be refused";
 }
 
 }  // namespace

@@ -63,7 +63,8 @@ class Context {
   // As in etcd, a learner serves only a few kinds of requests.
   [[nodiscard]] bool is_learner() const {
     const Member* own = replica_.raft().membership().find(options_.self);
-    return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable);
+    return own != nullptr && (own->role == MemberRole::kLearner || own->role == MemberRole::kPromotable) &&
+           !replica_.is_serving_replica(options_.self);
   }
   [[nodiscard]] Metrics& metrics() { return metrics_; }
   [[nodiscard]] StreamPump& streams() { return stream_pump_; }

@@ -1,7 +1,11 @@
 #include "api/cluster/cluster.h"
 
 #include <algorithm>
+#include <array>
+#include <optional>
 #include <utility>
+
+#include <fmt/format.h>
 
 #include "api/call/call.h"
 #include "api/cluster/members.h"
@@ -24,6 +28,13 @@ using keyspace::GrpcCode;
 constexpr int kUrlsMax = 16;
 constexpr size_t kUrlBytesMax = 1024;
 constexpr size_t kNameBytesMax = 256;
+
+std::string not_yet_text(std::string_view what) {
+  return fmt::format(
+      "NOT_YET: {} feature level 7: upgrade all servers and, if the level is held, run `conclave setting "
+      "feature-level raise`",
+      what);
+}
 
 class MemberListCall final : public UnaryCall {
  public:
@@ -85,6 +96,15 @@ class SettingsCall final : public UnaryCall {
       }
       set_record(kQuotaRecordKey, quota_text, command);
     }
+    const std::chrono::milliseconds timeout(request.settings().election_timeout_ms());
+    const std::string timeout_text = std::to_string(timeout.count());
+    if (request.settings().has_election_timeout_ms()) {
+      if (timeout < node::kElectionTimeoutMin || timeout > node::kElectionTimeoutMax)
+        return fail(GrpcCode::kInvalidArgument, "the election timeout must be from 100 ms to 10 s");
+      if (context().replica().feature_level() < node::kReplicasFeatureLevel)
+        return fail(GrpcCode::kFailedPrecondition, not_yet_text("the election timeout needs"));
+      set_record(node::kElectionTimeoutSettingKey, timeout_text, command);
+    }
     if (command.operations.empty()) {
       fail(GrpcCode::kInvalidArgument, "no setting is given that this server knows");
       return;
@@ -107,6 +127,9 @@ class SettingsCall final : public UnaryCall {
     // Read the quota from the keyspace, because the cached value may not include this change yet.
     response.mutable_settings()->set_quota_bytes(quota_bytes(context().keyspace()));
     response.mutable_settings()->set_hold_feature_level(node::is_feature_level_held(context().keyspace()));
+    const Duration timeout = node::election_timeout_setting(context().keyspace());
+    response.mutable_settings()->set_election_timeout_ms(static_cast<uint32_t>(
+        to_milliseconds(timeout > Duration::zero() ? timeout : context().replica().raft().leader_timeout())));
     response.set_feature_level(context().replica().feature_level());
     answer(response.SerializeAsString());
   }
@@ -133,8 +156,9 @@ class MembershipCall : public UnaryCall {
     read();
   }
   // `version` is the log index of the record to replace, or zero for a new one. When an operator overrides the peer
-  // URL, `published_url` is the URL that the member had published itself.
-  void write_record(const etcdserverpb::Member& member, LogIndex version, const std::string& published_url = {}) {
+  // URL, `published_url` is the URL that the member had published itself. `is_replica` is set for a new member.
+  void write_record(const etcdserverpb::Member& member, LogIndex version, const std::string& published_url,
+                    std::optional<bool> is_replica = {}) {
     step_ = Step::kWriteRecord;
     const std::string key = member_record_key(NodeId(member.id()));
     const std::string value = member.SerializeAsString();
@@ -146,17 +170,20 @@ class MembershipCall : public UnaryCall {
       command.operations.push_back(
           {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = moved, .value = published_url});
     }
+    // A mark may be left from an earlier member with this id.
+    const std::string mark = node::replica_record_key(NodeId(member.id()));
+    if (is_replica == true) set_record(mark, node::kReplicaRecordValue, command);
+    if (is_replica == false) erase_if_present(mark, command);
     write(command);
   }
   void erase_record(NodeId id, Step step) {
     step_ = step;
     const std::string key = member_record_key(id);
-    const std::string moved = url_override_record_key(id);
     keyspace::InternalCommand command;
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key});
-    if (context().keyspace().system_record(moved) != nullptr) {
-      command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved});
-    }
+    const std::array others = {url_override_record_key(id), node::placement_record_key(id),
+                               node::replica_record_key(id)};
+    for (const std::string& other : others) erase_if_present(other, command);
     write(command);
   }
   void begin_change(const node::MemberChange& member_change) {
@@ -233,6 +260,11 @@ class MembershipCall : public UnaryCall {
   }
 
  private:
+  void erase_if_present(std::string_view key, keyspace::InternalCommand& command) {
+    if (context().keyspace().system_record(key) != nullptr)
+      command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = key});
+  }
+
   Step step_ = Step::kInitialRead;
   ErrorId error_ = ErrorId::kNone;
 };
@@ -275,6 +307,7 @@ class MemberAdditionCall : public MembershipCall {
     read_state();
   }
   [[nodiscard]] NodeId id() const { return change_.id; }
+  [[nodiscard]] virtual bool adds_replica() const { return false; }
 
   void on_state_read() override {
     const std::vector<etcdserverpb::Member> members = list_members(context());
@@ -285,12 +318,16 @@ class MemberAdditionCall : public MembershipCall {
     const bool replaces = change_.replaced.is_set();
     if (replaces && !context().replica().raft().membership().contains(change_.replaced)) {
       fail(ErrorId::kMemberNotFound);
+    } else if (replaces && context().replica().is_serving_replica(change_.replaced)) {
+      fail(GrpcCode::kFailedPrecondition, "a replacement would vote, so remove the replica and add another instead");
     } else if (is_any_url_in_use(members, member_.peerurls(), change_.replaced)) {
       fail(ErrorId::kPeerUrlExists);
     } else if (std::ranges::any_of(members, is_same)) {
       fail(ErrorId::kMemberExists);
+    } else if (adds_replica() && context().replica().feature_level() < node::kReplicasFeatureLevel) {
+      fail(GrpcCode::kFailedPrecondition, not_yet_text("replicas need"));
     } else {
-      write_record(member_, record_index_of(id()));
+      write_record(member_, record_index_of(id()), {}, adds_replica());
     }
   }
   void on_record_written() override { begin_change(change_); }
@@ -365,16 +402,20 @@ class AddOrReplaceMemberCall final : public MemberAdditionCall {
     } else {
       v1::AddMemberRequest request;
       if (!parse(message, request)) return;
+      adds_replica_ = request.replica();
       add_named(request.name(), request.address(),
-                request.learner() ? node::MemberChangeKind::kAddLearner : node::MemberChangeKind::kAddPromotable);
+                request.learner() || adds_replica_ ? node::MemberChangeKind::kAddLearner
+                                                   : node::MemberChangeKind::kAddPromotable);
     }
   }
   void respond() override {
     v1::AddMemberResponse response;
     response.set_cluster_id(context().options().cluster.value());
     response.set_id(id().value());
+    response.set_is_replica(adds_replica_);
     answer(response.SerializeAsString());
   }
+  [[nodiscard]] bool adds_replica() const override { return adds_replica_; }
 
  private:
   void add_named(const std::string& name, const std::string& address, node::MemberChangeKind kind,
@@ -397,6 +438,8 @@ class AddOrReplaceMemberCall final : public MemberAdditionCall {
     }
     add(std::move(member), kind, replaced);
   }
+
+  bool adds_replica_ = false;
 };
 
 // Removes a member or promotes a learner.

@@ -120,6 +120,12 @@ void MemberPublisher::on_ready(node::RequestId) {
   if (moved != nullptr && !says_the_same) {
     command.operations.push_back({.kind = keyspace::InternalOperation::Kind::kRecordDelete, .key = moved_key});
   }
+  const std::string placement_key = node::placement_record_key(self);
+  const std::string placement = node::encode(context_.options().placement);
+  if (context_.options().placement != node::placement_of(context_.keyspace(), self)) {
+    command.operations.push_back(
+        {.kind = keyspace::InternalOperation::Kind::kRecordPut, .key = placement_key, .value = placement});
+  }
   if (command.operations.empty()) return;
   request_id_ = context_.requests().register_waiter(*this);
   context_.requests().write(request_id_, Permit::of_cluster(), command);

@@ -178,7 +178,8 @@ void Http::serve(const net::HttpRequest& request, std::function<void(net::HttpRe
   } else {
     auto notify = [this, answer = std::move(answer), query = std::string(query), check = *ready_check](
                       bool, std::string_view reason) {
-      const bool learner = !context_.replica().raft().status().voter;
+      const bool learner =
+          !context_.replica().raft().status().voter && !context_.replica().is_serving_replica(context_.options().self);
       const bool corrupt = context_.alarms().is_active(AlarmKind::kCorrupt);
       // With a full disk this server stops replicating, so clients should use another one.
       const bool is_full = context_.options().disk && context_.options().disk().full;

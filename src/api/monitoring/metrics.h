@@ -84,6 +84,7 @@ struct RoundTripMetrics {
   static constexpr size_t kBucketBoundCount = 16;
   static constexpr Duration kFirstBucketBound = std::chrono::microseconds(100);
   NodeId peer;
+  Duration latest{};
   std::array<uint64_t, kBucketBoundCount + 1> counts{};
   Duration sum{};
 

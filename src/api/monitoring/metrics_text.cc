@@ -347,6 +347,10 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
   add("raft_has_leader", "gauge", "1 if a leader is known.", context.role().has_leader() ? 1 : 0);
   add("raft_is_lagging", "gauge", "1 if this server is more than a second behind the leader.",
       replica.is_lagging(context.now()) ? 1 : 0);
+  add("raft_is_replica", "gauge", "1 if this server serves clients but never votes.",
+      replica.is_serving_replica(context.options().self) ? 1 : 0);
+  add("raft_lag_seconds", "gauge", "How long ago this server last had all that the leader had. Below 1 is current.",
+      std::chrono::duration<double>(replica.lag(context.now())).count());
   add("writes_pending", "gauge", "Writes that wait for a leader or for their commit.", replica.writes_pending());
   add("write_window_bytes", "gauge", "How many bytes of large writes may be in flight from this server.",
       replica.write_window_bytes(context.now()));

@@ -37,6 +37,7 @@ class Doctor {
       ASSIGN_OR_RETURN(v1::StatusResponse view, cluster_view(cluster_));
       name_largest_prefixes(cluster_, view);
       check_servers(view);
+      diagnosis_.view = view;
     }
     if (has_one_cluster && diagnosis_.has_quorum) {
       warn_if_check_failed("namespaces", check_namespaces());
@@ -241,6 +242,13 @@ std::string as_text(const Diagnosis& diagnosis) {
     text += fmt::format("{}: {}\n  {}\n", finding.severity(), escape_controls(finding.text()),
                         escape_controls(finding.what_to_do()));
   }
+  const v1::StatusResponse& view = diagnosis.view;
+  if (view.survives_zone_loss()) text += "the cluster survives the loss of any one zone\n";
+  if (view.recommended_election_timeout_ms() != 0) {
+    text +=
+        fmt::format("the election timeout is {} ms; for these round trips and disks, at least {} ms is recommended\n",
+                    view.election_timeout_ms(), view.recommended_election_timeout_ms());
+  }
   return fmt::format("{}{} ({})\n", text,
                      diagnosis.findings.empty() ? "no problem found"
                      : diagnosis.has_quorum     ? "nothing else found"
@@ -252,6 +260,7 @@ std::string as_json(const Diagnosis& diagnosis) {
   const Json findings =
       json_array(diagnosis.findings, [](const v1::Finding& finding) { return Json::parse(json_message(finding)); });
   Json document = Json::object({{"has_quorum", diagnosis.has_quorum}, {"findings", findings}});
+  document.set({"recommended_election_timeout_ms", diagnosis.view.recommended_election_timeout_ms()});
   if (diagnosis.is_partial) document.set({"partial", true});
   return document.text() + '\n';
 }

@@ -13,6 +13,7 @@ struct Diagnosis {
   std::vector<std::string> checked;   // what could be examined, such as "servers: 3"
   bool has_quorum = false;
   bool is_partial = false;  // access control may have hidden something
+  v1::StatusResponse view;
 };
 
 inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);

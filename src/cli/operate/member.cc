@@ -16,6 +16,7 @@
 #include "conclave/v1/cluster.pb.h"
 #include "etcd/rpc.pb.h"
 #include "server/data/identity.h"
+#include "server/monitoring/zones.h"
 
 namespace conclave::cli {
 namespace {
@@ -28,7 +29,9 @@ struct Arguments {
   ConnectionFlags common{.timeout = std::chrono::seconds(15)};
   std::string member;        // a name or an id
   std::string server_entry;  // NAME=HOST:PORT of the new or moved member
+  std::string zone;
   bool learner = false;
+  bool replica = false;
   bool json = false;
 };
 
@@ -70,6 +73,31 @@ std::string name_of(const Member& member) {
   return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name();
 }
 
+// etcd's list of members has neither zones nor replicas. The view is empty if a server does not report it.
+v1::StatusResponse view_of(Endpoints& endpoints) {
+  return endpoints.view(kLinearizableListTimeout).value_or(v1::StatusResponse());
+}
+
+v1::ServerStatus status_in(const v1::StatusResponse& view, uint64_t id) {
+  const auto found = std::ranges::find(view.servers(), fmt::format("{:x}", id), &v1::ServerStatus::id);
+  return found == view.servers().end() ? v1::ServerStatus() : *found;
+}
+
+// Warns if the voters survived the loss of a zone, and no longer do without `leaving` and with one in `joining_zone`.
+void warn_of_zone_loss(const v1::StatusResponse& before, uint64_t leaving,
+                       const std::optional<std::string>& joining_zone) {
+  v1::StatusResponse view = before;
+  for (v1::ServerStatus& each : *view.mutable_servers()) each.set_is_down(false);
+  if (!server::has_zones(view) || server::zone_at_risk(view)) return;
+  for (v1::ServerStatus& each : *view.mutable_servers()) {
+    if (each.id() == fmt::format("{:x}", leaving)) each.set_role("learner");
+  }
+  if (joining_zone) view.add_servers()->set_zone(*joining_zone);
+  if (const std::optional<std::string> zone = server::zone_at_risk(view))
+    print_progress(
+        fmt::format("warning: after this change, the cluster stops if it loses {}", server::zone_text(*zone)));
+}
+
 int list_members(Endpoints& endpoints, const Arguments& arguments) {
   auto members = list(endpoints, kLinearizableListTimeout);
   if (!members) {
@@ -80,15 +108,26 @@ int list_members(Endpoints& endpoints, const Arguments& arguments) {
     print_progress(fmt::format("this is one server's list, which may be stale: {}", members.error().message));
     members = *known;
   }
+  const v1::StatusResponse view = view_of(endpoints);
   if (arguments.json) {
-    print_json(Json::object(
-        {{"cluster", json_hex(members->header().cluster_id())}, {"members", json_array(members->members(), json_of)}}));
+    const auto with_placement = [&view](const Member& member) {
+      const v1::ServerStatus status = status_in(view, member.id());
+      Json fields = json_of(member);
+      fields.set({"is_replica", status.is_replica()});
+      fields.set({"zone", status.zone()});
+      return fields;
+    };
+    print_json(Json::object({{"cluster", json_hex(members->header().cluster_id())},
+                             {"members", json_array(members->members(), with_placement)}}));
     return kOk;
   }
   Table table({"ID", "NAME", "ROLE", "PEERS", "CLIENTS"});
   for (const Member& member : members->members()) {
     table.add({fmt::format("{:x}", member.id()), member.name().empty() ? "-" : member.name(),
-               member.islearner() ? "learner" : "voter", fmt::format("{}", fmt::join(member.peerurls(), ",")),
+               status_in(view, member.id()).is_replica() ? "replica"
+               : member.islearner()                      ? "learner"
+                                                         : "voter",
+               fmt::format("{}", fmt::join(member.peerurls(), ",")),
                member.clienturls().empty() ? "-" : fmt::format("{}", fmt::join(member.clienturls(), ","))});
   }
   fmt::print("{}", table.text());
@@ -131,6 +170,10 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const server::JoinEntry& server_entry = parsed->front();
   const std::string address = server_entry.address().text();
   const Duration timeout = arguments.common.timeout;
+  if (const Status valid = server::check_zone_name(arguments.zone); !valid) return report(usage_failure(valid.error()));
+  if (arguments.learner && arguments.replica) return report({kUsage, "--learner and --replica exclude each other", ""});
+  const v1::StatusResponse view = view_of(endpoints);
+  uint64_t leaving = 0;
   std::expected<v1::AddMemberResponse, Failure> answer;
   std::string gone;
   if (replaces) {
@@ -139,6 +182,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     const auto old = find(*before, arguments.member);
     if (!old) return report(old.error());
     gone = name_of(*old);
+    leaving = old->id();
     v1::ReplaceMemberRequest request;
     request.set_old_id(old->id());
     request.set_name(server_entry.name);
@@ -148,13 +192,21 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     v1::AddMemberRequest request;
     request.set_name(server_entry.name);
     request.set_address(address);
-    request.set_learner(arguments.learner);
+    request.set_learner(arguments.learner || arguments.replica);
+    request.set_replica(arguments.replica);
     answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request);
   }
   if (!answer) return report(answer.error());
+  if (arguments.replica && !answer->is_replica()) {
+    return report({kNegativeResult,
+                   fmt::format("the server is too old for replicas, and added {} as a learner", server_entry.name),
+                   "Remove it with `conclave member rm`, and upgrade the servers."});
+  }
+  if (!arguments.learner && !arguments.replica) warn_of_zone_loss(view, leaving, arguments.zone);
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
-  const std::string line = start_command_line(*members, server_entry, answer->cluster_id());
+  const std::string line = start_command_line(*members, server_entry, answer->cluster_id()) +
+                           (arguments.zone.empty() ? "" : " --zone " + arguments.zone);
   if (!replaces && members->members_size() == 2) advise_founder(*members, answer->id());
   if (arguments.json) {
     print_json(Json::object({{"cluster", json_hex(answer->cluster_id())},
@@ -167,7 +219,9 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
                      ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
                                    server_entry.name, answer->id())
                      : fmt::format("{} is a member ({:x}){}; start it:", server_entry.name, answer->id(),
-                                   arguments.learner ? " that does not vote" : " and votes once it has caught up"));
+                                   arguments.replica   ? " that serves clients and never votes"
+                                   : arguments.learner ? " that does not vote"
+                                                       : " and votes once it has caught up"));
   fmt::print("{}\n", line);
   return kOk;
 }
@@ -180,8 +234,16 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
   if (!member) return report(member.error());
   Request request;
   request.set_id(member->id());
+  constexpr bool kPromotes = std::is_same_v<Request, etcdserverpb::MemberPromoteRequest>;
+  const v1::StatusResponse view = view_of(endpoints);
+  const v1::ServerStatus status = status_in(view, member->id());
+  if (kPromotes && status.is_replica()) {
+    return report({kNegativeResult, fmt::format("{} is a replica, which never votes", name_of(*member)),
+                   "Remove it, and add it again without --replica."});
+  }
   const auto answer = endpoints.write<Response>(path, request);
   if (!answer) return report(answer.error());
+  warn_of_zone_loss(view, member->id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
   if (arguments.json) {
     print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
@@ -314,6 +376,8 @@ void add_member(const Command& top) {
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, false); });
   verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT, where the other servers reach it");
   verb.add_switch("--learner", arguments->learner, "add it as a learner, which does not vote until it is promoted");
+  verb.add_switch("--replica", arguments->replica, "add it as a replica, which serves clients and never votes");
+  verb.add_string("--zone", "ZONE", arguments->zone, "the zone in which it will run");
   verb =
       add_member_subcommand(member, "update", "change the peer address of a server that has moved", arguments, update);
   verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT; NAME may be its id");
@@ -335,6 +399,7 @@ void add_member(const Command& top) {
                             [](Endpoints& endpoints, const Arguments& given) { return add(endpoints, given, true); });
   verb.add_required("OLD", arguments->member, "the name or id of the server to remove");
   verb.add_required("SERVER", arguments->server_entry, "NAME=HOST:PORT of the server to add");
+  verb.add_string("--zone", "ZONE", arguments->zone, "the zone in which it will run");
 }
 
 void add_leader(const Command& top) {

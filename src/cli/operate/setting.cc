@@ -20,17 +20,21 @@ struct Arguments {
   ConnectionFlags common;
   std::string value;  // the new value
   uint64_t bytes = 0;
+  Duration duration{};
   bool json = false;
 };
 
 void print(const v1::SettingsResponse& answer, bool json) {
   const v1::Settings& settings = answer.settings();
   const bool on = settings.clock_lease_reads();
+  // Older servers have a fixed timeout.
+  const uint32_t election_timeout_ms = settings.has_election_timeout_ms() ? settings.election_timeout_ms() : 1000;
   if (json) {
     print_json(Json::object({{"clock_lease_reads", on},
                              {"quota_bytes", json_number(settings.quota_bytes())},
                              {"feature_level", json_number(answer.feature_level())},
-                             {"hold_feature_level", settings.hold_feature_level()}}));
+                             {"hold_feature_level", settings.hold_feature_level()},
+                             {"election_timeout_ms", election_timeout_ms}}));
     return;
   }
   Table table({"SETTING", "VALUE", "MEANING"});
@@ -38,6 +42,8 @@ void print(const v1::SettingsResponse& answer, bool json) {
              on ? "reads rest on the leader's clock lease" : "each read is proven by a round of heartbeats"});
   table.add({"quota", settings.quota_bytes() == 0 ? "off" : format_size_flag(settings.quota_bytes()),
              "of what lives; a put beyond it is refused"});
+  table.add(
+      {"election-timeout", fmt::format("{}ms", election_timeout_ms), "a leader that is silent this long is replaced"});
   // Older servers do not report a feature level.
   if (answer.feature_level() != 0) {
     table.add({"feature-level",
@@ -93,6 +99,17 @@ void add_setting(const Command& top) {
   quota.on_run([arguments] {
     v1::ChangeSettingsRequest request;
     request.mutable_settings()->set_quota_bytes(arguments->bytes);
+    return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
+  });
+  const Command timeout = setting.add_subcommand("election-timeout", "how long a silent leader is waited for");
+  add_common_flags(timeout, arguments);
+  add_duration_flag(timeout, "DURATION", arguments->duration, "from 100ms to 10s; doctor recommends a value");
+  timeout.require("DURATION");
+  timeout.on_run([arguments] {
+    if (arguments->duration < std::chrono::milliseconds(100) || arguments->duration > std::chrono::seconds(10))
+      return report({kUsage, "the election timeout must be from 100ms to 10s", ""});
+    v1::ChangeSettingsRequest request;
+    request.mutable_settings()->set_election_timeout_ms(static_cast<uint32_t>(to_milliseconds(arguments->duration)));
     return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
   const Command level = setting.add_subcommand(

@@ -17,6 +17,7 @@
 #include "net/http/origin_guard.h"
 #include "server/data/identity.h"
 #include "server/log/log.h"
+#include "server/monitoring/zones.h"
 #include "server/ports/client_urls.h"
 #include "server/server.h"
 
@@ -89,6 +90,7 @@ Result<server::ServerOptions> server_options(const StartOptions& options) {
   RETURN_IF_ERROR(server::parse_client_urls(server.client_advertise));
   ASSIGN_OR_RETURN(server.allowed_hosts, net::parse_hosts(options.allowed_hosts));
   RETURN_IF_ERROR(server::parse_join(server.join));
+  RETURN_IF_ERROR(server::check_zone_name(server.zone));
   server.console = console_mode_of(options);
   if (std::error_code error;
       !server.console_directory.empty() && !std::filesystem::exists(server.console_directory + "/index.html", error)) {
@@ -212,6 +214,10 @@ void add_options(const Command& verb, StartOptions& options) {
   text("--name", server.name, "this server's name in --join");
   text("--join", server.join,
        "every server of the cluster and where the others reach it: NAME=HOST:PORT,...; the same line on each", "LIST");
+  text("--zone", server.zone, "the zone in which this server runs, so that status can tell whether losing one is safe");
+  verb.add_bounded("--leader-priority", server.leader_priority, {0, 100},
+                   "leadership moves to the healthy voter with the highest priority");
+  verb.show_default("--leader-priority", std::to_string(server.leader_priority));
   text("--cluster", server.cluster, "the id of the running cluster to join, after `conclave member add`");
   text("--data", server.data, "the directory for the log and the snapshots", "DIR");
   text("--client-listen", options.client_listen, "the address of the client port; port 0 picks a free one",

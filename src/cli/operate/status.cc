@@ -18,6 +18,7 @@
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
 #include "etcd/rpc.pb.h"
+#include "server/monitoring/zones.h"
 
 namespace conclave::cli {
 namespace {
@@ -133,15 +134,18 @@ std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now)
 
 std::string view_text(const v1::StatusResponse& view, int64_t now) {
   Table table({"SERVER", "ROLE", "HEARD", ">BEHIND", ">DISK", "BUILD", "CERTIFICATE", "CLIENTS"});
+  std::map<std::string, std::vector<std::string>> zones;
   for (const v1::ServerStatus& server : view.servers()) {
     const v1::ServerCondition& condition = server.condition();
     const std::string disk = !server.has_condition() ? "-"
                              : condition.disk_full() ? "full"
                                                      : fmt::format("{:.1f} ms", condition.disk_us() / 1000.0);
+    if (!server.zone().empty()) zones[server.zone()].push_back(server.name());
     std::vector<std::string> clients;
     for (const std::string& url : server.client_urls()) clients.push_back(url.substr(url.find("//") + 2));
     table.add({server.name(),
                server.is_down()        ? "down"
+               : server.is_replica()   ? "replica"
                : server.role().empty() ? "waits"
                                        : server.role(),
                last_contact_text(server),
@@ -160,6 +164,8 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
                                                         view.failures_tolerated() == 1 ? "" : "s")
                                           : "");
   }
+  for (const auto& [zone, names] : zones) text += fmt::format("zone {}: {}\n", zone, fmt::join(names, ", "));
+  if (view.has_survives_zone_loss() && view.has_quorum()) text += server::zone_loss_text(view) + '\n';
   if (!view.is_leaders_view()) {
     const bool is_led =
         std::ranges::any_of(view.servers(), [](const auto& server) { return server.role() == "leader"; });

@@ -27,6 +27,7 @@ class ViewBuilder {
     NodeId leader;
     if (inputs_.replica != nullptr) {
       leader = inputs_.replica->raft().status().leader;
+      view_.set_election_timeout_ms(static_cast<uint32_t>(to_milliseconds(inputs_.replica->raft().leader_timeout())));
       view_.set_is_leaders_view(leader == inputs_.identity.node);
       for (const Member& member : inputs_.replica->raft().membership().members()) add(member, member.id == leader);
     } else {
@@ -137,6 +138,13 @@ class ViewBuilder {
       *server.mutable_client_urls() = record->clienturls();
     }
     server.set_role(leads ? "leader" : member.role == MemberRole::kVoter ? "follower" : "learner");
+    const node::Placement placement = node::placement_of(inputs_.replica->keyspace(), member.id);
+    server.set_zone(placement.zone);
+    server.set_leader_priority(placement.leader_priority);
+    server.set_is_replica(inputs_.replica->is_serving_replica(member.id));
+    const auto trips = std::ranges::find(inputs_.round_trips, member.id, &api::RoundTripMetrics::peer);
+    if (trips != inputs_.round_trips.end() && trips->latest > Duration::zero())
+      server.set_round_trip_us(static_cast<uint32_t>(std::min<int64_t>(trips->latest.count() / 1000, UINT32_MAX)));
     if (!server.is_down()) check_replication(member, server);
     if (!view_.is_leaders_view() || is_self) return;
     const raft::Raft& raft = inputs_.replica->raft();

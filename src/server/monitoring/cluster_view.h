@@ -6,6 +6,7 @@
 #include <string>
 
 #include "api/cluster/alarms.h"
+#include "api/monitoring/metrics.h"
 #include "conclave/v1/cluster.pb.h"
 #include "net/peer/peer_links.h"
 #include "node/replica.h"
@@ -28,6 +29,7 @@ struct ViewInputs {
   StartupWait waits_for = StartupWait::kNothing;
   const PeerDirectory& peers;
   std::span<const net::PeerLinkState> links;
+  std::span<const api::RoundTripMetrics> round_trips;
   const StatusExchange& status_exchange;
   const Generation& generation;
   Instant leads_since;  // meaningful only while this server leads

@@ -1,5 +1,6 @@
 #include "server/monitoring/findings.h"
 
+#include <algorithm>
 #include <map>
 #include <string>
 #include <string_view>
@@ -9,12 +10,19 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "server/monitoring/zones.h"
+
 namespace conclave::server {
 namespace {
 
 constexpr std::string_view kCritical = "critical";
 constexpr std::string_view kWarning = "warning";
 constexpr std::string_view kNote = "note";
+
+constexpr uint32_t kDefaultElectionTimeoutMs = 1000;
+// Busy machines pause a process for tens of milliseconds, which no measurement of a quiet moment shows.
+constexpr uint64_t kRecommendedTimeoutMsMin = 200;
+constexpr uint64_t kRecommendedTimeoutMsMax = 10'000;
 
 // Formats a duration in the largest unit that suits it.
 std::string format_period(int64_t seconds) {
@@ -41,6 +49,8 @@ class Diagnosis {
       }
       check_server_health(server);
     }
+    check_zones();
+    check_election_timeout();
     check_alarms();
     check_memory();
     check_builds();
@@ -98,6 +108,41 @@ class Diagnosis {
       add_finding(kWarning, "no_spare", "one more failure stops the cluster",
                   "Restart or replace the servers that are down.");
     }
+  }
+
+  void check_zones() {
+    if (!has_zones(view_)) return;
+    view_.set_survives_zone_loss(!zone_at_risk(view_));
+    // Servers that are down have their own findings.
+    v1::StatusResponse healed = view_;
+    for (v1::ServerStatus& server : *healed.mutable_servers()) server.set_is_down(false);
+    if (const std::optional<std::string> zone = zone_at_risk(healed); zone && view_.voters() > 1) {
+      add_finding(
+          kWarning, "zone_loss", fmt::format("the cluster stops if it loses {}", zone_text(*zone)),
+          "Spread the voters over three zones, with fewer than half of them in each, and give each its --zone.");
+    }
+  }
+
+  // An election takes two round trips and a write to disk. Ten times a round trip and a write leaves room for bad
+  // moments.
+  void check_election_timeout() {
+    uint64_t round_trip_us = 0;
+    uint64_t disk_us = 0;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      if (server.role() == "learner" || server.is_down()) continue;
+      round_trip_us = std::max<uint64_t>(round_trip_us, server.round_trip_us());
+      disk_us = std::max<uint64_t>(disk_us, server.condition().disk_us());
+    }
+    if (round_trip_us == 0) return;
+    const uint64_t tenths_of_second = (10 * (round_trip_us + disk_us) + 99'999) / 100'000;
+    const auto recommended =
+        static_cast<uint32_t>(std::clamp(100 * tenths_of_second, kRecommendedTimeoutMsMin, kRecommendedTimeoutMsMax));
+    view_.set_recommended_election_timeout_ms(recommended);
+    // One slow moment must not raise a finding against the default.
+    if (view_.election_timeout_ms() >= std::min(recommended, kDefaultElectionTimeoutMs)) return;
+    add_finding(kNote, "election_timeout_short",
+                fmt::format("the election timeout of {} ms may cause needless elections", view_.election_timeout_ms()),
+                fmt::format("If the leader changes often: `conclave setting election-timeout {}ms`.", recommended));
   }
 
   void report_down_server(const v1::ServerStatus& server) {

@@ -2,6 +2,7 @@
 
 #include <array>
 #include <string>
+#include <vector>
 
 #include <gtest/gtest.h>
 
@@ -39,6 +40,37 @@ TEST(FindingsTest, AHealthyClusterHasNoFindings) {
   EXPECT_TRUE(view.has_quorum());
   EXPECT_EQ(view.voters(), 3U);
   EXPECT_EQ(view.failures_tolerated(), 1U);
+}
+
+v1::StatusResponse cluster_in(const std::vector<std::string>& zones, int down = 0) {
+  v1::StatusResponse view = cluster_of(static_cast<int>(zones.size()), down);
+  for (int i = 0; i < view.servers_size(); ++i) view.mutable_servers(i)->set_zone(zones.at(static_cast<size_t>(i)));
+  return view;
+}
+
+TEST(FindingsTest, ZonesAreJudgedByTheVoters) {
+  v1::StatusResponse view = cluster_in({"a", "a", "b", "b", "c"});
+  EXPECT_EQ(findings_text(view, {.has_leader = true}), "");
+  EXPECT_TRUE(view.survives_zone_loss());
+  view = cluster_in({"a", "a", "b", "b", "c"}, 1);
+  EXPECT_FALSE(findings_text(view, {.has_leader = true}).contains("zone_loss"));
+  EXPECT_FALSE(view.survives_zone_loss());
+  view = cluster_in({"a", "b", "b", "c"});
+  view.mutable_servers(3)->set_role("learner");
+  EXPECT_EQ(findings_text(view, {.has_leader = true}), "warning zone_loss: the cluster stops if it loses zone b\n");
+  view = cluster_in({"a", "", ""});
+  EXPECT_TRUE(findings_text(view, {.has_leader = true}).contains("the servers that name no zone"));
+}
+
+TEST(FindingsTest, TheRecommendedTimeoutFollowsTheVotersRoundTripsAndDisks) {
+  v1::StatusResponse view = cluster_of(4);
+  view.set_election_timeout_ms(300);
+  view.mutable_servers(1)->set_round_trip_us(30'000);
+  view.mutable_servers(2)->mutable_condition()->set_disk_us(1'000);
+  view.mutable_servers(3)->set_role("learner");
+  view.mutable_servers(3)->set_round_trip_us(200'000);
+  EXPECT_TRUE(findings_text(view, {.has_leader = true}).starts_with("note election_timeout_short"));
+  EXPECT_EQ(view.recommended_election_timeout_ms(), 400U);
 }
 
 TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {

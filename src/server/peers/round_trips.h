@@ -1,4 +1,4 @@
-// RoundTripMonitor measures the round-trip time to each peer, for metrics only. A ping takes the same path as a
+// RoundTripMonitor measures the round-trip time to each peer, for operators only. A ping takes the same path as a
 // heartbeat and its response, including both servers' event loops. The class does no IO and reads no clock.
 #pragma once
 

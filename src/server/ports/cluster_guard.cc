@@ -27,6 +27,8 @@ v1::IdentifyResponse identify(const ServedCluster& cluster) {
   response.set_voters(static_cast<uint32_t>(
       std::ranges::count(cluster.raft->membership().members(), MemberRole::kVoter, &Member::role)));
   if (cluster.raft->status().voter) response.set_voter_id(fmt::format("{:x}", cluster.self.value()));
+  if (cluster.replaced_leader.is_set() && response.has_leader())
+    response.set_replaced_leader_id(fmt::format("{:x}", cluster.replaced_leader.value()));
   return response;
 }
 

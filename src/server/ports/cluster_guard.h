@@ -16,6 +16,7 @@ struct ServedCluster {
   ClusterName name;
   NodeId self;
   const raft::Raft* raft = nullptr;  // null until the replica runs
+  NodeId replaced_leader;            // the leader before the current one, if it has been silent since
 };
 
 // Each returns nothing if the request is for the rest of the server.

@@ -1,0 +1,34 @@
+// Where a member runs and what it is for. These are system records, so every server knows them of a member that is
+// down.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "base/bytes.h"
+#include "base/types.h"
+#include "keyspace/keyspace.h"
+
+namespace conclave::node {
+
+// Replicas and the setting of the election timeout need this feature level.
+inline constexpr uint64_t kReplicasFeatureLevel = 7;
+
+// A server publishes this from its own configuration. It writes no record for the defaults.
+struct Placement {
+  std::string zone;
+  uint32_t leader_priority = 0;  // the higher, the more it is preferred
+  friend bool operator==(const Placement&, const Placement&) = default;
+};
+
+[[nodiscard]] std::string placement_record_key(NodeId member);
+[[nodiscard]] std::string encode(const Placement& placement);
+[[nodiscard]] bool decode(ByteView bytes, Placement& out);
+[[nodiscard]] Placement placement_of(const keyspace::Keyspace& keyspace, NodeId member);
+
+// A replica is a learner that serves clients and is never promoted. It is marked when it is added.
+inline constexpr std::string_view kReplicaRecordValue = "\1";
+[[nodiscard]] std::string replica_record_key(NodeId member);
+[[nodiscard]] bool is_marked_as_replica(const keyspace::Keyspace& keyspace, NodeId member);
+
+}  // namespace conclave::node

@@ -1,0 +1,48 @@
+#include "server/monitoring/zones.h"
+
+#include <algorithm>
+#include <cctype>
+#include <map>
+
+namespace conclave::server {
+
+Status check_zone_name(std::string_view zone) {
+  constexpr size_t kZoneNameBytesMax = 63;
+  const auto is_allowed = [](char c) {
+    return std::isalnum(static_cast<unsigned char>(c)) != 0 || c == '-' || c == '_' || c == '.';
+  };
+  if (zone.size() <= kZoneNameBytesMax && std::ranges::all_of(zone, is_allowed)) return {};
+  return fail(ErrorCode::kInvalidArgument, R"(--zone: a name has up to 63 letters, digits, "-", "_" and ".")");
+}
+
+bool has_zones(const v1::StatusResponse& view) {
+  return std::ranges::any_of(view.servers(), [](const v1::ServerStatus& server) {
+    return server.role() != "learner" && !server.zone().empty();
+  });
+}
+
+std::optional<std::string> zone_at_risk(const v1::StatusResponse& view) {
+  std::map<std::string, int> up_by_zone;
+  int voters = 0;
+  int up = 0;
+  for (const v1::ServerStatus& server : view.servers()) {
+    if (server.role() == "learner") continue;
+    ++voters;
+    up += server.is_down() ? 0 : 1;
+    up_by_zone[server.zone()] += server.is_down() ? 0 : 1;
+  }
+  const auto largest = std::ranges::max_element(up_by_zone, {}, [](const auto& zone) { return zone.second; });
+  if (largest == up_by_zone.end() || up - largest->second > voters / 2) return std::nullopt;
+  return largest->first;
+}
+
+std::string zone_text(const std::string& zone) {
+  return zone.empty() ? "the servers that name no zone" : "zone " + zone;
+}
+
+std::string zone_loss_text(const v1::StatusResponse& view) {
+  const std::optional<std::string> zone = zone_at_risk(view);
+  return zone ? "does not survive the loss of " + zone_text(*zone) : "survives the loss of any one zone";
+}
+
+}  // namespace conclave::server
