@@ -10,7 +10,7 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 conclave_library(conclave_client
   SOURCES administration.cc client.cc transport/cluster_choice.cc transport/cluster_survey.cc work/consumer.cc claims/election.cc
           claims/election_observers.cc group/group.cc group/group_watch.cc claims/held.cc claims/held_claims.cc claims/held_state.cc transport/io.cc kv.cc names.cc
-          claims/pending_claim.cc work/pool.cc work/queue.cc session/session.cc session/session_manager.cc session/session_stream.cc transport/unary_caller.cc
+          claims/pending_claim.cc work/pool.cc work/queue.cc session/session.cc session/session_manager.cc session/session_stream.cc transport/silent_leader_check.cc transport/unary_caller.cc
           work/worker.cc work/working_session.cc work/enqueue.cc periodic/period_record.cc periodic/periodic.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
   BATCHED APART kv.cc periodic/periodic.cc work/queue.cc transport/unary_caller.cc)

@@ -55,7 +55,9 @@ bool SessionStream::is_congested() const {
 }
 
 void SessionStream::send(const v1::SessionRequest& request) {
-  if (call_) call_->send(request.SerializeAsString());
+  if (!call_) return;
+  call_->send(request.SerializeAsString());
+  unanswered_since_ = std::min(unanswered_since_, loop_.now());
 }
 
 void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
@@ -70,13 +72,18 @@ void SessionStream::keep_alive(Instant now, std::vector<int64_t> sessions) {
 
 Instant SessionStream::probe_at() const {
   if (!call_ || last_response_at_ == kNever || !pending_keep_alives_.empty()) return kNever;
+  // An operation may rightly wait, so only a keep-alive can show that the server is silent.
+  if (unanswered_since_ != kNever && endpoints_.size() > 1) return unanswered_since_ + kSilenceMin;
   return std::max(last_response_at_, idle_since_) + kProbeInterval;
 }
 
+Instant SessionStream::silent_since() const {
+  if (last_response_at_ == kNever) return opened_at_;
+  return pending_keep_alives_.empty() ? kNever : pending_keep_alives_.front().sent;
+}
+
 Instant SessionStream::failover_deadline() const {
-  Instant since = unrenewed_since_;
-  if (last_response_at_ == kNever) since = std::min(since, opened_at_);
-  if (!pending_keep_alives_.empty()) since = std::min(since, pending_keep_alives_.front().sent);
+  const Instant since = std::min(unrenewed_since_, silent_since());
   return since == kNever ? kNever : since + response_timeout_;
 }
 
@@ -84,7 +91,8 @@ Instant SessionStream::next_deadline() const {
   if (!is_needed_) return call_ ? Instant{} : kNever;
   if (!call_) return next_connect_at_;
   if (is_broken_) return Instant{};
-  return failover_deadline();
+  return std::min(failover_deadline(),
+                  unary_caller_.silent_leader_check().next_check_at(endpoint_index_, silent_since()));
 }
 
 void SessionStream::tick(Instant now) {
@@ -97,6 +105,10 @@ void SessionStream::tick(Instant now) {
     last_failure_ = fmt::format("{}: {} for {} ms", endpoints_[endpoint_index_].text(),
                                 unrenewed_since_ == kNever ? "no answer" : "no session was renewed",
                                 to_milliseconds(response_timeout_));
+    disconnect(now);
+  }
+  if (call_ && unary_caller_.silent_leader_check().is_replaced(endpoint_index_, silent_since())) {
+    last_failure_ = fmt::format("{}: {}", endpoints_[endpoint_index_].text(), kReplacedLeaderMessage);
     disconnect(now);
   }
   if (!call_ && now >= next_connect_at_) connect(now);
@@ -173,6 +185,7 @@ void SessionStream::connect(Instant now) {
   opened_at_ = now;
   last_response_at_ = kNever;
   unrenewed_since_ = kNever;
+  unanswered_since_ = kNever;
   is_broken_ = false;
   call_ = channel_->open(kSessionPath, {.on_message = [this](ByteView message) { on_message(message); },
                                         .on_finished =
@@ -207,6 +220,7 @@ void SessionStream::on_message(ByteView message) {
   }
   if (is_broken_) return;
   last_response_at_ = now;
+  unanswered_since_ = kNever;
   if (response.has_error() && retries_after_login(now, response)) return;
   if (response.has_opened() || response.has_attached()) consecutive_failures_ = 0;
   if (response.has_kept()) {

@@ -55,7 +55,10 @@ class SessionStream {
   // Returns when an idle stream should send a keep-alive to check that the server is alive.
   [[nodiscard]] Instant probe_at() const;
   // Called when a probe is due but no session can send a keep-alive.
-  void postpone_probe(Instant now) { idle_since_ = now; }
+  void postpone_probe(Instant now) {
+    idle_since_ = now;
+    unanswered_since_ = kNever;
+  }
 
   // Called at the end of each event-loop iteration.
   void tick(Instant now);
@@ -81,6 +84,8 @@ class SessionStream {
   void disconnect(Instant now);
   void on_message(ByteView message);
   void on_keep_alive_result(Instant now, const v1::SessionsKept& kept);
+  // Returns since when the server owes an answer that needs no waiting, or kNever.
+  [[nodiscard]] Instant silent_since() const;
   [[nodiscard]] Instant failover_deadline() const;
 
   net::Loop& loop_;
@@ -112,6 +117,7 @@ class SessionStream {
   Instant opened_at_{};
   Instant last_response_at_ = kNever;  // kNever until the first response
   Instant idle_since_{};
+  Instant unanswered_since_ = kNever;              // when the first request after the last response was sent
   Instant unrenewed_since_ = kNever;               // set while the server responds but fails to renew sessions
   std::deque<SentKeepAlive> pending_keep_alives_;  // unanswered keep-alives, oldest first
   uint64_t next_keep_alive_id_ = 1;

@@ -11,7 +11,6 @@
 namespace conclave::client {
 namespace {
 
-constexpr std::string_view kIdentifyPath = "/conclave.v1.Endpoint/Identify";
 constexpr Duration kSurveyTimeout = std::chrono::seconds(5);
 // Once a server has answered, silent ones get only this long, so that a dead machine delays a command little. If most
 // endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
@@ -38,7 +37,8 @@ ClusterChoice::ClusterChoice(net::Loop& loop, std::vector<net::Endpoint> endpoin
       pin_(endpoints_.empty() ? std::nullopt : endpoints_.front().cluster),
       chosen_(pin_),
       is_made_(endpoints_.size() <= 1),
-      had_quorum_(endpoints_.size()) {}
+      had_quorum_(endpoints_.size()),
+      voter_ids_(endpoints_.size()) {}
 
 ClusterChoice::~ClusterChoice() = default;
 
@@ -55,6 +55,11 @@ size_t ClusterChoice::with_quorum(size_t start) const {
     if (const size_t endpoint = (start + step) % endpoints_.size(); had_quorum_[endpoint]) return endpoint;
   }
   return start;
+}
+
+bool ClusterChoice::is_chosen(const v1::IdentifyResponse& answer) const {
+  const std::optional<ClusterName> name = ClusterName::parse(answer.cluster_id() + "-" + answer.generation());
+  return name && chosen_ && chosen_->matches(*name);
 }
 
 void ClusterChoice::make(Instant deadline, Done done) {
@@ -143,7 +148,10 @@ net::GrpcStatus ClusterChoice::choose(const Survey& survey) {
   }
   is_made_ = is_made_ || survey.has_older_server || !live.empty();
   if (live.empty()) return {};
-  for (const size_t endpoint : live.front().endpoints) had_quorum_[endpoint] = survey.answers[endpoint].has_leader();
+  for (const size_t endpoint : live.front().endpoints) {
+    had_quorum_[endpoint] = survey.answers[endpoint].has_leader();
+    voter_ids_[endpoint] = survey.answers[endpoint].voter_id();
+  }
   chosen_ = live.front().name;
   on_chosen_();
   return {};

@@ -18,7 +18,13 @@
 #include "net/endpoint.h"
 #include "net/loop/loop.h"
 
+namespace conclave::v1 {
+class IdentifyResponse;
+}
+
 namespace conclave::client {
+
+inline constexpr std::string_view kIdentifyPath = "/conclave.v1.Endpoint/Identify";
 
 class ClusterChoice {
  public:
@@ -44,6 +50,9 @@ class ClusterChoice {
   [[nodiscard]] std::string header() const { return chosen_ ? chosen_->text() : ""; }
   // Returns the first endpoint from `start` on that had a quorum in the last survey, or `start` if none had.
   [[nodiscard]] size_t with_quorum(size_t start) const;
+  // Returns the endpoint's id if the last survey found it to be a voter of the chosen cluster.
+  [[nodiscard]] const std::string& voter_id(size_t endpoint) const { return voter_ids_[endpoint]; }
+  [[nodiscard]] bool is_chosen(const v1::IdentifyResponse& answer) const;
 
  private:
   struct Survey;
@@ -64,6 +73,7 @@ class ClusterChoice {
   std::optional<ClusterName> chosen_;
   bool is_made_;
   std::vector<bool> had_quorum_;  // by endpoint
+  std::vector<std::string> voter_ids_;
   std::unique_ptr<Survey> survey_;
   Instant next_survey_at_{};            // the earliest time at which a refusal starts another
   std::map<uint64_t, Waiter> waiters_;  // in the order of their arrival

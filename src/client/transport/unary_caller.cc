@@ -29,6 +29,7 @@ constexpr Duration kAttemptTimeoutMin = 500ms;
 // The backoff after all servers have been tried.
 constexpr Duration kBackoffMin = 20ms;
 constexpr Duration kBackoffMax = 200ms;
+constexpr Duration kSilenceCheckInterval = 50ms;
 constexpr std::string_view kRequestTooLarge = "request message is too large";
 constexpr std::string_view kEtcdNoSpace = "database space exceeded";
 
@@ -107,6 +108,9 @@ struct UnaryCaller::Call {
   std::string token{};       // sent with the last attempt
   bool was_refused = false;
   bool has_surveyed = false;  // The endpoints were surveyed for this round.
+  uint64_t requests_sent = 0;
+  Instant unanswered_since = kNever;
+  bool is_probing = false;
   Answer failure;  // the most significant error of this round
   AnswerCallback on_result;
 };
@@ -122,11 +126,15 @@ UnaryCaller::UnaryCaller(net::Loop& loop, std::vector<net::Endpoint> endpoints)
   }
 }
 
-UnaryCaller::~UnaryCaller() = default;
+UnaryCaller::~UnaryCaller() {
+  loop_.cancel(silence_timer_);
+}
 
 void UnaryCaller::shut_down() {
   is_shut_down_ = true;
   cluster_choice_.shut_down();
+  silent_leader_check_.shut_down();
+  loop_.cancel(silence_timer_);
   channels_.clear();
   while (!pending_calls_.empty()) finish(std::shared_ptr(*pending_calls_.begin()), {});
 }
@@ -251,6 +259,39 @@ void UnaryCaller::authorize_with(const std::string& header) {
   for (const auto& channel : channels_) channel->set_metadata("authorization", header);
 }
 
+template <class Callback>
+auto UnaryCaller::unless_left(const std::shared_ptr<Call>& call, Callback callback) {
+  call->unanswered_since = loop_.now();
+  if (silence_timer_ == 0 && endpoints_.size() > 1)
+    silence_timer_ = loop_.call_at(loop_.now() + kSilenceMin, [this] { leave_replaced_leader(); });
+  return [call, number = ++call->requests_sent, callback = std::move(callback)](const net::GrpcStatus& status,
+                                                                                ByteView response) {
+    if (number != call->requests_sent) return;
+    call->unanswered_since = kNever;
+    callback(status, response);
+  };
+}
+
+void UnaryCaller::leave_replaced_leader() {
+  silence_timer_ = 0;
+  bool is_any_waiting = false;
+  // A call's callback may start and end others.
+  for (const std::shared_ptr<Call>& call : std::vector(pending_calls_.begin(), pending_calls_.end())) {
+    if (!pending_calls_.contains(call) || call->unanswered_since == kNever) continue;
+    if (!silent_leader_check_.is_replaced(call->endpoint, call->unanswered_since)) {
+      is_any_waiting = true;
+      continue;
+    }
+    ++call->requests_sent;
+    call->unanswered_since = kNever;
+    if (preferred_endpoint_ == call->endpoint) preferred_endpoint_ = (call->endpoint + 1) % endpoints_.size();
+    const net::GrpcStatus status{net::grpc_code::kUnavailable, std::string(kReplacedLeaderMessage)};
+    call->is_probing ? try_next_endpoint(call, status) : on_answer(call, status, {});
+  }
+  if (is_any_waiting && silence_timer_ == 0 && !is_shut_down_)
+    silence_timer_ = loop_.call_at(loop_.now() + kSilenceCheckInterval, [this] { leave_replaced_leader(); });
+}
+
 void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   if (!pending_calls_.contains(call)) return;
   const Duration left = std::min(call->end - loop_.now(), call->attempt_timeout);
@@ -261,25 +302,29 @@ void UnaryCaller::attempt(const std::shared_ptr<Call>& call) {
   const bool may_lead = channel.is_connected() && call->failure.status.message != kNoLeaderMessage;
   if (call->retry_policy == RetryPolicy::kIdempotent || may_lead) return send_request(call);
   // Probe the server before sending a write. If the probe fails, the write can safely go to another server.
-  channel.call(kStatusPath, {}, left, [this, call](const net::GrpcStatus& status, ByteView response) {
-    // A second attempt with a wrong password would only lengthen the delay that follows it.
-    if (is_wrong_password(status) || (sends_password_ && is_unauthenticated(status)))
-      return on_answer(call, status, response);
-    const bool is_cut_off = status.ok() && has_no_leader(response);
-    if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
-    try_next_endpoint(
-        call, is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status);
-  });
+  call->is_probing = true;
+  channel.call(
+      kStatusPath, {}, left, unless_left(call, [this, call](const net::GrpcStatus& status, ByteView response) {
+        // A second attempt with a wrong password would only lengthen the delay that follows it.
+        if (is_wrong_password(status) || (sends_password_ && is_unauthenticated(status)))
+          return on_answer(call, status, response);
+        const bool is_cut_off = status.ok() && has_no_leader(response);
+        if (!is_cut_off && (status.ok() || is_final_error(status))) return send_request(call);
+        try_next_endpoint(
+            call, is_cut_off ? net::GrpcStatus{net::grpc_code::kUnavailable, std::string(kNoLeaderMessage)} : status);
+      }));
 }
 
 void UnaryCaller::send_request(const std::shared_ptr<Call>& call) {
   const Duration left = call->end - loop_.now();
   if (left <= Duration::zero()) return finish(call, std::move(call->failure));
   call->token = token_;
+  call->is_probing = false;
   channels_[call->endpoint]->call(
       call->path, call->request,
       call->retry_policy == RetryPolicy::kNonIdempotent ? left : std::min(left, call->attempt_timeout),
-      [this, call](const net::GrpcStatus& status, ByteView response) { on_answer(call, status, response); });
+      unless_left(
+          call, [this, call](const net::GrpcStatus& status, ByteView response) { on_answer(call, status, response); }));
 }
 
 void UnaryCaller::on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status,

@@ -13,6 +13,7 @@
 #include "base/time.h"
 #include "client/core/refusals.h"
 #include "client/transport/cluster_choice.h"
+#include "client/transport/silent_leader_check.h"
 #include "conclave/error.h"
 #include "net/client.h"
 #include "net/endpoint.h"
@@ -66,6 +67,7 @@ class UnaryCaller {
   [[nodiscard]] size_t preferred_endpoint() const { return preferred_endpoint_; }
   // Unary calls consult it automatically. Whoever uses channel() must do so too.
   [[nodiscard]] ClusterChoice& cluster_choice() { return cluster_choice_; }
+  [[nodiscard]] SilentLeaderCheck& silent_leader_check() { return silent_leader_check_; }
   // Fails all pending calls with an unknown outcome.
   void shut_down();
 
@@ -92,6 +94,10 @@ class UnaryCaller {
   void log_in_for(const std::shared_ptr<Call>& call);
   void attempt(const std::shared_ptr<Call>& call);
   void send_request(const std::shared_ptr<Call>& call);
+  // Returns the callback for a request to the call's endpoint, which is dropped if the call leaves that endpoint first.
+  template <class Callback>
+  [[nodiscard]] auto unless_left(const std::shared_ptr<Call>& call, Callback callback);
+  void leave_replaced_leader();
   void on_answer(const std::shared_ptr<Call>& call, const net::GrpcStatus& status, std::string_view response);
   void try_next_endpoint(const std::shared_ptr<Call>& call, const net::GrpcStatus& error);
   void finish(const std::shared_ptr<Call>& call, Answer answer);
@@ -100,6 +106,8 @@ class UnaryCaller {
   const std::vector<net::Endpoint> endpoints_;
   std::vector<std::unique_ptr<net::Channel>> channels_;
   ClusterChoice cluster_choice_;
+  SilentLeaderCheck silent_leader_check_{loop_, endpoints_, cluster_choice_};
+  net::TimerId silence_timer_ = 0;
   std::shared_ptr<const net::Credentials> credentials_;
   std::string token_;
   bool sends_password_ = false;

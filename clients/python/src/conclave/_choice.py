@@ -6,6 +6,7 @@ starts a new survey, and the client moves on only if its cluster is no longer li
 """
 import asyncio
 import contextlib
+import itertools
 import math
 from dataclasses import dataclass, field
 
@@ -23,6 +24,8 @@ SILENCE_MAX_BESIDE_MAJORITY = 0.2
 SURVEY_INTERVAL_MIN = 0.2
 # An endpoint that was silent, or had no quorum while others had one, is skipped for this many seconds.
 SKIP_FOR = 1.0
+# The other servers are asked this often at most whether a silent one has been replaced as the leader.
+ASK_INTERVAL_MIN = 0.1
 
 
 @dataclass
@@ -50,6 +53,11 @@ class ClusterChoice:
         self._survey: asyncio.Task[str] | None = None
         self._surveyed_at = -math.inf
         self._skipped: dict[Endpoint, str] = {}
+        self._voter_ids: dict[Endpoint, str] = {}
+        self._others = itertools.cycle(options.endpoints)
+        self._question: asyncio.Task[None] | None = None
+        self._asked_at = self._reported_at = -math.inf
+        self._replaced_leader_id: object = None
 
     async def header_for(self, endpoint: Endpoint) -> str:
         """Returns the cluster's name for a call to `endpoint`, which may be empty. Raises Rejected or NotSent.
@@ -66,6 +74,27 @@ class ClusterChoice:
     def on_wrong_cluster(self) -> None:
         if len(self._options.endpoints) > 1 and now() >= self._surveyed_at + SURVEY_INTERVAL_MIN:
             self._start_survey()
+
+    def is_replaced_leader(self, endpoint: Endpoint, silent_since: float) -> bool:
+        """Returns whether another server has reported that this one was replaced. It asks one if it is time for that."""
+        if endpoint not in self._voter_ids or len(set(self._options.endpoints)) == 1:
+            return False
+        if self._reported_at > silent_since and self._replaced_leader_id == self._voter_ids[endpoint]:
+            return True
+        # The questions become rarer, so that they add little to a cluster that is merely overloaded.
+        is_due = now() >= self._asked_at + max(ASK_INTERVAL_MIN, (self._asked_at - silent_since) / 4)
+        if is_due and (self._question is None or self._question.done()):
+            self._asked_at = now()
+            self._question = spawn(self._ask_for_replaced_leader(next(other for other in self._others if other != endpoint)))
+        return False
+
+    async def _ask_for_replaced_leader(self, endpoint: Endpoint) -> None:
+        with contextlib.suppress(NoAnswer, TimeoutError):
+            async with asyncio.timeout(1):
+                answer = await self._identify(endpoint) or {}
+            name = ClusterName.parse(f"{answer.get('cluster_id')}-{answer.get('generation')}")
+            if name and self._chosen and self._chosen.matches(name):
+                self._replaced_leader_id, self._reported_at = answer.get("replaced_leader_id"), now()
 
     def _start_survey(self) -> asyncio.Task[str]:
         if self._survey is None or self._survey.done():
@@ -87,6 +116,7 @@ class ClusterChoice:
         self._is_made = self._is_made or bool(older or live)
         if live:
             self._chosen = live[0].name
+            self._voter_ids |= {endpoint: answer["voter_id"] for endpoint, answer in live[0].answers.items() if answer.get("voter_id")}
             if with_quorum := {endpoint for endpoint, answer in live[0].answers.items() if answer.get("has_leader")}:
                 self._skipped |= dict.fromkeys(answers.keys() - with_quorum - older, "it has no quorum, or belongs to another cluster")
         return ""

@@ -226,6 +226,7 @@ class Cluster:
     async def _post(self, pool: ConnectionPool, path: str, request: Message, token: str, timeout: float) -> Message:
         cluster = await self._choice.header_for(pool.endpoint)
         connection = await pool.take()
+        connection.is_replaced_leader = lambda silent_since: self._choice.is_replaced_leader(pool.endpoint, silent_since)
         try:
             status, response = await connection.post(path, request, token, timeout, cluster)
         except BaseException:

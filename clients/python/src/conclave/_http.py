@@ -8,7 +8,7 @@ import os
 import random
 import socket
 import ssl
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from typing import Any, NamedTuple
 
 from ._options import Endpoint, Options
@@ -19,6 +19,9 @@ from ._wire import Message
 BODY_BYTES_MAX = 64 << 20
 # Servers close a connection that is idle for a minute. A request that raced with that would have an unknown outcome.
 IDLE_SECONDS_MAX = 30
+# A server counts as silent when an answer takes this many seconds. From then on it is checked at the interval.
+SILENCE_MIN = 0.2
+SILENCE_CHECK_INTERVAL = 0.05
 
 _READ_ERRORS = (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError)
 
@@ -72,6 +75,8 @@ class Connection:
         self._used_at = now()
         self._deadline = math.inf
         self._alarm = Alarm(self._check_deadline)
+        # It is told since when a call with a timeout has had no answer, and returns whether to give the server up.
+        self.is_replaced_leader: Callable[[float], bool] = lambda _: False
 
     def is_reusable(self) -> bool:
         return not self._reader.at_eof() and not self._transport.is_closing() and now() - self._used_at < IDLE_SECONDS_MAX
@@ -82,7 +87,8 @@ class Connection:
     async def post(self, path: str, request: Message, token: str, timeout: float = math.inf, cluster: str = "") -> tuple[int, Message]:
         """Returns the response's status and message."""
         self._deadline = now() + timeout
-        self._alarm.ring_by(self._deadline)
+        if timeout < math.inf:
+            self._alarm.ring_by(min(self._deadline, now() + SILENCE_MIN))
         try:
             head = await self._send(path, request, token, cluster)
             message = _parse_body(head.status, await self._read_body(head))
@@ -110,11 +116,13 @@ class Connection:
             raise NoAnswer(describe(error)) from error
 
     def _check_deadline(self) -> None:
-        if now() >= self._deadline:
+        if self._deadline == math.inf:
+            return
+        if now() >= self._deadline or (now() >= self._used_at + SILENCE_MIN and self.is_replaced_leader(self._used_at)):
             self._reader.set_exception(TimeoutError())
             self.close()
         else:
-            self._alarm.ring_by(self._deadline)
+            self._alarm.ring_by(min(self._deadline, max(self._used_at + SILENCE_MIN, now() + SILENCE_CHECK_INTERVAL)))
 
     async def _send(self, path: str, request: Message, token: str, cluster: str) -> Head:
         self._used_at = now()

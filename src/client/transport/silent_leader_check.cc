@@ -1,0 +1,46 @@
+#include "client/transport/silent_leader_check.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "conclave/v1/endpoint.pb.h"
+
+namespace conclave::client {
+namespace {
+
+constexpr Duration kAskIntervalMin = std::chrono::milliseconds(100);
+constexpr Duration kAskTimeout = std::chrono::seconds(1);
+
+}  // namespace
+
+// The questions become rarer, so that they add little to a cluster that is merely overloaded.
+Instant SilentLeaderCheck::next_check_at(size_t endpoint, Instant silent_since) const {
+  if (silent_since == kNever || choice_.voter_id(endpoint).empty()) return kNever;
+  return std::max(silent_since + kSilenceMin, asked_at_ + std::max(kAskIntervalMin, (asked_at_ - silent_since) / 4));
+}
+
+bool SilentLeaderCheck::is_replaced(size_t endpoint, Instant silent_since) {
+  const Instant check_at = next_check_at(endpoint, silent_since);
+  if (check_at == kNever || loop_.now() < silent_since + kSilenceMin) return false;
+  if (reported_at_ > silent_since && replaced_leader_id_ == choice_.voter_id(endpoint)) return true;
+  if (loop_.now() >= check_at) ask_other_than(endpoint);
+  return false;
+}
+
+void SilentLeaderCheck::ask_other_than(size_t endpoint) {
+  asked_at_ = loop_.now();
+  if (std::exchange(is_asking_, true)) return;
+  asked_endpoint_ = (asked_endpoint_ + 1) % endpoints_.size();
+  if (asked_endpoint_ == endpoint) asked_endpoint_ = (endpoint + 1) % endpoints_.size();
+  const net::Endpoint& other = endpoints_[asked_endpoint_];
+  channel_ = net::Channel::make(loop_, other.host, other.port, other.tls);
+  channel_->call(kIdentifyPath, {}, kAskTimeout, [this](const net::GrpcStatus& status, ByteView message) {
+    is_asking_ = false;
+    v1::IdentifyResponse answer;
+    if (!status.ok() || !answer.ParseFromString(std::string(message)) || !choice_.is_chosen(answer)) return;
+    replaced_leader_id_ = answer.replaced_leader_id();
+    reported_at_ = loop_.now();
+  });
+}
+
+}  // namespace conclave::client
