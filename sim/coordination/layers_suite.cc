@@ -68,6 +68,7 @@ RunResult run(RunContext& context, WorkloadFocus focus) {
   }
   // Without changes of the membership, because an old server could join after the feature level was raised.
   if (!is_fault_free && knobs.upgrade_at_boot == 1 && knobs.membership_per_thousand == 0 && random.chance(1, 3)) {
+    knobs.adds_replicas = false;
     knobs.rolling_upgrade_after = random.between(seconds(5), Duration(seconds(15)));
   }
   if (random.chance(1, 4)) {

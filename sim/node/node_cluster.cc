@@ -55,6 +55,11 @@ std::optional<node::MemberChange> member_change_between(const Membership& curren
 std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   using enum keyspace::ErrorId;
   if (status.ok()) return NodeResponse{.outcome = NodeOutcome::kDone};
+  // These changes of the settings and members are refused in words of their own.
+  if (status.code == static_cast<uint32_t>(keyspace::GrpcCode::kFailedPrecondition) && status.reason.empty() &&
+      (status.message.starts_with("NOT_YET") || status.message.contains("remove the replica"))) {
+    return NodeResponse{.outcome = NodeOutcome::kRefused};
+  }
   if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
   if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
   for (const auto error :
@@ -222,11 +227,16 @@ size_t NodeCluster::pick_server(size_t except) {
     const bool eligible = healed_machines_.empty() || healed_machines_[node];
     if (!eligible || node == except || !world_.is_running(node)) continue;
     const Member* member = members == nullptr ? nullptr : members->find(node_ids_[node]);
-    const bool serves = member != nullptr && (allows_learners || member->role == MemberRole::kVoter);
+    const bool serves =
+        member != nullptr && (allows_learners || member->role == MemberRole::kVoter || is_replica(node));
     if (members == nullptr || serves) candidates.push_back(node);
   }
   if (!candidates.empty()) return candidates[random_.below(candidates.size())];
   return except != SIZE_MAX ? except : random_.below(machines_.size());
+}
+
+bool NodeCluster::is_replica(size_t node) {
+  return service(node) != nullptr && server(node)->replica()->is_serving_replica(node_ids_[node]);
 }
 
 bool NodeCluster::is_member(size_t node) {
@@ -288,11 +298,12 @@ NodeCluster::CallId NodeCluster::call(size_t node, std::string_view path, const 
   const auto received = std::make_shared<std::string>();
   ServiceCall call{.path = std::string(path), .on_broken = [this, id] { open_calls_.erase(id); }};
   call.on_message = [received](const std::string& message, LogIndex) { *received = message; };
-  call.on_finish = [this, id, received, done = std::move(done)](const net::GrpcStatus& status) {
+  call.on_finish = [this, node, id, received, done = std::move(done)](const net::GrpcStatus& status) {
     if (open_calls_.erase(id) == 0) return;
     std::optional<NodeResponse> response = response_of(status);
     if (!response) return check_.report_violation(fmt::format("no client knows the error '{}'", status.message));
     response->message = std::move(*received);
+    if (response->is_ok() && is_replica(node)) ++result_.counts["calls served by a replica"];
     if (done) done(*response);
   };
   if (start_call(node, id, std::move(call), request)) open_calls_[id] = node;
@@ -337,7 +348,9 @@ void NodeCluster::grant(size_t node, LeaseId lease, Duration ttl, Done done) {
   call(node, "/etcdserverpb.Lease/LeaseGrant", request,
        [this, lease, expected = granted_ttl(ttl), done = std::move(done)](const NodeResponse& answer) {
          const seconds granted(parse_answer<etcdserverpb::LeaseGrantResponse>(answer.message).ttl());
-         if (answer.is_ok() && granted != expected) {
+         // A longer election timeout raises the minimum.
+         const bool is_raised = knobs_.election_timeout_per_thousand > 0 && granted > expected;
+         if (answer.is_ok() && granted != expected && !is_raised) {
            check_.report_violation(fmt::format("lease {} was granted for {} s instead of {} ms", lease, granted.count(),
                                                to_milliseconds(expected)));
          }
@@ -634,6 +647,10 @@ void NodeCluster::run_admin_action() {
   }
   if (random_.chance(knobs_.clock_lease_per_thousand, 1000)) change_settings();
   if (knobs_.namespace_per_thousand > 0 && random_.chance(knobs_.namespace_per_thousand, 1000)) change_namespaces();
+  if (knobs_.election_timeout_per_thousand > 0 && random_.chance(knobs_.election_timeout_per_thousand, 1000))
+    change_election_timeout();
+  if (knobs_.adds_replicas && world_.now() >= next_membership_change_at_ && random_.chance(1, 4))
+    add_spare_as_replica();
   if (random_.chance(knobs_.compact_per_thousand, 1000)) {
     // Compact at a revision that a client has seen, or occasionally at a future one, which must be rejected.
     const Client& client = clients_[random_.below(clients_.size())];
@@ -657,6 +674,33 @@ void NodeCluster::change_settings() {
   // No run reaches this quota. It changes so that a server has a new one to learn from a snapshot.
   request.mutable_settings()->set_quota_bytes((uint64_t{1} << 30) + random_.below(1000));
   call(pick_server(), "/conclave.v1.Cluster/ChangeSettings", request);
+}
+
+void NodeCluster::change_election_timeout() {
+  const int64_t usual = to_milliseconds(knobs_.replica.raft.election_timeout);
+  v1::ChangeSettingsRequest request;
+  request.mutable_settings()->set_election_timeout_ms(
+      static_cast<uint32_t>(std::clamp<int64_t>((usual << random_.below(4)) / 4, 100, 10'000)));
+  call(pick_server(), "/conclave.v1.Cluster/ChangeSettings", request, [this](const NodeResponse& answer) {
+    if (answer.is_ok()) ++result_.counts["election timeouts changed"];
+  });
+}
+
+void NodeCluster::add_spare_as_replica() {
+  const size_t leads = leader();
+  const size_t spare = random_.below(machines_.size());
+  if (leads == SIZE_MAX || server(leads)->replica()->raft().membership().contains(node_ids_[spare])) return;
+  v1::AddMemberRequest request;
+  request.set_name(peer_address_of(spare));
+  request.set_address(request.name());
+  request.set_replica(true);
+  // As in change_membership(), one change is in flight at a time.
+  const Duration patience = 3 * knobs_.replica.request_timeout / 2;
+  next_membership_change_at_ = world_.now() + patience + 2 * knobs_.replica.request_timeout;
+  const CallId id = call(pick_server(), "/conclave.v1.Cluster/AddMember", request, [this](const NodeResponse& answer) {
+    if (answer.outcome != NodeOutcome::kUnknown) next_membership_change_at_ = world_.now();
+  });
+  world_.scheduler().schedule(world_.now() + patience, [this, id] { cancel(id); });
 }
 
 // Puts a namespace without limits around what the clients use, or takes one away.

@@ -165,6 +165,9 @@ class NodeCluster final : public Host {
   void schedule_rolling_upgrade();
   void change_settings();
   void change_namespaces();
+  void change_election_timeout();
+  void add_spare_as_replica();
+  [[nodiscard]] bool is_replica(size_t node);
   void change_membership(size_t leads);
   void check_membership_change(size_t answered, const node::MemberChange& change);
   // Returns false if the node is not in the leader's membership.

@@ -68,6 +68,9 @@ struct NodeKnobs {
   uint32_t transfer_per_thousand = 0;
   uint32_t membership_per_thousand = 0;
   uint32_t namespace_per_thousand = 0;
+  uint32_t election_timeout_per_thousand = 0;
+  bool adds_replicas = false;          // spare machines join as replicas
+  size_t preferred_leader = SIZE_MAX;  // the machine that has a priority
   uint64_t upgrade_at_boot =
       // From this boot on, a server supports all feature levels instead of only the first. This simulates an upgrade.
       1;

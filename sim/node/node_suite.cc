@@ -80,6 +80,9 @@ NodeKnobs draw_node_knobs(const SwarmParameters& parameters) {
   if (knobs.membership_per_thousand == 0) knobs.upgrade_at_boot = 1 + random.below(4);
   knobs.lock_clients = random.below(9);
   knobs.locks = 1 + random.below(3);
+  if (random.coin()) knobs.election_timeout_per_thousand = static_cast<uint32_t>(random.between(uint64_t{50}, 300));
+  knobs.adds_replicas = knobs.upgrade_at_boot == 1 && random.chance(2, 3);
+  if (random.chance(1, 3)) knobs.preferred_leader = random.below(parameters.nodes);
   return knobs;
 }
 
@@ -173,6 +176,7 @@ void add_node_suite() {
       .name = "node", .description = "full servers and etcd clients under every kind of fault", .run = &run_node};
   suite.expected = SwarmLimits::everything().allowed;
   suite.coverage_mark_files = {"src/node/"};
+  suite.expected_counts = {"calls served by a replica", "election timeouts changed"};
   suite.rare_coverage_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
                                // This suite has no sessions, long leases or API-only reads. The layers suite and
                                // node_test cover them.
