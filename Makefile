@@ -75,6 +75,7 @@ demo:
 compare:
 	$(call release,developer,conclave bench_floor)
 	@tools/compare.py --rounds $(ROUNDS)
+	@bench/failover.py --rounds $(ROUNDS)
 
 ## make hostile   heavy loads and attacks on real servers, and what they cost who does nothing wrong
 hostile:

@@ -81,6 +81,15 @@ groups:
           summary: "The server {{ $labels.instance }} is near its memory limit and refuses new data."
           runbook_url: docs/monitoring.md#conclavememoryshort
 
+      - alert: ConclaveReplicaBehind
+        expr: conclave_raft_lag_seconds{job=~"conclave.*"} > 30 and conclave_raft_is_replica{job=~"conclave.*"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The replica {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the leader."
+          runbook_url: docs/monitoring.md#conclavereplicabehind
+
       # increase() extrapolates, and without rounding five changes would count as more than five.
       - alert: ConclaveLeaderChangesOften
         expr: max by (job) (round(increase(etcd_server_leader_changes_seen_total{job=~"conclave.*"}[1h]))) > 5

@@ -33,6 +33,15 @@ spec:
                 matchLabels:
                   app.kubernetes.io/name: conclave
                   app.kubernetes.io/component: server
+      # As evenly over the zones as the nodes allow. DoNotSchedule would leave the pods pending where nodes have no zone.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: conclave
+              app.kubernetes.io/component: server
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -68,6 +77,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # Kubernetes copies this label from the node since 1.35. Before that, it is empty.
+            - name: CONCLAVE_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
           ports:
             - name: client
               containerPort: 2379

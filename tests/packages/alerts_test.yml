@@ -216,6 +216,23 @@ tests:
               summary: "A client of conclave has waited 16m 0s for a lock."
               runbook_url: docs/monitoring.md#conclavelockwaitedforlong
 
+  - name: Only replicas have an alert for their lag
+    interval: 1m
+    input_series:
+      - {series: 'conclave_raft_lag_seconds{job="conclave", instance="far"}', values: 0 60 0 60 120}
+      - {series: 'conclave_raft_is_replica{job="conclave", instance="far"}', values: 1x4}
+      - {series: 'conclave_raft_lag_seconds{job="conclave", instance="n1"}', values: 60x4}
+      - {series: 'conclave_raft_is_replica{job="conclave", instance="n1"}', values: 0x4}
+    alert_rule_test:
+      - {alertname: ConclaveReplicaBehind, eval_time: 3m, exp_alerts: []}
+      - alertname: ConclaveReplicaBehind
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, instance: far}
+            exp_annotations:
+              summary: "The replica far is 2m 0s behind the leader."
+              runbook_url: docs/monitoring.md#conclavereplicabehind
+
   - name: A handover is not an election without a leader
     interval: 1m
     input_series:

@@ -101,7 +101,7 @@ class Pod:
             else:
                 run("install", "-d", "-o", 0, "-g", security["fsGroup"], "-m", "2775", path, path / "lost+found")
                 self.writable.append(mount["mountPath"])
-        fields = {"metadata.name": machine.name, "metadata.namespace": NAMESPACE}
+        fields = {"metadata.name": machine.name, "metadata.namespace": NAMESPACE, "metadata.labels['topology.kubernetes.io/zone']": ""}
         self.environment = {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in self.container.get("env", [])}
         self.arguments = [re.sub(r"\$\((\w+)\)", lambda name: self.environment[name[1]], each) for each in self.container["args"]]
 

@@ -1,0 +1,120 @@
+#!/usr/bin/python3
+"""Zones and a standby, on machines of their own with delays between them (regions.py). Skipped where those cannot be made.
+
+zones_test.py [--conclave BINARY] [unittest's arguments]
+"""
+import json
+import signal
+import subprocess
+import sys
+import time
+import unittest
+
+import regions
+from regions import VOTERS, cluster, endpoints, machines
+
+OPTIONS = None
+SKIPPED = 77
+TTL_SECONDS = 5
+PYTHON_READER = """
+import sys
+sys.path.insert(0, sys.argv[1])
+import conclave
+with conclave.Client(sys.argv[2], timeout=600, ttl=600) as client:
+    for _ in sys.stdin:
+        print(client.get("key").value.decode(), flush=True)
+"""
+
+
+class Zones(unittest.TestCase):
+    def setUp(self):
+        self.regions = self.enterContext(regions.Regions(OPTIONS.conclave))
+        self.regions.start()
+        cluster.wait_until("the zones are known", lambda: self.regions.view().get("survives_zone_loss"))
+
+    def client(self, machine, *command):
+        process = subprocess.Popen(["ip", "netns", "exec", self.regions.machines[machine].namespace, *command], stdin=subprocess.PIPE,
+                                   stdout=subprocess.PIPE, text=True)
+        self.regions.processes.append(process)
+        self.addCleanup(process.stdin.close)
+        self.addCleanup(process.stdout.close)
+        return process
+
+    def hold(self, name, at, machine="client"):
+        """Without a command, `lock` prints its token, and ends early only if it can no longer be sure of the lock."""
+        holder = self.client(machine, OPTIONS.conclave, "lock", name, "--ttl", f"{TTL_SECONDS}s", "--endpoints", endpoints(*at))
+        holder.token = int(holder.stdout.readline().split()[-1])
+        return holder
+
+    def test_losing_any_zone_costs_no_session(self):
+        holders = [self.hold(f"held/{number}", VOTERS) for number in range(12)]
+        for name in VOTERS:
+            self.regions.run("leader", "transfer", name)
+            self.regions.cut_off(name)
+            time.sleep(TTL_SECONDS + 1)
+            others = [other for other in VOTERS if other != name]
+            self.assertIn("does not survive the loss of zone", self.regions.run("status", at=others))
+            self.regions.cut_off()
+            cluster.wait_until("it is back", lambda: self.regions.view().get("survives_zone_loss"), 60)
+            self.assertEqual([holder.poll() for holder in holders], [None] * len(holders))
+
+    def test_a_change_that_puts_a_zone_at_risk_is_warned_of(self):
+        self.assertIn("survives the loss of any one zone", self.regions.run("doctor"))
+        done = self.regions.machines["client"].conclave("member", "rm", "n3", endpoints=endpoints("n1", "n2"))
+        self.assertIn("after this change, the cluster stops if it loses zone", done.stderr)
+        done = self.regions.machines["client"].conclave("doctor", "-o", "json", endpoints=endpoints("n1", "n2"))
+        self.assertIn("zone_loss", [finding["name"] for finding in json.loads(done.stdout)["findings"]])
+
+    def test_clients_leave_a_frozen_leader_long_before_their_timeouts(self):
+        self.regions.run("kv", "put", "key", "value")
+        readers = [self.client("client", sys.executable, "-c", PYTHON_READER, regions.HERE.parents[1] / "clients/python/src", endpoints(*VOTERS))
+                   for _ in range(6)]
+
+        def read():
+            for reader in readers:
+                print(file=reader.stdin, flush=True)
+            self.assertEqual([reader.stdout.readline() for reader in readers], ["value\n"] * len(readers))
+
+        read()
+        leader = self.regions.leader()
+        # A command keeps to its first endpoint, and this one makes a call each second.
+        watcher = self.client("client", OPTIONS.conclave, "locks", "--watch", "--timeout", "600s", "--endpoints",
+                              endpoints(leader, *(name for name in VOTERS if name != leader)))
+        watcher.stdout.readline()
+        self.regions.machines[leader].server.send_signal(signal.SIGSTOP)
+        signal.alarm(100)  # an attempt of these clients may last 200 s
+        self.addCleanup(signal.alarm, 0)
+        read()
+        self.hold("after", [name for name in VOTERS if name != leader])
+        self.assertTrue(any("after" in line for line in watcher.stdout))
+
+    def test_a_standby_serves_and_becomes_a_cluster(self):
+        self.regions.add_standby()
+        far = self.regions.machines["far"]
+        self.assertRegex(self.regions.run("member", "ls"), r"far +replica")
+        self.assertIn("never votes", far.conclave("member", "promote", "far").stderr)
+        holder = self.hold("job", ["far"], "far")
+        self.assertNotEqual(self.regions.machines["client"].conclave("lock", "job", "--try", endpoints=endpoints(*VOTERS)).returncode, 0)
+        self.regions.run("kv", "put", "greeting", "hello")
+        self.assertEqual(self.regions.run("kv", "get", "greeting", "-o", "value", at=["far"], machine="far").strip(), "hello")
+
+        # The steps of docs/zones.md.
+        for name in VOTERS:
+            self.regions.machines[name].kill()
+        holder.wait(timeout=60)
+        far.stop()
+        join = f"far={regions.address('far')}:2380"
+        old, far.data = far.data, far.data.with_name("new")
+        subprocess.run([OPTIONS.conclave, "recover", "apply", "--from", old, "--name", "far", "--data", far.data, "--join", join],
+                       capture_output=True, timeout=60, check=True)
+        far.start("--join", join, "--client-listen", "0.0.0.0:2379")
+        self.assertEqual(self.regions.run("kv", "get", "greeting", "-o", "value", "--timeout", "30s", at=["far"], machine="far").strip(), "hello")
+        self.assertGreater(self.hold("job", ["far"], "far").token, holder.token)
+
+
+if __name__ == "__main__":
+    OPTIONS, rest = cluster.parse_known(__doc__)
+    if WHY_NOT := machines.why_not():
+        print(f"skipped: {WHY_NOT}")
+        sys.exit(SKIPPED)
+    unittest.main(argv=[sys.argv[0], *rest])
