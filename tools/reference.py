@@ -131,6 +131,8 @@ def routes(server_url: str) -> list[str]:
             route = f"/v1/{service[1].lower().removesuffix('s')}/{snake_case(method)}"
             if is_served(server_url + route):
                 rows.append([f"`{route}`", *(re.sub(r"(stream )?(\w+)", r"\1`\2`", name) for name in (request, response))])
+        if service[1] == "Moves":  # only the command line calls it, with gRPC
+            continue
         parts += [f"## {service[1]}", f"The fields and errors are in [{path.name}](../../{path.relative_to(ROOT)}).",
                   table(["route", "request", "response"], rows)]
     return parts

@@ -17,7 +17,7 @@ conclave_library(conclave_api
 
 conclave_test(api_test
   SOURCES auth/access_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc native/groups_test.cc native/inspection_test.cc json_test.cc
-    namespaces/limits_test.cc namespaces/namespace_calls_test.cc namespaces/turns_test.cc
+    namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/namespace_calls_test.cc namespaces/turns_test.cc
     etcd/kv_test.cc etcd/lease_test.cc etcd/lock_test.cc auth/logins_test.cc call/overload_test.cc native/operators_test.cc native/pools_test.cc native/queues_test.cc
     native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc etcd/watch_test.cc
   DEPENDS conclave_api)

@@ -56,6 +56,7 @@ class Namespaces(shell.Shell):
             self.assertIn("namespace get", self.refusal("kv", "put", "pay/k", "v" * 2000, code=UNAVAILABLE))
             return "'pay' is refused" in self.findings().get("namespace_refused", "")
         wait_until("it is named", is_named)
+        self.assertEqual(self.json("namespace", "get", "pay")["last_refused_by"], "quota")
 
     def test_the_team_that_has_most_is_named_from_any_server(self):
         servers = self.start_cluster(3)

@@ -121,11 +121,13 @@ Row limit_row(const NamespaceLimit& limit, const Space& space) {
 Listing details_of(const Space& space) {
   Section limits{.name = "limits"};
   for (const NamespaceLimit& limit : namespace_limits()) limits.rows.push_back(limit_row(limit, space));
+  const NamespaceLimit* const refusing = limit_with_field(space.load().last_refusal());
   return {
       .summary = {text_field("name", space.name()), text_field("prefix", space.prefix()),
                   text_field("state", space.closed() ? "closed" : "open"), count_field("keys", space.usage().keys()),
                   with_heading(rate_field("writes_per_second", space.load().writes_per_second()), "WRITES/S"),
-                  with_heading(rate_field("refusals_per_second", space.load().refusals_per_second()), "REFUSED/S")},
+                  with_heading(rate_field("refusals_per_second", space.load().refusals_per_second()), "REFUSED/S"),
+                  text_field("last_refused_by", refusing == nullptr ? space.load().last_refusal() : refusing->flag)},
       .sections = {std::move(limits)}};
 }
 

@@ -1,0 +1,109 @@
+// The calls of conclave/v1/move.proto, and lists among many namespaces. tests/commands/move_test.py has whole moves.
+#include "api/testing/namespaces.h"
+#include "conclave/v1/move.pb.h"
+
+namespace conclave::api {
+namespace {
+
+class MoveCallsTest : public testing::NamespacesFixture {
+ protected:
+  static constexpr std::string_view kHolders = "/conclave.v1.Moves/Holders";
+  static constexpr std::string_view kRaiseRevision = "/conclave.v1.Moves/RaiseRevision";
+  static constexpr std::string_view kExport = "/conclave.v1.Moves/Export";
+  static constexpr std::string_view kImport = "/conclave.v1.Moves/Import";
+  static constexpr std::string_view kClear = "/conclave.v1.Moves/Clear";
+  // It holds while the key does not exist.
+  static constexpr std::string_view kFence = "fence { key: 'marker' }";
+
+  std::string import_facts(const std::string& facts) {
+    return reason("", kImport, fmt::format("{} {}", kFence, facts));
+  }
+  std::vector<std::string> exported(const std::string& prefix) {
+    std::vector<std::string> facts;
+    v1::ExportFacts request;
+    request.set_prefix(prefix);
+    do {
+      const auto page = call("", kExport, request.ShortDebugString())->answer<v1::FactPage>();
+      for (const v1::Fact& fact : page.facts()) facts.push_back(fact.ShortDebugString());
+      request.set_cursor(page.cursor());
+    } while (!request.cursor().empty());
+    return facts;
+  }
+};
+
+TEST_F(MoveCallsTest, TheRevisionOnlyRisesAndAWatchGoesOn) {
+  const auto watch = call("", kWatch, "create_request { key: 'b/k' }");
+  for (const int asked : {5000, 10}) {
+    EXPECT_EQ(call("", kRaiseRevision, fmt::format("revision: {}", asked))->answer<v1::RevisionRaised>().revision(),
+              5000);
+  }
+  call_expecting_ok("", kPut, put_of("b/k"));
+  cluster_.advance(std::chrono::seconds(1));
+  EXPECT_EQ(cluster_.keyspace(cluster_.follower()).revision(), Revision(5001));
+  const auto last = watch->answer<etcdserverpb::WatchResponse>(1);
+  ASSERT_EQ(last.events_size(), 1);
+  EXPECT_EQ(last.events(0).kv().mod_revision(), 5001);
+  EXPECT_EQ(reason("", kRaiseRevision, "revision: -1"), "INVALID_REQUEST");
+  EXPECT_EQ(reason("", kRaiseRevision, "revision: 2305843009213693953"), "INVALID_REQUEST");
+}
+
+TEST_F(MoveCallsTest, HoldersAreThoseOfThePrefix) {
+  for (const int session : {1, 2}) EXPECT_EQ(open_session("", session), "OK");
+  call_expecting_ok("", kLocksAcquire, operation(1, "acquire { names: 'a' lock_delay_ms: 700 }"));
+  hold("", 2, "ab");
+  const auto list = call("", kHolders, "prefix: 'a/'")->answer<v1::HolderList>();
+  EXPECT_EQ(list.ShortDebugString(), R"(holders { lease: 1 key: "a/1" ttl_ms: 60000 lock_delay_ms: 700 })");
+}
+
+TEST_F(MoveCallsTest, OnlyWhatBelongsToThePrefixIsExportedAndCleared) {
+  EXPECT_EQ(
+      import_facts("facts { name: 'a' queue {} } facts { name: 'a.dead' queue {} } facts { name: 'a/q' queue {} } "
+                   "facts { name: 'ab' queue {} } facts { name: 'a/p' pool { delay_ms: 5 } }"),
+      "OK");
+  EXPECT_EQ(exported("a/"), (std::vector<std::string>{R"(name: "a/p" pool { delay_ms: 5 })", R"(name: "a" queue { })",
+                                                      R"(name: "a/q" queue { })"}));
+  call_expecting_ok("", kClear, fmt::format("{} prefix: 'a/'", kFence));
+  EXPECT_EQ(exported("a").size(), 2U);
+  EXPECT_EQ(describe("ann").usage().stored_bytes(), 0U);
+}
+
+TEST_F(MoveCallsTest, NothingChangesWithoutTheFence) {
+  EXPECT_EQ(import_facts("facts { name: 'a/q' queue {} }"), "OK");
+  call_expecting_ok("", kPut, put_of("marker"));
+  EXPECT_EQ(import_facts("facts { name: 'a/r' queue {} }"), "GUARD_FAILED");
+  EXPECT_EQ(reason("", kClear, fmt::format("{} prefix: 'a/'", kFence)), "GUARD_FAILED");
+  EXPECT_EQ(reason("", kClear, "prefix: 'a/'"), "INVALID_REQUEST");
+  EXPECT_EQ(exported("a/").size(), 1U);
+}
+
+TEST_F(MoveCallsTest, BadFactsAreRefused) {
+  call_expecting_ok("", kPut, put_of("a/q/t"));
+  call_expecting_ok("", kPoolsCreate, "name: 'a/p'");
+  for (const char* const fact :
+       {"name: 'a/q' task: 't'", "name: 'a/q' task: 'absent' due_in_ms: 1", "name: 'a/q' task: 'x/y' done_for_ms: 1",
+        "name: 'a/q' task: 't' due_in_ms: 2592000001", "name: 'a/q' task: 't' failures { attempts: 1001 }",
+        "name: 'a/p' queue {}", "name: 'a/q' queue { attempts: 0 }", "name: 'a/r' pool { ends: true }", "queue {}"}) {
+    EXPECT_EQ(import_facts(fmt::format("facts {{ {} }}", fact)), "INVALID_REQUEST") << fact;
+  }
+  EXPECT_EQ(reason("", kClear, std::string(kFence)), "INVALID_REQUEST");
+  EXPECT_EQ(reason("", kExport, "prefix: 'a/' cursor: '\\377'"), "OK");
+}
+
+TEST_F(MoveCallsTest, ATeamFindsItsQueueBehindThousandsThatAreHidden) {
+  for (int page = 0; page < 20; ++page) {
+    std::string facts;
+    for (int i = 0; i < 128; ++i) facts += fmt::format("facts {{ name: 'a/{}-{}' queue {{}} }}", page, i);
+    ASSERT_EQ(import_facts(facts), "OK");
+  }
+  EXPECT_EQ(import_facts("facts { name: 'b/q' queue {} }"), "OK");
+  enable();
+  const auto asked = call("bob", "/conclave.v1.Queues/List", "");
+  cluster_.advance(std::chrono::seconds(1));
+  const auto list = asked->answer<v1::QueueList>();
+  ASSERT_EQ(list.queues_size(), 1);
+  EXPECT_EQ(list.queues(0).name(), "b/q");
+  EXPECT_TRUE(list.partial());
+}
+
+}  // namespace
+}  // namespace conclave::api
