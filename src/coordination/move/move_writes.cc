@@ -126,7 +126,8 @@ class ImportFactsCall final : public MoveWriteCall<v1::ImportFacts> {
   [[nodiscard]] std::string_view add_fact_of_task(const v1::Fact& fact, CommandBuilder& command) {
     const TaskName name{.queue = fact.name(), .task = fact.task()};
     // The name of a dead-letter queue may be longer than a queue's.
-    if (validate_name(name.queue) || !is_item_name(name.task)) return "a fact has an invalid queue or task";
+    if (validate_name(name.queue) || !is_item_name(name.task) || name.task.contains('/'))
+      return "a fact has an invalid queue or task";
     if (std::max({fact.due_in_ms(), fact.unique_for_ms(), fact.done_for_ms()}) > kTaskDelayMsMax)
       return "a time is at most 30 days";
     if (fact.has_done_for_ms()) {
