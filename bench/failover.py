@@ -9,6 +9,7 @@ With --steady it instead counts the elections that a timeout of 200 ms causes at
 import argparse
 import json
 import pathlib
+import shutil
 import signal
 import statistics
 import subprocess
@@ -114,7 +115,7 @@ def count_elections(options: argparse.Namespace) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="the conclave binary")
-    parser.add_argument("--etcd", default="/usr/bin/etcd", help="the etcd binary")
+    parser.add_argument("--etcd", default=shutil.which("etcd") or str(ROOT / "build/etcd/usr/bin/etcd"), help="the etcd binary")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=FAULTS)
     parser.add_argument("--steady", type=int, metavar="SECONDS")

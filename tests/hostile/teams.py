@@ -114,13 +114,13 @@ def work_of_b(servers, follower, seconds):
     return result["p99_ms"]
 
 
-def require_that_a_is_named(servers, figure):
-    listed = json.loads(servers.run("namespaces", "--user", "root", "-o", "json").stdout)
-    figures = {each["name"]: {**each["usage"], **each["load"]} for each in listed["namespaces"]}
-    # B writes as fast as it can, which may be more than A is allowed.
-    is_refused = float(figures["a"].get("refusals_per_second", 0)) + float(figures["a"].get("writes_waiting", 0)) > 0
-    require(is_refused or float(figures["a"].get(figure, 0)) > float(figures["b"].get(figure, 0)), f"A does not stand out: {figures}")
-    require(not figures["b"].get("last_refusal"), f"B was refused: {figures}")
+def listed_by_root(servers):
+    return {each["name"]: each for each in json.loads(servers.run("namespaces", "--user", "root", "-o", "json").stdout)["namespaces"]}
+
+
+def stands_out(servers, figure):
+    listed = listed_by_root(servers)
+    return float(listed["a"][figure]) > float(listed["b"][figure])
 
 
 def check_kind(options, kind, is_limited):
@@ -140,8 +140,9 @@ def check_kind(options, kind, is_limited):
             control = work_of_b(servers, follower, options.seconds)
             with worst_of_a(servers, load):
                 time.sleep(LEAD_SECONDS)
+                cluster.wait_until(f"A has more {figure} than B", lambda: stands_out(servers, figure), pause=0.5)
                 rounds.append((control, work_of_b(servers, follower, options.seconds)))
-                require_that_a_is_named(servers, figure)
+        require(not listed_by_root(servers)["b"]["last_refusal"], "a limit has refused B")
         require(all(holder.poll() is None for holder in holders), "B lost a lock")
         print(f"{kind:9} {' '.join(limits) if is_limited else 'no limits':40} B's p99 {statistics.median(each for _, each in rounds):.1f} ms,"
               f" {statistics.median(loaded / control for control, loaded in rounds):.1f} times the control's", flush=True)

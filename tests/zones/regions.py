@@ -44,6 +44,12 @@ class Regions(machines.Network):
                                       "--client-advertise", f"http://{endpoints(name)}")
         self.run("init")
 
+    def close(self):
+        super().close()
+        for process in self.processes:
+            for pipe in filter(None, (process.stdin, process.stdout)):
+                pipe.close()
+
     def cut_off(self, *names):
         print(*names, file=self.delayer.stdin, flush=True)
         assert self.delayer.stdout.readline() == "ready\n"

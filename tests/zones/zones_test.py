@@ -36,8 +36,6 @@ class Zones(unittest.TestCase):
         process = subprocess.Popen(["ip", "netns", "exec", self.regions.machines[machine].namespace, *command], stdin=subprocess.PIPE,
                                    stdout=subprocess.PIPE, text=True)
         self.regions.processes.append(process)
-        self.addCleanup(process.stdin.close)
-        self.addCleanup(process.stdout.close)
         return process
 
     def hold(self, name, at, machine="client"):
