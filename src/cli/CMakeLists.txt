@@ -23,7 +23,7 @@ conclave_binary(conclave
           operate/member.cc coordinate/operator_commands.cc coordinate/pool.cc coordinate/pool_serve.cc coordinate/queue.cc coordinate/queue_admin.cc coordinate/queue_status.cc
           coordinate/queue_take.cc coordinate/queue_work.cc output/quoting.cc operate/recover.cc output/screen.cc
           kv/kv_usage.cc namespace/limits.cc namespace/move.cc namespace/move_copy.cc namespace/move_holders.cc namespace/move_marker.cc
-          namespace/namespace.cc namespace/report.cc namespace/survey.cc
+          namespace/namespace.cc namespace/other_access.cc namespace/report.cc namespace/survey.cc
           operate/setting.cc operate/snapshot.cc operate/start.cc operate/status.cc operate/top.cc coordinate/value_passing.cc coordinate/worker.cc
   DEPENDS conclave_cli conclave_server conclave_wal conclave_allocator ZLIB::ZLIB)
 add_test(NAME conclave.inspect

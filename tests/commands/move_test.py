@@ -71,6 +71,9 @@ class Checks(TwoClusters):
         self.assertIn("is open", self.refusal(*self.move, code=FALSE))
         self.conclave("namespace", "delete", "pay", *self.there)
         shell.call(self.source, "kv/put", key=shell.encoded("pay/large"), value=shell.encoded("v" * 1_200_000))
+        self.conclave("namespace", "create", "pay", "--closed", "--quota", "1MiB", *self.there)
+        self.assertIn("its quota at the destination", self.refusal(*self.move, code=FALSE))
+        self.conclave("namespace", "delete", "pay", *self.there)
         self.conclave("setting", "quota", "1MiB", *self.there)
         self.assertIn("does not fit", self.refusal(*self.move, code=FALSE))
         lease = shell.call(self.source, "lease/grant", TTL=3600)["ID"]

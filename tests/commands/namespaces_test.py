@@ -29,6 +29,14 @@ class Namespaces(shell.Shell):
         for verb in (["get"], ["delete"], ["set", "--open"]):
             self.assertIn("there is no namespace pay", self.refusal("namespace", *verb, "pay", code=FALSE))
 
+    def test_permissions_left_from_a_deleted_namespace_are_warned_of(self):
+        self.start_cluster()
+        self.create("old")
+        self.conclave("namespace", "delete", "old")
+        self.assertIn("the role old existed already", self.refusal("namespace", "create", "old", "--prefix", "elsewhere/", code=0))
+        self.assertIn("the role old may also use keys below old/", self.refusal("namespace", "create", "new", "--prefix", "old/", code=0))
+        self.assertNotIn("warning", self.refusal("namespace", "create", "old0", code=0))
+
     def test_a_user_sees_only_its_namespace_and_is_told_when_it_is_closed(self):
         self.start_cluster()
         self.create("pay")

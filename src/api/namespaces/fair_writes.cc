@@ -46,6 +46,12 @@ bool FairWrites::may_hold(const WriteLine& line) const {
 
 void FairWrites::write(Instant now, uint64_t request_id, const Charge& charge, const keyspace::CommandHeader& header,
                        ByteView body) {
+  if (charge.kind == WriteKind::kOrdinary && charge.account->line(charge.kind).rate.opens_at() > now + kRateWaitMax) {
+    // Waiting in vain would only hide the cause from a client with a short timeout.
+    const ErrorId refusal = charge.account->refuse(now, ErrorId::kNamespaceWriteRate);
+    return write(now, request_id, {.account = charge.account, .kind = WriteKind::kRefused, .refusal = refusal}, header,
+                 body);
+  }
   const WriteLine& line =
       admitted_.emplace(request_id, Admitted{.charge = charge, .cost = body.size() + kWriteOverheadBytes})
           .first->second.line();

@@ -89,6 +89,7 @@ TEST_F(NamespaceLimitsTest, AWriteWaitsForTheRateAndIsThenRefused) {
   cluster_.advance(2100ms);
   EXPECT_EQ(second->outcome(), "OK");
   EXPECT_EQ(third->outcome(), kTooManyRequests);
+  EXPECT_EQ(open_session("ann", 5), "OVERLOADED") << "it would wait in vain";
   limit_ann("written_bytes_per_second: 0");
   call_expecting_ok("ann", kPut, put_of("a/3"));
 }

@@ -217,8 +217,15 @@ Outcome<> Move::check_destination(const MoveMarker& arrival) {
   return check_room(there);
 }
 
-// Root is exempt from the namespace's quota, but not from the cluster's.
+// Root is exempt from the namespace's quota, but the team would arrive unable to write.
 Outcome<> Move::check_room(const std::optional<Space>& there) {
+  if (const uint64_t own = there ? there->limits().stored_bytes() : 0;
+      own != 0 && own < space_.usage().stored_bytes()) {
+    return failed(kNegativeResult,
+                  fmt::format("the namespace has {}, but its quota at the destination is {}",
+                              describe_size(space_.usage().stored_bytes()), describe_size(own)),
+                  fmt::format("Raise it there with `conclave namespace set {} --quota SIZE`.", name_));
+  }
   ASSIGN_OR_RETURN(const auto status,
                    destination_->call<v1::StatusResponse>("/conclave.v1.Cluster/Status", v1::StatusRequest()));
   const uint64_t needed = status.usage().memory_bytes() + space_.usage().stored_bytes();

@@ -11,6 +11,7 @@
 #include "cli/framework/confirmation.h"
 #include "cli/namespace/limits.h"
 #include "cli/namespace/move_marker.h"
+#include "cli/namespace/other_access.h"
 #include "cli/namespace/report.h"
 
 namespace conclave::cli {
@@ -47,6 +48,10 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
                    cluster.write<v1::NamespaceDescription>("/conclave.v1.Namespaces/Create", request));
   print_result(fmt::format("created namespace {0} with the prefix {1} and the role {0}", space.name(), space.prefix()),
                space);
+  std::fflush(stdout);
+  // The namespace exists, so a failure here must not make the command fail.
+  for (const std::string& warning : describe_other_access(cluster, space).value_or(std::vector<std::string>()))
+    print_progress(escape_controls(warning));
   return {};
 }
 
