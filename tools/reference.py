@@ -50,8 +50,8 @@ def configuration(conclave: str) -> str:
         "These are the settings of `conclave start`. The key `client_listen` of the TOML file is also the flag `--client-listen` and the\n"
         "variable `CONCLAVE_CLIENT_LISTEN`. Flags override the environment, which overrides the file that `--config` names.",
         table(["key", "default", "meaning"], rows),
-        "The quota, the election timeout, clock-lease reads and the hold on the feature level apply to the whole cluster. `conclave settings` shows them, and\n"
-        "`conclave setting` changes them.")
+        "The quota, the election timeout, clock-lease reads and the hold on the feature level apply to the whole cluster.\n"
+        "`conclave settings` shows them, and `conclave setting` changes them.")
 
 
 def leader_metrics(conclave: str) -> str:

@@ -69,4 +69,4 @@ class Regions(machines.Network):
         added = json.loads(self.run("member", "add", f"far={address('far')}:2380", "--replica", "--zone", "west", "-o", "json"))
         words = added["start"].split()
         self.machines["far"].start(*words[words.index("--join"):words.index("--data")], "--zone", "west", "--client-listen", "0.0.0.0:2379")
-        cluster.wait_until("the standby serves", lambda: self.machines["far"].conclave("kv", "put", "standby", "serves").returncode == 0, 60)
+        cluster.wait_until("it serves", lambda: self.machines["far"].conclave("kv", "put", "standby", "serves").returncode == 0, 60)

@@ -65,8 +65,8 @@ class Zones(unittest.TestCase):
 
     def test_clients_leave_a_frozen_leader_long_before_their_timeouts(self):
         self.regions.run("kv", "put", "key", "value")
-        readers = [self.client("client", sys.executable, "-c", PYTHON_READER, regions.HERE.parents[1] / "clients/python/src", endpoints(*VOTERS))
-                   for _ in range(6)]
+        library = regions.HERE.parents[1] / "clients/python/src"
+        readers = [self.client("client", sys.executable, "-c", PYTHON_READER, library, endpoints(*VOTERS)) for _ in range(6)]
 
         def read():
             for reader in readers:
@@ -106,7 +106,7 @@ class Zones(unittest.TestCase):
         subprocess.run([OPTIONS.conclave, "recover", "apply", "--from", old, "--name", "far", "--data", far.data, "--join", join],
                        capture_output=True, timeout=60, check=True)
         far.start("--join", join, "--client-listen", "0.0.0.0:2379")
-        self.assertEqual(self.regions.run("kv", "get", "greeting", "-o", "value", "--timeout", "30s", at=["far"], machine="far").strip(), "hello")
+        self.assertEqual(far.conclave("kv", "get", "greeting", "-o", "value", "--timeout", "30s").stdout.strip(), "hello")
         self.assertGreater(self.hold("job", ["far"], "far").token, holder.token)
 
 
