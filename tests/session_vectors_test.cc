@@ -1,16 +1,19 @@
 // Runs the conformance vectors (clients/conformance/README.md) on the C++ session core, which is their referee.
+#include <algorithm>
 #include <deque>
 #include <filesystem>
 #include <fstream>
 #include <map>
 #include <set>
 #include <sstream>
+#include <utility>
 
 #include <fmt/format.h>
 #include <google/protobuf/struct.pb.h>
 #include <google/protobuf/util/json_util.h>
 #include <gtest/gtest.h>
 
+#include "client/core/owned_items.h"
 #include "client/core/session_core.h"
 
 namespace conclave::client {
@@ -65,6 +68,11 @@ class Player {
     OperationId id = 0;
     HeldClaim claim;
   };
+  struct Return {
+    std::string source;
+    std::string item;
+    int64_t token = 0;
+  };
 
   void call(const Fields& step, const std::string& suffix) {
     const std::string& kind = step.at("call").string_value();
@@ -79,6 +87,15 @@ class Player {
       id = core_.campaign(now_, name, "", 0);
     } else if (kind == "join") {
       id = core_.join(now_, name, step.at("member").string_value(), "", false);
+    } else if (kind == "serve") {
+      v1::Serve serve;
+      serve.set_pool(name);
+      serve.set_worker(step.at("member").string_value());
+      id = core_.serve(now_, serve);
+    } else if (step.contains("token")) {
+      id = give_up(kind, {name, step.at("item").string_value(), static_cast<int64_t>(step.at("token").number_value())});
+    } else if (kind == "consume" || kind == "enqueue") {
+      id = submit(kind);
     } else if (kind == "release") {
       id = release(calls_.at(of));
     } else if (kind == "cancel") {
@@ -91,8 +108,24 @@ class Player {
     calls_[labels_[id]] = {.kind = kind, .id = id};
   }
 
+  OperationId submit(const std::string& kind) {
+    v1::SessionRequest request;
+    v1::SessionRequest::GetReflection()->MutableMessage(&request,
+                                                        v1::SessionRequest::descriptor()->FindFieldByName(kind));
+    return core_.submit_queue_request(now_, request);
+  }
+
+  OperationId give_up(const std::string& kind, const Return& what) {
+    owned_[what.source].begin_return(what.item, what.token);
+    const OperationId id =
+        kind == "give_back" ? core_.give_back(now_, what.source, what.item, what.token) : submit(kind);
+    returns_[id] = what;
+    return id;
+  }
+
   OperationId release(const Call& held) {
     const auto& [name, token] = held.claim;
+    if (held.kind == "serve") return core_.stop_serving(now_, name, token);
     if (held.kind == "join") return core_.leave(now_, name, token);
     return held.kind == "campaign" ? core_.resign(now_, name, token) : core_.release(now_, name, token);
   }
@@ -150,6 +183,10 @@ class Player {
         told.push_back(fmt::format("{} {}{}{}", label, to_string(ended->outcome), ended->reason.empty() ? "" : " ",
                                    ended->reason));
         if (!ended->claims.empty()) calls_.at(label).claim = ended->claims.front();
+        if (const auto found = returns_.find(ended->operation); found != returns_.end())
+          owned_[found->second.source].end_return(found->second.item, found->second.token);
+      } else if (const auto* updated = std::get_if<ItemsUpdated>(&event)) {
+        hear(updated->items.pool(), owned_[updated->items.pool()].apply_update(updated->items));
       } else if (const auto* lost = std::get_if<ClaimLost>(&event)) {
         const std::string reason = lost->by != 0 ? "REPLACED" : v1::Lost::Reason_Name(lost->reason);
         told.push_back(fmt::format("{} revoked {}", label_of(lost->name, lost->token), reason));
@@ -158,6 +195,32 @@ class Player {
       }
     }
     return told;
+  }
+
+  void hear(const std::string& source, const std::vector<OwnedItems::Change>& changes) {
+    using enum OwnedItems::Change::Kind;
+    static const std::map<OwnedItems::Change::Kind, std::string> kWords = {
+        {kAssigned, "assigned"}, {kRecalled, "wanted"}, {kLost, "lost"}};
+    for (const auto& [kind, item] : changes)
+      heard_.push_back(fmt::format("{}/{} {} {}", source, item.name, item.token, kWords.at(kind)));
+  }
+
+  Texts take_heard() {
+    if (core_.state() == SessionState::kExpired) {
+      for (auto& [source, items] : owned_) hear(source, items.lose_all());
+    }
+    std::ranges::sort(heard_);
+    return std::exchange(heard_, {});
+  }
+
+  [[nodiscard]] Texts owned() const {
+    Texts owned;
+    for (const auto& [source, items] : owned_) {
+      for (const auto& [name, item] : items.owned()) {
+        if (core_.is_safe(now_)) owned.push_back(fmt::format("{}/{} {}", source, name, item.token));
+      }
+    }
+    return owned;
   }
 
   [[nodiscard]] std::string label_of(const std::string& name, int64_t token) const {
@@ -177,10 +240,12 @@ class Player {
   }
 
   void check(const Fields& step) {
-    static const std::set<std::string> kInputs = {"at",      "call",  "as",     "of",    "name",    "member", "try",
-                                                  "wait_ms", "times", "answer", "error", "receive", "link"};
+    static const std::set<std::string> kInputs = {"at",     "call",    "as",      "of",    "name",
+                                                  "member", "try",     "wait_ms", "times", "answer",
+                                                  "error",  "receive", "link",    "item",  "token"};
     const Texts sent = take_sent();
     EXPECT_EQ(take_told(), texts_of(field(step, "told")));
+    EXPECT_EQ(take_heard(), texts_of(field(step, "items")));
     for (const auto& [name, expected] : step) {
       if (name == "sends") {
         EXPECT_EQ(sent, texts_of(expected));
@@ -192,12 +257,14 @@ class Player {
         EXPECT_EQ(core_.safe_until(), Instant(duration_of(expected)));
       } else if (name == "holds") {
         EXPECT_EQ(held(), texts_of(expected));
+      } else if (name == "owns") {
+        EXPECT_EQ(owned(), texts_of(expected));
       } else if (name == "session_ids") {
         EXPECT_EQ(session_ids_.size(), static_cast<size_t>(expected.number_value()));
       } else if (name == "needs_server") {
         EXPECT_EQ(core_.wants_stream(), expected.bool_value());
       } else {
-        EXPECT_TRUE(name == "told" || kInputs.contains(name)) << "unknown field " << name;
+        EXPECT_TRUE(name == "told" || name == "items" || kInputs.contains(name)) << "unknown field " << name;
       }
     }
   }
@@ -208,6 +275,9 @@ class Player {
   std::map<std::string, Call> calls_;
   std::map<OperationId, std::string> labels_;
   std::set<int64_t> session_ids_;
+  std::map<std::string, OwnedItems> owned_;  // by pool or queue
+  std::map<OperationId, Return> returns_;
+  Texts heard_;
 };
 
 TEST(SessionVectors, AllPass) {

@@ -1,6 +1,7 @@
 # The client library on real servers, and as it is installed.
 conclave_test(client_administration_test SOURCES access_test.cc administration_test.cc group_test.cc periodic_test.cc pool_test.cc queue_test.cc DEPENDS conclave_client conclave_server)
 conclave_binary(client_holder SOURCES holder.cc DEPENDS conclave_client)
+conclave_binary(client_conformance_driver SOURCES conformance_driver.cc DEPENDS conclave_client)
 conclave_binary(client_each_call SOURCES each_call.cc DEPENDS conclave_client)
 conclave_binary(client_pool_service SOURCES pool_service.cc DEPENDS conclave_client)
 add_test(NAME client.pool_service

@@ -6,11 +6,12 @@ import math
 import pytest
 from support import ROOT
 
-from conclave._operations import ClaimLost, Ended, Stage
+from conclave._assignments import AssignmentId, Assignments
+from conclave._operations import ClaimLost, Ended, ItemsUpdated, Stage
 from conclave._session_core import SessionCore
 
 VECTORS = [vector for path in sorted((ROOT / "clients/conformance").rglob("*.json")) for vector in json.loads(path.read_text())]
-INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link"}
+INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token"}
 assert len(VECTORS) >= 40
 
 
@@ -21,6 +22,9 @@ class Player:
         self.core.attach(self.now)
         self.calls = {}
         self.renewals = []
+        self.assignments = Assignments()
+        self.running = set()
+        self.returning = {}
 
     def play(self, step):
         if "at" in step:
@@ -47,6 +51,13 @@ class Player:
             operations.cancel(self.now, self.calls[step["of"]])
         elif kind == "release":
             self.calls[step["as"]] = operations.release(self.calls[step["of"]])
+        elif kind == "serve":
+            self.calls[step["as"]] = operations.claim(kind, {"pool": step["name"]}, (step["name"] + ".workers", step["member"]))
+        elif kind in ("consume", "enqueue", "give_back", "done", "failed"):
+            operation = self.calls[step["as"]] = operations.submit(kind, {})
+            if "token" in step:
+                self.returning[operation] = AssignmentId(step["name"], step["item"], step["token"])
+                self.running.remove(self.returning[operation])
         else:
             name, deadline = (step["name"] + suffix, step.get("member", "")), self.now + step.get("wait_ms", math.inf) / 1000
             self.calls[step["as"] + suffix] = operations.claim(kind, {"try": step.get("try")}, name, deadline)
@@ -77,15 +88,33 @@ class Player:
             return f"{label} {event.outcome} {event.reason}".strip()
         return f"{label} revoked {event.reason}" if isinstance(event, ClaimLost) else f"{label} wanted"
 
+    def follow_items(self):
+        """Does what a worker does with the core's events, and returns what its functions hear."""
+        heard = []
+        for event in self.core.events:
+            if isinstance(event, Ended) and event.outcome == "done" and event.operation in self.returning:
+                self.assignments.on_returned(self.returning[event.operation], int(event.answer["revision"]))
+            elif isinstance(event, ItemsUpdated):
+                changes = self.assignments.apply(event)
+                self.running.update(changes.assigned)
+                heard += [(each, what) for what in ("assigned", "wanted", "lost") for each in self.running & set(getattr(changes, what))]
+                self.running.difference_update(changes.lost)
+        if self.core.has_ended:
+            heard += [(each, "lost") for each in self.running]
+            self.running.clear()
+        return sorted(f"{each.source}/{each.name} {each.token} {what}" for each, what in heard)
+
     def observe(self):
         core = self.core
         sent = [f"{each.kind} {each.sequence or each.body.get('incarnation', '')}".strip() for each in core.take_requests(self.now)]
         self.renewals += [self.now] * sent.count("keep_alive")
-        told = [self.describe(event) for event in core.events]
+        told = [self.describe(event) for event in core.events if not isinstance(event, ItemsUpdated)]
+        items = self.follow_items()
+        owns = sorted(f"{each.source}/{each.name} {each.token}" for each in self.running if core.state == "safe")
         core.events.clear()
         holds = [f"{label} {each.token}" for label, each in sorted(self.calls.items()) if each.stage is Stage.HELD and core.state == "safe"]
         return {"sends": sent, "sends_count": len(sent), "told": told, "state": core.state, "safe_until": core.safe_until * 1000,
-                "holds": holds, "session_ids": core.id, "needs_server": core.needs_server}
+                "holds": holds, "items": items, "owns": owns, "session_ids": core.id, "needs_server": core.needs_server}
 
 
 @pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["name"])
@@ -93,6 +122,6 @@ def test_vector(vector):
     player = Player(vector["ttl_ms"] / 1000)
     for step in vector["steps"]:
         player.play(step)
-        expected = {"told": []} | {name: value for name, value in step.items() if name not in INPUTS}
+        expected = {"told": [], "items": []} | {name: value for name, value in step.items() if name not in INPUTS}
         observed = player.observe()
         assert {name: observed[name] for name in expected} == expected, step

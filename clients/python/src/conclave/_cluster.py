@@ -227,7 +227,9 @@ class Cluster:
         cluster = await self._choice.header_for(pool.endpoint)
         connection = await pool.take()
         try:
-            status, response = await connection.post(path, request, token, timeout, cluster)
+            # A server waits longer for a leader than an attempt lasts, and so would seem silent. Only the calls of an open session
+            # let it wait, because a refusal would move the whole session.
+            status, response = await connection.post(path, request, token, timeout, cluster, requires_leader="identity" not in request)
         except BaseException:
             connection.close()
             raise

@@ -79,12 +79,13 @@ class Connection:
     def close(self) -> None:
         self._transport.abort()
 
-    async def post(self, path: str, request: Message, token: str, timeout: float = math.inf, cluster: str = "") -> tuple[int, Message]:
-        """Returns the response's status and message."""
+    async def post(self, path: str, request: Message, token: str, timeout: float = math.inf, cluster: str = "",
+                   requires_leader: bool = False) -> tuple[int, Message]:
+        """Returns the response's status and message. With `requires_leader`, a server without a leader refuses at once."""
         self._deadline = now() + timeout
         self._alarm.ring_by(self._deadline)
         try:
-            head = await self._send(path, request, token, cluster)
+            head = await self._send(path, request, token, cluster, requires_leader)
             message = _parse_body(head.status, await self._read_body(head))
         except _READ_ERRORS as error:
             raise NoAnswer(describe(error)) from error
@@ -116,12 +117,13 @@ class Connection:
         else:
             self._alarm.ring_by(self._deadline)
 
-    async def _send(self, path: str, request: Message, token: str, cluster: str) -> Head:
+    async def _send(self, path: str, request: Message, token: str, cluster: str, requires_leader: bool = False) -> Head:
         self._used_at = now()
         body = json.dumps(request)
         authorization = f"Authorization: {token}\r\n" if token else ""
         cluster_header = f"Conclave-Cluster: {cluster}\r\n" if cluster else ""
-        self._transport.write(f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{authorization}{cluster_header}"
+        leader_header = "Grpc-Metadata-Hasleader: true\r\n" if requires_leader else ""
+        self._transport.write(f"POST {path} HTTP/1.1\r\nHost: {self._host}\r\n{authorization}{cluster_header}{leader_header}"
                               f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
         return _parse_head(await self._reader.readuntil(b"\r\n\r\n"))
 

@@ -1,0 +1,132 @@
+"""Exclusive locks under faults of clients, servers and the network."""
+import itertools
+import signal
+import time
+
+from proxy import Proxy
+from scenario import SHORT_TTL, Scenario, wait_until
+
+
+class Faults(Scenario):
+    NODES = 3
+
+    def line_up(self, holder, waiter):
+        holder.lock()
+        holder.expect("granted")
+        waiter.lock(times=1)
+        self.wait_for_claims(2)
+        return holder, waiter
+
+    @staticmethod
+    def pause(driver, seconds, meanwhile):
+        driver.signal(signal.SIGSTOP)
+        until = time.monotonic() + seconds
+        meanwhile()
+        wait_until("the pause is over", lambda: time.monotonic() > until)
+        driver.signal(signal.SIGCONT)
+
+    def test_a_holder_is_paused_for_two_ttls(self):
+        holder, waiter = self.line_up(self.driver(ttl=SHORT_TTL), self.driver())
+        self.pause(holder, 2 * SHORT_TTL, lambda: waiter.expect("granted"))
+        self.assertIn(holder.expect("ended")["reason"], ("IN_JEOPARDY", "SESSION_EXPIRED"))
+        holder.lock(times=1)
+        self.assertEqual(holder.expect("ended", 2)["reason"], "")
+
+    def test_a_waiter_is_granted_the_lock_while_it_is_paused(self):
+        holder, waiter = self.line_up(self.driver(), self.driver(ttl=SHORT_TTL))
+
+        def pass_the_lock_and_take_it_back():
+            holder.unlock()
+            holder.lock(times=1)
+            holder.expect("ended", 2)
+
+        self.pause(waiter, 2 * SHORT_TTL, pass_the_lock_and_take_it_back)
+        # A waiter that had not yet read the answer to its claim may start over, with a higher token.
+        wait_until("the wait ends", lambda: waiter.events("not_acquired") or waiter.events("ended"))
+
+    def test_a_holder_is_cut_off(self):
+        proxy = self.enterContext(Proxy(self.cluster.servers[:1]))
+        holder, waiter = self.line_up(self.driver(ttl=SHORT_TTL, endpoints=proxy.endpoint), self.driver())
+        proxy.silence()
+        lost = holder.expect("ended")
+        self.assertEqual(lost["reason"], "IN_JEOPARDY")
+        self.assertGreaterEqual(waiter.expect("ended")["granted_at"] - lost["believed_until"], SHORT_TTL / 5)
+        proxy.heal()
+        holder.lock(times=1)
+        self.assertEqual(holder.expect("ended", 2)["reason"], "")
+
+    def test_holder_and_waiter_survive_the_death_of_each_server(self):
+        holder, waiter = self.line_up(self.driver(), self.driver())
+        place = int(self.claims()[1]["token"])
+        for server in self.cluster.servers:
+            server.kill()
+            server.start()
+            self.cluster.wait_healthy()
+        holder.unlock()
+        self.assertEqual(holder.expect("ended")["reason"], "")
+        self.assertEqual(waiter.expect("ended")["token"], place)
+
+    def test_the_leader_is_killed_during_a_thousand_grants(self):
+        drivers = [self.driver() for _ in range(4)]
+        for turn in range(2):
+            leader = self.cluster.leader()
+            for driver in drivers:
+                driver.lock(times=125)
+            drivers[0].expect("ended", 125 * turn + 10)
+            leader.kill()
+            for driver in drivers:
+                driver.expect("ended", 125 * (turn + 1))
+            leader.start()
+            self.cluster.wait_healthy()
+        self.assertEqual({hold["reason"] for driver in drivers for hold in driver.events("ended")}, {""})
+
+    def test_the_connection_is_cut_at_every_step(self):
+        rival = self.driver()
+        for step in itertools.count(1):
+            with Proxy(self.cluster.servers[:1], cut_at=step) as proxy:
+                victim = self.driver(ttl=10, endpoints=proxy.endpoint)
+                victim.lock(times=1)
+                victim.expect("ended")
+                rival.lock()
+                rival.expect("granted", step)
+                victim.lock(wait_ms=50)
+                victim.expect("not_acquired")
+                self.wait_for_claims(1)
+                victim.lock(times=1)
+                self.wait_for_claims(2)
+                rival.unlock()
+                victim.expect("ended", 2)
+                self.assertEqual([hold["reason"] for hold in victim.events("ended")], ["", ""], f"step {step}")
+                proxy.deliver_lost_request()
+                self.finish(victim)
+            if proxy.steps < step:
+                break
+        self.assertGreater(step, 20)
+
+    def test_a_release_is_forced(self):
+        holder, waiter = self.line_up(self.driver(), self.driver())
+        self.ask("lock/force_release", name=self.name, token=holder.expect("granted")["token"], reason="a test")
+        self.assertEqual(holder.expect("ended")["reason"], "WANTED")
+        waiter.expect("ended")
+
+    def test_a_release_is_forced_without_notice(self):
+        # There is no waiter, because its grant would race with the news of the loss. Only the token protects against that.
+        holder = self.driver()
+        holder.lock()
+        self.ask("lock/force_release", name=self.name, token=holder.expect("granted")["token"], reason="a test", now=True)
+        self.assertEqual(holder.expect("ended")["reason"], "FORCED")
+
+    def test_fifty_threads_want_one_name(self):
+        drivers = [self.driver(), self.driver()]
+        for driver in drivers * 50:
+            driver.lock(times=5)
+        for driver in drivers:
+            driver.expect("ended", 250)
+
+    def test_a_load_balancer_spreads_the_connections(self):
+        proxy = self.enterContext(Proxy(self.cluster.servers))
+        drivers = [self.driver(endpoints=proxy.endpoint) for _ in range(3)]
+        for driver in drivers:
+            driver.lock(times=50)
+        for driver in drivers:
+            driver.expect("ended", 50)

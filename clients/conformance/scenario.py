@@ -1,0 +1,204 @@
+"""What the runner's tests share: drivers, the operator's view of the cluster, and the judge of who held what and when."""
+import base64
+import collections
+import itertools
+import json
+import pathlib
+import shlex
+import subprocess
+import sys
+import unittest
+import urllib.error
+import urllib.request
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests/client"))
+import programs  # noqa: E402
+import suite  # noqa: E402
+from programs import cluster  # noqa: E402
+
+# The TTL of sessions that a test lets expire, in seconds.
+SHORT_TTL = 5
+PASSWORD = "pässword of app"
+
+
+def wait_until(what, condition):
+    return cluster.wait_until(what, condition, programs.LIMIT, 0.005)
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def violations(holds, at_once=1):
+    """Returns the holds of one name that reuse a token, or that began while `at_once` with lower tokens could still be believed in."""
+    found, believed = [], []
+    ordered = sorted(holds, key=lambda hold: hold["token"])
+    for hold in ordered:
+        if sum(until >= hold["granted_at"] for until in believed) >= at_once:
+            found.append(hold)
+        believed.append(hold["believed_until"])
+    return found + [later for earlier, later in itertools.pairwise(ordered) if earlier["token"] == later["token"]]
+
+
+class Judge(unittest.TestCase):
+    def test_it_finds_overlaps_and_tokens_that_do_not_grow(self):
+        first = {"token": 5, "granted_at": 1, "believed_until": 3}
+        self.assertFalse(violations([first, {"token": 6, "granted_at": 4, "believed_until": 5}]))
+        for token, granted_at in ((6, 2), (5, 4), (4, 4)):
+            self.assertTrue(violations([first, {"token": token, "granted_at": granted_at, "believed_until": 5}]))
+
+    def test_it_counts_holders(self):
+        holds = [{"token": token, "granted_at": token, "believed_until": 9} for token in (1, 2, 3)]
+        self.assertFalse(violations(holds, at_once=3))
+        self.assertEqual(violations(holds, at_once=2), holds[2:])
+
+
+class Driver(programs.Program):
+    def __init__(self, test, endpoints, ttl, timeout, password):
+        login = ["env", "CONCLAVE_USER=app", f"CONCLAVE_PASSWORD={password}"] if password else []
+        super().__init__(test, *login, *shlex.split(suite.OPTIONS.driver), endpoints, ttl * 1000, timeout * 1000)
+        self._default_name = test.name
+        self._lines_read = 0
+        self._events = collections.defaultdict(list)
+
+    def do(self, command, **fields):
+        self.say(json.dumps({"do": command, "name": self._default_name, **fields}))
+
+    def lock(self, **options):
+        self.do("lock", **options)
+
+    def unlock(self):
+        self.say(json.dumps({"do": "unlock"}))
+
+    def drain(self):
+        self.say(json.dumps({"do": "drain"}))
+
+    def events(self, kind, name=None):
+        for line in self.lines[self._lines_read:]:
+            self._lines_read += 1
+            # Other lines are the library's log.
+            if line.startswith("{"):
+                event = json.loads(line)
+                self._events[event["event"]].append(event)
+        return [event for event in self._events[kind] if name in (None, event["name"])]
+
+    def holding(self):
+        """Returns the names that it holds now."""
+        ended = {(hold["name"], hold["token"]) for hold in self.events("ended")}
+        return {hold["name"] for hold in self.events("granted") if (hold["name"], hold["token"]) not in ended}
+
+    def expect(self, kind, count=1, name=None):
+        try:
+            return wait_until(f"{count} times {kind}", lambda: self.events(kind, name)[count - 1:])[0]
+        except cluster.Timeout as error:
+            raise AssertionError(f"{error}; the driver's last lines: {self.lines[-10:]}") from None
+
+    def answer_to(self, command, **fields):
+        """Returns the first event that ends a command, while no other is running."""
+        kinds = ("ended", "enqueued", "failed", "leader", "not_acquired", "stored")
+        before = {kind: len(self.events(kind)) for kind in kinds}
+        self.do(command, **fields)
+        return wait_until(f"an answer to {command}", lambda: [event for kind in kinds for event in self.events(kind)[before[kind]:]])[0]
+
+
+class Scenario(suite.Clustered, unittest.TestCase):
+    def setUp(self):
+        self.name = self.id().rpartition(".")[2]
+        self.drivers = []
+        self.headers = {}
+        # How many may believe at one time that they hold a name. An operator who ends a session gives its client no notice.
+        self.at_once = 1
+
+    def tearDown(self):
+        for driver in self.drivers:
+            self.finish(driver)
+        holds = [hold for driver in self.drivers for hold in driver.events("ended")]
+        self.assertEqual(len(holds), sum(len(driver.events("granted")) for driver in self.drivers))
+        for name in {hold["name"] for hold in holds}:
+            self.assertEqual(violations([hold for hold in holds if hold["name"] == name], self.at_once), [])
+        wait_until("no session is left", lambda: not self.ask("session/list"))
+
+    def finish(self, driver):
+        # This comes before the driver exits, because the end of its session would hide a forgotten claim.
+        self.wait_for_claims(0)
+        driver.process.stdin.close()
+        self.assertEqual(driver.end(), 0, driver.lines[-10:])
+
+    def driver(self, ttl=30, endpoints=None, timeout=30, password=None):
+        self.drivers.append(Driver(self, endpoints or self.cluster.endpoints, ttl, timeout, password))
+        return self.drivers[-1]
+
+    def own_cluster(self, nodes=1):
+        """Replaces the class's cluster for one test."""
+        servers = cluster.make(suite.OPTIONS, nodes)
+        if nodes == 1:
+            servers.servers[0].peer_port = 0  # On a known port, a new server would first listen for an earlier cluster.
+        self.cluster = self.enterContext(servers)
+        self.wait_for_features()
+
+    def wait_for_features(self):
+        """A new cluster takes a moment to raise its feature level."""
+        self.insist("queue/create", name="features", settings={"attempts": 2})
+
+    def ask(self, path, **request):
+        server = next(server for server in self.cluster.servers if server.running())
+        url = f"http://{server.endpoint}{path if path.startswith('/') else '/v1/' + path}"
+        try:
+            with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), self.headers),
+                                        timeout=programs.LIMIT) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            with error:
+                raise OSError(f"{path}: {error.read()}") from None
+
+    def insist(self, path, **request):
+        return wait_until(path, lambda: [self.ask(path, **request)])[0]
+
+    def conclave(self, *arguments):
+        subprocess.run([suite.OPTIONS.conclave, *map(str, arguments)], check=True, timeout=programs.LIMIT, capture_output=True)
+
+    def put(self, key, value=""):
+        self.ask("/v3/kv/put", key=encode(key), value=encode(value))
+
+    def exists(self, key):
+        return "kvs" in self.ask("/v3/kv/range", key=encode(key))
+
+    def claims(self):
+        lock = self.ask("lock/describe", name=self.name)
+        return (lock.get("holders") or ([lock["owner"]] if "owner" in lock else [])) + lock.get("waiters", [])
+
+    def wait_for_claims(self, count):
+        wait_until(f"the lock has {count} claims", lambda: len(self.claims()) == count)
+
+    def members(self, group):
+        return {member["name"]: member for member in self.ask("group/view", group=group).get("members", ())}
+
+    def tasks(self, queue):
+        return {task["task"]: task for task in self.ask("queue/tasks", queue=queue).get("tasks", ())}
+
+    def restart_leader(self):
+        leader = self.cluster.leader()
+        leader.kill()
+        leader.start()
+        self.cluster.wait_healthy()
+
+    def enable_access_control(self):
+        """The user app may use all keys except those from "z" on."""
+        self.ask("/v3/auth/role/add", name="app")
+        self.ask("/v3/auth/role/grant", name="app", perm={"permType": "READWRITE", "key": encode("a"), "range_end": encode("z")})
+        self.ask("/v3/auth/user/add", name="app", password=PASSWORD)
+        self.ask("/v3/auth/user/grant", user="app", role="app")
+        self.ask("auth/init", password="the password of root")
+        self.headers = {"Authorization": self.ask("/v3/auth/authenticate", name="root", password="the password of root")["token"]}
+
+
+class IsolatedScenario(Scenario):
+    """Each test calls own_cluster(), because it changes the whole cluster."""
+
+    @classmethod
+    def setUpClass(cls):
+        pass
+
+    @classmethod
+    def tearDownClass(cls):
+        pass

@@ -1,0 +1,353 @@
+// The driver for clients/conformance/runner.py: client_conformance_driver ENDPOINTS TTL_MS TIMEOUT_MS
+//
+// The library leaves sessions and threads to the application. So this program replaces a session that has ended, stops
+// its work a fifth of the TTL early, and joins a group again.
+#include <array>
+#include <cstdio>
+#include <cstdlib>
+#include <iostream>
+#include <list>
+#include <map>
+#include <mutex>
+#include <set>
+#include <thread>
+#include <utility>
+
+#include <nlohmann/json.hpp>
+
+#include "conclave/client.h"
+
+namespace conclave::client {
+namespace {
+
+using nlohmann::json;
+using std::chrono::milliseconds;
+using Clock = std::chrono::steady_clock;
+using SharedSession = std::shared_ptr<Session>;
+using Check = std::function<std::string()>;  // returns why the work must stop, or nothing
+
+constexpr milliseconds kStep{1};
+
+double seconds_now() {
+  return std::chrono::duration<double>(Clock::now().time_since_epoch()).count();
+}
+
+void tell(const char* event, const std::string& name, json fields = json::object()) {
+  fields["event"] = event;
+  fields["name"] = name;
+  const std::string line = fields.dump() + "\n";
+  if (std::fputs(line.c_str(), stdout) < 0 || std::fflush(stdout) != 0) std::abort();
+}
+
+void tell_failure(const std::string& name, const Error& error) {
+  using enum ErrorKind;
+  static const std::map<ErrorKind, std::string> kKinds = {{kRejected, "rejected"},
+                                                          {kNotApplied, "not_applied"},
+                                                          {kOutcomeUnknown, "unknown"},
+                                                          {kLost, "lost"},
+                                                          {kCancelled, "not_applied"}};
+  tell("failed", name, {{"kind", kKinds.at(error.kind)}, {"reason", error.reason}});
+}
+
+// Returns why the work had to stop, or nothing if `is_over` ended it.
+std::string hold(const std::string& name, json grant, const Check& check, const std::function<bool()>& is_over) {
+  grant["granted_at"] = grant["believed_until"] = seconds_now();
+  tell("granted", name, grant);
+  std::string reason;
+  for (;; std::this_thread::sleep_for(kStep)) {
+    const double asked_at = seconds_now();
+    if (reason = check(); !reason.empty()) break;
+    grant["believed_until"] = asked_at;
+    if (is_over()) break;
+  }
+  grant["reason"] = reason;
+  tell("ended", name, grant);
+  return reason;
+}
+
+class Driver {
+ public:
+  Driver(Client client, milliseconds ttl) : client_(std::move(client)), ttl_(ttl) {}
+
+  void read_commands() {
+    std::list<std::jthread> threads;
+    for (std::string line; std::getline(std::cin, line);) {
+      const json command = json::parse(line);
+      if (command.at("do") == "unlock") {
+        ++unlocks_;
+      } else if (command.at("do") == "drain") {
+        is_draining_ = true;
+      } else {
+        threads.emplace_back([this, command, is_unlocked = until_unlock()] { run(command, is_unlocked); });
+      }
+    }
+    closing_.request_stop();
+  }
+
+ private:
+  using IsOver = std::function<bool()>;
+
+  IsOver until_unlock() {
+    return [this, before = unlocks_.load()] { return unlocks_ > before || closing_.stop_requested(); };
+  }
+
+  void run(const json& command, const IsOver& is_unlocked) {
+    const std::string what = command.at("do");
+    const std::string name = command.at("name");
+    std::expected<void, Error> done;
+    if (what == "lock") done = lock(name, command, is_unlocked);
+    if (what == "elect") done = elect(name, command, is_unlocked);
+    if (what == "join") done = join(name, command, is_unlocked);
+    if (what == "watch") watch(name);
+    if (what == "serve") done = serve(name, command);
+    if (what == "work") done = work(name, command);
+    if (what == "leader") {
+      done = client_.leader(name).transform(
+          [&](const Leader& leader) { tell("leader", name, {{"token", leader.token}, {"value", leader.value}}); });
+    }
+    if (what == "enqueue") done = enqueue(name, command);
+    if (what == "put")
+      done = client_.kv().put(name, command.value("value", "")).transform([&](int64_t) { tell("stored", name); });
+    if (!done && done.error().kind != ErrorKind::kCancelled) tell_failure(name, done.error());
+  }
+
+  // ---- Sessions ----
+
+  SessionOptions session_options() {
+    return {.ttl = ttl_, .on_release_wanted = [this](const std::string&, int64_t token, const std::string&) {
+              const std::scoped_lock guard(wanted_mutex_);
+              wanted_.insert(token);
+            }};
+  }
+
+  std::expected<SharedSession, Error> new_session() {
+    return client_.open_session(session_options()).transform([](Session opened) {
+      return std::make_shared<Session>(std::move(opened));
+    });
+  }
+
+  std::expected<SharedSession, Error> common_session() {
+    const std::scoped_lock guard(session_mutex_);
+    if (session_ && session_->state() != State::kExpired) return session_;
+    return new_session().transform([&](const SharedSession& opened) { return session_ = opened; });
+  }
+
+  [[nodiscard]] bool is_in_jeopardy(BootClock::time_point deadline) const {
+    return BootClock::now() >= deadline - ttl_ / 5;
+  }
+
+  Check check_of(const Held& held) {
+    return [this, &held]() -> std::string {
+      if (const auto still = held.wait_held(milliseconds(0)); !still) return still.error().reason;
+      if (is_in_jeopardy(held.deadline())) return "IN_JEOPARDY";
+      const std::scoped_lock guard(wanted_mutex_);
+      return wanted_.contains(held.token()) ? "WANTED" : "";
+    };
+  }
+
+  // ---- Locks, elections and groups ----
+
+  std::expected<Hold, Error> acquire(const std::string& name, const json& command, SharedSession& session) {
+    const LockOptions options{.timeout = milliseconds(command.value("wait_ms", 0)),
+                              .cancel = closing_.get_token(),
+                              .at_once = command.value("shared", false) ? kShared : command.value("at_once", 1U)};
+    for (;;) {
+      // A session takes one slot at most.
+      const auto opened = options.at_once == 1 ? common_session() : new_session();
+      if (!opened) return std::unexpected(opened.error());
+      session = *opened;
+      auto held = command.value("wait_ms", -1) == 0 ? session->try_lock(name, options) : session->lock(name, options);
+      if (held || command.contains("wait_ms") || session->state() != State::kExpired ||
+          held.error().kind == ErrorKind::kRejected)
+        return held;
+    }
+  }
+
+  std::expected<void, Error> lock(const std::string& name, const json& command, const IsOver& is_unlocked) {
+    for (int round = 0; round < command.value("times", 1); ++round) {
+      SharedSession session;
+      const auto held = acquire(name, command, session);
+      if (!held && held.error().kind == ErrorKind::kRejected) return std::unexpected(held.error());
+      if (!held) {
+        tell("not_acquired", name, {{"reason", held.error().reason}});
+        continue;
+      }
+      hold(name, {{"token", held->token()}}, check_of(*held),
+           [&] { return command.contains("times") || is_unlocked(); });
+      if (!command.contains("then_put")) continue;
+      const std::string key = command.at("then_put");
+      const auto stored = client_.kv().commit(*held, {.puts = {{.key = key}}});
+      stored ? tell("stored", key) : tell_failure(key, stored.error());
+    }
+    return {};
+  }
+
+  std::expected<void, Error> elect(const std::string& name, const json& command, const IsOver& is_unlocked) {
+    const ElectOptions options{
+        .session = session_options(), .priority = command.value("priority", 0), .stop = closing_.get_token()};
+    return client_.elect(name, command.value("value", ""), options, [&](Term& term) {
+      return hold(name, {{"token", term.token()}}, check_of(term), is_unlocked).empty() ? Next::kEnd
+                                                                                        : Next::kCampaignAgain;
+    });
+  }
+
+  std::expected<void, Error> join(const std::string& name, const json& command, const IsOver& is_unlocked) {
+    for (bool has_joined = false; !is_unlocked();) {
+      const auto session = common_session();
+      if (!session) return std::unexpected(session.error());
+      // The wait for the name is limited, so that `unlock` can end it.
+      const JoinOptions options{.if_free = has_joined, .timeout = milliseconds(has_joined ? 1000 : 0)};
+      const auto membership = (*session)->join(name, command.at("member"), command.value("value", ""), options);
+      if (!membership && !has_joined) return std::unexpected(membership.error());
+      if (!std::exchange(has_joined, true)) tell("joined", name);
+      while (membership && !membership->stop_token().stop_requested() && !is_unlocked())
+        std::this_thread::sleep_for(kStep);
+    }
+    tell("left", name);
+    return {};
+  }
+
+  void watch(const std::string& name) {
+    json members = json::object();
+    const GroupWatch watching = client_.watch_group(name, [&](const GroupChange& change) {
+      if (change.whole) members.clear();
+      for (const Member& member : change.left) members.erase(member.name);
+      for (const Member& member : change.joined) members[member.name] = member.value;
+      for (const Member& member : change.changed) members[member.name] = member.value;
+      tell("view", name, {{"members", members}});
+    });
+    while (!closing_.stop_requested()) std::this_thread::sleep_for(kStep);
+  }
+
+  // ---- Pools and queues ----
+
+  // The items that the worker's callbacks have announced, and what they have said about them since.
+  struct Items {
+    std::mutex mutex;
+    std::vector<WorkItem> assigned;
+    std::map<std::pair<std::string, int64_t>, std::string> reasons;
+
+    void stop(const WorkItem& item, const char* reason) {
+      const std::scoped_lock guard(mutex);
+      reasons.try_emplace({item.name, item.token}, reason);
+    }
+  };
+
+  void keep(const std::string& pool, const WorkItem& item, Worker& worker, Items& items) {
+    const Check check = [&]() -> std::string {
+      if (closing_.stop_requested()) return "CLIENT_CLOSED";
+      const bool is_safe = worker.token_of(item.name) == item.token && !is_in_jeopardy(worker.deadline());
+      const std::scoped_lock guard(items.mutex);
+      const auto found = items.reasons.find({item.name, item.token});
+      if (found != items.reasons.end()) return found->second;
+      return is_safe ? "" : "IN_JEOPARDY";
+    };
+    hold(pool + "/" + item.name, {{"token", item.token}}, check, [] { return false; });
+    worker.give_back(item.name, item.token);
+  }
+
+  std::expected<void, Error> serve(const std::string& pool, const json& command) {
+    Items items;
+    auto worker = client_.serve(pool, {.name = command.value("worker", ""),
+                                       .ttl = ttl_,
+                                       .assigned =
+                                           [&](const WorkItem& item) {
+                                             const std::scoped_lock guard(items.mutex);
+                                             items.assigned.push_back(item);
+                                           },
+                                       .wanted =
+                                           [&](const WorkItem& item) {
+                                             items.stop(item, "WANTED");
+                                             return false;
+                                           },
+                                       .lost = [&](const WorkItem& item) { items.stop(item, "SESSION_EXPIRED"); }});
+    if (!worker) return std::unexpected(worker.error());
+    std::list<std::jthread> keepers;
+    for (; !closing_.stop_requested() && !(is_draining_ && worker->drain(milliseconds(100)));
+         std::this_thread::sleep_for(kStep)) {
+      const std::scoped_lock guard(items.mutex);
+      for (const WorkItem& item : std::exchange(items.assigned, {}))
+        keepers.emplace_back([&, item] { keep(pool, item, *worker, items); });
+    }
+    keepers.clear();
+    tell("returned", pool);
+    return {};
+  }
+
+  std::expected<void, Error> run_task(const Task& task, Consumer& consumer) {
+    const std::string key = task.queue + "/" + task.name;
+    const Check check = [&]() -> std::string {
+      if (!consumer.owns(task)) return "SESSION_EXPIRED";
+      return is_in_jeopardy(consumer.deadline()) ? "IN_JEOPARDY" : "";
+    };
+    const IsOver is_over = task.value == "hold" ? until_unlock() : [] { return true; };
+    if (!hold(key, {{"token", task.token}, {"attempt", task.attempts + 1}}, check, is_over).empty())
+      return consumer.give_back(task);
+    if (task.value == "fail") return consumer.failed(task, "as told");
+    if (task.value == "later") return consumer.failed(task, "later", std::chrono::hours(1));
+    if (task.value == "never") return consumer.fail(task, {.error = "never", .do_not_retry = true});
+    if (task.value == "commit") {
+      std::ignore =
+          client_.kv().commit({.when = {{.key = owner_key(task.queue, task.name), .create_revision = task.token}},
+                               .puts = {{.key = task.queue + ".results/" + task.name}},
+                               .erasures = {key}});
+    }
+    return consumer.done(task);
+  }
+
+  std::expected<void, Error> work(const std::string& queue, const json& command) {
+    auto consumer = client_.consume({queue}, {.capacity = command.value("at_once", 1U), .ttl = ttl_});
+    if (!consumer) return std::unexpected(consumer.error());
+    std::list<std::jthread> runs;
+    while (!closing_.stop_requested() && !is_draining_) {
+      if (const auto task = consumer->take(milliseconds(10)))
+        runs.emplace_back([&, task] { std::ignore = run_task(*task, *consumer); });
+    }
+    std::ignore = consumer->stop(kStep);
+    runs.clear();
+    tell("returned", queue);
+    return {};
+  }
+
+  std::expected<void, Error> enqueue(const std::string& queue, const json& command) {
+    static constexpr std::array kResults = {"ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"};
+    return client_
+        .enqueue(queue, {{.name = command.at("task"), .value = command.value("value", "")}},
+                 {.if_absent = command.value("if_absent", false)})
+        .transform([&](const std::vector<Enqueued>& tasks) {
+          tell("enqueued", queue, {{"result", kResults.at(std::to_underlying(tasks.front().result))}});
+        });
+  }
+
+  Client client_;
+  milliseconds ttl_;
+  std::atomic<int> unlocks_ = 0;
+  std::atomic<bool> is_draining_ = false;
+  std::stop_source closing_;
+  std::mutex wanted_mutex_;
+  std::set<int64_t> wanted_;  // tokens
+  std::mutex session_mutex_;
+  SharedSession session_;
+};
+
+std::string from_environment(const char* name) {
+  const char* const value = secure_getenv(name);
+  return value == nullptr ? "" : value;
+}
+
+int drive(const std::vector<std::string>& arguments) {
+  auto client = Client::open({.endpoints = arguments.at(1),
+                              .request_timeout = milliseconds(std::stoi(arguments.at(3))),
+                              .user = from_environment("CONCLAVE_USER"),
+                              .password = from_environment("CONCLAVE_PASSWORD")});
+  if (!client) return 1;
+  Driver(std::move(*client), milliseconds(std::stoi(arguments.at(2)))).read_commands();
+  return 0;
+}
+
+}  // namespace
+}  // namespace conclave::client
+
+int main(int argc, char** argv) {
+  return conclave::client::drive({argv, argv + argc});
+}
