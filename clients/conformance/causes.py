@@ -60,10 +60,12 @@ class Causes(IsolatedScenario):
 
     def test_no_space(self):
         self.own_cluster()
-        driver = self.driver()
+        driver = self.driver(timeout=3)
         self.put("ballast", "x" * 1_100_000)
         self.conclave("setting", "quota", "1MiB", "--endpoints", self.cluster.endpoints)
-        self.check(driver, "rejected", "NO_SPACE", "put")
+        # A library may report this at once or try until its time is up. Either kind says that nothing was changed.
+        answer = driver.answer_to("put")
+        self.assertIn((answer.get("kind"), answer.get("reason")), [("rejected", "NO_SPACE"), ("not_applied", "NO_SPACE")])
 
     def test_two_clusters(self):
         self.own_cluster()

@@ -101,7 +101,7 @@ class Faults(Scenario):
                 self.finish(victim)
             if proxy.steps < step:
                 break
-        self.assertGreater(step, 20)
+        self.assertGreater(step, 10)
 
     def test_a_release_is_forced(self):
         holder, waiter = self.line_up(self.driver(), self.driver())

@@ -28,6 +28,18 @@ using Check = std::function<std::string()>;  // returns why the work must stop, 
 
 constexpr milliseconds kStep{1};
 
+// g++ 12 lacks expected::transform().
+template <typename T, typename Function, typename Result = std::invoke_result_t<Function, T>>
+std::expected<Result, Error> transform(std::expected<T, Error> given, const Function& function) {
+  if (!given) return std::unexpected(given.error());
+  if constexpr (std::is_void_v<Result>) {
+    function(std::move(*given));
+    return {};
+  } else {
+    return function(std::move(*given));
+  }
+}
+
 double seconds_now() {
   return std::chrono::duration<double>(Clock::now().time_since_epoch()).count();
 }
@@ -102,12 +114,13 @@ class Driver {
     if (what == "serve") done = serve(name, command);
     if (what == "work") done = work(name, command);
     if (what == "leader") {
-      done = client_.leader(name).transform(
-          [&](const Leader& leader) { tell("leader", name, {{"token", leader.token}, {"value", leader.value}}); });
+      done = transform(client_.leader(name), [&](const Leader& leader) {
+        tell("leader", name, {{"token", leader.token}, {"value", leader.value}});
+      });
     }
     if (what == "enqueue") done = enqueue(name, command);
     if (what == "put")
-      done = client_.kv().put(name, command.value("value", "")).transform([&](int64_t) { tell("stored", name); });
+      done = transform(client_.kv().put(name, command.value("value", "")), [&](int64_t) { tell("stored", name); });
     if (!done && done.error().kind != ErrorKind::kCancelled) tell_failure(name, done.error());
   }
 
@@ -121,15 +134,14 @@ class Driver {
   }
 
   std::expected<SharedSession, Error> new_session() {
-    return client_.open_session(session_options()).transform([](Session opened) {
-      return std::make_shared<Session>(std::move(opened));
-    });
+    return transform(client_.open_session(session_options()),
+                     [](Session opened) { return std::make_shared<Session>(std::move(opened)); });
   }
 
   std::expected<SharedSession, Error> common_session() {
     const std::scoped_lock guard(session_mutex_);
     if (session_ && session_->state() != State::kExpired) return session_;
-    return new_session().transform([&](const SharedSession& opened) { return session_ = opened; });
+    return transform(new_session(), [&](const SharedSession& opened) { return session_ = opened; });
   }
 
   [[nodiscard]] bool is_in_jeopardy(BootClock::time_point deadline) const {
@@ -157,6 +169,9 @@ class Driver {
       if (!opened) return std::unexpected(opened.error());
       session = *opened;
       auto held = command.value("wait_ms", -1) == 0 ? session->try_lock(name, options) : session->lock(name, options);
+      // The grant may have been on its way while this process was paused.
+      if (const auto still = held ? held->wait_held(ttl_) : std::expected<void, Error>(); !still)
+        return std::unexpected(still.error());
       if (held || command.contains("wait_ms") || session->state() != State::kExpired ||
           held.error().kind == ErrorKind::kRejected)
         return held;
@@ -311,12 +326,11 @@ class Driver {
 
   std::expected<void, Error> enqueue(const std::string& queue, const json& command) {
     static constexpr std::array kResults = {"ENQUEUED", "ALREADY_THERE", "RECENTLY_DONE"};
-    return client_
-        .enqueue(queue, {{.name = command.at("task"), .value = command.value("value", "")}},
-                 {.if_absent = command.value("if_absent", false)})
-        .transform([&](const std::vector<Enqueued>& tasks) {
-          tell("enqueued", queue, {{"result", kResults.at(std::to_underlying(tasks.front().result))}});
-        });
+    return transform(client_.enqueue(queue, {{.name = command.at("task"), .value = command.value("value", "")}},
+                                     {.if_absent = command.value("if_absent", false)}),
+                     [&](const std::vector<Enqueued>& tasks) {
+                       tell("enqueued", queue, {{"result", kResults.at(std::to_underlying(tasks.front().result))}});
+                     });
   }
 
   Client client_;

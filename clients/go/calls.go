@@ -1,0 +1,159 @@
+package conclave
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"iter"
+	"maps"
+	"sync/atomic"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/transport"
+	"conclave.example/conclave/internal/wire"
+)
+
+const (
+	// Each call in flight needs its own connection. Further calls wait for their turn.
+	concurrentCallsMax = 64
+	// A server is probed before a write unless it has answered this recently.
+	probeAfter = time.Second
+
+	txnPath  = "/v3/kv/txn"
+	pageSize = 1000
+)
+
+// caller makes the calls that need no session.
+type caller struct {
+	cluster      *transport.Cluster
+	failover     *transport.Failover
+	slots        chan struct{}
+	trustedUntil atomic.Int64
+}
+
+type effect bool
+
+const (
+	repeatable effect = true
+	writing    effect = false
+)
+
+// call makes a call on any server. A write is repeated only if it certainly had no effect.
+func (c *caller) call(ctx context.Context, path string, kind effect, request, answer any) error {
+	deadline := clock.Now() + c.cluster.Timeout
+	select {
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
+	case <-ctx.Done():
+	}
+	body := transport.Encode(request)
+	for ctx.Err() == nil && clock.Now() < deadline {
+		// The last attempt gets a fair time too. Otherwise it would hide the real cause, or leave a write in doubt.
+		attempt, into := transport.Call{Path: path, Body: body, Timeout: c.cluster.Timeout / 3}, answer
+		// A write to a silent server has an unknown outcome, so an empty read first shows that the server works.
+		isProbe := kind == writing && clock.Now() > clock.Instant(c.trustedUntil.Load())
+		if isProbe {
+			attempt.Path, attempt.Body, into = txnPath, []byte("{}"), &struct{}{}
+		} else if kind == writing {
+			attempt.Timeout = max(attempt.Timeout, deadline-clock.Now())
+		}
+		server := c.failover.Server()
+		err := c.cluster.Post(ctx, server, attempt, into)
+		if err == nil {
+			c.trustedUntil.Store(int64(clock.Now() + probeAfter))
+			if isProbe {
+				continue
+			}
+			c.failover.OnSuccess()
+			return nil
+		}
+		if err := c.recoverFrom(ctx, server, err, kind == writing && !isProbe); err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return interruption(ctx, ErrNotApplied)
+	}
+	reason, message := c.failover.Trouble()
+	return newError(ErrNotApplied, reason, "%s", message)
+}
+
+// recoverFrom prepares the next attempt, or returns the error that ends the call.
+func (c *caller) recoverFrom(ctx context.Context, server *transport.Server, err error, isWrite bool) error {
+	refusal, isInDoubt := transport.AsRefusal(err), isWrite && transport.MayHaveBeenApplied(err)
+	switch {
+	case refusal != nil && refusal.Reason == transport.AnswerTooLarge && isWrite:
+		return newError(ErrUnknown, "UNKNOWN_OUTCOME", "the request was applied, but %v", err)
+	case refusal != nil && refusal.Reason == transport.AnswerTooLarge:
+		return newError(ErrRejected, "GRPC_8", "%v", err) // A range that is too large has this reason.
+	case refusal != nil && !refusal.IsServerTrouble():
+		return newError(ErrRejected, refusal.Reason, "%v", err)
+	case ctx.Err() != nil && isInDoubt:
+		return interruption(ctx, ErrUnknown)
+	case ctx.Err() != nil:
+		return interruption(ctx, ErrNotApplied)
+	}
+	c.trustedUntil.Store(0)
+	delay := c.failover.OnFailure(server, err)
+	if isInDoubt {
+		return newError(ErrUnknown, "UNKNOWN_OUTCOME", "the write may have been applied: %s: %v", server.Endpoint, err)
+	}
+	sleep(ctx, delay)
+	return nil
+}
+
+// call is for a call that stands alone. Work that is ending after Close may still make it, to save its state.
+func (c *Client) call(ctx context.Context, path string, kind effect, request, answer any) error {
+	if c.cluster.Context().Err() != nil {
+		return closedError()
+	}
+	return onceSupported(ctx, func() error { return c.caller.call(ctx, path, kind, request, answer) })
+}
+
+// ask calls a method of Conclave's own API. The request's strings are names.
+func (c *Client) ask(ctx context.Context, method string, kind effect, request wire.Fields, answer any) error {
+	for _, value := range request {
+		if name, ok := value.(string); ok && checkNames(name) != nil {
+			return checkNames(name)
+		}
+	}
+	if answer == nil {
+		answer = &struct{}{}
+	}
+	return c.call(ctx, "/v1/"+method, kind, request, answer)
+}
+
+// list yields the entries of all pages of a listing, in which each page begins after the last name of the previous one.
+func list[Entry, T any](ctx context.Context, c *Client, method string, request wire.Fields, field string,
+	convert func(Entry) (name string, converted T)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		request := maps.Clone(request)
+		for request["count"] = pageSize; ; {
+			var page map[string]json.RawMessage
+			var entries []Entry
+			err := c.ask(ctx, method, repeatable, request, &page)
+			if err == nil && page[field] != nil && json.Unmarshal(page[field], &entries) != nil {
+				err = newError(ErrNotApplied, "UNREADABLE", "the answer to %s cannot be read", method)
+			}
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+			for _, entry := range entries {
+				name, converted := convert(entry)
+				if request["after"] = name; !yield(converted, nil) {
+					return
+				}
+			}
+			if len(entries) == 0 || string(page["more"]) != "true" {
+				return
+			}
+		}
+	}
+}
+
+// encode copies a value into a request. It also keeps nil from becoming null.
+func encode[T string | []byte](value T) string {
+	return base64.StdEncoding.EncodeToString([]byte(value))
+}

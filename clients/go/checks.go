@@ -1,0 +1,35 @@
+package conclave
+
+import (
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+const (
+	day      = 24 * time.Hour
+	delayMax = 30 * day
+)
+
+// checkNames refuses names that cannot be sent as they are. The server checks all other rules.
+func checkNames(names ...string) error {
+	for _, name := range names {
+		if len(name) > 512 || !utf8.ValidString(name) || strings.Contains(name, "\x00") {
+			return newError(ErrRejected, "INVALID_NAME", "a name has 1 to 512 bytes of UTF-8 without zeros: %.60q", name)
+		}
+	}
+	return nil
+}
+
+func checkRange[T int | time.Duration](option string, value, least, most T) error {
+	if value < least || value > most {
+		return invalid("%s must be from %v to %v, not %v", option, least, most, value)
+	}
+	return nil
+}
+
+// shorten returns valid UTF-8 of at most 256 bytes, which is the limit for all texts that are meant for operators.
+func shorten(text string) string {
+	text = strings.ToValidUTF8(text, "?")
+	return strings.ToValidUTF8(text[:min(len(text), 256)], "")
+}

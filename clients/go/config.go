@@ -1,0 +1,125 @@
+package conclave
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"conclave.example/conclave/internal/transport"
+)
+
+// Config describes a client. An empty field takes the environment variable that is named beside it.
+type Config struct {
+	// Endpoints are HOST:PORT, with or without https://. CONCLAVE_ENDPOINTS, or else 127.0.0.1:2379.
+	Endpoints []string
+	// These are the paths of PEM files, any of which turns TLS on. CONCLAVE_CACERT, CONCLAVE_CERT and CONCLAVE_KEY.
+	CACert, Cert, Key string
+	// TLS replaces the three files.
+	TLS *tls.Config
+	// The client logs in when it must, and also works while access control is off. CONCLAVE_USER and CONCLAVE_PASSWORD.
+	User, Password string
+	// ClusterID restricts the client to the servers of one cluster. `conclave status` shows it. CONCLAVE_CLUSTER_ID.
+	ClusterID string
+	// TTL is how long after this client was last heard of others get its locks. The default is ten seconds.
+	TTL time.Duration
+	// Timeout limits each call that waits for no other client, whatever its context. The default is ten seconds.
+	Timeout time.Duration
+	// Logger gets outages and the failures of workers' functions. The default is [slog.Default].
+	Logger *slog.Logger
+}
+
+func setting(given, variable string) string { return cmp.Or(given, os.Getenv("CONCLAVE_"+variable)) }
+
+func (c Config) options() (options transport.Options, err error) {
+	options = transport.Options{TLS: c.TLS, User: setting(c.User, "USER"), Password: setting(c.Password, "PASSWORD"),
+		TTL: cmp.Or(c.TTL, 10*time.Second), Timeout: cmp.Or(c.Timeout, 10*time.Second), Logger: cmp.Or(c.Logger, slog.Default())}
+	if err := firstError(checkRange("TTL", options.TTL, time.Second, delayMax),
+		checkRange("Timeout", options.Timeout, time.Millisecond, delayMax)); err != nil {
+		return options, err
+	}
+	if options.User != "" && options.Password == "" {
+		return options, invalid("a user needs a password: set Config.Password or CONCLAVE_PASSWORD")
+	}
+	pin := setting(c.ClusterID, "CLUSTER_ID")
+	if options.Pin = transport.ParseClusterName(pin); pin != "" && options.Pin.ID == 0 {
+		return options, invalid("ClusterID or CONCLAVE_CLUSTER_ID must be a cluster's id in hexadecimal, as `conclave status` shows it, not %q", pin)
+	}
+
+	listed := cmp.Or(strings.Join(c.Endpoints, ","), strings.TrimSpace(setting("", "ENDPOINTS")), "127.0.0.1")
+	addresses := strings.Fields(strings.ReplaceAll(listed, ",", " "))
+	if len(addresses) == 0 {
+		return options, invalid("the list of endpoints is empty")
+	}
+	caCert, cert, key := setting(c.CACert, "CACERT"), setting(c.Cert, "CERT"), setting(c.Key, "KEY")
+	if c.TLS == nil && (caCert+cert+key != "" || strings.Contains(strings.ToLower(listed), "https://")) {
+		if options.TLS, err = loadTLS(caCert, cert, key); err != nil {
+			return options, err
+		}
+	}
+	for _, address := range addresses {
+		endpoint, err := parseEndpoint(address, options.TLS != nil)
+		if err != nil {
+			return options, err
+		}
+		if !slices.Contains(options.Endpoints, endpoint) {
+			options.Endpoints = append(options.Endpoints, endpoint)
+		}
+	}
+	return options, nil
+}
+
+func parseEndpoint(address string, usesTLS bool) (string, error) {
+	if strings.Contains(address, "@") {
+		return "", invalid("an endpoint cannot contain a user or password: set Config.User and Config.Password")
+	}
+	malformed := invalid("the endpoint %q is not HOST:PORT; an IPv6 address needs brackets", address)
+	text := address
+	if !strings.Contains(text, "://") {
+		text = "//" + text
+	}
+	parsed, err := url.Parse(text)
+	if err != nil || parsed.Hostname() == "" || strings.Trim(parsed.Path, "/") != "" || parsed.RawQuery != "" ||
+		!slices.Contains([]string{"", "http", "https"}, parsed.Scheme) || strings.Count(parsed.Host, ":") > 1 && parsed.Host[0] != '[' {
+		return "", malformed
+	}
+	port := cmp.Or(parsed.Port(), "2379")
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
+		return "", malformed
+	}
+	if usesTLS && parsed.Scheme == "http" {
+		return "", invalid("the endpoint %q asks for plain text, but a certificate or another endpoint asks for TLS", address)
+	}
+	return net.JoinHostPort(parsed.Hostname(), port), nil
+}
+
+func loadTLS(caCert, cert, key string) (*tls.Config, error) {
+	if key != "" && cert == "" {
+		return nil, invalid("a key needs its certificate: set Config.Cert or CONCLAVE_CERT")
+	}
+	config := &tls.Config{}
+	if caCert != "" {
+		pem, err := os.ReadFile(caCert)
+		if err != nil {
+			return nil, invalid("cannot load the CA certificate: %v", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, invalid("%s contains no certificate in PEM format", caCert)
+		}
+	}
+	if cert != "" {
+		pair, err := tls.LoadX509KeyPair(cert, cmp.Or(key, cert))
+		if err != nil {
+			return nil, invalid("cannot load the certificate %s with the unencrypted key in %s: %v", cert, cmp.Or(key, cert), err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}

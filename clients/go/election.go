@@ -1,0 +1,96 @@
+package conclave
+
+import (
+	"context"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/wire"
+)
+
+// A client waits this long between terms, so that a function that returns at once does not flood the cluster.
+const termPause = 100 * time.Millisecond
+
+// ElectOptions describes a candidate.
+type ElectOptions struct {
+	Value    []byte // what others see while it leads, such as its address
+	Priority int32  // The highest waiting candidate is next. It displaces no leader.
+	RideOut  bool   // see [RideOut]
+}
+
+// Leader describes the current term of an election.
+type Leader struct {
+	Token int64
+	Value []byte
+}
+
+// Elect campaigns through any number of outages, and calls lead for each term that it wins. The term's context ends
+// before anyone else can lead, and when an operator asks for a hand-over.
+//
+// If lead returns nil or the error of its ended context, the client resigns and campaigns again. Elect returns any other
+// error of lead, a refusal of the cluster, the error of ctx, or nil after [Client.Close].
+func (c *Client) Elect(ctx context.Context, name string, lead func(context.Context, *Held) error, options ElectOptions) error {
+	for {
+		term, err := c.campaign(ctx, ctx, name, options)
+		if err == nil {
+			err = leadFor(term, lead)
+		} else if ctx.Err() != nil || c.closing.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		sleep(ctx, termPause)
+	}
+}
+
+func leadFor(term *Held, lead func(context.Context, *Held) error) error {
+	defer term.Unlock()
+	// The end of the term is no error, but the loss of something else that the leader held is.
+	if err := lead(term.Context(), term); !term.explains(err) {
+		return err
+	}
+	return nil
+}
+
+// Campaign waits for one term, through any number of outages. The caller resigns with [Held.Unlock]. Only the wait ends
+// with ctx; the work should use [Grant.Context].
+func (c *Client) Campaign(ctx context.Context, name string, options ElectOptions) (*Held, error) {
+	return c.campaign(ctx, context.WithoutCancel(ctx), name, options)
+}
+
+func (c *Client) campaign(ctx, parent context.Context, name string, options ElectOptions) (*Held, error) {
+	if err := checkNames(name); err != nil {
+		return nil, err
+	}
+	if err := c.begin(); err != nil {
+		return nil, err
+	}
+	claim := core.Claim{Kind: "campaign", Name: core.Name{Name: name}, Deadline: clock.Never,
+		Body: wire.Fields{"name": name, "value": encode(options.Value), "priority": options.Priority}}
+	retries := c.retriesOf("campaign", name)
+	for {
+		term, err := c.win(ctx, contest{Claim: claim, ridesOut: options.RideOut, parent: parent})
+		if err == nil {
+			return term, nil
+		}
+		if isPermanent(err) || ctx.Err() != nil || c.closing.Err() != nil {
+			c.activities.Done()
+			return nil, notAcquired(name, err)
+		}
+		retries.pause(ctx, err)
+	}
+}
+
+// Leader asks the cluster who leads the election, and returns nil if nobody does.
+func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
+	var answer struct {
+		Token wire.Int
+		Value []byte
+	}
+	if err := c.ask(ctx, "election/leader", repeatable, wire.Fields{"name": name}, &answer); err != nil || answer.Token == 0 {
+		return nil, err
+	}
+	return &Leader{int64(answer.Token), answer.Value}, nil
+}

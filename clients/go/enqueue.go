@@ -1,0 +1,154 @@
+package conclave
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/wire"
+)
+
+const (
+	tasksPerCallMax = 128
+	bytesPerCallMax = 1 << 20
+)
+
+// NewTask is a task to enqueue.
+type NewTask struct {
+	Value  []byte
+	Name   string        // Without one, the task gets Prefix and random letters.
+	Prefix string        // such as "acme:", for a queue with a limit per key
+	Delay  time.Duration // The task is not handed out before this has passed.
+}
+
+// An EnqueueOption skips tasks whose names are taken. Without one, such a task gets the new value.
+type EnqueueOption func(*enqueueOptions)
+
+type enqueueOptions struct {
+	ifAbsent  bool
+	uniqueFor time.Duration
+}
+
+// IfAbsent skips a task if the queue has one of that name.
+func IfAbsent() EnqueueOption { return func(o *enqueueOptions) { o.ifAbsent = true } }
+
+// UniqueFor is like [IfAbsent], and also skips the name for this long after its task is done.
+func UniqueFor(d time.Duration) EnqueueOption { return func(o *enqueueOptions) { o.uniqueFor = d } }
+
+// EnqueueResult says what has happened to a task.
+type EnqueueResult string
+
+// A task is skipped unless its result is Added.
+const (
+	Added        EnqueueResult = "ENQUEUED"
+	AlreadyThere EnqueueResult = "ALREADY_THERE"
+	RecentlyDone EnqueueResult = "RECENTLY_DONE"
+)
+
+// Enqueued is the outcome for one task.
+type Enqueued struct {
+	Name   string
+	Result EnqueueResult
+}
+
+// Enqueue adds a task to the queue. Retries after lost answers never add it twice.
+func (s Store) Enqueue(ctx context.Context, queue string, task NewTask, options ...EnqueueOption) (Enqueued, error) {
+	results, err := s.EnqueueMany(ctx, queue, []NewTask{task}, options...)
+	if err != nil {
+		return Enqueued{}, err
+	}
+	return results[0], nil
+}
+
+// EnqueueMany adds up to 128 tasks with 1 MiB of values, all or none. Those without names start in the given order.
+func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, given ...EnqueueOption) ([]Enqueued, error) {
+	var options enqueueOptions
+	for _, apply := range given {
+		apply(&options)
+	}
+	if err := options.check(queue, tasks); err != nil || len(tasks) == 0 {
+		return nil, err
+	}
+	results, listed, stem := make([]Enqueued, len(tasks)), make([]wire.Fields, len(tasks)), randomBytes(11)
+	for i, task := range tasks {
+		if task.Name == "" {
+			task.Name = fmt.Sprintf("%s%x%02x", task.Prefix, stem, i)
+		}
+		results[i] = Enqueued{task.Name, Added}
+		listed[i] = wire.Fields{"task": task.Name, "payload": encode(task.Value), "delay_ms": wire.Milliseconds(task.Delay)}
+	}
+	kind, body := "enqueue_many", wire.Fields{"tasks": listed, "if_absent": options.ifAbsent,
+		"unique_for_ms": wire.Milliseconds(options.uniqueFor), "guards": s.guard.keyGuards()}
+	if len(tasks) == 1 && options == (enqueueOptions{}) && s.guard == nil {
+		kind, body = "enqueue", listed[0] // Older servers know only this.
+	}
+	body["queue"] = queue
+
+	var answer wire.Answer
+	err := onceSupported(ctx, func() (err error) {
+		answer, err = s.client.performOnAnySession(ctx, kind, body)
+		return err
+	})
+	if Reason(err) == "GUARD_FAILED" && errors.Is(err, ErrRejected) && s.guard != nil {
+		return nil, s.guard.refusal()
+	} else if err != nil {
+		return nil, err
+	}
+	for i := range min(len(results), len(answer.Results)) {
+		results[i].Result = EnqueueResult(answer.Results[i])
+	}
+	return results, nil
+}
+
+func (o enqueueOptions) check(queue string, tasks []NewTask) error {
+	size := 0
+	for _, task := range tasks {
+		size += len(task.Value)
+		switch {
+		case task.Name == "" && o != enqueueOptions{}:
+			return invalid("IfAbsent and UniqueFor need the task's name, because a random name is always new")
+		case task.Name != "" && task.Prefix != "":
+			return invalid("Prefix is for a random name, so a task has either a Name or a Prefix")
+		}
+		if err := firstError(checkNames(task.Name, task.Prefix), checkRange("Delay", task.Delay, 0, delayMax)); err != nil {
+			return err
+		}
+	}
+	if len(tasks) > tasksPerCallMax || len(tasks) > 1 && size > bytesPerCallMax {
+		return newError(ErrRejected, "INVALID_REQUEST", "one call enqueues at most %d tasks with 1 MiB of values, not %d with %d bytes",
+			tasksPerCallMax, len(tasks), size)
+	}
+	return firstError(checkNames(queue), checkRange("UniqueFor", o.uniqueFor, 0, delayMax))
+}
+
+func (c *Client) performOnAnySession(ctx context.Context, kind string, body any) (wire.Answer, error) {
+	if err := c.begin(); err != nil {
+		return wire.Answer{}, err
+	}
+	defer c.activities.Done()
+	for giveUpAt := clock.Now() + c.cluster.Timeout; ; {
+		answer, err := c.session(0).perform(ctx, kind, body)
+		own := asError(err)
+		if own == nil || own.Kind != ErrLost && own.Kind != ErrNotApplied {
+			return answer, err
+		}
+		// The session ended before the operation was applied, so a new one can try again.
+		if own.Kind = ErrNotApplied; ctx.Err() != nil || clock.Now() >= giveUpAt {
+			return answer, own
+		}
+	}
+}
+
+// keyGuards cannot ask that a task exists, but the cluster takes a deleted task away from its worker at once.
+func (g *Grant) keyGuards() []wire.Fields {
+	guards := []wire.Fields{}
+	if g != nil {
+		guards = append(guards, wire.Fields{"key": encode(g.key), "create_revision": g.token})
+	}
+	if g != nil && g.taskKey != "" {
+		guards = append(guards, wire.Fields{"key": encode(g.taskKey), "mod_revision_below": g.token})
+	}
+	return guards
+}

@@ -1,0 +1,3 @@
+module conclave.example/conclave
+
+go 1.23

@@ -1,0 +1,167 @@
+package conclave
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+)
+
+// A Grant is what a lock, a term, an item and a task have in common. It is safe for concurrent use.
+//
+// The methods of its [Store] are guarded: they fail with [ErrLost], and change nothing, unless the cluster finds the
+// grant still held. To save state after the work was told to stop, call them with [context.WithoutCancel].
+type Grant struct {
+	Store
+	session  *session
+	name     string
+	token    int64
+	key      string // exists while the grant is held, and has the token as its create revision
+	taskKey  string
+	ridesOut bool
+	isClaim  bool // It is a lock or a term.
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	onGone   func() // runs under the session's mutex when the cluster has taken the grant away
+
+	// The session's mutex guards the rest.
+	loss, request *Error
+	isGone        bool
+	isCompleting  bool // The application is completing the task by deleting its key.
+}
+
+// newGrant needs the session's mutex.
+func newGrant(ctx context.Context, s *session, name string, token int64, key string, ridesOut bool) *Grant {
+	g := &Grant{session: s, name: name, token: token, key: key, ridesOut: ridesOut}
+	g.Store = Store{client: s.client, guard: g}
+	g.ctx, g.cancel = context.WithCancelCause(ctx)
+	return g
+}
+
+// Name returns the name of the lock, election, item or task.
+func (g *Grant) Name() string { return g.name }
+
+// Token returns the fencing token, which is higher than that of every earlier owner.
+func (g *Grant) Token() int64 { return g.token }
+
+// Context ends as soon as the work must stop. Its [context.Cause] says why.
+func (g *Grant) Context() context.Context { return grantContext{g.ctx, g} }
+
+// Err returns an [ErrLost] if the work must stop. It reads the clock and makes no call, so it is right even just
+// after a pause of the process, and cheap enough for every step.
+func (g *Grant) Err() error {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	if ending := g.refresh(); ending != nil {
+		return ending
+	}
+	return nil
+}
+
+// Remaining returns how long the session cannot expire. It is a good timeout for a call to a resource.
+func (g *Grant) Remaining() time.Duration {
+	g.session.mu.Lock()
+	defer g.session.mu.Unlock()
+	if g.refresh(); g.isGone {
+		return 0
+	}
+	return max(0, g.session.core.SafeUntil-clock.Now())
+}
+
+// WaitSafe is for work that rides out outages, which must call it before each step. It waits while the session is not
+// renewed, and then returns what [Grant.Err] does.
+func (g *Grant) WaitSafe(ctx context.Context) error {
+	waiting, cancel := alsoUntil(ctx, g.ctx)
+	defer cancel()
+	isSafe := g.session.waitUntil(waiting, g.session.mayWork)
+	if err := g.Err(); err != nil || isSafe {
+		return err
+	}
+	return interruption(ctx, ErrNotApplied)
+}
+
+func (g *Grant) String() string { return fmt.Sprintf("%s (token %d)", g.name, g.token) }
+
+// grantContext reads the clock in Err, because no timer may have fired yet after a pause of the process.
+type grantContext struct {
+	context.Context
+	grant *Grant
+}
+
+func (c grantContext) Err() error {
+	if err := c.Context.Err(); err != nil {
+		return err
+	}
+	_ = c.grant.Err()
+	return c.Context.Err()
+}
+
+func (c grantContext) Value(key any) any {
+	if key == (holding{c.grant.client, c.grant.name}) {
+		return c.grant
+	}
+	return c.Context.Value(key)
+}
+
+// holding is the key under which a context has the grant that it stems from.
+type holding struct {
+	client *Client
+	name   string
+}
+
+// explains reports whether an error of the work only says that the work had to end.
+func (g *Grant) explains(err error) bool {
+	return g.Err() != nil && (errors.Is(err, ErrLost) || errors.Is(err, context.Canceled) || Reason(err) == "CLIENT_CLOSED")
+}
+
+// ---- These need the session's mutex ----
+
+// refresh ends the context if the work must stop, and returns why. That never changes back.
+func (g *Grant) refresh() *Error {
+	session := g.session.core
+	if session.HasEnded() {
+		g.setGone(session.EndReason, session.EndMessage)
+	}
+	if g.loss == nil && !g.ridesOut && clock.Now() >= session.WorkUntil() {
+		g.loss = g.lost("IN_JEOPARDY", "no server has renewed the session in time, so it may expire")
+	}
+	// A task that completes itself is lost by that, which is no reason to interrupt its function.
+	if ending := cmp.Or(g.loss, g.request); ending != nil && !g.isCompleting {
+		g.cancel(ending)
+		return ending
+	}
+	if g.ctx.Err() != nil {
+		return interruption(g.ctx, ErrLost)
+	}
+	return nil
+}
+
+func (g *Grant) lose(reason, message string) {
+	g.setGone(reason, message)
+	g.refresh()
+}
+
+func (g *Grant) setGone(reason, message string) {
+	if g.isGone {
+		return
+	}
+	if g.isGone = true; g.loss == nil {
+		g.loss = g.lost(reason, message)
+	}
+	if g.onGone != nil {
+		g.onGone()
+	}
+}
+
+// stop asks the work to end, although nothing is lost.
+func (g *Grant) stop(reason, message string) {
+	g.request = cmp.Or(g.request, g.lost(reason, message))
+	g.refresh()
+}
+
+func (g *Grant) lost(reason, message string) *Error {
+	return &Error{Kind: ErrLost, Reason: reason, Message: `the work on "` + g.name + `" must stop: ` + message}
+}

@@ -1,0 +1,129 @@
+package core
+
+import (
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/wire"
+)
+
+// RetryDelay is the pause before a refused request is sent again.
+const RetryDelay = 200 * time.Millisecond
+
+// IsTransient reports whether a request that was refused for this reason may succeed later.
+func IsTransient(reason string) bool {
+	return reason == "NO_QUORUM" || reason == "OVERLOADED" || reason == "NO_SPACE"
+}
+
+type Stage int
+
+const (
+	Ready   Stage = iota
+	Blocked       // Another claim of this session has the name.
+	Sent
+	Queued // The claim waits at the server.
+	Held
+	Withdrawing
+	Finished
+)
+
+type Outcome string
+
+const (
+	Done       Outcome = "done"
+	Rejected   Outcome = "rejected"
+	NotApplied Outcome = "not applied"
+	Unknown    Outcome = "outcome unknown"
+	Lost       Outcome = "lost"
+	Cancelled  Outcome = "cancelled"
+)
+
+// Name is a lock or an election with an empty member, or a group with one of its members.
+type Name struct{ Name, Member string }
+
+// WorkersSuffix turns the name of a pool into that of the group of its workers.
+const WorkersSuffix = ".workers"
+
+// Claim describes an acquire, campaign, join or serve.
+type Claim struct {
+	Kind     string
+	Body     any
+	Name     Name
+	Deadline clock.Instant
+	IsTry    bool
+	MayWait  bool // The server may keep the request unanswered until the name is free.
+}
+
+type Request struct {
+	Kind     string // the name of its field in SessionRequest
+	Body     any
+	Sequence uint64
+	MayWait  bool
+}
+
+// Operation's exported fields are for reading only.
+type Operation struct {
+	Request
+	Stage     Stage
+	Token     int64
+	WasQueued bool
+	// Why a server refused the last attempt.
+	RefusalReason, RefusalMessage string
+
+	retryAt         clock.Instant
+	attemptsInDoubt int
+	isReported      bool
+	target          *Operation // the claim that a release or cancel withdraws
+
+	// The remaining fields belong to claims.
+	isClaim      bool
+	name         Name
+	revision     int64
+	early        []*wire.Event // notifications that have overtaken the answer
+	deadline     clock.Instant
+	cancelledAs  Outcome
+	cancelReason string
+}
+
+// givesBack reports whether abandoning the operation would block others for as long as the session lives.
+func (op *Operation) givesBack() bool {
+	switch op.Kind {
+	case "cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed":
+		return true
+	}
+	return false
+}
+
+func (op *Operation) isRetriedAfter(reason string) bool {
+	switch reason {
+	case "NOT_MEMBER", "NOT_OWNER", "INVALID_NAME", "INVALID_REQUEST": // There is nothing to give back.
+		return false
+	}
+	return IsTransient(reason) || op.givesBack()
+}
+
+// An Event is Ended, ClaimLost, ReleaseWanted or ItemsUpdated.
+type Event any
+
+// Ended comes once for each operation. For a claim, Done means that it is granted.
+type Ended struct {
+	Operation       *Operation
+	Outcome         Outcome
+	Reason, Message string
+	Answer          wire.Answer
+}
+
+type ClaimLost struct {
+	Operation    *Operation
+	Reason, Note string
+}
+
+type ReleaseWanted struct {
+	Operation *Operation
+	Note      string
+}
+
+type ItemsUpdated struct {
+	Items    wire.Items
+	Revision int64
+}

@@ -1,0 +1,292 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/wire"
+)
+
+const (
+	// The caller waits this long for the answer to a cancel, which then continues in the background.
+	cancelTimeout = 2 * time.Second
+	// Servers deduplicate this many sequence numbers, so no request is further ahead of the oldest unanswered one.
+	sequenceWindow = 64
+)
+
+// Operations keeps the sequence numbers, retries and claims of one session.
+//
+// Answers and notifications travel on different connections, so either can overtake the other. A notification that
+// comes before its claim's answer is kept until then, and one from before the claim's revision is dropped.
+type Operations struct {
+	events       []Event
+	hasEnded     bool
+	lastSequence uint64
+	unnumbered   []*Operation
+	unanswered   []*Operation // by sequence number
+	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
+	claims map[Name][]*Operation
+	timed  []*Operation // the unreported claims that have a deadline, by deadline
+}
+
+// TakeEvents returns what the application must hear.
+func (o *Operations) TakeEvents() []Event {
+	events := o.events
+	o.events = nil
+	return events
+}
+
+// Submit starts an operation that makes no claim.
+func (o *Operations) Submit(kind string, body any) *Operation {
+	op := &Operation{Request: Request{Kind: kind, Body: body}}
+	if o.hasEnded {
+		o.finish(Ended{Operation: op, Outcome: Lost, Reason: "SESSION_EXPIRED"})
+	} else {
+		o.unnumbered = append(o.unnumbered, op)
+	}
+	return op
+}
+
+func (o *Operations) Claim(claim Claim) *Operation {
+	others := o.claims[claim.Name]
+	op := &Operation{Request: Request{Kind: claim.Kind, Body: claim.Body}, Stage: Blocked}
+	if len(others) == 0 {
+		op = o.Submit(claim.Kind, claim.Body)
+	}
+	switch {
+	case len(others) > 0 && claim.IsTry:
+		o.fail(op, Rejected, "WOULD_BLOCK", "this client already holds or waits for the lock")
+	case len(others) > 0 && claim.Name.Member != "" && others[len(others)-1].Stage != Withdrawing:
+		o.fail(op, Rejected, "ALREADY_MEMBER", "this client has already joined under that name")
+	case !o.hasEnded:
+		op.isClaim, op.name, op.MayWait = true, claim.Name, claim.MayWait
+		o.claims[claim.Name] = append(others, op)
+		o.setDeadline(op, claim.Deadline)
+	}
+	return op
+}
+
+// Release gives up a held claim, which stops counting as held at once.
+func (o *Operations) Release(claim *Operation) *Operation {
+	name := claim.name
+	switch claim.Kind {
+	case "join":
+		return o.withdraw(claim, "leave", wire.Membership{Group: name.Name, Member: name.Member})
+	case "serve":
+		return o.withdraw(claim, "stop_serving", wire.Fields{"pool": strings.TrimSuffix(name.Name, WorkersSuffix), "worker": name.Member})
+	case "campaign":
+		return o.withdraw(claim, "resign", wire.Release{Name: name.Name, Token: claim.Token})
+	}
+	return o.withdraw(claim, "release", wire.Release{Name: name.Name, Token: claim.Token})
+}
+
+// Cancel ends the wait for a claim. It does nothing if the claim has been granted.
+func (o *Operations) Cancel(now clock.Instant, claim *Operation) {
+	o.cancel(now, claim, Cancelled, "CANCELLED")
+}
+
+func (o *Operations) cancel(now clock.Instant, claim *Operation, outcome Outcome, reason string) {
+	if !claim.isClaim || claim.Stage >= Held {
+		return
+	}
+	if claim.Sequence == 0 {
+		o.fail(claim, outcome, reason, "")
+		return
+	}
+	// The original request is never resent. The cancel undoes it, or keeps it from taking effect.
+	o.unanswered = without(o.unanswered, claim)
+	claim.cancelledAs, claim.cancelReason = outcome, reason
+	o.setDeadline(claim, now+cancelTimeout)
+	body := wire.Fields{"operation": claim.Sequence, "names": []string{claim.name.Name}, "member": claim.name.Member}
+	o.withdraw(claim, "cancel", body).isReported = true
+}
+
+// Abandon ends an operation that has certainly had no effect so far, and reports whether it could.
+func (o *Operations) Abandon(op *Operation) bool {
+	if op.Stage != Ready || op.attemptsInDoubt > 0 || op.givesBack() {
+		return false
+	}
+	o.fail(op, NotApplied, "TIMED_OUT", "")
+	return true
+}
+
+func (o *Operations) withdraw(claim *Operation, kind string, body any) *Operation {
+	claim.Stage = Withdrawing
+	op := o.Submit(kind, body)
+	op.target = claim
+	return op
+}
+
+func (o *Operations) takeDue(now clock.Instant) (due []Request) {
+	for len(o.unnumbered) > 0 && !o.isWindowFull() {
+		op := o.unnumbered[0]
+		o.unnumbered[0], o.unnumbered = nil, o.unnumbered[1:]
+		if op.Stage == Ready {
+			o.lastSequence++
+			op.Sequence = o.lastSequence
+			o.unanswered = append(o.unanswered, op)
+		}
+	}
+	for _, op := range o.unanswered {
+		if op.Stage == Ready && op.retryAt <= now {
+			op.Stage = Sent
+			op.attemptsInDoubt++
+			due = append(due, op.Request)
+		}
+	}
+	return due
+}
+
+func (o *Operations) isWindowFull() bool {
+	for _, op := range o.unanswered {
+		// A join that waits for its name must not hold up the session. If it leaves the window, it fails with NOT_MEMBER.
+		if !op.MayWait {
+			return op.Sequence+sequenceWindow <= o.lastSequence+1
+		}
+	}
+	return false
+}
+
+func (o *Operations) onDetached() {
+	for _, op := range o.unanswered {
+		op.Stage, op.early = Ready, nil
+	}
+}
+
+func (o *Operations) memberships() (members []wire.Membership) {
+	for name, claims := range o.claims {
+		if name.Member != "" && claims[0].Stage == Held {
+			members = append(members, wire.Membership{Group: name.Name, Member: name.Member})
+		}
+	}
+	return members
+}
+
+func (o *Operations) grant(claim *Operation, token wire.Int) {
+	claim.Stage, claim.Token = Held, int64(token)
+	o.report(Ended{Operation: claim, Outcome: Done})
+}
+
+func (o *Operations) lose(claim *Operation, reason, note string) {
+	if claim.Stage == Held {
+		o.events = append(o.events, ClaimLost{claim, reason, note})
+	}
+	o.fail(claim, Lost, "CLAIM_LOST", "the claim was removed while it was waiting")
+}
+
+func (o *Operations) report(ended Ended) {
+	if op := ended.Operation; !op.isReported {
+		o.setDeadline(op, clock.Never)
+		op.isReported = true
+		o.events = append(o.events, ended)
+	}
+}
+
+func (o *Operations) fail(op *Operation, outcome Outcome, reason, message string) {
+	o.finish(Ended{Operation: op, Outcome: outcome, Reason: reason, Message: message})
+}
+
+func (o *Operations) finish(ended Ended) {
+	op := ended.Operation
+	op.Stage = Finished
+	o.unanswered = without(o.unanswered, op)
+	o.report(ended)
+	if claim := op.target; claim != nil {
+		o.finish(Ended{Operation: claim, Outcome: cmp.Or(claim.cancelledAs, Done), Reason: claim.cancelReason})
+	}
+	if !op.isClaim {
+		return
+	}
+	rest := without(o.claims[op.name], op)
+	if len(rest) == 0 {
+		delete(o.claims, op.name)
+		return
+	}
+	o.claims[op.name] = rest
+	if rest[0].Stage == Blocked {
+		rest[0].Stage = Ready
+		o.unnumbered = append(o.unnumbered, rest[0])
+	}
+}
+
+// endAll ends everything with the session. Unless a server has confirmed that, requests in flight may still take effect.
+func (o *Operations) endAll(reason, message string, isConfirmed bool) {
+	var all []*Operation
+	for _, claims := range o.claimsInOrder() {
+		all = append(all, claims...)
+	}
+	all = slices.Concat(all, o.unanswered, o.unnumbered)
+	o.hasEnded, o.claims, o.unanswered, o.unnumbered, o.timed = true, nil, nil, nil, nil
+	for _, op := range all {
+		op.Stage = Finished
+		ended := Ended{Operation: op, Outcome: NotApplied, Reason: reason, Message: message}
+		switch {
+		case op.cancelledAs != "" && isConfirmed:
+			ended = Ended{Operation: op, Outcome: op.cancelledAs, Reason: op.cancelReason}
+		case op.cancelledAs != "":
+			ended = Ended{Operation: op, Outcome: Unknown, Reason: op.cancelReason}
+		case !op.isClaim && op.attemptsInDoubt > 0:
+			ended.Outcome = Unknown
+		case op.Sequence != 0 || op.target != nil:
+			ended.Outcome = Lost
+		}
+		o.report(ended)
+	}
+}
+
+// claimsInOrder keeps the order of events independent of the order of a map.
+func (o *Operations) claimsInOrder() [][]*Operation {
+	lists := make([][]*Operation, 0, len(o.claims))
+	for _, claims := range o.claims {
+		lists = append(lists, claims)
+	}
+	slices.SortFunc(lists, func(a, b []*Operation) int {
+		return cmp.Or(cmp.Compare(a[0].name.Name, b[0].name.Name), cmp.Compare(a[0].name.Member, b[0].name.Member))
+	})
+	return lists
+}
+
+func (o *Operations) setDeadline(claim *Operation, deadline clock.Instant) {
+	o.timed = without(o.timed, claim)
+	if claim.deadline = deadline; deadline != clock.Never && !claim.isReported {
+		at, _ := slices.BinarySearchFunc(o.timed, deadline+1, func(op *Operation, t clock.Instant) int { return cmp.Compare(op.deadline, t) })
+		o.timed = slices.Insert(o.timed, at, claim)
+	}
+}
+
+func (o *Operations) nextWaitEnd() clock.Instant {
+	if len(o.timed) == 0 {
+		return clock.Never
+	}
+	return o.timed[0].deadline
+}
+
+func (o *Operations) nextRetry() clock.Instant {
+	next := clock.Never
+	for _, op := range o.unanswered {
+		if op.Stage == Ready {
+			next = min(next, op.retryAt)
+		}
+	}
+	return next
+}
+
+func (o *Operations) expireWaits(now clock.Instant) {
+	for o.nextWaitEnd() <= now {
+		if claim := o.timed[0]; claim.cancelledAs != "" {
+			o.report(Ended{Operation: claim, Outcome: Unknown, Reason: claim.cancelReason})
+		} else {
+			o.cancel(now, claim, NotApplied, "TIMED_OUT")
+		}
+	}
+}
+
+func without(list []*Operation, op *Operation) []*Operation {
+	if at := slices.Index(list, op); at >= 0 {
+		return slices.Delete(list, at, at+1)
+	}
+	return list
+}

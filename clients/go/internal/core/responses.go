@@ -1,0 +1,129 @@
+package core
+
+import (
+	"cmp"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/wire"
+)
+
+func (o *Operations) findUnanswered(sequence uint64) *Operation {
+	for _, op := range o.unanswered {
+		if op.Sequence == sequence {
+			return op
+		}
+	}
+	return nil
+}
+
+// OnAnswer handles the answer to an operation.
+func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
+	op := o.findUnanswered(sequence)
+	if op == nil {
+		return
+	}
+	if !op.isClaim {
+		o.finish(Ended{Operation: op, Outcome: Done, Answer: answer})
+		return
+	}
+	o.unanswered = without(o.unanswered, op)
+	var state wire.Claim
+	switch {
+	case op.name.Member != "":
+		state = wire.Claim{Granted: true, Token: answer.Revision}
+	case len(answer.Claims) > 0:
+		state = answer.Claims[0]
+	default: // This is a campaign, which has a token once it is elected.
+		state = wire.Claim{Granted: answer.Token != 0, Token: answer.Token}
+	}
+	op.revision = int64(cmp.Or(answer.Revision, state.Token))
+	if state.Granted {
+		o.grant(op, state.Token)
+	} else {
+		op.Stage, op.WasQueued = Queued, true
+		// A candidate's token can change while it waits.
+		if op.Kind == "acquire" {
+			op.Token = int64(state.Token)
+		}
+	}
+	for _, event := range op.early {
+		o.onNotification(event)
+	}
+	op.early = nil
+}
+
+func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, message string) {
+	op := o.findUnanswered(sequence)
+	if op == nil {
+		return
+	}
+	op.attemptsInDoubt--
+	switch {
+	case op.isRetriedAfter(reason):
+		op.Stage, op.retryAt = Ready, now+RetryDelay
+		op.RefusalReason, op.RefusalMessage = reason, message
+	case reason == "NOT_MEMBER" && op.target != nil:
+		o.finish(Ended{Operation: op, Outcome: Done})
+	case reason == "CLAIM_LOST":
+		o.fail(op, Lost, reason, message)
+	case op.isClaim && op.attemptsInDoubt > 0:
+		// A call can be refused before the server looks at its sequence number, so an earlier attempt may have made a claim.
+		o.report(Ended{Operation: op, Outcome: Rejected, Reason: reason, Message: message})
+		o.Cancel(now, op)
+	case (op.Kind == "enqueue" || op.Kind == "enqueue_many") && op.attemptsInDoubt > 0:
+		o.fail(op, Unknown, reason, message)
+	default:
+		o.fail(op, Rejected, reason, message)
+	}
+}
+
+// reconcile compares the claims with the server's list, which is authoritative.
+func (o *Operations) reconcile(attached *wire.Attached) {
+	listed := map[Name]wire.Claim{}
+	for _, claim := range attached.Claims {
+		listed[Name{Name: claim.Name}] = claim
+	}
+	for _, member := range attached.Members {
+		listed[Name{member.Group, member.Member}] = wire.Claim{}
+	}
+	for _, claims := range o.claimsInOrder() {
+		claim := claims[0]
+		found, isListed := listed[claim.name]
+		switch {
+		case claim.Stage != Queued && claim.Stage != Held:
+		case !isListed, claim.Stage == Held && claim.name.Member == "" && int64(found.Token) != claim.Token:
+			o.lose(claim, "DELETED", "")
+		case claim.Stage == Queued && found.Granted:
+			o.grant(claim, found.Token)
+		}
+	}
+}
+
+func (o *Operations) onNotification(event *wire.Event) {
+	notice := cmp.Or(event.Granted, event.Lost, event.Replaced, event.ReleaseRequested)
+	if notice == nil {
+		return // This is a heartbeat, or something from a newer server.
+	}
+	claims := o.claims[Name{cmp.Or(notice.Group, notice.Name), notice.Member}]
+	if len(claims) == 0 {
+		return
+	}
+	claim := claims[0]
+	isAboutClaim := int64(event.Place.Revision) > claim.revision
+	if claim.Token != 0 && event.Replaced == nil {
+		isAboutClaim = int64(notice.Token) == claim.Token
+	}
+	switch {
+	case claim.Stage == Sent:
+		claim.early = append(claim.early, event)
+	case claim.Stage != Queued && claim.Stage != Held, !isAboutClaim:
+	case event.Replaced != nil && notice.By != 0:
+		o.lose(claim, "REPLACED", "")
+	case event.Replaced != nil, event.Lost != nil:
+		o.lose(claim, cmp.Or(notice.Reason, "DELETED"), notice.Note)
+	case event.Granted != nil && claim.Stage == Queued:
+		o.grant(claim, notice.Token)
+	case event.ReleaseRequested != nil && claim.Stage == Held:
+		o.events = append(o.events, ReleaseWanted{claim, notice.Note})
+	}
+}

@@ -1,0 +1,232 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// Once a server has answered, silent ones get only this long, so that a dead machine delays a client little. If most
+	// endpoints name one live cluster, all clients with this list choose alike, and the wait is shorter still.
+	silenceMax               = 500 * time.Millisecond
+	silenceMaxBesideMajority = 200 * time.Millisecond
+	surveyIntervalMin        = 200 * time.Millisecond
+	// An endpoint that was silent, or had no quorum while others had one, is skipped for this long.
+	skipFor = time.Second
+)
+
+// A ClusterName with the generation zero stands for any generation. The zero value names no cluster.
+type ClusterName struct{ ID, Generation uint64 }
+
+// ParseClusterName reads ID or ID-GENERATION in hexadecimal. It returns the zero value for anything else.
+func ParseClusterName(text string) ClusterName {
+	var numbers [2]uint64
+	for i, part := range strings.SplitN(strings.ToLower(strings.TrimSpace(text)), "-", 2) {
+		var err error
+		if numbers[i], err = strconv.ParseUint(strings.TrimPrefix(part, "0x"), 16, 64); err != nil || numbers[0] == 0 {
+			return ClusterName{}
+		}
+	}
+	return ClusterName{numbers[0], numbers[1]}
+}
+
+func (n ClusterName) matches(other ClusterName) bool {
+	return n.ID == other.ID && (n.Generation == other.Generation || n.Generation == 0 || other.Generation == 0)
+}
+
+func (n ClusterName) String() string {
+	switch {
+	case n.ID == 0:
+		return ""
+	case n.Generation == 0:
+		return strconv.FormatUint(n.ID, 16)
+	}
+	return strconv.FormatUint(n.ID, 16) + "-" + strconv.FormatUint(n.Generation, 16)
+}
+
+// choice makes a client talk to one cluster, although its endpoints may belong to several (safety rule 10).
+//
+// Before the first call, all endpoints are asked which cluster they belong to. The client chooses the one live cluster,
+// and refuses to choose between two. Every call then names that cluster, so a server of another one refuses it. Such a
+// refusal starts a new survey, and the client moves on only if its cluster is no longer live, as after a restore.
+type choice struct {
+	mu         sync.Mutex
+	chosen     ClusterName
+	isMade     bool
+	survey     *flight
+	surveyedAt time.Time
+	skipped    map[string]string // why, by endpoint
+}
+
+type identity struct {
+	ClusterID  string `json:"cluster_id"`
+	Generation string `json:"generation"`
+	HasLeader  bool   `json:"has_leader"`
+	Voters     int    `json:"voters"`
+	VoterID    string `json:"voter_id"`
+	isOlder    bool   // The server does not know the call, and ignores the cluster's name.
+}
+
+type foundCluster struct {
+	name    ClusterName
+	answers map[string]identity // by endpoint
+}
+
+func (f *foundCluster) hasLeader() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(f.answers)), func(answer identity) bool { return answer.HasLeader })
+}
+
+// isLive reports whether it has a leader, or a majority of its voters answer and will elect one.
+func (f *foundCluster) isLive() bool {
+	voters, answering := 0, map[string]bool{}
+	for _, answer := range f.answers {
+		voters = max(voters, answer.Voters)
+		answering[answer.VoterID] = true
+	}
+	delete(answering, "")
+	return f.hasLeader() || len(answering) > voters/2
+}
+
+func (f *foundCluster) String() string {
+	return fmt.Sprintf("%s belongs to %v", slices.Min(slices.Collect(maps.Keys(f.answers))), f.name)
+}
+
+// nameFor returns the cluster's name for a call to the endpoint, which may be empty. If no cluster is live, the call
+// goes ahead and gets the server's own explanation.
+func (c *Cluster) nameFor(ctx context.Context, endpoint string) (string, error) {
+	choice := &c.choice
+	choice.mu.Lock()
+	defer choice.mu.Unlock()
+	if !choice.isMade {
+		survey := c.startSurvey()
+		choice.mu.Unlock()
+		err := survey.wait(ctx)
+		choice.mu.Lock()
+		if err != nil {
+			return "", err
+		}
+	}
+	if why, ok := choice.skipped[endpoint]; ok && time.Since(choice.surveyedAt) < skipFor {
+		return "", &NoAnswer{Message: why, NotSent: true}
+	}
+	return choice.chosen.String(), nil
+}
+
+func (c *Cluster) onWrongCluster() {
+	c.choice.mu.Lock()
+	defer c.choice.mu.Unlock()
+	if len(c.Endpoints) > 1 && time.Since(c.choice.surveyedAt) >= surveyIntervalMin {
+		c.startSurvey()
+	}
+}
+
+func (c *Cluster) startSurvey() *flight {
+	if c.choice.survey == nil || c.choice.survey.hasEnded() {
+		c.choice.survey = c.startFlight(func(ctx context.Context) error { return c.choose(c.askAll(ctx)) })
+	}
+	return c.choice.survey
+}
+
+func (c *Cluster) choose(answers map[string]identity) error {
+	choice := &c.choice
+	choice.mu.Lock()
+	defer choice.mu.Unlock()
+	live := c.liveClusters(answers)
+	if own := slices.IndexFunc(live, func(f *foundCluster) bool { return f.name == choice.chosen }); own >= 0 && choice.isMade {
+		live = live[own : own+1]
+	}
+	choice.surveyedAt, choice.skipped = time.Now(), map[string]string{}
+	if len(live) > 1 {
+		return &Refusal{"CLUSTERS_DIFFER", fmt.Sprintf("the endpoints belong to different clusters, which could both grant a lock: "+
+			"%v, and %v. Stop the wrong cluster, or name the right one in CONCLAVE_CLUSTER_ID", live[0], live[1])}
+	}
+	if len(live) == 1 {
+		choice.chosen, choice.isMade = live[0].name, true
+	}
+	for _, endpoint := range c.Endpoints {
+		switch answer, hasAnswered := answers[endpoint]; {
+		case !hasAnswered:
+			choice.skipped[endpoint] = "no answer in time"
+		case answer.isOlder:
+			choice.isMade = true
+		case len(live) == 1 && live[0].hasLeader() && !live[0].answers[endpoint].HasLeader:
+			choice.skipped[endpoint] = "it has no quorum, or belongs to another cluster"
+		}
+	}
+	return nil
+}
+
+// askAll leaves out the endpoints that are silent.
+func (c *Cluster) askAll(ctx context.Context) map[string]identity {
+	type reply struct {
+		endpoint string
+		identity
+		err error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	replies := make(chan reply, len(c.Endpoints))
+	for _, endpoint := range c.Endpoints {
+		c.Go(func() {
+			answer, err := c.identify(ctx, endpoint)
+			replies <- reply{endpoint, answer, err}
+		})
+	}
+	answers := map[string]identity{}
+	deadline := time.Now().Add(c.Timeout / 3)
+	for range c.Endpoints {
+		select {
+		case <-time.After(time.Until(deadline)):
+			return answers
+		case reply := <-replies:
+			if answers[reply.endpoint] = reply.identity; reply.err != nil {
+				continue
+			}
+			patience := silenceMax
+			if slices.ContainsFunc(c.liveClusters(answers), func(f *foundCluster) bool { return len(f.answers) > len(c.Endpoints)/2 }) {
+				patience = silenceMaxBesideMajority
+			}
+			deadline = time.Now().Add(min(patience, time.Until(deadline)))
+		}
+	}
+	return answers
+}
+
+func (c *Cluster) identify(ctx context.Context, endpoint string) (identity, error) {
+	server := Server{Endpoint: endpoint, options: &c.Options}
+	connection, err := server.take(ctx)
+	if err != nil {
+		return identity{}, err
+	}
+	defer connection.close()
+	status, body, _, err := connection.post(ctx, request{path: "/v1/endpoint/identify", body: []byte("{}")}, 0)
+	var answer identity
+	if status != 200 || decode(body, &answer) != nil {
+		return identity{isOlder: status == 404}, err
+	}
+	return answer, nil
+}
+
+func (c *Cluster) liveClusters(answers map[string]identity) []*foundCluster {
+	var clusters []*foundCluster
+	for _, endpoint := range c.Endpoints {
+		answer := answers[endpoint]
+		name := ParseClusterName(strings.TrimSuffix(answer.ClusterID+"-"+answer.Generation, "-"))
+		if name.ID == 0 || c.Pin.ID != 0 && !c.Pin.matches(name) {
+			continue
+		}
+		at := slices.IndexFunc(clusters, func(f *foundCluster) bool { return f.name.matches(name) })
+		if at < 0 {
+			at, clusters = len(clusters), append(clusters, &foundCluster{name, map[string]identity{}})
+		}
+		clusters[at].name.Generation = max(clusters[at].name.Generation, name.Generation)
+		clusters[at].answers[endpoint] = answer
+	}
+	return slices.DeleteFunc(clusters, func(f *foundCluster) bool { return !f.isLive() })
+}

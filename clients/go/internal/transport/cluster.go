@@ -1,0 +1,258 @@
+// Package transport makes JSON calls to the servers of one cluster. It keeps connections, chooses the cluster, logs
+// in and classifies errors.
+package transport
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+type Options struct {
+	Endpoints      []string // HOST:PORT
+	TLS            *tls.Config
+	User, Password string
+	Pin            ClusterName
+	TTL, Timeout   time.Duration
+	Logger         *slog.Logger
+}
+
+// AttemptTimeout is how long a server may be silent before it is given up for the next one.
+func (o *Options) AttemptTimeout() time.Duration { return min(o.TTL/3, 5*time.Second) }
+
+// A Cluster is safe for concurrent use.
+type Cluster struct {
+	Options
+	choice choice
+	login  login
+
+	background context.Context
+	cancel     context.CancelFunc
+	mu         sync.RWMutex // keeps Go apart from the start of Close
+	goroutines sync.WaitGroup
+}
+
+func NewCluster(options Options) *Cluster {
+	c := &Cluster{Options: options}
+	c.background, c.cancel = context.WithCancel(context.Background())
+	// A single endpoint leaves nothing to choose.
+	c.choice.chosen, c.choice.isMade = options.Pin, len(options.Endpoints) == 1
+	c.login.isDue, c.login.attempts = options.User != "", map[string]*flight{}
+	return c
+}
+
+// Context ends with Close.
+func (c *Cluster) Context() context.Context { return c.background }
+
+// Go starts a goroutine that Close waits for. It must end soon after Context does.
+func (c *Cluster) Go(run func()) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.background.Err() != nil {
+		go run()
+		return
+	}
+	c.goroutines.Add(1)
+	go func() {
+		defer c.goroutines.Done()
+		run()
+	}()
+}
+
+func (c *Cluster) Close() {
+	c.mu.Lock()
+	c.cancel()
+	c.mu.Unlock()
+	c.goroutines.Wait()
+}
+
+// A flight is work that concurrent calls share, and that continues even if they give up.
+type flight struct {
+	done    chan struct{}
+	err     error
+	endedAt time.Time
+}
+
+func (c *Cluster) startFlight(run func(context.Context) error) *flight {
+	f := &flight{done: make(chan struct{})}
+	c.Go(func() {
+		f.err = run(c.background)
+		f.endedAt = time.Now()
+		close(f.done)
+	})
+	return f
+}
+
+func (f *flight) hasEnded() bool {
+	select {
+	case <-f.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (f *flight) wait(ctx context.Context) error {
+	select {
+	case <-f.done:
+		return f.err
+	case <-ctx.Done():
+		return notSent(ctx.Err())
+	}
+}
+
+type Call struct {
+	Path    string
+	Body    []byte
+	Timeout time.Duration // Zero is no limit.
+	// A server waits longer for a leader than an attempt lasts, and so would seem silent. Only the calls of an open
+	// session let it wait, because a refusal would move the whole session.
+	WaitsForLeader bool
+}
+
+// Post makes a call on one server, and decodes the response into answer.
+func (c *Cluster) Post(ctx context.Context, server *Server, call Call, answer any) error {
+	for isFirst := true; ; isFirst = false {
+		token, err := c.currentToken(ctx, server)
+		if err != nil {
+			return err
+		}
+		if err = c.postAs(ctx, server, call, token, answer); !c.shouldLogInAgain(token, err) || !isFirst {
+			return err
+		}
+	}
+}
+
+func (c *Cluster) postAs(ctx context.Context, server *Server, call Call, token string, answer any) error {
+	cluster, err := c.nameFor(ctx, server.Endpoint)
+	if err != nil {
+		return err
+	}
+	connection, err := server.take(ctx)
+	if err != nil {
+		return err
+	}
+	status, body, isUsable, err := connection.post(ctx, request{call.Path, call.Body, token, cluster, !call.WaitsForLeader}, call.Timeout)
+	if err == nil && status != 200 {
+		err = c.refusal(call.Path, status, body)
+		// Behind a load balancer, a new connection may reach the server that has the session.
+		isUsable = isUsable && AsRefusal(err) != nil && AsRefusal(err).Reason != "NOT_ATTACHED"
+	}
+	if isUsable {
+		server.putBack(connection)
+	} else {
+		connection.close()
+	}
+	if err != nil {
+		return err
+	}
+	return decode(body, answer)
+}
+
+func decode(body []byte, answer any) error {
+	if err := json.Unmarshal(body, answer); err != nil {
+		return &NoAnswer{Message: "its response cannot be read: " + err.Error()}
+	}
+	return nil
+}
+
+func (c *Cluster) refusal(path string, status int, body []byte) error {
+	err := errorOf(path, status, body)
+	if refusal := AsRefusal(err); refusal != nil && refusal.Reason == "WRONG_CLUSTER" {
+		c.onWrongCluster()
+		return &NoAnswer{Message: refusal.Message, NotSent: true}
+	}
+	return err
+}
+
+// A Stream reads the messages of a streaming call from one server.
+type Stream struct {
+	HasToken bool // It was opened under the user's name.
+
+	cluster     *Cluster
+	path, token string
+	connection  *connection
+	stop        func() bool
+	lines       *bufio.Scanner
+}
+
+// OpenStream starts a call, whose timeout limits the wait for the head of the response. The stream ends with ctx.
+func (c *Cluster) OpenStream(ctx context.Context, server *Server, call Call) (*Stream, error) {
+	token, err := c.currentToken(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	cluster, err := c.nameFor(ctx, server.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	connection, err := server.take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &Stream{HasToken: token != "", cluster: c, path: call.Path, token: token, connection: connection,
+		stop: context.AfterFunc(ctx, connection.close)}
+	connection.giveUpAfter(call.Timeout)
+	response, err := connection.send(request{path: call.Path, body: call.Body, token: token, cluster: cluster})
+	if err != nil {
+		s.Close()
+		return nil, noAnswer(err)
+	}
+	if response.StatusCode != 200 {
+		defer s.Close()
+		body, err := readBody(response)
+		if err != nil {
+			return nil, noAnswer(err)
+		}
+		return nil, s.refusal(response.StatusCode, body)
+	}
+	s.lines = bufio.NewScanner(response.Body)
+	s.lines.Buffer(nil, bodyBytesMax)
+	return s, nil
+}
+
+// Next decodes the next message, for which it waits up to silenceMax. A stream never ends without an error.
+func (s *Stream) Next(silenceMax time.Duration, message any) error {
+	s.connection.giveUpAfter(silenceMax)
+	for s.lines.Scan() {
+		if len(bytes.TrimSpace(s.lines.Bytes())) == 0 {
+			continue
+		}
+		line := struct{ Result, Error any }{Result: message}
+		if err := decode(s.lines.Bytes(), &line); err != nil || line.Error == nil {
+			return err
+		}
+		return s.refusal(200, s.lines.Bytes())
+	}
+	if err := s.lines.Err(); err != nil {
+		return noAnswer(err)
+	}
+	return &NoAnswer{Message: "it ended the stream"}
+}
+
+func (s *Stream) Close() {
+	s.stop()
+	s.connection.close()
+}
+
+func (s *Stream) refusal(status int, body []byte) error {
+	err := s.cluster.refusal(s.path, status, body)
+	if s.cluster.shouldLogInAgain(s.token, err) {
+		return &NoAnswer{Message: err.Error()}
+	}
+	return err
+}
+
+// Encode marshals a request, which consists of types that cannot fail.
+func Encode(request any) []byte {
+	body, err := json.Marshal(request)
+	if err != nil {
+		panic("conclave: " + err.Error())
+	}
+	return body
+}

@@ -1,0 +1,105 @@
+package transport
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+const (
+	// A server's responses stay far below this size.
+	bodyBytesMax = 64 << 20
+	// Servers close a connection that is idle for a minute. A request that raced with that would have an unknown outcome.
+	idleMax = 30 * time.Second
+	// A connection that was used this recently is not asked whether it is still open.
+	freshFor = 2 * time.Millisecond
+)
+
+// A connection carries one HTTP/1.1 exchange at a time, on the caller's goroutine.
+//
+// An http.Transport would not do: a session must keep exactly those connections that a load balancer has sent to its
+// server, and a write must know for certain whether it was sent.
+type connection struct {
+	socket net.Conn // below TLS
+	stream net.Conn
+	reader *bufio.Reader
+	host   string
+	usedAt time.Time
+	buffer []byte
+}
+
+type request struct {
+	path           string
+	body           []byte
+	token, cluster string
+	requiresLeader bool // A server without a leader refuses at once.
+}
+
+func (c *connection) close() { c.socket.Close() }
+
+func (c *connection) isReusable() bool {
+	idle := time.Since(c.usedAt)
+	return idle < freshFor || idle < idleMax && c.reader.Buffered() == 0 && isQuiet(c.socket)
+}
+
+// giveUpAfter limits the reads and writes from now on. Zero removes the limit.
+func (c *connection) giveUpAfter(timeout time.Duration) {
+	var deadline time.Time
+	if timeout > 0 {
+		deadline = time.Now().Add(timeout)
+	}
+	c.socket.SetDeadline(deadline) // If this fails, so does the next read.
+}
+
+func (c *connection) send(r request) (*http.Response, error) {
+	text := append(append(c.buffer[:0], "POST "...), r.path...)
+	header := func(start, value string) {
+		if value != "" {
+			text = append(append(text, start...), value...)
+		}
+	}
+	header(" HTTP/1.1\r\nHost: ", c.host)
+	header("\r\nAuthorization: ", r.token)
+	header("\r\nConclave-Cluster: ", r.cluster)
+	if r.requiresLeader {
+		header("\r\nGrpc-Metadata-Hasleader: ", "true")
+	}
+	header("\r\nContent-Type: application/json\r\nContent-Length: ", strconv.Itoa(len(r.body)))
+	text = append(append(text, "\r\n\r\n"...), r.body...)
+	if cap(text) <= 4096 {
+		c.buffer = text
+	}
+	if _, err := c.stream.Write(text); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(c.reader, nil)
+}
+
+// post returns the response's status and body, and whether the connection can carry another request.
+func (c *connection) post(ctx context.Context, r request, timeout time.Duration) (status int, body []byte, isUsable bool, err error) {
+	c.giveUpAfter(timeout)
+	stop := context.AfterFunc(ctx, c.close)
+	response, err := c.send(r)
+	if err == nil {
+		body, err = readBody(response)
+	}
+	isOpen := stop()
+	if err != nil {
+		return 0, nil, false, noAnswer(err)
+	}
+	c.usedAt = time.Now()
+	return response.StatusCode, body, isOpen && !response.Close, nil
+}
+
+func readBody(response *http.Response) ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(response.Body, bodyBytesMax+1))
+	if len(body) > bodyBytesMax {
+		return nil, errors.New("its response is too large")
+	}
+	return body, err
+}

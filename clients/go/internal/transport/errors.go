@@ -1,0 +1,118 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+)
+
+// A Refusal is an answer that says no. The request had no effect, unless the reason says otherwise.
+type Refusal struct{ Reason, Message string }
+
+func (r *Refusal) Error() string { return r.Message }
+
+// IsServerTrouble reports whether another server may be able to handle the request.
+func (r *Refusal) IsServerTrouble() bool { return r.Reason == "NO_QUORUM" || r.Reason == "OVERLOADED" }
+
+// AnswerTooLarge is the reason for a request that was applied.
+const AnswerTooLarge = "APPLIED_BUT_ANSWER_TOO_LARGE"
+
+// NoAnswer is every error of this package that is no Refusal.
+type NoAnswer struct {
+	Message string
+	NotSent bool // The request never left this process, or never reached its cluster.
+}
+
+func (n *NoAnswer) Error() string { return n.Message }
+
+// AsRefusal returns nil for any other error.
+func AsRefusal(err error) *Refusal {
+	refusal, _ := err.(*Refusal)
+	return refusal
+}
+
+// MayHaveBeenApplied reports whether a request that failed with the error can have reached its cluster unanswered.
+func MayHaveBeenApplied(err error) bool {
+	silence, ok := err.(*NoAnswer)
+	return ok && !silence.NotSent
+}
+
+func notSent(err error) *NoAnswer  { return &NoAnswer{Message: describe(err), NotSent: true} }
+func noAnswer(err error) *NoAnswer { return &NoAnswer{Message: describe(err)} }
+
+// describe says why a server could not be used.
+func describe(err error) string {
+	var inNetwork *net.OpError
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
+		return "no answer in time"
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return "it closed the connection (if it always does, check the TLS options)"
+	case errors.As(err, &inNetwork):
+		return inNetwork.Err.Error()
+	}
+	return err.Error()
+}
+
+// etcd's methods identify their errors only by text.
+var reasonByText = map[string]string{
+	"etcdserver: authentication failed, invalid user ID or password": "UNAUTHENTICATED",
+	"etcdserver: authentication is not enabled":                      "AUTH_NOT_ENABLED",
+	"etcdserver: corrupt cluster":                                    "CORRUPT",
+	"etcdserver: invalid auth token":                                 "UNAUTHENTICATED",
+	"etcdserver: mvcc: database space exceeded":                      "NO_SPACE",
+	"etcdserver: no leader":                                          "NO_QUORUM",
+	"etcdserver: permission denied":                                  "PERMISSION_DENIED",
+	"etcdserver: revision of auth store is old":                      "UNAUTHENTICATED",
+	"etcdserver: too many requests":                                  "OVERLOADED",
+	"etcdserver: user name is empty":                                 "UNAUTHENTICATED",
+}
+
+// These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help.
+var newerPaths = map[string]bool{"/v1/pool/update": true, "/v1/pool/retry": true, "/v1/queue/enqueue_many": true,
+	"/v1/queue/create": true, "/v1/queue/update": true, "/v1/queue/task": true, "/v1/queue/cancel": true, "/v1/queue/purge": true}
+
+// errorOf classifies the body of a response that is no success, or the last line of a stream.
+func errorOf(path string, status int, body []byte) error {
+	var response struct {
+		Error    json.RawMessage
+		HTTPCode int `json:"http_code"`
+		Code     int
+		Message  string
+		Details  []struct{ Reason string }
+	}
+	if json.Unmarshal(body, &response) != nil || response.Message == "" && response.Error == nil {
+		// Proxies, and the server's own HTTP layer, explain their errors in plain text.
+		words := strings.Fields(strings.ToValidUTF8(string(body[:min(len(body), 300)]), ""))
+		response.Message = fmt.Sprintf("HTTP %d: %s", status, strings.Join(words, " "))
+	}
+	if len(response.Error) > 0 && response.Error[0] == '{' && status == 200 {
+		return errorOf(path, 500, response.Error)
+	}
+	status = cmp.Or(response.HTTPCode, status)
+	text := strings.TrimPrefix(response.Message, "etcdserver: ")
+	switch {
+	case len(response.Details) > 0 && response.Details[0].Reason != "":
+		return &Refusal{response.Details[0].Reason, strings.TrimPrefix(text, response.Details[0].Reason+": ")}
+	case strings.HasPrefix(text, AnswerTooLarge):
+		return &Refusal{AnswerTooLarge, "the answer is too large: read fewer keys in one request"}
+	case reasonByText[response.Message] != "":
+		return &Refusal{reasonByText[response.Message], text}
+	case status == 404 && response.Code == 0 && newerPaths[path]:
+		return &Refusal{"NOT_YET", "the server is too old for " + path + "; upgrade all servers of the cluster"}
+	case status == 404 && response.Code == 0:
+		return &NoAnswer{Message: "it does not serve " + path + ", so it is an older Conclave or another program"}
+	case status < 400, status >= 499, status == 408, status == 429 && response.Code == 0:
+		return &NoAnswer{Message: text}
+	case response.Code != 0:
+		return &Refusal{fmt.Sprint("GRPC_", response.Code), text}
+	}
+	return &Refusal{fmt.Sprint("HTTP_", status), text}
+}

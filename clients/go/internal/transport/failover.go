@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"conclave.example/conclave/internal/core"
+)
+
+// A Failover goes through the endpoints until one works, and warns once per outage.
+type Failover struct {
+	options *Options
+
+	mu       sync.Mutex
+	index    int
+	server   *Server
+	failures int
+	causes   map[string]error // by endpoint
+	isClosed bool
+}
+
+func (c *Cluster) NewFailover() *Failover {
+	f := &Failover{options: &c.Options, index: rand.IntN(len(c.Endpoints)), causes: map[string]error{}}
+	f.server = &Server{Endpoint: c.Endpoints[f.index], options: f.options}
+	return f
+}
+
+// Server returns the server to use now.
+func (f *Failover) Server() *Server {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.server
+}
+
+func (f *Failover) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.isClosed = true
+	f.server.close()
+}
+
+// Advance moves to the next server, and holds nothing against this one.
+func (f *Failover) Advance() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.advance()
+}
+
+func (f *Failover) advance() {
+	f.server.close()
+	f.index = (f.index + 1) % len(f.options.Endpoints)
+	f.server = &Server{Endpoint: f.options.Endpoints[f.index], options: f.options, isClosed: f.isClosed}
+}
+
+func (f *Failover) OnSuccess() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failures = 0
+	clear(f.causes)
+}
+
+// OnFailure moves to the next server, and returns how long to wait before trying it.
+func (f *Failover) OnFailure(server *Server, err error) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	servers := len(f.options.Endpoints)
+	// Concurrent calls fail together, and only the first of them counts.
+	if server == f.server {
+		f.causes[server.Endpoint] = err
+		if f.failures++; f.failures == servers+2 {
+			_, message := f.trouble()
+			f.options.Logger.Warn("Conclave: still trying to reach the cluster", "error", message)
+		}
+		f.advance()
+	}
+	if f.failures <= servers {
+		return 0
+	}
+	return min(core.RetryDelay, f.options.TTL/10)
+}
+
+// Trouble explains the current outage.
+func (f *Failover) Trouble() (reason, message string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.trouble()
+}
+
+func (f *Failover) trouble() (reason, message string) {
+	reason = "NO_SERVER"
+	var causes []string
+	for _, endpoint := range slices.Sorted(maps.Keys(f.causes)) {
+		causes = append(causes, endpoint+": "+f.causes[endpoint].Error())
+		// A server that refuses says more about the cluster than one that does not answer.
+		if refusal := AsRefusal(f.causes[endpoint]); refusal != nil && core.IsTransient(refusal.Reason) {
+			reason = refusal.Reason
+		}
+	}
+	if causes == nil {
+		causes = []string{f.server.Endpoint + ": no answer in time"}
+	}
+	return reason, "no server is available: " + strings.Join(causes, "; ")
+}

@@ -1,0 +1,109 @@
+package transport
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+)
+
+const (
+	// A refused login is remembered for this long, because servers slow down clients that keep guessing.
+	loginRetryDelay = time.Second
+	// A login that no call waits for is repeated less often.
+	wrongPasswordDelay = 30 * time.Second
+)
+
+type login struct {
+	mu          sync.Mutex
+	token       string // It is empty if none is needed.
+	isDue       bool
+	attempts    map[string]*flight // the latest, by endpoint
+	nextProbeAt time.Time
+}
+
+func (c *Cluster) currentToken(ctx context.Context, server *Server) (string, error) {
+	l := &c.login
+	l.mu.Lock()
+	token, isDue := l.token, l.isDue
+	l.mu.Unlock()
+	if !isDue {
+		return token, nil
+	}
+	return c.sharedLogin(ctx, server)
+}
+
+func (c *Cluster) sharedLogin(ctx context.Context, server *Server) (string, error) {
+	l := &c.login
+	l.mu.Lock()
+	attempt := l.attempts[server.Endpoint]
+	if attempt == nil || attempt.hasEnded() && (AsRefusal(attempt.err) == nil || time.Since(attempt.endedAt) > loginRetryDelay) {
+		attempt = c.startFlight(func(ctx context.Context) error { return c.logIn(ctx, server) })
+		l.attempts[server.Endpoint] = attempt
+	}
+	l.mu.Unlock()
+	err := attempt.wait(ctx)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.token, err
+}
+
+func (c *Cluster) logIn(ctx context.Context, server *Server) error {
+	var answer struct{ Token string }
+	body := Encode(map[string]string{"name": c.User, "password": c.Password})
+	err := c.postAs(ctx, server, Call{Path: "/v3/auth/authenticate", Body: body, Timeout: c.Timeout / 2}, "", &answer)
+	switch refusal := AsRefusal(err); {
+	case MayHaveBeenApplied(err):
+		return &NoAnswer{Message: "cannot log in: " + err.Error() + " (after wrong passwords, a login is delayed by up to 30 s)", NotSent: true}
+	case err != nil && (refusal == nil || refusal.Reason != "AUTH_NOT_ENABLED"):
+		return err
+	case strings.ContainsFunc(answer.Token, unicode.IsControl):
+		return &NoAnswer{Message: "cannot log in: its token is not fit for a header", NotSent: true}
+	}
+	c.login.mu.Lock()
+	defer c.login.mu.Unlock()
+	c.login.token, c.login.isDue = answer.Token, false
+	return nil
+}
+
+func (c *Cluster) shouldLogInAgain(token string, err error) bool {
+	refusal := AsRefusal(err)
+	if c.User == "" || refusal == nil {
+		return false
+	}
+	// If access control was off at the last login, the server may have taken the certificate's name for the user.
+	if refusal.Reason != "UNAUTHENTICATED" && (token != "" || !IsDenial(refusal.Reason)) {
+		return false
+	}
+	c.login.mu.Lock()
+	defer c.login.mu.Unlock()
+	if c.login.token == token {
+		c.login.isDue = true
+	}
+	return true
+}
+
+// IsDenial reports whether the reason says that the user may not do this.
+func IsDenial(reason string) bool {
+	return reason == "PERMISSION_DENIED" || reason == "NAMESPACE_CLOSED"
+}
+
+// LogInIfEnabled reports whether there is a token now. Other calls go on meanwhile, so a wrong password costs no session.
+func (c *Cluster) LogInIfEnabled(ctx context.Context, server *Server) bool {
+	l := &c.login
+	l.mu.Lock()
+	hasToken, isTooSoon := l.token != "", time.Now().Before(l.nextProbeAt)
+	l.mu.Unlock()
+	if hasToken || isTooSoon {
+		return hasToken
+	}
+	token, err := c.sharedLogin(ctx, server)
+	if refusal := AsRefusal(err); refusal != nil && refusal.Reason == "UNAUTHENTICATED" {
+		c.Logger.Warn("Conclave: access control was enabled, and the user cannot log in", "user", c.User, "error", err)
+		l.mu.Lock()
+		l.nextProbeAt = time.Now().Add(wrongPasswordDelay)
+		l.mu.Unlock()
+	}
+	return token != ""
+}

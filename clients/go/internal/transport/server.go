@@ -1,0 +1,120 @@
+package transport
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"time"
+)
+
+// A Server is a pool of connections to one endpoint.
+type Server struct {
+	Endpoint string
+	options  *Options
+
+	mu       sync.Mutex
+	idle     []*connection
+	isClosed bool
+	address  string // A name may stand for several servers, so the pool stays with the first address that works.
+}
+
+func (s *Server) take(ctx context.Context) (*connection, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, notSent(err)
+	}
+	for c := s.takeIdle(); c != nil; c = s.takeIdle() {
+		if c.isReusable() {
+			return c, nil
+		}
+		c.close()
+	}
+	c, err := s.connect(ctx)
+	if err != nil {
+		return nil, notSent(err)
+	}
+	return c, nil
+}
+
+func (s *Server) takeIdle() (c *connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := len(s.idle) - 1; last >= 0 {
+		c, s.idle = s.idle[last], s.idle[:last]
+	}
+	return c
+}
+
+func (s *Server) putBack(c *connection) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isClosed {
+		c.close()
+		return
+	}
+	s.idle = append(s.idle, c)
+	// The connections of a burst sink to the bottom, where nobody would take them again.
+	for time.Since(s.idle[0].usedAt) > idleMax && len(s.idle) > 1 {
+		s.idle[0].close()
+		s.idle = s.idle[1:]
+	}
+}
+
+// close leaves calls in flight alone.
+func (s *Server) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.idle {
+		c.close()
+	}
+	s.idle, s.isClosed = nil, true
+}
+
+func (s *Server) connect(ctx context.Context) (*connection, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.options.AttemptTimeout())
+	defer cancel()
+	host, port, _ := net.SplitHostPort(s.Endpoint)
+	socket, err := s.dial(ctx, host, port)
+	if err != nil {
+		return nil, err
+	}
+	stream := socket
+	if s.options.TLS != nil {
+		config := s.options.TLS.Clone()
+		if config.NextProtos = nil; config.ServerName == "" {
+			config.ServerName = host
+		}
+		secured := tls.Client(socket, config)
+		if err := secured.HandshakeContext(ctx); err != nil {
+			socket.Close()
+			return nil, err
+		}
+		stream = secured
+	}
+	return &connection{socket: socket, stream: stream, reader: bufio.NewReader(stream), host: s.Endpoint, usedAt: time.Now()}, nil
+}
+
+func (s *Server) dial(ctx context.Context, host, port string) (socket net.Conn, err error) {
+	s.mu.Lock()
+	addresses := []string{s.address}
+	s.mu.Unlock()
+	if addresses[0] == "" {
+		if addresses, err = net.DefaultResolver.LookupHost(ctx, host); err != nil {
+			return nil, err
+		}
+		rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	}
+	// Renewals and heartbeats show whether the server is there, so TCP's own probes are not needed.
+	dialer := net.Dialer{KeepAlive: -1}
+	for _, address := range addresses {
+		if socket, err = dialer.DialContext(ctx, "tcp", net.JoinHostPort(address, port)); err == nil {
+			s.mu.Lock()
+			s.address = address
+			s.mu.Unlock()
+			break
+		}
+	}
+	return socket, err
+}

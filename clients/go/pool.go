@@ -1,0 +1,157 @@
+package conclave
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/wire"
+)
+
+// ServeOptions describes a worker of a pool.
+type ServeOptions struct {
+	Name     string // The default is the host, the process id and random letters.
+	Address  []byte // what routers see of this worker
+	Capacity int    // the most items that it takes, up to 4,000; 100 by default
+	Weight   int    // its relative share of the items, up to 1,000; 1 by default
+	RideOut  bool   // see [RideOut]
+}
+
+// An Item of a pool belongs to one worker at a time.
+type Item struct {
+	*Grant
+	Key   string // POOL/NAME
+	Value []byte // as it was when the item was assigned
+	// NewValues has the newest value whenever the key has been written again. It is never closed.
+	NewValues <-chan []byte
+}
+
+// Serve calls the function on a new goroutine for each item that the cluster assigns to this worker. Its context ends
+// when the item is wanted elsewhere, and before anyone else can have it. The item is given back only when the function has
+// returned or panicked.
+//
+// Serve goes on through outages, and returns when all its functions have: with the error of ctx, with a refusal such as
+// NO_POOL, or with nil after [Client.Drain] or [Client.Close].
+func (c *Client) Serve(ctx context.Context, pool string, function func(context.Context, *Item) error, options ServeOptions) error {
+	name, capacity, weight := cmp.Or(options.Name, nameOfThisProcess()), cmp.Or(options.Capacity, 100), cmp.Or(options.Weight, 1)
+	if err := firstError(checkNames(pool, name), checkRange("Capacity", capacity, 1, 4000), checkRange("Weight", weight, 1, 1000)); err != nil {
+		return err
+	}
+	p := &poolRole{function: function, pool: pool, name: name, hasOwnName: options.Name != "",
+		serve: wire.Fields{"pool": pool, "worker": name, "address": encode(options.Address), "capacity": capacity, "weight": weight}}
+	p.worker = c.newWorker(p, "serve", pool, options.RideOut)
+	return p.worker.run(ctx, capacity)
+}
+
+type poolRole struct {
+	worker                *worker
+	function              func(context.Context, *Item) error
+	pool, name            string
+	serve                 wire.Fields
+	hasOwnName, hasServed bool
+	claim                 *core.Operation
+}
+
+func (p *poolRole) serveWith(changes wire.Fields) wire.Fields {
+	body := maps.Clone(p.serve)
+	maps.Copy(body, changes)
+	return body
+}
+
+func (p *poolRole) register(ctx context.Context, s *session) error {
+	// After the first time, a successor may have taken the name, and must not be evicted.
+	claim, result := s.claim(core.Claim{Kind: "serve", Body: p.serveWith(wire.Fields{"if_free": p.hasServed}), MayWait: p.hasServed,
+		Name: core.Name{Name: p.pool + core.WorkersSuffix, Member: p.name}, Deadline: clock.Never})
+	p.claim = claim
+	ended, ok := receive(ctx, result, clock.Never)
+	switch {
+	case !ok:
+		return nil
+	case ended.Reason == "NO_POOL":
+		return newError(ErrRejected, "NO_POOL", "the pool %q does not exist or is being deleted; CreatePool or `conclave pool create` makes one", p.pool)
+	case ended.Outcome != core.Done:
+		return s.errorOf(ended)
+	}
+	p.hasServed = true
+	p.worker.retries.onSuccess()
+	if s.waitUntil(ctx, func() bool { return claim.Stage != core.Held }) {
+		p.worker.retries.logger.Warn("Conclave: the pool has lost this worker, which serves again once the name is free", "worker", p.name)
+	}
+	return nil
+}
+
+// keepMs is zero for a name that was made up, under which no successor would ever come.
+func (p *poolRole) keepMs() int64 {
+	if !p.hasOwnName {
+		return 0
+	}
+	return p.worker.client.keepMs()
+}
+
+func (p *poolRole) unregister(s *shift) {
+	if p.keepMs() == 0 {
+		// The cluster then recalls each item for its next owner.
+		if _, err := s.perform(context.Background(), "serve", p.serveWith(wire.Fields{"capacity": 0, "update": true})); err != nil {
+			p.worker.stop()
+		}
+		return
+	}
+	// The items are given back only after this, because the cluster would otherwise assign them to this worker again.
+	receive(context.Background(), s.withdraw(p.claim), s.cluster.Timeout)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, j := range s.jobs {
+		j.callOff((*Grant).stop, "WANTED", "the worker is restarting")
+	}
+}
+
+func (p *poolRole) prepare(j *job, value []byte) func() error {
+	item := &Item{Grant: j.grant, Key: j.Key(), Value: bytes.Clone(value), NewValues: j.newValues}
+	return func() error { return p.function(item.Context(), item) }
+}
+
+func (p *poolRole) report(j *job, result outcome) (string, wire.Fields) {
+	switch logger := p.worker.retries.logger; {
+	case result.wasInterrupted:
+	case result.failure != nil:
+		logger.Error("Conclave: the work on an item has failed", "key", j.Key(), "error", result.failure)
+	default:
+		logger.Warn("Conclave: a function returned while it still owned its item, so the item is given back", "key", j.Key())
+	}
+	kind, body := j.giveBack()
+	if keep := p.keepMs(); keep > 0 {
+		body["keep_ms"] = keep
+	}
+	return kind, body
+}
+
+func (p *poolRole) onListed(j *job, item wire.Item) {
+	known := j.item
+	if item.Revision <= known.Revision {
+		return
+	}
+	j.item = item
+	// If an older server has assigned the item, only the value shows whether a full list brings a change.
+	if known.Revision != 0 || item.IsLarge || !bytes.Equal(item.Value, known.Value) {
+		j.shift.cluster.Go(func() { p.passOn(j, item) })
+	}
+}
+
+// passOn delivers a new value, unless a newer one comes first.
+func (p *poolRole) passOn(j *job, item wire.Item) {
+	for s := j.shift; ; {
+		value, ok := p.worker.valueOf(j, item)
+		s.mu.Lock()
+		isWanted := j.item.Revision == item.Revision && s.jobs[j.Assignment] == j && !j.isCalledOff
+		if ok && isWanted {
+			replace(j.newValues, bytes.Clone(value))
+		}
+		s.mu.Unlock()
+		if ok || !isWanted || !sleep(p.worker.working, core.RetryDelay) {
+			return
+		}
+	}
+}

@@ -1,0 +1,221 @@
+package conclave
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"strconv"
+	"time"
+
+	"conclave.example/conclave/internal/wire"
+)
+
+const shardsPerTxn = 100
+
+// PoolSettings has a pool's settings. A nil field has its default, or stays as it is; [Ptr] fills one.
+type PoolSettings struct {
+	Delay  *time.Duration // how long the items of an expired worker stay without an owner, up to a minute
+	Rejoin *time.Duration // how long they are kept for a worker of the same name, up to ten minutes
+}
+
+// Ptr returns a pointer to the value, for a setting.
+func Ptr[T any](value T) *T { return &value }
+
+// PoolDescription is the state of a pool.
+type PoolDescription struct {
+	Name             string
+	Delay, Rejoin    time.Duration
+	IsBeingDeleted   bool
+	Items, AskedBack int
+	Unserved         map[string]int // the number of items without an owner, by a reason such as NO_WORKERS
+	Workers          []WorkerDescription
+}
+
+// WorkerDescription is the state of a pool's worker.
+type WorkerDescription struct {
+	Name                               string
+	Session                            int64
+	Items, AskedBack, Capacity, Weight int
+	IsDrained, HasLeft                 bool
+}
+
+// ItemDescription is the state of a pool's item.
+type ItemDescription struct {
+	Name       string
+	Worker     string
+	Token      int64
+	NextWorker string        // during a recall; "-" if no worker is to get the item
+	Reason     string        // why the item has no owner
+	FreeIn     time.Duration // how much longer it is held back, delayed or kept
+}
+
+// CreatePool declares a pool, and reports whether it is new. It fails with POOL_DIFFERS if the pool has other settings.
+// It also creates the missing ones of a number of shards: 16 shards are the items 00 to 15.
+func (c *Client) CreatePool(ctx context.Context, pool string, shards int, settings PoolSettings) (isNew bool, err error) {
+	fields, err := settings.fields()
+	if err := firstError(err, checkRange("the number of shards", shards, 0, 100_000)); err != nil {
+		return false, err
+	}
+	var answer struct{ Existed bool }
+	err = c.ask(ctx, "pool/create", repeatable, wire.Fields{"name": pool, "settings": fields}, &answer)
+	for first := 0; first < shards && err == nil; first += shardsPerTxn {
+		var keys []string
+		for shard := first; shard < min(first+shardsPerTxn, shards); shard++ {
+			keys = append(keys, fmt.Sprintf("%s/%0*d", pool, len(strconv.Itoa(shards-1)), shard))
+		}
+		err = c.createMissing(ctx, keys)
+	}
+	return err == nil && !answer.Existed, err
+}
+
+// createMissing allows for another client that creates the same keys.
+func (c *Client) createMissing(ctx context.Context, keys []string) error {
+	for txn := (Txn{Get: keys}); ; {
+		result, err := c.Txn(ctx, txn)
+		if err != nil {
+			return err
+		}
+		txn = Txn{Get: keys, Put: map[string][]byte{}}
+		for i, found := range result.Read {
+			if found == nil {
+				txn.When, txn.Put[keys[i]] = append(txn.When, Absent(keys[i])), nil
+			}
+		}
+		if len(txn.Put) == 0 {
+			return nil
+		}
+	}
+}
+
+// UpdatePool changes the settings that are given.
+func (c *Client) UpdatePool(ctx context.Context, pool string, settings PoolSettings) error {
+	fields, err := settings.fields()
+	if err != nil {
+		return err
+	}
+	fields["name"] = pool
+	return c.ask(ctx, "pool/update", repeatable, fields, nil)
+}
+
+func (s PoolSettings) fields() (wire.Fields, error) {
+	fields := wire.Fields{}
+	return fields, firstError(setDuration(fields, "delay_ms", "Delay", s.Delay, time.Minute),
+		setDuration(fields, "rejoin_ms", "Rejoin", s.Rejoin, 10*time.Minute))
+}
+
+func setDuration(fields wire.Fields, field, option string, value *time.Duration, most time.Duration) error {
+	if value == nil {
+		return nil
+	}
+	fields[field] = wire.Milliseconds(*value)
+	return checkRange(option, *value, 0, most)
+}
+
+// DescribePool fails with NO_POOL if there is none.
+func (c *Client) DescribePool(ctx context.Context, pool string) (PoolDescription, error) {
+	var answer poolAnswer
+	err := c.ask(ctx, "pool/describe", repeatable, wire.Fields{"name": pool}, &answer)
+	_, description := answer.convert()
+	return description, err
+}
+
+// Pools yields all pools by name, without their workers. An error ends the sequence.
+func (c *Client) Pools(ctx context.Context) iter.Seq2[PoolDescription, error] {
+	return list(ctx, c, "pool/list", wire.Fields{}, "pools", poolAnswer.convert)
+}
+
+// PoolItems yields the items by name, or only those that have no owner or are being recalled. An error ends the sequence.
+func (c *Client) PoolItems(ctx context.Context, pool string, onlyUnsettled bool) iter.Seq2[ItemDescription, error] {
+	return list(ctx, c, "pool/items", wire.Fields{"pool": pool, "unsettled": onlyUnsettled}, "items", itemAnswer.convert)
+}
+
+// MoveItem has an item handed over to a worker, even if it is held back.
+func (c *Client) MoveItem(ctx context.Context, pool, item, toWorker string) error {
+	return c.ask(ctx, "pool/move", writing, wire.Fields{"pool": pool, "item": item, "to": toWorker}, nil)
+}
+
+// RetryItem releases an item that is held back, and reports whether it was.
+func (c *Client) RetryItem(ctx context.Context, pool, item string) (bool, error) {
+	if item == "" {
+		return false, emptyName("RetryAllItems")
+	}
+	count, err := c.countItems(ctx, "pool/retry", writing, wire.Fields{"pool": pool, "item": item})
+	return count > 0, err
+}
+
+// RetryAllItems releases all items that are held back, and returns their number.
+func (c *Client) RetryAllItems(ctx context.Context, pool string) (int, error) {
+	return c.countItems(ctx, "pool/retry", writing, wire.Fields{"pool": pool})
+}
+
+// The servers take an empty name for all, which must not happen by mistake.
+func emptyName(forAll string) error {
+	return newError(ErrRejected, "INVALID_NAME", "the name is empty; %s is for all", forAll)
+}
+
+// DrainWorker recalls a worker's items and assigns it no more. It returns the number of items that it still has.
+func (c *Client) DrainWorker(ctx context.Context, pool, worker string) (int, error) {
+	return c.countItems(ctx, "pool/drain", repeatable, wire.Fields{"pool": pool, "worker": worker})
+}
+
+// UndrainWorker undoes [Client.DrainWorker].
+func (c *Client) UndrainWorker(ctx context.Context, pool, worker string) error {
+	return c.ask(ctx, "pool/drain", repeatable, wire.Fields{"pool": pool, "worker": worker, "undo": true}, nil)
+}
+
+// DeletePool recalls all items, and then deletes the pool. The items' keys stay.
+func (c *Client) DeletePool(ctx context.Context, pool string) error {
+	return c.ask(ctx, "pool/delete", repeatable, wire.Fields{"name": pool}, nil)
+}
+
+func (c *Client) countItems(ctx context.Context, method string, kind effect, request wire.Fields) (int, error) {
+	var answer struct{ Items wire.Int }
+	err := c.ask(ctx, method, kind, request, &answer)
+	return int(answer.Items), err
+}
+
+type poolAnswer struct {
+	Name     string
+	Settings struct {
+		Delay  wire.Int `json:"delay_ms"`
+		Rejoin wire.Int `json:"rejoin_ms"`
+		Ends   bool
+	}
+	Items     wire.Int
+	AskedBack wire.Int `json:"asked_back"`
+	Unserved  []struct {
+		Why   string
+		Items wire.Int
+	}
+	Workers []struct {
+		Name             string
+		Session, Items   wire.Int
+		AskedBack        wire.Int `json:"asked_back"`
+		Capacity, Weight int
+		IsDrained        bool `json:"is_drained"`
+		HasLeft          bool `json:"has_left"`
+	}
+}
+
+func (a poolAnswer) convert() (string, PoolDescription) {
+	pool := PoolDescription{Name: a.Name, Delay: a.Settings.Delay.Duration(), Rejoin: a.Settings.Rejoin.Duration(),
+		IsBeingDeleted: a.Settings.Ends, Items: int(a.Items), AskedBack: int(a.AskedBack), Unserved: map[string]int{}}
+	for _, count := range a.Unserved {
+		pool.Unserved[count.Why] = int(count.Items)
+	}
+	for _, w := range a.Workers {
+		pool.Workers = append(pool.Workers,
+			WorkerDescription{w.Name, int64(w.Session), int(w.Items), int(w.AskedBack), w.Capacity, w.Weight, w.IsDrained, w.HasLeft})
+	}
+	return a.Name, pool
+}
+
+type itemAnswer struct {
+	Item, Worker, Next, Why string
+	Token                   wire.Int
+	For                     wire.Int `json:"for_ms"`
+}
+
+func (a itemAnswer) convert() (string, ItemDescription) {
+	return a.Item, ItemDescription{a.Item, a.Worker, int64(a.Token), a.Next, a.Why, a.For.Duration()}
+}

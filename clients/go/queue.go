@@ -1,0 +1,140 @@
+package conclave
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/wire"
+)
+
+// WorkOptions describes a worker of queues.
+type WorkOptions struct {
+	AtOnce  int           // how many tasks it runs together, up to 1,000; 1 by default
+	Then    []string      // further queues, each of which it takes from only while the earlier ones have nothing
+	Name    string        // for operators. The default is the host, the process id and random letters.
+	RunMax  time.Duration // After this long a task's context ends, and its attempt has failed. Zero is no limit.
+	RideOut bool          // see [RideOut]
+}
+
+// A Task of a queue runs on one worker at a time, until it is done.
+type Task struct {
+	*Grant
+	Queue   string
+	Key     string // QUEUE/NAME
+	Value   []byte
+	Attempt int // The first is 1.
+}
+
+// Work calls the function on a new goroutine for each task. The task is done if it returns nil, and is tried again after
+// the queue's back-off if it fails or panics; see also [RetryAfter] and [DoNotRetry]. Its context ends before anyone else
+// can have the task. A function that returns after that may not have finished, so its task runs again, without a failure.
+//
+// Work goes on through outages, and returns when all its functions have: with the error of ctx, with a refusal such as
+// IS_A_POOL, or with nil after [Client.Drain] or [Client.Close]. Drain lets running tasks finish, and the others do not.
+func (c *Client) Work(ctx context.Context, queue string, function func(context.Context, *Task) error, options WorkOptions) error {
+	q := &queueRole{function: function, queues: append([]string{queue}, options.Then...), name: cmp.Or(options.Name, nameOfThisProcess()),
+		atOnce: cmp.Or(options.AtOnce, 1)}
+	if err := firstError(checkNames(q.queues...), checkNames(q.name), checkRange("AtOnce", q.atOnce, 1, 1000),
+		checkRange("RunMax", options.RunMax, 0, delayMax)); err != nil {
+		return err
+	}
+	q.worker = c.newWorker(q, "work", strings.Join(q.queues, ","), options.RideOut)
+	q.worker.runMax = cmp.Or(options.RunMax, clock.Never)
+	return q.worker.run(ctx, q.atOnce)
+}
+
+// RetryAfter returns an error for a task's function that fails the attempt, and chooses the delay before the next one,
+// up to 30 days.
+func RetryAfter(delay time.Duration, err error) error {
+	return &verdict{err, "retry_after_ms", wire.Milliseconds(min(max(delay, 0), delayMax))}
+}
+
+// DoNotRetry returns an error for a task's function that moves the task to the queue QUEUE.dead at once.
+func DoNotRetry(err error) error { return &verdict{err, "do_not_retry", true} }
+
+// A verdict is a failure that sets a field of the operation Failed.
+type verdict struct {
+	cause error
+	field string
+	value any
+}
+
+func (v *verdict) Unwrap() error { return v.cause }
+
+func (v *verdict) Error() string {
+	if v.cause == nil {
+		return "the function gave no cause"
+	}
+	return v.cause.Error()
+}
+
+func verdictOf(err error) (found *verdict) {
+	errors.As(err, &found)
+	return found
+}
+
+// These errors are the cluster's fault, and no reason to use up a task's attempts.
+var refusals = []string{"CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL"}
+
+type queueRole struct {
+	worker   *worker
+	function func(context.Context, *Task) error
+	queues   []string
+	name     string
+	atOnce   int
+}
+
+func (q *queueRole) consume(capacity int) wire.Fields {
+	return wire.Fields{"queues": q.queues, "worker": q.name, "capacity": capacity}
+}
+
+func (q *queueRole) register(ctx context.Context, s *session) error {
+	_, result := s.submit("consume", q.consume(q.atOnce))
+	ended, ok := receive(ctx, result, clock.Never)
+	if !ok {
+		return nil
+	}
+	if err := s.errorOf(ended); err != nil {
+		return err
+	}
+	q.worker.retries.onSuccess()
+	s.waitUntil(ctx, s.core.HasEnded)
+	return nil
+}
+
+func (q *queueRole) unregister(s *shift) {
+	// If this fails, further tasks are given back as they come.
+	_, _ = s.perform(context.Background(), "consume", q.consume(0))
+}
+
+func (q *queueRole) prepare(j *job, value []byte) func() error {
+	j.grant.taskKey = j.Key()
+	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.Key(), Value: value, Attempt: j.item.Attempts + 1}
+	return func() error { return q.function(task.Context(), task) }
+}
+
+// onListed leaves the function alone, which may have put its task again itself. Its guard fails from now on.
+func (q *queueRole) onListed(*job, wire.Item) {}
+
+func (q *queueRole) report(j *job, result outcome) (string, wire.Fields) {
+	if result.wasInterrupted {
+		return j.giveBack()
+	}
+	body := wire.Fields{"queue": j.Source, "task": j.Name, "token": j.Token}
+	if result.failure == nil {
+		return "done", body
+	}
+	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "error", result.failure)
+	body["error"] = shorten(result.failure.Error())
+	if verdict := verdictOf(result.failure); verdict != nil {
+		body[verdict.field] = verdict.value
+	} else if own := asError(result.failure); own != nil && own.cause == nil && (own.Kind == ErrUnknown || slices.Contains(refusals, own.Reason)) {
+		body["was_refused"] = true
+	}
+	return "failed", body
+}

@@ -1,0 +1,232 @@
+package conclave
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math"
+	"time"
+
+	"conclave.example/conclave/internal/wire"
+)
+
+// QueueSettings has a queue's settings. A nil field has its default, or stays as it is; [Ptr] fills one. Limits hold
+// across all workers, and zero removes one.
+type QueueSettings struct {
+	Attempts         *int           // the failure that makes a task dead; the tenth by default
+	Backoff          *time.Duration // the delay after the first failure, which doubles with each; a second by default
+	BackoffMax       *time.Duration // ten minutes by default
+	RunningMax       *int
+	StartsPerSecond  *float64
+	RunningPerKeyMax *int           // A task's key is the part of its name before the first colon.
+	UniqueFor        *time.Duration // see [UniqueFor]
+	Paused           *bool
+}
+
+// QueueDescription is the state of a queue.
+type QueueDescription struct {
+	Name                                   string
+	Waiting, Running, Later, Dead, Workers int
+	Oldest                                 time.Duration    // how long the oldest waiting task has waited
+	Longest                                *TaskDescription // the task that has been running longest
+	Settings                               QueueSettings
+}
+
+// TaskState is where a task is in its life.
+type TaskState string
+
+// These are the states of a task. A dead one is in the queue QUEUE.dead, and a done one is remembered only for UniqueFor.
+const (
+	TaskWaiting TaskState = "WAITING"
+	TaskRunning TaskState = "RUNNING"
+	TaskLater   TaskState = "LATER"
+	TaskDead    TaskState = "DEAD"
+	TaskDone    TaskState = "DONE"
+)
+
+// TaskDescription is the state of a task.
+type TaskDescription struct {
+	Name         string
+	State        TaskState
+	Worker       string
+	Token        int64
+	RunsFor      time.Duration
+	Attempts     int // those that have failed
+	Error        string
+	DueIn        time.Duration // For a done task, this is the time until its name can be enqueued again.
+	RunsAmongMax int           // Unless it is zero, the task was lost with others, and its worker runs at most this many.
+	Value        []byte        // Only DescribeTask gives this, and only up to 64 KiB. Otherwise it is nil.
+}
+
+// Retried counts the tasks that were made due. Skipped ones stay dead, because a worker has them or their name is taken.
+type Retried struct{ Tasks, Skipped int }
+
+// Purged counts the tasks that were deleted, and the running ones that were left alone.
+type Purged struct{ Tasks, Running int }
+
+// CreateQueue declares a queue, and reports whether it is new. It fails with QUEUE_DIFFERS if it has other settings.
+func (c *Client) CreateQueue(ctx context.Context, queue string, settings QueueSettings) (isNew bool, err error) {
+	answer, err := c.sendSettings(ctx, "queue/create", queue, settings)
+	return err == nil && !answer.Existed, err
+}
+
+// UpdateQueue changes the settings that are given, and returns all of them.
+func (c *Client) UpdateQueue(ctx context.Context, queue string, settings QueueSettings) (QueueSettings, error) {
+	answer, err := c.sendSettings(ctx, "queue/update", queue, settings)
+	_, description := answer.convert()
+	return description.Settings, err
+}
+
+func (c *Client) sendSettings(ctx context.Context, method, queue string, s QueueSettings) (answer queueAnswer, err error) {
+	fields := wire.Fields{}
+	setCount := func(field, option string, value *int, least, most int) error {
+		if value == nil {
+			return nil
+		}
+		fields[field] = *value
+		return checkRange(option, *value, least, most)
+	}
+	if rate := s.StartsPerSecond; rate != nil {
+		if fields["starts_per_second"] = *rate; *rate != 0 && !(0.01 <= *rate && *rate <= 1e6) {
+			return answer, invalid("StartsPerSecond must be from 0.01 to 1,000,000, or 0 for no limit, not %v", *rate)
+		}
+	}
+	if s.Paused != nil {
+		fields["paused"] = *s.Paused
+	}
+	if err := firstError(setCount("attempts", "Attempts", s.Attempts, 1, 1000),
+		setCount("running_max", "RunningMax", s.RunningMax, 0, math.MaxInt32),
+		setCount("running_per_key_max", "RunningPerKeyMax", s.RunningPerKeyMax, 0, math.MaxInt32),
+		setDuration(fields, "backoff_ms", "Backoff", s.Backoff, delayMax),
+		setDuration(fields, "backoff_max_ms", "BackoffMax", s.BackoffMax, delayMax),
+		setDuration(fields, "unique_for_ms", "UniqueFor", s.UniqueFor, delayMax)); err != nil {
+		return answer, err
+	}
+	err = c.ask(ctx, method, repeatable, wire.Fields{"name": queue, "settings": fields}, &answer)
+	return answer, err
+}
+
+// DescribeQueue counts the queue's tasks and workers.
+func (c *Client) DescribeQueue(ctx context.Context, queue string) (QueueDescription, error) {
+	var answer queueAnswer
+	err := c.ask(ctx, "queue/describe", repeatable, wire.Fields{"name": queue}, &answer)
+	_, description := answer.convert()
+	return description, err
+}
+
+// Queues yields all queues by name. An error ends the sequence.
+func (c *Client) Queues(ctx context.Context) iter.Seq2[QueueDescription, error] {
+	return list(ctx, c, "queue/list", wire.Fields{}, "queues", queueAnswer.convert)
+}
+
+// QueueTasks yields the tasks by name, without their values. An error ends the sequence.
+func (c *Client) QueueTasks(ctx context.Context, queue string) iter.Seq2[TaskDescription, error] {
+	return list(ctx, c, "queue/tasks", wire.Fields{"queue": queue}, "tasks", taskAnswer.convert)
+}
+
+// DescribeTask describes a task in any state. It fails with NO_TASK if there is none.
+func (c *Client) DescribeTask(ctx context.Context, queue, task string) (TaskDescription, error) {
+	var answer taskAnswer
+	if err := c.ask(ctx, "queue/task", repeatable, wire.Fields{"queue": queue, "task": task}, &answer); err != nil {
+		return TaskDescription{}, err
+	}
+	_, description := answer.convert()
+	if description.State != TaskDone && len(answer.Payload) == int(answer.PayloadBytes) {
+		description.Value = append([]byte{}, answer.Payload...)
+	}
+	return description, nil
+}
+
+// RetryTask makes a failed or dead task due at once, and resets its attempts.
+func (c *Client) RetryTask(ctx context.Context, queue, task string) (Retried, error) {
+	if task == "" {
+		return Retried{}, emptyName("RetryAllTasks")
+	}
+	return c.retryTasks(ctx, queue, task)
+}
+
+// RetryAllTasks is [Client.RetryTask] for all failed and dead tasks.
+func (c *Client) RetryAllTasks(ctx context.Context, queue string) (Retried, error) {
+	return c.retryTasks(ctx, queue, "")
+}
+
+func (c *Client) retryTasks(ctx context.Context, queue, task string) (Retried, error) {
+	var answer struct{ Tasks, Skipped wire.Int }
+	err := c.ask(ctx, "queue/retry", writing, wire.Fields{"queue": queue, "task": task}, &answer)
+	return Retried{int(answer.Tasks), int(answer.Skipped)}, err
+}
+
+// CancelTask deletes a task, or else its dead letter, and returns the state that it was in. A worker that runs it loses it.
+func (c *Client) CancelTask(ctx context.Context, queue, task string) (TaskState, error) {
+	var answer struct{ State TaskState }
+	if err := c.ask(ctx, "queue/cancel", writing, wire.Fields{"queue": queue, "task": task}, &answer); err != nil {
+		return "", err
+	}
+	return cmp.Or(answer.State, TaskWaiting), nil
+}
+
+// PurgeQueue deletes the tasks that are not running.
+func (c *Client) PurgeQueue(ctx context.Context, queue string) (Purged, error) {
+	var answer struct{ Tasks, Running wire.Int }
+	err := c.ask(ctx, "queue/purge", writing, wire.Fields{"queue": queue}, &answer)
+	return Purged{int(answer.Tasks), int(answer.Running)}, err
+}
+
+// DeleteQueue deletes a queue that has no workers. The tasks' keys stay.
+func (c *Client) DeleteQueue(ctx context.Context, queue string) error {
+	return c.ask(ctx, "queue/delete", writing, wire.Fields{"name": queue}, nil)
+}
+
+// queueAnswer has the fields of all answers about a queue.
+type queueAnswer struct {
+	Name                                   string
+	Existed                                bool
+	Waiting, Running, Later, Dead, Workers wire.Int
+	Oldest                                 wire.Int `json:"oldest_ms"`
+	Longest                                *taskAnswer
+	Settings                               struct {
+		Attempts         *int
+		Backoff          *wire.Int `json:"backoff_ms"`
+		BackoffMax       *wire.Int `json:"backoff_max_ms"`
+		RunningMax       *int      `json:"running_max"`
+		StartsPerSecond  *float64  `json:"starts_per_second"`
+		RunningPerKeyMax *int      `json:"running_per_key_max"`
+		UniqueFor        *wire.Int `json:"unique_for_ms"`
+		Paused           *bool
+	}
+}
+
+func (a queueAnswer) convert() (string, QueueDescription) {
+	duration := func(ms *wire.Int) *time.Duration {
+		if ms == nil {
+			return nil
+		}
+		return Ptr(ms.Duration())
+	}
+	s := a.Settings
+	queue := QueueDescription{Name: a.Name, Waiting: int(a.Waiting), Running: int(a.Running), Later: int(a.Later), Dead: int(a.Dead),
+		Workers: int(a.Workers), Oldest: a.Oldest.Duration(), Settings: QueueSettings{s.Attempts, duration(s.Backoff),
+			duration(s.BackoffMax), s.RunningMax, s.StartsPerSecond, s.RunningPerKeyMax, duration(s.UniqueFor), s.Paused}}
+	if a.Longest != nil {
+		_, longest := a.Longest.convert()
+		queue.Longest = &longest
+	}
+	return a.Name, queue
+}
+
+type taskAnswer struct {
+	Task, Worker, Error string
+	State               TaskState
+	Token               wire.Int
+	For                 wire.Int `json:"for_ms"`
+	Attempts            int
+	DueIn               wire.Int `json:"due_in_ms"`
+	RunsAmongMax        int      `json:"runs_among_max"`
+	Payload             []byte
+	PayloadBytes        wire.Int `json:"payload_bytes"`
+}
+
+func (a taskAnswer) convert() (string, TaskDescription) {
+	return a.Task, TaskDescription{Name: a.Task, State: cmp.Or(a.State, TaskWaiting), Worker: a.Worker, Token: int64(a.Token),
+		RunsFor: a.For.Duration(), Attempts: a.Attempts, Error: a.Error, DueIn: a.DueIn.Duration(), RunsAmongMax: a.RunsAmongMax}
+}

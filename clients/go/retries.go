@@ -1,0 +1,66 @@
+package conclave
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+)
+
+const (
+	// A long-running activity waits this long before it tries again.
+	restartDelay = 500 * time.Millisecond
+	// NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
+	featureLevelTimeout = 3 * time.Second
+)
+
+// sleep reports whether the context is still alive afterwards.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func onceSupported(ctx context.Context, attempt func() error) error {
+	giveUpAt := clock.Now() + featureLevelTimeout
+	for {
+		if err := attempt(); err == nil || Reason(err) != "NOT_YET" || clock.Now() >= giveUpAt || !sleep(ctx, core.RetryDelay) {
+			return err
+		}
+	}
+}
+
+// isPermanent reports whether a long-running activity must end after the error.
+func isPermanent(err error) bool {
+	switch Reason(err) {
+	// An operator clears the alarm, an upgrade finishes, and a name that was taken becomes free.
+	case "CORRUPT", "NOT_YET", "NOT_MEMBER":
+		return false
+	}
+	return errors.Is(err, ErrRejected)
+}
+
+// retries reports each new cause of an activity's trouble once.
+type retries struct {
+	logger     *slog.Logger
+	lastReason string
+}
+
+func (c *Client) retriesOf(activity, name string) *retries {
+	return &retries{logger: c.cluster.Logger.With("activity", activity, "name", name)}
+}
+
+func (r *retries) onSuccess() { r.lastReason = "" }
+
+func (r *retries) pause(ctx context.Context, err error) {
+	if ctx.Err() == nil && Reason(err) != r.lastReason {
+		r.lastReason = Reason(err)
+		r.logger.Warn("Conclave: trying again", "error", err)
+	}
+	sleep(ctx, restartDelay)
+}

@@ -1,0 +1,317 @@
+package conclave
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/transport"
+	"conclave.example/conclave/internal/wire"
+)
+
+// Timers may stand still while the machine is suspended, so the clock is read at least this often.
+const timerIntervalMax = time.Second
+
+// session runs a core.Session: it gives it the time, and passes its events on. session_calls.go sends its requests.
+type session struct {
+	client   *Client
+	cluster  *transport.Cluster
+	failover *transport.Failover
+	secret   []byte
+	onItems  func(core.ItemsUpdated) // runs under mu
+	hasEnded atomic.Bool
+
+	// mu also guards the session's grants and jobs. Whoever changes the core calls advance before unlocking.
+	mu      sync.Mutex
+	core    *core.Session
+	results map[*core.Operation]func(core.Ended)
+	grants  map[any]*Grant // by their claim or their job
+	// Requests to release that arrived before the application had its grant.
+	releaseRequests map[*core.Operation]string
+	changed         chan struct{}
+	couldWork       bool
+	timer           *time.Timer
+	timerAt         clock.Instant
+	// The calls in flight belong to this context. Once it has ended, their responses must not reach the core.
+	calls        context.Context
+	abandonCalls context.CancelFunc
+	lacksLogin   bool // The event stream was opened without the user's token.
+}
+
+func newSession(client *Client, onItems func(core.ItemsUpdated)) *session {
+	s := &session{client: client, cluster: client.cluster, failover: client.cluster.NewFailover(), secret: randomBytes(16),
+		onItems: onItems, results: map[*core.Operation]func(core.Ended){},
+		grants: map[any]*Grant{}, releaseRequests: map[*core.Operation]string{}, timerAt: clock.Never}
+	s.core = core.NewSession(s.cluster.TTL, func() int64 { return int64(binary.BigEndian.Uint64(randomBytes(8))>>2) + 1 })
+	s.calls, s.abandonCalls = context.WithCancel(s.cluster.Context())
+	s.timer = time.AfterFunc(clock.Never, s.onTimer)
+	return s
+}
+
+func randomBytes(count int) []byte {
+	bytes := make([]byte, count)
+	if _, err := rand.Read(bytes); err != nil {
+		panic("conclave: " + err.Error())
+	}
+	return bytes
+}
+
+// ---- These take the mutex ----
+
+func (s *session) claim(claim core.Claim) (*core.Operation, <-chan core.Ended) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	op := s.core.Claim(claim)
+	return op, s.start(op)
+}
+
+func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.Ended) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	op := s.core.Submit(kind, body)
+	return op, s.start(op)
+}
+
+// perform returns the answer to an operation. If its outcome is unknown in the end, it continues in the background.
+func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answer, error) {
+	if ctx.Err() != nil {
+		return wire.Answer{}, interruption(ctx, ErrNotApplied)
+	}
+	op, result := s.submit(kind, body)
+	ended, ok := receive(ctx, result, s.cluster.Timeout)
+	// An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
+	for giveUpAt := clock.Now() + 2*core.RetryDelay; !ok; ended, ok = receive(context.Background(), result, core.RetryDelay/20) {
+		s.mu.Lock()
+		isSettled, refusal := s.core.Abandon(op) || op.Stage == core.Finished, op.RefusalMessage
+		s.advance()
+		s.mu.Unlock()
+		switch {
+		case isSettled:
+		case ctx.Err() != nil:
+			return wire.Answer{}, interruption(ctx, ErrUnknown)
+		case refusal == "" || clock.Now() >= giveUpAt:
+			_, trouble := s.failover.Trouble()
+			return wire.Answer{}, newError(ErrUnknown, "TIMED_OUT", "%s", cmp.Or(refusal, trouble))
+		}
+	}
+	if ended.Outcome == core.NotApplied && ctx.Err() != nil {
+		return wire.Answer{}, interruption(ctx, ErrNotApplied)
+	}
+	return ended.Answer, s.errorOf(ended)
+}
+
+// receive waits for the result of an operation. A nil channel stands for no operation.
+func receive(ctx context.Context, result <-chan core.Ended, timeout time.Duration) (ended core.Ended, ok bool) {
+	if result == nil {
+		return ended, false
+	}
+	var expired <-chan time.Time
+	if timeout != clock.Never {
+		timer := time.NewTimer(timeout)
+		defer timer.Stop()
+		expired = timer.C
+	}
+	select {
+	case ended = <-result:
+		return ended, true
+	case <-expired:
+	case <-ctx.Done():
+	}
+	return ended, false
+}
+
+// withdraw releases a claim and returns the future result, or cancels a claim that is not held and returns nil.
+func (s *session) withdraw(claim *core.Operation) <-chan core.Ended {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.grants, claim)
+	delete(s.releaseRequests, claim)
+	if claim.Stage == core.Held {
+		return s.start(s.core.Release(claim))
+	}
+	s.core.Cancel(clock.Now(), claim)
+	s.advance()
+	return nil
+}
+
+// waitUntil checks the condition under the mutex, after each renewal, loss and change of state, and after wake.
+// It reports whether the condition holds.
+func (s *session) waitUntil(ctx context.Context, condition func() bool) bool {
+	for {
+		s.mu.Lock()
+		holds := condition()
+		if !holds && s.changed == nil {
+			s.changed = make(chan struct{})
+		}
+		changed := s.changed
+		s.mu.Unlock()
+		if holds {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// errorOf returns nil for an operation that is done.
+func (s *session) errorOf(ended core.Ended) error {
+	if ended.Outcome == core.Done {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch op := ended.Operation; {
+	case ended.Reason == "TIMED_OUT" && op.RefusalReason != "" && !op.WasQueued:
+		return newError(ErrNotApplied, op.RefusalReason, "%s", op.RefusalMessage)
+	case ended.Reason == "TIMED_OUT" && s.core.IsAttached:
+		return newError(ErrNotApplied, "TIMED_OUT", "the wait has timed out")
+	case ended.Reason == "TIMED_OUT":
+		reason, message := s.failover.Trouble()
+		return newError(ErrNotApplied, reason, "%s", message)
+	}
+	kind := ErrNotApplied
+	switch {
+	case ended.Outcome == core.Unknown:
+		kind = ErrUnknown
+	case ended.Outcome == core.Rejected, ended.Reason == s.core.EndReason && !isOrdinaryEnd(ended.Reason):
+		kind = ErrRejected
+	case ended.Outcome == core.Lost:
+		kind = ErrLost
+	}
+	return newError(kind, ended.Reason, "%s", cmp.Or(ended.Message, s.core.EndMessage, "the wait was cancelled"))
+}
+
+// A session that ends for any other reason was refused, and a new one would be refused too.
+func isOrdinaryEnd(reason string) bool {
+	return reason == "SESSION_EXPIRED" || reason == "JEOPARDY" || reason == "TAKEN_OVER" || reason == "PLACE_UNKNOWN" || reason == "CLOSED"
+}
+
+func (s *session) stopGrants() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, grant := range s.grants {
+		grant.stop("CLIENT_CLOSED", "the client was closed")
+	}
+}
+
+// close leaves the session to expire if no server confirms its end in time.
+func (s *session) close() {
+	s.mu.Lock()
+	s.core.Close()
+	s.advance()
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), s.cluster.AttemptTimeout())
+	defer cancel()
+	s.waitUntil(ctx, func() bool { return !s.core.NeedsServer() })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.core.OnClosed()
+	s.advance()
+}
+
+func (s *session) onTimer() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.timerAt = clock.Never
+	s.advance()
+}
+
+// ---- These need the mutex ----
+
+func (s *session) start(op *core.Operation) <-chan core.Ended {
+	result := make(chan core.Ended, 1)
+	s.results[op] = func(ended core.Ended) { result <- ended }
+	s.advance()
+	return result
+}
+
+func (s *session) mayWork() bool { return !s.core.HasEnded() && clock.Now() < s.core.WorkUntil() }
+
+func (s *session) wake() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+}
+
+// advance carries out what the core asks for.
+func (s *session) advance() {
+	now := clock.Now()
+	s.core.Tick(now)
+	for _, request := range s.core.TakeRequests(now) {
+		s.send(request)
+	}
+	hasEnded := s.core.HasEnded()
+	s.hasEnded.Store(hasEnded)
+	for _, event := range s.core.TakeEvents() {
+		s.dispatch(event)
+	}
+
+	mayWork := !hasEnded && now < s.core.WorkUntil()
+	if mayWork != s.couldWork || hasEnded {
+		s.couldWork = mayWork
+		for _, grant := range s.grants {
+			grant.refresh()
+		}
+		s.wake()
+	}
+	if !s.core.NeedsServer() {
+		s.timer.Stop()
+		s.abandonCalls()
+		s.failover.Close()
+		return
+	}
+	deadline := min(s.core.NextDeadline(), now+timerIntervalMax)
+	if mayWork {
+		deadline = min(deadline, s.core.WorkUntil())
+	}
+	if deadline < s.timerAt {
+		s.timerAt = deadline
+		s.timer.Reset(deadline - now)
+	}
+}
+
+var lossMessages = map[string]string{"FORCED": "it was released by force", "REPLACED": "another session has taken the name"}
+
+func (s *session) dispatch(event core.Event) {
+	switch event := event.(type) {
+	case core.Ended:
+		if deliver := s.results[event.Operation]; deliver != nil {
+			delete(s.results, event.Operation)
+			deliver(event)
+		}
+	case core.ItemsUpdated:
+		if s.onItems != nil {
+			s.onItems(event)
+		}
+	case core.ClaimLost:
+		if grant := s.grants[event.Operation]; grant != nil {
+			grant.lose(event.Reason, withNote(cmp.Or(lossMessages[event.Reason], "its key was deleted"), event.Note))
+		}
+		s.wake()
+	case core.ReleaseWanted:
+		message := withNote("its release was requested", event.Note)
+		if grant := s.grants[event.Operation]; grant != nil {
+			grant.stop("WANTED", message)
+		} else {
+			s.releaseRequests[event.Operation] = message
+		}
+	}
+}
+
+func withNote(message, note string) string {
+	if note == "" {
+		return message
+	}
+	return fmt.Sprintf("%s: %q", message, note)
+}

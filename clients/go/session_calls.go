@@ -1,0 +1,215 @@
+package conclave
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/transport"
+	"conclave.example/conclave/internal/wire"
+)
+
+const (
+	// Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
+	silenceMax = 25 * time.Second
+	// Behind a load balancer, a call tries this many connections to find the server that has the event stream.
+	connectionTries = 32
+)
+
+var paths = func() map[string]string {
+	paths := map[string]string{}
+	for service, kinds := range map[string][]string{
+		"session":  {"open", "attach", "keep_alive", "close", "cancel"},
+		"lock":     {"acquire", "release"},
+		"election": {"campaign", "resign"},
+		"group":    {"join", "update", "leave"},
+		"pool":     {"serve", "stop_serving", "give_back"},
+		"queue":    {"consume", "done", "failed", "enqueue", "enqueue_many"},
+	} {
+		for _, kind := range kinds {
+			paths[kind] = "/v1/" + service + "/" + kind
+		}
+	}
+	return paths
+}()
+
+type identity struct {
+	Session             int64  `json:"session"`
+	Secret              []byte `json:"secret"`
+	Incarnation         uint64 `json:"incarnation"`
+	Sequence            uint64 `json:"sequence"`
+	RequiresEventStream bool   `json:"requires_event_stream"`
+}
+
+// An exchange is one request of a session on its way, with its own goroutine.
+type exchange struct {
+	core.Request
+	session  *session
+	ctx      context.Context
+	server   *transport.Server
+	identity identity
+}
+
+// send needs the mutex.
+func (s *session) send(request core.Request) {
+	e := &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, true}}
+	s.cluster.Go(e.run)
+}
+
+// reattach needs the mutex.
+func (s *session) reattach(delay time.Duration) {
+	s.abandonCalls()
+	s.calls, s.abandonCalls = context.WithCancel(s.cluster.Context())
+	s.core.Attach(clock.Now() + delay)
+}
+
+// apply changes the core, unless the exchange was abandoned.
+func (e *exchange) apply(change func(s *session)) {
+	e.session.mu.Lock()
+	defer e.session.mu.Unlock()
+	if e.ctx.Err() == nil {
+		change(e.session)
+		e.session.advance()
+	}
+}
+
+func (e *exchange) run() {
+	var err error
+	switch e.Kind {
+	case "open":
+		err = e.open()
+	case "attach":
+		err = e.readEvents()
+	case "keep_alive":
+		err = e.renew()
+	case "close":
+		if _, err = e.post(transport.Encode(e.identity)); err == nil {
+			e.apply(func(s *session) { s.core.OnClosed() })
+		}
+	default:
+		err = e.operate()
+	}
+	if err != nil {
+		e.apply(func(s *session) {
+			if e.mustMoveAfter(transport.AsRefusal(err)) {
+				s.reattach(s.failover.OnFailure(e.server, err))
+			}
+		})
+	}
+}
+
+// mustMoveAfter passes a refusal to the core, and reports whether the session needs another server.
+func (e *exchange) mustMoveAfter(refusal *transport.Refusal) bool {
+	session := e.session.core
+	switch {
+	case refusal == nil:
+		return true
+	case e.Kind != "keep_alive":
+		session.OnError(clock.Now(), e.Sequence, refusal.Reason, refusal.Message)
+		return session.NeedsServer() && !session.IsAttached
+	case slices.Contains([]string{"NO_QUORUM", "NOT_ATTACHED", "UNKNOWN_OUTCOME", "UNAUTHENTICATED"}, refusal.Reason):
+		return true
+	}
+	session.OnRenewalRefused(clock.Now(), refusal.Reason, refusal.Message)
+	return false
+}
+
+func (e *exchange) open() error {
+	host, _ := os.Hostname()
+	program, _ := os.Executable()
+	_, err := e.post(transport.Encode(wire.Fields{"session": e.identity.Session, "secret": e.identity.Secret,
+		"ttl_ms": wire.Milliseconds(e.session.cluster.TTL), "description": shorten(fmt.Sprint(host, " ", os.Getpid(), " ", filepath.Base(program)))}))
+	if err == nil {
+		e.apply(func(s *session) {
+			s.core.OnOpened(clock.Now())
+			s.core.Attach(clock.Now()) // The call has ended, so the session still needs its event stream.
+		})
+	}
+	return err
+}
+
+func (e *exchange) readEvents() error {
+	cluster := e.session.cluster
+	attach := e.Body.(wire.Attach)
+	attach.Secret = e.identity.Secret
+	patience := cluster.AttemptTimeout()
+	stream, err := cluster.OpenStream(e.ctx, e.server, transport.Call{Path: paths["attach"], Timeout: patience,
+		Body: transport.Encode(wire.Fields{"session": e.identity.Session, "attach": attach})})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for {
+		var event wire.Event
+		if err := stream.Next(patience, &event); err != nil {
+			return err
+		}
+		e.apply(func(s *session) {
+			s.lacksLogin = cluster.User != "" && !stream.HasToken
+			s.core.OnEvent(clock.Now(), &event)
+		})
+		if event.Ended != nil {
+			return &transport.NoAnswer{Message: "it has sent the session away"}
+		}
+		if event.Attached != nil {
+			patience = silenceMax
+		}
+	}
+}
+
+func (e *exchange) renew() error {
+	sentAt := clock.Now()
+	answer, err := e.post(transport.Encode(wire.Fields{"identity": e.identity}))
+	if err != nil {
+		return err
+	}
+	if answer.Kept == nil {
+		return &transport.NoAnswer{Message: "it did not confirm the renewal"}
+	}
+	lacksLogin := false
+	e.apply(func(s *session) {
+		s.advance() // If the answer is late, the grants must first learn that their time was up.
+		s.core.OnRenewed(clock.Now(), sentAt)
+		s.core.OnPlace(answer.Place)
+		s.failover.OnSuccess()
+		s.wake()
+		lacksLogin = s.lacksLogin
+	})
+	// A session from before access control is renewed without a token, but gets no new work until it has shown one.
+	if lacksLogin && e.session.cluster.LogInIfEnabled(e.ctx, e.server) {
+		e.apply(func(s *session) { s.reattach(0) })
+	}
+	return nil
+}
+
+func (e *exchange) operate() error {
+	body := slices.Concat([]byte(`{"identity":`), transport.Encode(&e.identity), []byte(`,"`+e.Kind+`":`), transport.Encode(e.Body))
+	if e.Kind == "acquire" || e.Kind == "campaign" {
+		body = append(body, `,"answer_when_claimed":true`...)
+	}
+	answer, err := e.post(append(body, '}'))
+	if err == nil {
+		e.apply(func(s *session) { s.core.OnAnswer(e.Sequence, answer) })
+	}
+	return err
+}
+
+func (e *exchange) post(body []byte) (answer wire.Answer, err error) {
+	cluster := e.session.cluster
+	call := transport.Call{Path: paths[e.Kind], Body: body, WaitsForLeader: e.Kind != "open"}
+	if !e.MayWait {
+		call.Timeout = cluster.AttemptTimeout()
+	}
+	for range connectionTries {
+		err = cluster.Post(e.ctx, e.server, call, &answer)
+		if refusal := transport.AsRefusal(err); refusal == nil || refusal.Reason != "NOT_ATTACHED" {
+			break
+		}
+	}
+	return answer, err
+}

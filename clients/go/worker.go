@@ -1,0 +1,301 @@
+package conclave
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"time"
+
+	"conclave.example/conclave/internal/clock"
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/wire"
+)
+
+// A function that has exceeded its time limit gets this long to end. Then the worker goes on without it.
+const runMaxGrace = time.Second
+
+// A role is what differs between the workers of pools and of queues.
+type role interface {
+	// register asks for work, and returns when that must be done again or ctx ends.
+	register(ctx context.Context, s *session) error
+	// unregister asks for no more work.
+	unregister(shift *shift)
+	// prepare returns the call of the application's function. It runs under the session's mutex, like onListed.
+	prepare(j *job, value []byte) func() error
+	// onListed handles the newest value of a job's key, which may be unchanged.
+	onListed(j *job, item wire.Item)
+	// report returns the operation that ends a job.
+	report(j *job, result outcome) (kind string, body wire.Fields)
+}
+
+// A worker runs the application's function for the items of a pool or the tasks of queues.
+//
+// It has a session of its own, because a session can consume only one list of queues, and because closing the session
+// returns whatever was assigned at the last moment.
+type worker struct {
+	role
+	client   *Client
+	retries  *retries
+	ridesOut bool
+	runMax   time.Duration
+	// The cluster stops counting work that was lost, but its function may still be running.
+	slots chan struct{}
+
+	working   context.Context // ends when the functions must stop
+	stop      context.CancelFunc
+	accepting context.Context // ends when no further function may start
+
+	mu         sync.Mutex
+	latestRuns map[string]chan struct{} // by key; each is closed when its job has ended
+}
+
+// A shift is one of a worker's sessions, whose mutex guards it and its jobs.
+type shift struct {
+	*session
+	assignments core.Assignments
+	jobs        map[core.Assignment]*job
+}
+
+// A job is an assignment, from its arrival until it is reported.
+type job struct {
+	core.Assignment
+	shift       *shift
+	item        wire.Item
+	grant       *Grant // once the work has started
+	isCalledOff bool
+	newValues   chan []byte // of an item
+}
+
+type outcome struct {
+	failure        error
+	wasInterrupted bool // The function never ran, or may have returned with its work unfinished.
+}
+
+func (w *worker) run(ctx context.Context, capacity int) error {
+	c := w.client
+	if c.draining.Err() != nil || c.begin() != nil {
+		return nil
+	}
+	defer c.activities.Done()
+	w.slots, w.latestRuns = make(chan struct{}, capacity), map[string]chan struct{}{}
+	var stopAccepting func()
+	w.working, w.stop = c.untilClosed(ctx)
+	defer w.stop()
+	w.accepting, stopAccepting = alsoUntil(w.working, c.draining)
+	defer stopAccepting()
+
+	shift, err := w.stayRegistered()
+	if err != nil {
+		w.stop()
+	}
+	if w.anyRun() != nil {
+		w.unregister(shift)
+	}
+	for run := w.anyRun(); run != nil; run = w.anyRun() {
+		<-run
+	}
+	shift.close()
+	return firstError(err, ctx.Err())
+}
+
+func (w *worker) stayRegistered() (*shift, error) {
+	for current := w.newShift(); ; {
+		if err := w.register(w.accepting, current.session); isPermanent(err) {
+			return current, err
+		} else if err != nil {
+			w.retries.pause(w.accepting, err)
+		}
+		if w.accepting.Err() != nil {
+			return current, nil
+		}
+		if current.hasEnded.Load() {
+			current = w.newShift()
+		}
+	}
+}
+
+func (w *worker) newShift() *shift {
+	s := &shift{jobs: map[core.Assignment]*job{}}
+	s.session = newSession(w.client, func(update core.ItemsUpdated) {
+		for _, change := range s.assignments.Apply(update) {
+			w.onChange(s, change)
+		}
+	})
+	return s
+}
+
+func (w *worker) anyRun() chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, run := range w.latestRuns {
+		return run
+	}
+	return nil
+}
+
+func (w *worker) onChange(s *shift, change core.Change) {
+	switch j := s.jobs[change.Assignment]; {
+	case change.Kind == core.ItemAssigned:
+		w.start(&job{Assignment: change.Assignment, shift: s, item: change.Item, newValues: make(chan []byte, 1)})
+	case j == nil:
+	case change.Kind == core.ItemLost:
+		j.callOff((*Grant).lose, "NOT_OWNER", "this worker no longer owns it")
+	case change.Kind == core.ItemWanted:
+		j.callOff((*Grant).stop, "WANTED", "it is to be handed over")
+	default:
+		w.onListed(j, change.Item)
+	}
+}
+
+// callOff needs the session's mutex.
+func (j *job) callOff(end func(g *Grant, reason, message string), reason, message string) {
+	if j.isCalledOff = true; j.grant == nil {
+		j.shift.wake()
+	} else {
+		end(j.grant, reason, message)
+	}
+}
+
+func (w *worker) start(j *job) {
+	j.shift.jobs[j.Assignment] = j
+	key, ended := j.Key(), make(chan struct{})
+	w.mu.Lock()
+	previous := w.latestRuns[key]
+	w.latestRuns[key] = ended
+	w.mu.Unlock()
+	w.client.cluster.Go(func() {
+		// An item that was lost can come back with a new token while its old function is still stopping.
+		if previous != nil {
+			<-previous
+		}
+		w.slots <- struct{}{}
+		result := w.workOn(j)
+		<-w.slots
+		j.send(w.report(j, result))
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.latestRuns[key] == ended {
+			delete(w.latestRuns, key)
+		}
+		close(ended)
+	})
+}
+
+// send reports the end of the job, and waits a while for the answer.
+func (j *job) send(kind string, body wire.Fields) {
+	s, result := j.shift, make(chan core.Ended, 1)
+	s.mu.Lock()
+	delete(s.jobs, j.Assignment)
+	s.results[s.core.Submit(kind, body)] = func(ended core.Ended) {
+		// After any other outcome the event stream reports a loss, or the session has ended.
+		if ended.Outcome == core.Done {
+			s.assignments.OnReturned(j.Assignment, int64(ended.Answer.Revision))
+		}
+		result <- ended
+	}
+	s.advance()
+	s.mu.Unlock()
+	receive(context.Background(), result, s.cluster.Timeout)
+}
+
+func (j *job) giveBack() (string, wire.Fields) {
+	return "give_back", wire.Fields{"pool": j.Source, "item": j.Name, "token": j.Token}
+}
+
+func (w *worker) workOn(j *job) outcome {
+	s := j.shift
+	s.mu.Lock()
+	item := j.item
+	s.mu.Unlock()
+	value, hasValue := w.valueOf(j, item)
+	var call func() error
+	s.waitUntil(w.accepting, func() bool {
+		isTooLate := !hasValue || j.isCalledOff || w.accepting.Err() != nil || s.core.HasEnded()
+		if !isTooLate && s.mayWork() {
+			j.grant = newGrant(w.working, s.session, j.Name, j.Token, "/.conclave/owned/"+j.Key(), w.ridesOut)
+			s.grants[j], call = j.grant, w.prepare(j, value)
+		}
+		return isTooLate || call != nil
+	})
+	if call == nil {
+		return outcome{wasInterrupted: true}
+	}
+	ranTooLong, failure := w.await(j, call)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wasToldToStop := j.grant.refresh() != nil && !j.grant.isCompleting
+	delete(s.grants, j)
+	j.grant.isCompleting = false
+	j.grant.lose("RELEASED", "its function has ended")
+	if ranTooLong {
+		return outcome{failure: errors.New("it ran longer than RunMax")}
+	}
+	// Libraries wrap the end of a context in errors of their own, so only a deliberate verdict counts after it.
+	return outcome{failure, wasToldToStop && verdictOf(failure) == nil}
+}
+
+func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure error) {
+	returned := make(chan error, 1)
+	go func() {
+		err := errors.New("the function has ended its goroutine")
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+			}
+			returned <- err
+		}()
+		err = call()
+	}()
+	limit := time.NewTimer(w.runMax)
+	defer limit.Stop()
+	select {
+	case failure = <-returned:
+		return false, failure
+	case <-limit.C:
+	}
+	j.shift.mu.Lock()
+	j.grant.isCompleting = false
+	j.grant.stop("TIMED_OUT", "it has run longer than RunMax")
+	j.shift.mu.Unlock()
+	select {
+	case <-returned:
+	case <-time.After(runMaxGrace):
+		w.retries.logger.Warn("Conclave: a function does not stop, and is left running", "key", j.Key())
+	}
+	return true, nil
+}
+
+// valueOf reads a value that was too large for the event stream.
+func (w *worker) valueOf(j *job, item wire.Item) (value []byte, ok bool) {
+	if !item.IsLarge {
+		return item.Value, true
+	}
+	found, err := w.client.Get(w.working, j.Key())
+	if err != nil {
+		w.client.retriesOf("read the value", j.Key()).pause(w.working, err)
+	}
+	if found == nil {
+		return nil, false
+	}
+	return found.Value, true
+}
+
+func (c *Client) newWorker(role role, activity, name string, ridesOut bool) *worker {
+	return &worker{role: role, client: c, retries: c.retriesOf(activity, name), ridesOut: ridesOut, runMax: clock.Never}
+}
+
+func nameOfThisProcess() string {
+	host, _ := os.Hostname()
+	host = strings.Map(func(r rune) rune {
+		if r == '.' || r == '_' || '0' <= r && r <= '9' || 'a' <= r|0x20 && r|0x20 <= 'z' {
+			return r
+		}
+		return '-'
+	}, host)
+	return fmt.Sprintf("%.100s-%d-%x", host, os.Getpid(), randomBytes(2))
+}
