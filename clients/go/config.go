@@ -34,12 +34,19 @@ type Config struct {
 	Timeout time.Duration
 	// Logger gets outages and the failures of workers' functions. The default is [slog.Default].
 	Logger *slog.Logger
+	// IgnoreEnvironment leaves empty fields empty.
+	IgnoreEnvironment bool
 }
 
-func setting(given, variable string) string { return cmp.Or(given, os.Getenv("CONCLAVE_"+variable)) }
+func (c Config) setting(given, variable string) string {
+	if c.IgnoreEnvironment {
+		return given
+	}
+	return cmp.Or(given, os.Getenv("CONCLAVE_"+variable))
+}
 
 func (c Config) options() (options transport.Options, err error) {
-	options = transport.Options{TLS: c.TLS, User: setting(c.User, "USER"), Password: setting(c.Password, "PASSWORD"),
+	options = transport.Options{TLS: c.TLS, User: c.setting(c.User, "USER"), Password: c.setting(c.Password, "PASSWORD"),
 		TTL: cmp.Or(c.TTL, 10*time.Second), Timeout: cmp.Or(c.Timeout, 10*time.Second), Logger: cmp.Or(c.Logger, slog.Default())}
 	if err := firstError(checkRange("TTL", options.TTL, time.Second, delayMax),
 		checkRange("Timeout", options.Timeout, time.Millisecond, delayMax)); err != nil {
@@ -48,17 +55,17 @@ func (c Config) options() (options transport.Options, err error) {
 	if options.User != "" && options.Password == "" {
 		return options, invalid("a user needs a password: set Config.Password or CONCLAVE_PASSWORD")
 	}
-	pin := setting(c.ClusterID, "CLUSTER_ID")
+	pin := c.setting(c.ClusterID, "CLUSTER_ID")
 	if options.Pin = transport.ParseClusterName(pin); pin != "" && options.Pin.ID == 0 {
 		return options, invalid("ClusterID or CONCLAVE_CLUSTER_ID must be a cluster's id in hexadecimal, as `conclave status` shows it, not %q", pin)
 	}
 
-	listed := cmp.Or(strings.Join(c.Endpoints, ","), strings.TrimSpace(setting("", "ENDPOINTS")), "127.0.0.1")
+	listed := cmp.Or(strings.Join(c.Endpoints, ","), strings.TrimSpace(c.setting("", "ENDPOINTS")), "127.0.0.1")
 	addresses := strings.Fields(strings.ReplaceAll(listed, ",", " "))
 	if len(addresses) == 0 {
 		return options, invalid("the list of endpoints is empty")
 	}
-	caCert, cert, key := setting(c.CACert, "CACERT"), setting(c.Cert, "CERT"), setting(c.Key, "KEY")
+	caCert, cert, key := c.setting(c.CACert, "CACERT"), c.setting(c.Cert, "CERT"), c.setting(c.Key, "KEY")
 	if c.TLS == nil && (caCert+cert+key != "" || strings.Contains(strings.ToLower(listed), "https://")) {
 		if options.TLS, err = loadTLS(caCert, cert, key); err != nil {
 			return options, err

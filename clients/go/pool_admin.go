@@ -10,7 +10,8 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
-const shardsPerTxn = 100
+// Each shard takes two of the 128 operations that a transaction may have.
+const shardsPerTxn = 64
 
 // PoolSettings has a pool's settings. A nil field has its default, or stays as it is; [Ptr] fills one.
 type PoolSettings struct {

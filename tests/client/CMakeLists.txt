@@ -48,3 +48,9 @@ foreach(interface ${interfaces})
 endforeach()
 set_tests_properties(${python_tests} PROPERTIES LABELS interop COST 100 TIMEOUT 900 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+
+add_test(NAME client.conformance
+  COMMAND /usr/bin/python3 ${clients}/conformance/runner.py --conclave $<TARGET_FILE:conclave>
+          --driver $<TARGET_FILE:client_conformance_driver>)
+set_tests_properties(client.conformance PROPERTIES LABELS interop COST 100 TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+conclave_long_tests(client.conformance PROGRAMS client_conformance_driver)

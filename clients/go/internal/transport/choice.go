@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -62,6 +63,7 @@ type choice struct {
 	survey     *flight
 	surveyedAt time.Time
 	skipped    map[string]string // why, by endpoint
+	voterIDs   map[string]string // by endpoint
 }
 
 type identity struct {
@@ -70,7 +72,13 @@ type identity struct {
 	HasLeader  bool   `json:"has_leader"`
 	Voters     int    `json:"voters"`
 	VoterID    string `json:"voter_id"`
-	isOlder    bool   // The server does not know the call, and ignores the cluster's name.
+	// ReplacedLeaderID is the former leader that has been silent since the server learned of the new one.
+	ReplacedLeaderID string `json:"replaced_leader_id"`
+	isOlder          bool   // The server does not know the call, and ignores the cluster's name.
+}
+
+func (i identity) cluster() ClusterName {
+	return ParseClusterName(strings.TrimSuffix(i.ClusterID+"-"+i.Generation, "-"))
 }
 
 type foundCluster struct {
@@ -150,6 +158,7 @@ func (c *Cluster) choose(answers map[string]identity) error {
 		choice.chosen, choice.isMade = live[0].name, true
 	}
 	for _, endpoint := range c.Endpoints {
+		choice.voterIDs[endpoint] = cmp.Or(answers[endpoint].VoterID, choice.voterIDs[endpoint])
 		switch answer, hasAnswered := answers[endpoint]; {
 		case !hasAnswered:
 			choice.skipped[endpoint] = "no answer in time"
@@ -205,7 +214,7 @@ func (c *Cluster) identify(ctx context.Context, endpoint string) (identity, erro
 		return identity{}, err
 	}
 	defer connection.close()
-	status, body, _, err := connection.post(ctx, request{path: "/v1/endpoint/identify", body: []byte("{}")}, 0)
+	status, body, _, err := connection.post(ctx, request{path: "/v1/endpoint/identify", body: []byte("{}")})
 	var answer identity
 	if status != 200 || decode(body, &answer) != nil {
 		return identity{isOlder: status == 404}, err
@@ -217,7 +226,7 @@ func (c *Cluster) liveClusters(answers map[string]identity) []*foundCluster {
 	var clusters []*foundCluster
 	for _, endpoint := range c.Endpoints {
 		answer := answers[endpoint]
-		name := ParseClusterName(strings.TrimSuffix(answer.ClusterID+"-"+answer.Generation, "-"))
+		name := answer.cluster()
 		if name.ID == 0 || c.Pin.ID != 0 && !c.Pin.matches(name) {
 			continue
 		}

@@ -28,8 +28,9 @@ func (o *Options) AttemptTimeout() time.Duration { return min(o.TTL/3, 5*time.Se
 // A Cluster is safe for concurrent use.
 type Cluster struct {
 	Options
-	choice choice
-	login  login
+	choice    choice
+	login     login
+	inquiries inquiries
 
 	background context.Context
 	cancel     context.CancelFunc
@@ -43,6 +44,7 @@ func NewCluster(options Options) *Cluster {
 	// A single endpoint leaves nothing to choose.
 	c.choice.chosen, c.choice.isMade = options.Pin, len(options.Endpoints) == 1
 	c.login.isDue, c.login.attempts = options.User != "", map[string]*flight{}
+	c.choice.voterIDs, c.inquiries.latest = map[string]string{}, map[string]*flight{}
 	return c
 }
 
@@ -137,7 +139,10 @@ func (c *Cluster) postAs(ctx context.Context, server *Server, call Call, token s
 	if err != nil {
 		return err
 	}
-	status, body, isUsable, err := connection.post(ctx, request{call.Path, call.Body, token, cluster, !call.WaitsForLeader}, call.Timeout)
+	connection.giveUpAfter(call.Timeout)
+	stopWatching := c.watchSilence(call, server.Endpoint, connection)
+	status, body, isUsable, err := connection.post(ctx, request{call.Path, call.Body, token, cluster, !call.WaitsForLeader})
+	stopWatching()
 	if err == nil && status != 200 {
 		err = c.refusal(call.Path, status, body)
 		// Behind a load balancer, a new connection may reach the server that has the session.

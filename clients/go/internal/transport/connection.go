@@ -81,8 +81,7 @@ func (c *connection) send(r request) (*http.Response, error) {
 }
 
 // post returns the response's status and body, and whether the connection can carry another request.
-func (c *connection) post(ctx context.Context, r request, timeout time.Duration) (status int, body []byte, isUsable bool, err error) {
-	c.giveUpAfter(timeout)
+func (c *connection) post(ctx context.Context, r request) (status int, body []byte, isUsable bool, err error) {
 	stop := context.AfterFunc(ctx, c.close)
 	response, err := c.send(r)
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 )
 
 const (
+	loginPath = "/v3/auth/authenticate"
 	// A refused login is remembered for this long, because servers slow down clients that keep guessing.
 	loginRetryDelay = time.Second
 	// A login that no call waits for is repeated less often.
@@ -52,7 +53,7 @@ func (c *Cluster) sharedLogin(ctx context.Context, server *Server) (string, erro
 func (c *Cluster) logIn(ctx context.Context, server *Server) error {
 	var answer struct{ Token string }
 	body := Encode(map[string]string{"name": c.User, "password": c.Password})
-	err := c.postAs(ctx, server, Call{Path: "/v3/auth/authenticate", Body: body, Timeout: c.Timeout / 2}, "", &answer)
+	err := c.postAs(ctx, server, Call{Path: loginPath, Body: body, Timeout: c.Timeout / 2}, "", &answer)
 	switch refusal := AsRefusal(err); {
 	case MayHaveBeenApplied(err):
 		return &NoAnswer{Message: "cannot log in: " + err.Error() + " (after wrong passwords, a login is delayed by up to 30 s)", NotSent: true}

@@ -1,0 +1,161 @@
+package conclave_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"conclave.example/conclave"
+)
+
+func TestATaskIsDoneOnlyIfItsFunctionHasFinished(t *testing.T) {
+	client, queue := connect(t), t.Name()
+	must(client.Enqueue(ctx, queue, conclave.NewTask{Name: "t"}))
+	working, cancel := context.WithCancel(ctx)
+	equal(t, client.Work(working, queue, func(ctx context.Context, _ *conclave.Task) error {
+		cancel()
+		<-ctx.Done()
+		return nil
+	}, conclave.WorkOptions{}), context.Canceled)
+	task := must(client.DescribeTask(ctx, queue, "t"))
+	equal(t, []any{task.State, task.Attempts, task.Value}, []any{conclave.TaskWaiting, 0, []byte{}})
+}
+
+func TestPanicsAndOverrunsAreFailures(t *testing.T) {
+	t.Parallel()
+	client, queue, stuck := connect(t), t.Name(), make(chan struct{})
+	defer close(stuck)
+	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{Attempts: conclave.Ptr(1)}))
+	must(client.EnqueueMany(ctx, queue, []conclave.NewTask{{Name: "stuck"}, {Name: "slow"}}))
+	must(client.Enqueue(ctx, queue+"2", conclave.NewTask{Name: "t"}))
+	run := func(ctx context.Context, task *conclave.Task) error {
+		switch task.Name() {
+		case "slow":
+			<-ctx.Done()
+		case "stuck":
+			<-stuck
+		default:
+			panic("on purpose")
+		}
+		return nil
+	}
+	limited := background(func() error { return client.Work(ctx, queue, run, conclave.WorkOptions{RunMax: time.Millisecond}) })
+	panicking := background(func() error { return client.Work(ctx, "none", run, conclave.WorkOptions{Then: []string{queue + "2"}}) })
+	eventually(t, "two dead tasks", func() bool { return must(client.DescribeQueue(ctx, queue)).Dead == 2 })
+	eventually(t, "a panic", func() bool {
+		return strings.HasPrefix(must(client.DescribeTask(ctx, queue+"2", "t")).Error, "panic: on purpose")
+	})
+	client.Drain()
+	equal(t, []error{<-limited, <-panicking}, []error{nil, nil})
+	equal(t, must(client.DescribeTask(ctx, queue, "slow")).Error, "it ran longer than RunMax")
+	equal(t, must(client.RetryTask(ctx, queue, "slow")), conclave.Retried{Tasks: 1})
+	equal(t, must(client.RetryAllTasks(ctx, queue)).Skipped, 0)
+}
+
+func TestATaskGuardsWhatItEnqueuesAndCompletesItself(t *testing.T) {
+	client, queue, large := connect(t), t.Name(), bytes.Repeat([]byte("x"), 100_000)
+	must(client.Put(ctx, queue+"/t", large))
+	equal(t, client.Work(ctx, queue, func(ctx context.Context, task *conclave.Task) error {
+		defer client.Drain()
+		equal(t, bytes.Equal(task.Value, large), true)
+		must(task.Enqueue(ctx, queue+".next", conclave.NewTask{Name: "a"}))
+		must(task.Delete(ctx, task.Key))
+		equal(t, errors.Is(errorOf(task.Put(ctx, "late", nil)), conclave.ErrLost), true)
+		equal(t, ctx.Err(), nil)
+		return nil
+	}, conclave.WorkOptions{}), nil)
+	equal(t, must(client.Get(ctx, "late")), nil)
+	equal(t, must(client.DescribeQueue(ctx, queue+".next")).Waiting, 1)
+
+	held := must(client.Lock(ctx, queue+".lock"))
+	held.Unlock()
+	fails(t, errorOf(held.Enqueue(ctx, queue, conclave.NewTask{})), "RELEASED", conclave.ErrLost)
+}
+
+func TestAnItemGetsNewValuesAndIsKeptForARestart(t *testing.T) {
+	client, pool, large := connect(t), t.Name(), bytes.Repeat([]byte("x"), 5000)
+	must(client.CreatePool(ctx, pool, 1, conclave.PoolSettings{}))
+	equal(t, client.Serve(ctx, pool, func(ctx context.Context, item *conclave.Item) error {
+		for _, value := range [][]byte{[]byte("small"), large} {
+			must(item.Put(ctx, item.Key, value))
+			equal(t, bytes.Equal(<-item.NewValues, value), true)
+		}
+		equal(t, must(client.DescribePool(ctx, pool)).Workers[0].Capacity, 100)
+		equal(t, client.DrainForRestart(time.Minute), nil)
+		<-ctx.Done()
+		return nil
+	}, conclave.ServeOptions{Name: "w"}), nil)
+	eventually(t, "a kept item", func() bool { return collect(client.PoolItems(ctx, pool, true))[0].Reason == "KEPT" })
+}
+
+func TestSchedulesEnqueueOncePerPeriod(t *testing.T) {
+	first, second, queue := connect(t), connect(t), t.Name()
+	schedule := func(client *conclave.Client) <-chan error {
+		return background(func() error { return client.Every(ctx, 100*time.Millisecond, queue, "", []byte("v")) })
+	}
+	ended := []<-chan error{schedule(first), schedule(second)}
+	eventually(t, "three tasks", func() bool { return len(collect(first.QueueTasks(ctx, queue))) >= 3 })
+	first.Drain()
+	second.Close()
+	equal(t, []error{<-ended[0], <-ended[1]}, []error{nil, nil})
+	for _, task := range collect(first.QueueTasks(ctx, queue)) {
+		key := must(first.Get(ctx, queue+"/"+task.Name))
+		equal(t, key.ModRevision, key.CreateRevision)
+		name, _, _ := strings.Cut(task.Name, ":")
+		equal(t, name, "every-271b25a6") // as in the other libraries
+	}
+}
+
+func TestAdministrationOfPools(t *testing.T) {
+	client, pool := connect(t), t.Name()
+	equal(t, must(client.CreatePool(ctx, pool, 1001, conclave.PoolSettings{Delay: conclave.Ptr(time.Second)})), true)
+	fails(t, errorOf(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{})), "POOL_DIFFERS", conclave.ErrRejected)
+	equal(t, client.UpdatePool(ctx, pool, conclave.PoolSettings{Rejoin: conclave.Ptr(time.Minute)}), nil)
+	eventually(t, "all items", func() bool { return must(client.DescribePool(ctx, pool)).Unserved["NO_WORKERS"] == 1001 })
+	described, items := must(client.DescribePool(ctx, pool)), collect(client.PoolItems(ctx, pool, false))
+	equal(t, []any{described.Delay, described.Rejoin, len(items), items[0].Name}, []any{time.Second, time.Minute, 1001, "0000"})
+	equal(t, strings.Contains(fmt.Sprint(collect(client.Pools(ctx))), pool), true)
+	equal(t, must(client.RetryAllItems(ctx, pool)), 0)
+	equal(t, client.DeletePool(ctx, pool), nil)
+}
+
+func TestAnOperatorMovesItems(t *testing.T) {
+	client, pool := connect(t), t.Name()
+	must(client.CreatePool(ctx, pool, 1, conclave.PoolSettings{}))
+	isOwner := func(worker string) func() bool {
+		return func() bool {
+			items := collect(client.PoolItems(ctx, pool, false))
+			return len(items) == 1 && items[0].Worker == worker
+		}
+	}
+	for count, name := range []string{"a", "b"} {
+		go client.Serve(ctx, pool, func(ctx context.Context, _ *conclave.Item) error { <-ctx.Done(); return nil }, conclave.ServeOptions{Name: name})
+		eventually(t, "the worker", func() bool { return len(must(client.DescribePool(ctx, pool)).Workers) > count && isOwner("a")() })
+	}
+	equal(t, client.MoveItem(ctx, pool, "0", "b"), nil)
+	eventually(t, "the move", isOwner("b"))
+	must(client.DrainWorker(ctx, pool, "b"))
+	eventually(t, "the move back", isOwner("a"))
+	equal(t, client.UndrainWorker(ctx, pool, "b"), nil)
+}
+
+func TestAdministrationOfQueues(t *testing.T) {
+	client, queue := connect(t), t.Name()
+	settings := conclave.QueueSettings{Attempts: conclave.Ptr(3), Backoff: conclave.Ptr(time.Second), BackoffMax: conclave.Ptr(time.Minute),
+		RunningMax: conclave.Ptr(4), StartsPerSecond: conclave.Ptr(0.5), RunningPerKeyMax: conclave.Ptr(2), UniqueFor: conclave.Ptr(time.Hour)}
+	equal(t, must(client.CreateQueue(ctx, queue, settings)), true)
+	equal(t, must(client.CreateQueue(ctx, queue, settings)), false)
+	settings.Paused = conclave.Ptr(true)
+	equal(t, must(client.UpdateQueue(ctx, queue, conclave.QueueSettings{Paused: settings.Paused})), settings)
+	must(client.EnqueueMany(ctx, queue, []conclave.NewTask{{Name: "a", Delay: time.Hour}, {Prefix: "b:"}}))
+	equal(t, must(client.Enqueue(ctx, queue, conclave.NewTask{Name: "a"}, conclave.UniqueFor(time.Hour))).Result, conclave.AlreadyThere)
+	equal(t, strings.Contains(fmt.Sprint(collect(client.Queues(ctx))), queue), true)
+	equal(t, must(client.CancelTask(ctx, queue, "a")), conclave.TaskLater)
+	equal(t, must(client.PurgeQueue(ctx, queue)), conclave.Purged{Tasks: 1})
+	fails(t, errorOf(client.DescribeTask(ctx, queue, "none")), "NO_TASK", conclave.ErrRejected)
+	equal(t, client.DeleteQueue(ctx, queue), nil)
+}
