@@ -43,8 +43,9 @@ class Library(unittest.TestCase):
         (project / "main.go").write_text(re.search(r"```go\n(.*?)```", page, re.S)[1])
         session = re.search(r"```console\n(.*?)```", page, re.S)[1].splitlines()
         # Git reads the page's address from the local repository, and may use nothing but files.
-        variables = environment(CLIENT, GIT_CONFIG_COUNT="1", GIT_CONFIG_KEY_0=f"url.file://{repository}.insteadOf",
-                                GIT_CONFIG_VALUE_0="https://git.example.com/conclave", GIT_ALLOW_PROTOCOL="file", GOPROXY="off",
+        (directory / "gitconfig").write_text(f'[url "file://{repository}"]\ninsteadOf = https://git.example.com/conclave\n'
+                                             '[protocol]\nallow = never\n[protocol "file"]\nallow = always\n')
+        variables = environment(CLIENT, GIT_CONFIG_GLOBAL=str(directory / "gitconfig"), GOPROXY="off",
                                 GOMODCACHE=str(directory / "modules"), GOFLAGS="-modcacherw")
         with cluster.make(suite.OPTIONS, 1) as servers:
             done = subprocess.run(["bash", "-ec", "\n".join(line[2:] for line in session if line.startswith("$ "))], cwd=project,
