@@ -153,10 +153,11 @@ differential:
 	  tests/differential/differential.py --conclave build/release/conclave --driver build/release/differential \
 	    --etcd $$etcd --over $$over --requests $(REQUESTS) --seed $(SEED) || [ $$? = 77 ] || exit 1; done; done
 
-## make kubernetes  Kubernetes' own storage tests, their servers being ours; needs a current Go and its module proxy
+## make kubernetes  Kubernetes' own storage tests and client-go's elections, on our servers; needs a current Go and its module proxy
 kubernetes:
 	$(call release,all,conclave)
 	@tests/kubernetes/kubernetes.py --conclave build/release/conclave
+	@tests/go/adapters_test.py --conclave build/release/conclave ClientGo
 
 clean:
 	rm -rf build

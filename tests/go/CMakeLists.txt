@@ -5,7 +5,8 @@ endif()
 set(server --conclave $<TARGET_FILE:conclave>)
 add_test(NAME go_client.library COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} Library)
 add_test(NAME go_client.conformance COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/client_test.py ${server} Conformance)
-add_test(NAME go_client.adapters COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/adapters_test.py ${server})
+# Compiling client-go takes minutes, so `make kubernetes` tests its adapter.
+add_test(NAME go_client.adapters COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/adapters_test.py ${server} Gocron)
 set(go_tests go_client.library go_client.conformance go_client.adapters)
 set_tests_properties(${go_tests} PROPERTIES LABELS interop COST 200 TIMEOUT 1800 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)

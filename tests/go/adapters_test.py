@@ -16,12 +16,18 @@ def tokens_of(contender):
     return [int(line.split()[1]) for line in contender.lines if line.startswith("works ")]
 
 
-class Adapters(suite.Clustered, unittest.TestCase):
+class Adapter(suite.Clustered):
     NODES = 3
+    MODULE = ""
 
-    def check(self, adapter, argument):
-        binary = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / adapter
-        go(CLIENT / adapter, "build", QUICKLY, "-ldflags=-w", "-o", binary, "./internal/contender")
+    @classmethod
+    def setUpClass(cls):
+        require(CLIENT / cls.MODULE)
+        super().setUpClass()
+
+    def check(self, argument):
+        binary = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / self.MODULE
+        go(CLIENT / self.MODULE, "build", QUICKLY, "-ldflags=-w", "-o", binary, "./internal/contender")
 
         def start():
             contender = programs.Program(self, binary, self.cluster.endpoints, argument)
@@ -48,16 +54,23 @@ class Adapters(suite.Clustered, unittest.TestCase):
         (a,), (b,), (c,) = (set(tokens_of(contender)) for contender in (first, second, third))
         self.assertTrue(0 < a < b < c, (a, b, c))
 
-    def test_client_go(self):
-        self.check("kubelock", "controller")
 
-    def test_gocron_locker(self):
-        self.check("gocronlock", "locker")
+class ClientGo(Adapter, unittest.TestCase):
+    MODULE = "kubelock"
 
-    def test_gocron_elector(self):
-        self.check("gocronlock", "elector")
+    def test_leader_election(self):
+        self.check("controller")
+
+
+class Gocron(Adapter, unittest.TestCase):
+    MODULE = "gocronlock"
+
+    def test_locker(self):
+        self.check("locker")
+
+    def test_elector(self):
+        self.check("elector")
 
 
 if __name__ == "__main__":
-    require(CLIENT / "kubelock", CLIENT / "gocronlock")
     suite.main(__doc__)
