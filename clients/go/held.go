@@ -70,6 +70,8 @@ type contest struct {
 	turn     *turn
 	ridesOut bool
 	parent   context.Context // of the grant's context
+	// lastTry follows a wait that has timed out before any server looked at the lock.
+	lastTry *core.Claim
 }
 
 // win leaves no claim behind if it fails. Otherwise the Held takes over the caller's activity.
@@ -84,6 +86,10 @@ func (c *Client) win(ctx context.Context, contest contest) (held *Held, err erro
 				return nil
 			}
 			s.withdraw(claim)
+			if try := contest.lastTry; try != nil && !claim.WasQueued && contest.Deadline <= clock.Now() && clock.Now() < try.Deadline {
+				contest.Claim, contest.lastTry = *try, nil
+				continue
+			}
 			// A claim that never had a place in the queue loses nothing by starting over with a new session.
 			if !s.hasEnded.Load() || claim.WasQueued || errors.Is(err, ErrRejected) || clock.Now() >= contest.Deadline {
 				return err

@@ -66,6 +66,20 @@ func TestAWaitThatEndsLeavesNoClaim(t *testing.T) {
 	fails(t, errorOf(held.Put(ctx, "late", nil)), "RELEASED", conclave.ErrLost)
 }
 
+func TestTheShortestWaitGetsAFreeLock(t *testing.T) {
+	client := connect(t)
+	var held *conclave.Held
+	eventually(t, "the lock", func() bool {
+		held, _ = client.Lock(ctx, t.Name(), conclave.Wait(1))
+		return held != nil
+	})
+	other := connect(t)
+	eventually(t, "a timeout", func() bool {
+		return conclave.Reason(errorOf(other.Lock(ctx, t.Name(), conclave.Wait(1)))) == "TIMED_OUT"
+	})
+	equal(t, held.Unlock(), nil)
+}
+
 func TestAPanicReleasesTheLock(t *testing.T) {
 	client := connect(t)
 	defer func() {
@@ -128,7 +142,7 @@ func TestOncePerCountsOnlyASuccess(t *testing.T) {
 		return client.OncePer(ctx, t.Name(), 366*24*time.Hour, func(_ context.Context, held *conclave.Held) error { return function(held) })
 	}
 	equal(t, errorOf(try(func(*conclave.Held) error { return failure })), failure)
-	fails(t, errorOf(try(func(held *conclave.Held) error { revoke(held); return nil })), "FORCED", conclave.ErrLost)
+	fails(t, errorOf(try(func(held *conclave.Held) error { revoke(held); <-held.Context().Done(); return nil })), "FORCED", conclave.ErrLost)
 	equal(t, must(try(func(*conclave.Held) error { return nil })), true)
 	equal(t, must(try(func(*conclave.Held) error { return failure })), false)
 	must(client.Put(ctx, t.Name()+".once/last", []byte("99999999999999")))

@@ -51,7 +51,7 @@ type TaskDescription struct {
 	Worker       string
 	Token        int64
 	RunsFor      time.Duration
-	Attempts     int // those that have failed
+	Attempts     int // those that have failed; zero for a dead task, which starts afresh
 	Error        string
 	DueIn        time.Duration // For a done task, this is the time until its name can be enqueued again.
 	RunsAmongMax int           // Unless it is zero, the task was lost with others, and its worker runs at most this many.

@@ -249,7 +249,10 @@ func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure erro
 			}
 			returned <- err
 		}()
-		err = call()
+		if err = call(); err != nil {
+			// An error's methods are the application's code too, and those of a nil pointer panic. That must happen here.
+			_, _, _ = err.Error(), verdictOf(err), asError(err)
+		}
 	}()
 	limit := time.NewTimer(w.runMax)
 	defer limit.Stop()

@@ -31,13 +31,15 @@ func TestPanicsAndOverrunsAreFailures(t *testing.T) {
 	defer close(stuck)
 	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{Attempts: conclave.Ptr(1)}))
 	must(client.EnqueueMany(ctx, queue, []conclave.NewTask{{Name: "stuck"}, {Name: "slow"}}))
-	must(client.Enqueue(ctx, queue+"2", conclave.NewTask{Name: "t"}))
+	must(client.EnqueueMany(ctx, queue+"2", []conclave.NewTask{{Name: "nil"}, {Name: "t"}}))
 	run := func(ctx context.Context, task *conclave.Task) error {
 		switch task.Name() {
 		case "slow":
 			<-ctx.Done()
 		case "stuck":
 			<-stuck
+		case "nil":
+			return (*conclave.Error)(nil)
 		default:
 			panic("on purpose")
 		}
@@ -49,6 +51,7 @@ func TestPanicsAndOverrunsAreFailures(t *testing.T) {
 	eventually(t, "a panic", func() bool {
 		return strings.HasPrefix(must(client.DescribeTask(ctx, queue+"2", "t")).Error, "panic: on purpose")
 	})
+	eventually(t, "a failure", func() bool { return must(client.DescribeTask(ctx, queue+"2", "nil")).Attempts > 0 })
 	client.Drain()
 	equal(t, []error{<-limited, <-panicking}, []error{nil, nil})
 	equal(t, must(client.DescribeTask(ctx, queue, "slow")).Error, "it ran longer than RunMax")

@@ -56,10 +56,12 @@ func (o *Operations) Claim(claim Claim) *Operation {
 	if len(others) == 0 {
 		op = o.Submit(claim.Kind, claim.Body)
 	}
+	// A claim that is being withdrawn is no reason to refuse the next one.
+	isTaken := len(others) > 0 && others[len(others)-1].Stage != Withdrawing
 	switch {
-	case len(others) > 0 && claim.IsTry:
+	case isTaken && claim.IsTry:
 		o.fail(op, Rejected, "WOULD_BLOCK", "this client already holds or waits for the lock")
-	case len(others) > 0 && claim.Name.Member != "" && others[len(others)-1].Stage != Withdrawing:
+	case isTaken && claim.Name.Member != "":
 		o.fail(op, Rejected, "ALREADY_MEMBER", "this client has already joined under that name")
 	case !o.hasEnded:
 		op.isClaim, op.name, op.MayWait = true, claim.Name, claim.MayWait
