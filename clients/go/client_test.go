@@ -64,7 +64,7 @@ func TestTLSWithAClientCertificate(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
-	client, key := connect(t), t.Name()
+	client, key := connect(t), nameOf(t)
 	put := func(when conclave.Condition, value string) conclave.TxnResult {
 		return must(client.Txn(ctx, conclave.Txn{When: []conclave.Condition{when}, Put: map[string][]byte{key: []byte(value)}, Get: []string{key, "none"}}))
 	}
@@ -80,9 +80,9 @@ func TestTransactions(t *testing.T) {
 
 func TestAWatcherSeesUpdatesAndCloseLeaves(t *testing.T) {
 	client := connect(t)
-	membership := must(client.Join(ctx, t.Name(), "m", []byte("1")))
+	membership := must(client.Join(ctx, nameOf(t), "m", []byte("1")))
 	equal(t, membership.IsMember(), true)
-	for view, err := range connect(t).WatchGroup(ctx, t.Name()) {
+	for view, err := range connect(t).WatchGroup(ctx, nameOf(t)) {
 		if len(must(view, err).Members) == 0 {
 			break
 		} else if string(view.Members[0].Value) == "1" {

@@ -18,7 +18,7 @@ func revoke(held *conclave.Held) {
 func TestWhatWithLockReturnsAfterALoss(t *testing.T) {
 	client, own := connect(t), errors.New("its own")
 	returning := func(result func(context.Context) error) error {
-		return client.WithLock(ctx, t.Name(), func(ctx context.Context, held *conclave.Held) error {
+		return client.WithLock(ctx, nameOf(t), func(ctx context.Context, held *conclave.Held) error {
 			derived, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			revoke(held)
@@ -35,7 +35,7 @@ func TestWhatWithLockReturnsAfterALoss(t *testing.T) {
 
 func TestTheCallersContextEndsTheWorkButLosesNothing(t *testing.T) {
 	outer, cancel := context.WithCancel(ctx)
-	equal(t, connect(t).WithLock(outer, t.Name(), func(ctx context.Context, held *conclave.Held) error {
+	equal(t, connect(t).WithLock(outer, nameOf(t), func(ctx context.Context, held *conclave.Held) error {
 		cancel()
 		fails(t, errorOf(held.Put(ctx, "saved", nil)), "CANCELLED", conclave.ErrNotApplied, context.Canceled)
 		must(held.Put(context.WithoutCancel(ctx), "saved", nil))
@@ -46,10 +46,10 @@ func TestTheCallersContextEndsTheWorkButLosesNothing(t *testing.T) {
 func TestAWaitThatEndsLeavesNoClaim(t *testing.T) {
 	client, other := connect(t), connect(t)
 	waiting, cancel := context.WithCancel(ctx)
-	held := must(client.Lock(waiting, t.Name()))
-	hasWaiter := func() bool { return strings.Contains(operate("lock/describe", `{"name":%q}`, t.Name()), "waiters") }
-	waits := []<-chan error{background(func() error { return errorOf(client.Lock(waiting, t.Name())) }),
-		background(func() error { return errorOf(other.Lock(waiting, t.Name())) })}
+	held := must(client.Lock(waiting, nameOf(t)))
+	hasWaiter := func() bool { return strings.Contains(operate("lock/describe", `{"name":%q}`, nameOf(t)), "waiters") }
+	waits := []<-chan error{background(func() error { return errorOf(client.Lock(waiting, nameOf(t))) }),
+		background(func() error { return errorOf(other.Lock(waiting, nameOf(t))) })}
 	eventually(t, "a waiter", hasWaiter)
 	cancel()
 	for _, wait := range waits {
@@ -58,8 +58,8 @@ func TestAWaitThatEndsLeavesNoClaim(t *testing.T) {
 	eventually(t, "no waiter", func() bool { return !hasWaiter() })
 	limited, cancel := context.WithTimeout(ctx, time.Millisecond)
 	defer cancel()
-	fails(t, errorOf(other.Lock(limited, t.Name())), "TIMED_OUT", conclave.ErrNotAcquired, context.DeadlineExceeded)
-	fails(t, errorOf(client.Lock(held.Context(), t.Name())), "ALREADY_HELD", conclave.ErrRejected)
+	fails(t, errorOf(other.Lock(limited, nameOf(t))), "TIMED_OUT", conclave.ErrNotAcquired, context.DeadlineExceeded)
+	fails(t, errorOf(client.Lock(held.Context(), nameOf(t))), "ALREADY_HELD", conclave.ErrRejected)
 	equal(t, held.Unlock(), nil)
 	equal(t, held.Unlock(), nil)
 	fails(t, held.Err(), "RELEASED", conclave.ErrLost)
@@ -70,12 +70,12 @@ func TestTheShortestWaitGetsAFreeLock(t *testing.T) {
 	client := connect(t)
 	var held *conclave.Held
 	eventually(t, "the lock", func() bool {
-		held, _ = client.Lock(ctx, t.Name(), conclave.Wait(1))
+		held, _ = client.Lock(ctx, nameOf(t), conclave.Wait(1))
 		return held != nil
 	})
 	other := connect(t)
 	eventually(t, "a timeout", func() bool {
-		return conclave.Reason(errorOf(other.Lock(ctx, t.Name(), conclave.Wait(1)))) == "TIMED_OUT"
+		return conclave.Reason(errorOf(other.Lock(ctx, nameOf(t), conclave.Wait(1)))) == "TIMED_OUT"
 	})
 	equal(t, held.Unlock(), nil)
 }
@@ -84,20 +84,20 @@ func TestAPanicReleasesTheLock(t *testing.T) {
 	client := connect(t)
 	defer func() {
 		equal(t, recover(), "on purpose")
-		equal(t, must(client.Lock(ctx, t.Name())).Unlock(), nil)
+		equal(t, must(client.Lock(ctx, nameOf(t))).Unlock(), nil)
 	}()
-	client.WithLock(ctx, t.Name(), func(context.Context, *conclave.Held) error { panic("on purpose") })
+	client.WithLock(ctx, nameOf(t), func(context.Context, *conclave.Held) error { panic("on purpose") })
 }
 
 func TestCloseKeepsALockUntilItsWorkHasEnded(t *testing.T) {
 	client, other := connect(t), connect(t)
-	held := must(client.Lock(ctx, t.Name()))
-	waiter := background(func() error { return errorOf(client.Lock(ctx, t.Name())) })
+	held := must(client.Lock(ctx, nameOf(t)))
+	waiter := background(func() error { return errorOf(client.Lock(ctx, nameOf(t))) })
 	closed := background(client.Close)
 	<-held.Context().Done()
 	fails(t, held.Err(), "CLIENT_CLOSED", conclave.ErrLost)
 	fails(t, <-waiter, "CLIENT_CLOSED", conclave.ErrRejected)
-	fails(t, errorOf(other.Lock(ctx, t.Name(), conclave.Wait(0))), "WOULD_BLOCK", conclave.ErrNotAcquired)
+	fails(t, errorOf(other.Lock(ctx, nameOf(t), conclave.Wait(0))), "WOULD_BLOCK", conclave.ErrNotAcquired)
 	must(held.Put(ctx, "state", nil))
 	equal(t, held.Unlock(), nil)
 	equal(t, <-closed, nil)
@@ -126,25 +126,25 @@ func TestElectEndsWithItsContext(t *testing.T) {
 	client := connect(t)
 	electing, cancel := context.WithCancel(ctx)
 	terms := 0
-	equal(t, client.Elect(electing, t.Name(), func(ctx context.Context, _ *conclave.Held) error {
+	equal(t, client.Elect(electing, nameOf(t), func(ctx context.Context, _ *conclave.Held) error {
 		if terms++; terms == 2 {
 			cancel()
 		}
 		return ctx.Err()
 	}, conclave.ElectOptions{}), context.Canceled)
 	equal(t, terms, 2)
-	eventually(t, "no leader", func() bool { return must(client.Leader(ctx, t.Name())) == nil })
+	eventually(t, "no leader", func() bool { return must(client.Leader(ctx, nameOf(t))) == nil })
 }
 
 func TestOncePerCountsOnlyASuccess(t *testing.T) {
 	client, failure := connect(t), errors.New("on purpose")
 	try := func(function func(*conclave.Held) error) (bool, error) {
-		return client.OncePer(ctx, t.Name(), 366*24*time.Hour, func(_ context.Context, held *conclave.Held) error { return function(held) })
+		return client.OncePer(ctx, nameOf(t), 366*24*time.Hour, func(_ context.Context, held *conclave.Held) error { return function(held) })
 	}
 	equal(t, errorOf(try(func(*conclave.Held) error { return failure })), failure)
 	fails(t, errorOf(try(func(held *conclave.Held) error { revoke(held); <-held.Context().Done(); return nil })), "FORCED", conclave.ErrLost)
 	equal(t, must(try(func(*conclave.Held) error { return nil })), true)
 	equal(t, must(try(func(*conclave.Held) error { return failure })), false)
-	must(client.Put(ctx, t.Name()+".once/last", []byte("99999999999999")))
+	must(client.Put(ctx, nameOf(t)+".once/last", []byte("99999999999999")))
 	fails(t, errorOf(try(nil)), "FUTURE_RECORD", conclave.ErrRejected)
 }

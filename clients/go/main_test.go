@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -129,4 +130,12 @@ func operate(method, format string, arguments ...any) string {
 		panic(body)
 	}
 	return body
+}
+
+var names sync.Map
+
+// nameOf differs between the runs of `go test -count`, which share the server.
+func nameOf(t *testing.T) string {
+	name, _ := names.LoadOrStore(t, fmt.Sprintf("%s-%p", t.Name(), t))
+	return name.(string)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestATaskIsDoneOnlyIfItsFunctionHasFinished(t *testing.T) {
-	client, queue := connect(t), t.Name()
+	client, queue := connect(t), nameOf(t)
 	must(client.Enqueue(ctx, queue, conclave.NewTask{Name: "t"}))
 	working, cancel := context.WithCancel(ctx)
 	equal(t, client.Work(working, queue, func(ctx context.Context, _ *conclave.Task) error {
@@ -27,7 +27,7 @@ func TestATaskIsDoneOnlyIfItsFunctionHasFinished(t *testing.T) {
 
 func TestPanicsAndOverrunsAreFailures(t *testing.T) {
 	t.Parallel()
-	client, queue, stuck := connect(t), t.Name(), make(chan struct{})
+	client, queue, stuck := connect(t), nameOf(t), make(chan struct{})
 	defer close(stuck)
 	must(client.CreateQueue(ctx, queue, conclave.QueueSettings{Attempts: conclave.Ptr(1)}))
 	must(client.EnqueueMany(ctx, queue, []conclave.NewTask{{Name: "stuck"}, {Name: "slow"}}))
@@ -60,7 +60,7 @@ func TestPanicsAndOverrunsAreFailures(t *testing.T) {
 }
 
 func TestATaskGuardsWhatItEnqueuesAndCompletesItself(t *testing.T) {
-	client, queue, large := connect(t), t.Name(), bytes.Repeat([]byte("x"), 100_000)
+	client, queue, large := connect(t), nameOf(t), bytes.Repeat([]byte("x"), 100_000)
 	must(client.Put(ctx, queue+"/t", large))
 	equal(t, client.Work(ctx, queue, func(ctx context.Context, task *conclave.Task) error {
 		defer client.Drain()
@@ -80,7 +80,7 @@ func TestATaskGuardsWhatItEnqueuesAndCompletesItself(t *testing.T) {
 }
 
 func TestAnItemGetsNewValuesAndIsKeptForARestart(t *testing.T) {
-	client, pool, large := connect(t), t.Name(), bytes.Repeat([]byte("x"), 5000)
+	client, pool, large := connect(t), nameOf(t), bytes.Repeat([]byte("x"), 5000)
 	must(client.CreatePool(ctx, pool, 1, conclave.PoolSettings{}))
 	equal(t, client.Serve(ctx, pool, func(ctx context.Context, item *conclave.Item) error {
 		for _, value := range [][]byte{[]byte("small"), large} {
@@ -96,7 +96,7 @@ func TestAnItemGetsNewValuesAndIsKeptForARestart(t *testing.T) {
 }
 
 func TestSchedulesEnqueueOncePerPeriod(t *testing.T) {
-	first, second, queue := connect(t), connect(t), t.Name()
+	first, second, queue := connect(t), connect(t), nameOf(t)
 	schedule := func(client *conclave.Client) <-chan error {
 		return background(func() error { return client.Every(ctx, 100*time.Millisecond, queue, "", []byte("v")) })
 	}
@@ -114,7 +114,7 @@ func TestSchedulesEnqueueOncePerPeriod(t *testing.T) {
 }
 
 func TestAdministrationOfPools(t *testing.T) {
-	client, pool := connect(t), t.Name()
+	client, pool := connect(t), nameOf(t)
 	equal(t, must(client.CreatePool(ctx, pool, 1001, conclave.PoolSettings{Delay: conclave.Ptr(time.Second)})), true)
 	fails(t, errorOf(client.CreatePool(ctx, pool, 0, conclave.PoolSettings{})), "POOL_DIFFERS", conclave.ErrRejected)
 	equal(t, client.UpdatePool(ctx, pool, conclave.PoolSettings{Rejoin: conclave.Ptr(time.Minute)}), nil)
@@ -127,7 +127,7 @@ func TestAdministrationOfPools(t *testing.T) {
 }
 
 func TestAnOperatorMovesItems(t *testing.T) {
-	client, pool := connect(t), t.Name()
+	client, pool := connect(t), nameOf(t)
 	must(client.CreatePool(ctx, pool, 1, conclave.PoolSettings{}))
 	isOwner := func(worker string) func() bool {
 		return func() bool {
@@ -147,7 +147,7 @@ func TestAnOperatorMovesItems(t *testing.T) {
 }
 
 func TestAdministrationOfQueues(t *testing.T) {
-	client, queue := connect(t), t.Name()
+	client, queue := connect(t), nameOf(t)
 	settings := conclave.QueueSettings{Attempts: conclave.Ptr(3), Backoff: conclave.Ptr(time.Second), BackoffMax: conclave.Ptr(time.Minute),
 		RunningMax: conclave.Ptr(4), StartsPerSecond: conclave.Ptr(0.5), RunningPerKeyMax: conclave.Ptr(2), UniqueFor: conclave.Ptr(time.Hour)}
 	equal(t, must(client.CreateQueue(ctx, queue, settings)), true)
