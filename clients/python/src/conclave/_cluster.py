@@ -228,7 +228,9 @@ class Cluster:
         connection = await pool.take()
         connection.is_replaced_leader = lambda silent_since: self._choice.is_replaced_leader(pool.endpoint, silent_since)
         try:
-            status, response = await connection.post(path, request, token, timeout, cluster)
+            # A server waits longer for a leader than an attempt lasts, and so would seem silent. Only the calls of an open session
+            # let it wait, because a refusal would move the whole session.
+            status, response = await connection.post(path, request, token, timeout, cluster, requires_leader="identity" not in request)
         except BaseException:
             connection.close()
             raise
