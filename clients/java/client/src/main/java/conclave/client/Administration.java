@@ -1,0 +1,53 @@
+package conclave.client;
+
+import conclave.client.wire.Message;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+
+/** What the operators' calls for pools and for queues have in common. */
+record Administration(Engine engine) {
+  private static final int PAGE_SIZE = 1000;
+
+  /** Makes a call that may be repeated without harm. */
+  Message call(String path, Message request) {
+    return call(path, request, true);
+  }
+
+  Message callOnce(String path, Message request) {
+    return call(path, request, false);
+  }
+
+  private Message call(String path, Message request, boolean isRepeatable) {
+    engine.checkOpen();
+    return Engine.onceSupported(() -> engine.call("/v1/" + path, request, isRepeatable));
+  }
+
+  List<Message> list(String path, Message request, String field, String nameField, int limit) {
+    List<Message> found = new ArrayList<>();
+    while (true) {
+      String after = found.isEmpty() ? "" : found.get(found.size() - 1).text(nameField);
+      Message page = call(path, request.with(Message.of("count", Math.min(limit - found.size(), PAGE_SIZE), "after", after)));
+      if (!found.addAll(page.messages(field)) || !page.flag("more") || found.size() >= limit) {
+        return found;
+      }
+    }
+  }
+
+  /** The servers take an empty name for all, which must not happen by mistake. */
+  static String nameOfOne(String name) {
+    if (name.isEmpty()) {
+      throw new RejectedException("INVALID_NAME", "the name is empty");
+    }
+    return Checks.name(name);
+  }
+
+  static Duration duration(Message message, String field) {
+    return Duration.ofMillis(message.number(field));
+  }
+
+  static Optional<String> optional(Message message, String field) {
+    return Optional.ofNullable(message.text(field, null));
+  }
+}

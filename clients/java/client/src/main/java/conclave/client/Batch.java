@@ -1,0 +1,114 @@
+package conclave.client;
+
+import static conclave.client.runtime.Clock.now;
+
+import conclave.client.wire.Message;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+import java.util.stream.IntStream;
+
+/** Builds a call that enqueues up to 128 tasks with 1 MiB of values, all or none. It is not thread-safe. */
+public final class Batch {
+  private static final int TASKS_MAX = 128;
+  private static final int BYTES_MAX = 1 << 20;
+
+  private final Engine engine;
+  private final String queue;
+  private final List<NewTask> tasks = new ArrayList<>();
+  private boolean ifAbsent;
+  private long uniqueForMillis;
+  private Grant guard;
+
+  Batch(Engine engine, String queue) {
+    this.engine = engine;
+    this.queue = Checks.name(queue);
+  }
+
+  /** Adds a task. Tasks with random names and one prefix start in the order in which they were added. */
+  public Batch add(NewTask task) {
+    tasks.add(task);
+    return this;
+  }
+
+  /** Skips each task whose name is in the queue already. */
+  public Batch ifAbsent() {
+    ifAbsent = true;
+    return this;
+  }
+
+  /** Like {@link #ifAbsent}, and the name stays taken for this long after the task is done. */
+  public Batch uniqueFor(Duration duration) {
+    uniqueForMillis = Checks.millis("uniqueFor", duration, Checks.DELAY_MAX);
+    return this;
+  }
+
+  /** Enqueues nothing, and throws {@link LostException}, unless this is still held. */
+  public Batch guard(Guard held) {
+    guard = held.grant;
+    return this;
+  }
+
+  /** Enqueues the tasks, and returns what has become of each. A retry inside the client never stores one twice. */
+  public List<Enqueued> commit() {
+    return prepare().get();
+  }
+
+  /** Like {@link #commit}, without waiting. */
+  public CompletableFuture<List<Enqueued>> commitAsync() {
+    return engine.threads.async(prepare()::get);
+  }
+
+  /** Later changes to this builder do not reach the result. */
+  private Supplier<List<Enqueued>> prepare() {
+    boolean isUnique = ifAbsent || uniqueForMillis > 0;
+    if (isUnique && !tasks.stream().allMatch(task -> task.isNamed)) {
+      throw new IllegalArgumentException("ifAbsent and uniqueFor need the task's name, because a random name is always new");
+    }
+    long size = tasks.stream().mapToLong(task -> task.value.size()).sum();
+    if (tasks.size() > TASKS_MAX || (tasks.size() > 1 && size > BYTES_MAX)) {
+      throw new IllegalArgumentException(
+          "one call enqueues at most " + TASKS_MAX + " tasks with 1 MiB of values, not " + tasks.size() + " with " + size + " bytes");
+    }
+    // The tasks of one call start in the order of their names.
+    String stem = HexFormat.of().formatHex(ThisProcess.randomBytes(11));
+    List<Message> listed = new ArrayList<>();
+    for (NewTask task : tasks) {
+      String name = task.isNamed ? task.name : task.name + stem + HexFormat.of().toHexDigits((byte) listed.size());
+      listed.add(Message.of("task", name, "payload", task.value.toArray(), "delay_ms", task.delayMillis));
+    }
+    Grant grant = guard;
+    // Older servers know only the plain operation.
+    boolean isPlain = listed.size() == 1 && !isUnique && grant == null;
+    Message body = isPlain ? listed.get(0) : Message.of(
+        "tasks", listed, "if_absent", ifAbsent, "unique_for_ms", uniqueForMillis, "guards", grant == null ? List.of() : grant.keyGuards());
+    body.set("queue", queue);
+    return () -> listed.isEmpty() ? List.of() : resultsOf(listed, send(isPlain ? "enqueue" : "enqueue_many", body, grant));
+  }
+
+  private Message send(String kind, Message body, Grant grant) {
+    double giveUpAt = now() + engine.settings.timeout();
+    while (true) {
+      try {
+        return Engine.onceSupported(() -> engine.monitor.get(() -> engine.session(0)).perform(kind, body));
+      } catch (RejectedException refusal) {
+        throw grant != null && refusal.reason().equals("GUARD_FAILED") ? grant.refusal() : refusal;
+      } catch (LostException | NotAppliedException error) {
+        // The session ended before the tasks were stored, so a new one can try again.
+        if (now() >= giveUpAt) {
+          throw new NotAppliedException(error.reason(), error.detail());
+        }
+      }
+    }
+  }
+
+  private static List<Enqueued> resultsOf(List<Message> listed, Message answer) {
+    List<String> results = answer.list("results", String.class);
+    return IntStream.range(0, listed.size())
+        .mapToObj(i -> new Enqueued(listed.get(i).text("task"), results.isEmpty() ? Enqueued.Result.ENQUEUED : Enqueued.Result.valueOf(results.get(i))))
+        .toList();
+  }
+}

@@ -1,0 +1,129 @@
+package conclave.client;
+
+import static conclave.client.runtime.Clock.now;
+
+import conclave.client.core.Event.Ended;
+import conclave.client.core.Operation;
+import conclave.client.core.Operations;
+import conclave.client.core.Outcome;
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.concurrent.CompletableFuture;
+
+/** Takes and gives up a lock or term. The caller always calls release(), so nothing is left behind however the wait ends. */
+class Claim implements Engine.Activity {
+  private record Attempt(Session session, Operation operation, CompletableFuture<Ended> result) {}
+
+  final Engine engine;
+  final String name;
+  private final String kind;
+  private final Message body;
+  private final boolean ridesOut;
+  private volatile Attempt attempt;
+  private volatile Grant grant;
+
+  Claim(Engine engine, String kind, String name, Message body, boolean ridesOut) {
+    this.engine = engine;
+    this.kind = kind;
+    this.name = Checks.name(name);
+    this.body = body;
+    this.ridesOut = ridesOut;
+  }
+
+  @Override
+  public void stop() {
+    if (grant != null) {
+      grant.stop("CLIENT_CLOSED", "the client was closed");
+    } else {
+      withdraw();
+      engine.remove(this);
+    }
+  }
+
+  /** Returns an error if the claim was lost while it was in use, or else null. Trouble with the release itself is no error. */
+  LostException release() {
+    Grant.Cause loss = grant == null ? null : grant.loss();
+    try {
+      if (grant != null) {
+        grant.lose("RELEASED", "it was released");
+      }
+      CompletableFuture<Ended> released = engine.monitor.get(this::withdraw);
+      if (loss != null) {
+        return grant.error(loss);
+      }
+      boolean wasGone = grant != null && released != null && Threads.awaitUninterruptibly(released, now() + engine.settings.attemptTimeout())
+          && released.join().isDone() && !released.join().answer().flag("held");
+      return wasGone ? new LostException("DELETED", "'" + name + "' was lost before it was released") : null;
+    } finally {
+      engine.remove(this);
+    }
+  }
+
+  boolean isGone() {
+    Attempt current = attempt;
+    return current != null && current.operation().stage() == Operation.Stage.FINISHED;
+  }
+
+  private CompletableFuture<Ended> withdraw() {
+    Attempt current = attempt;
+    if (current == null) {
+      return null;
+    }
+    attempt = null;
+    CompletableFuture<Ended> released = current.session().withdraw(current.operation());
+    if (grant == null) {
+      current.session().changed.wake();
+    }
+    return released;
+  }
+
+  Grant awaitGrant(double deadline, int sessionNumber) throws InterruptedException {
+    double startedAt = now();
+    while (true) {
+      Attempt current = engine.monitor.get(() -> begin(deadline, sessionNumber));
+      Session session = current.session();
+      Threads.await(current.result(), Clock.NEVER);
+      Ended ended = current.result().join();
+      // A grant may have been on its way while this process was paused, so it counts only once the session is renewed.
+      boolean isLate = ended.isDone() && !session.changed.await(() -> session.mayWork() || !current.operation().isHeld(), deadline);
+      ConclaveException error = engine.monitor.get(() -> conclude(current, isLate));
+      if (error == null) {
+        return grant;
+      }
+      if (error.reason().equals("NOT_YET") && now() < Math.min(deadline, startedAt + Engine.FEATURE_LEVEL_TIMEOUT)) {
+        Threads.sleep(Operations.RETRY_DELAY);
+      } else if (error instanceof RejectedException || current.operation().wasQueued() || !session.core.hasEnded() || now() >= deadline) {
+        // Only a claim that never had a place in the queue loses nothing by starting over with a new session.
+        throw error;
+      }
+    }
+  }
+
+  private Attempt begin(double deadline, int sessionNumber) {
+    engine.add(this);
+    withdraw();
+    Session session = engine.session(sessionNumber);
+    Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline);
+    attempt = new Attempt(session, operation, session.start(operation));
+    return attempt;
+  }
+
+  /** Makes the grant and returns null, or returns why there is none. */
+  private ConclaveException conclude(Attempt current, boolean isLate) {
+    engine.checkOpen();
+    Session session = current.session();
+    Operation operation = current.operation();
+    Ended ended = current.result().join();
+    if (isLate || !ended.isDone()) {
+      return session.errorOf(isLate ? new Ended(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "") : ended);
+    }
+    if (!operation.isHeld()) {
+      String reason = session.core.hasEnded() ? session.core.endReason() : "CLAIM_LOST";
+      return session.errorOf(new Ended(operation, Outcome.LOST, reason, "the claim ended before it could be used"));
+    }
+    grant = new Grant(session.core, name, operation.token(), name + "/" + Long.toHexString(session.core.id()), null, ridesOut);
+    session.addGrant(operation, grant);
+    return null;
+  }
+}

@@ -1,0 +1,289 @@
+package conclave.client;
+
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/**
+ * A client of a Conclave cluster. Make one, and share it between threads. It renews its session from its own threads, moves to another
+ * server when one fails, and opens a new session after an outage.
+ *
+ * <pre>{@code
+ * try (var client = ConclaveClient.connect(); var held = client.lock("backup", Duration.ofSeconds(30))) {
+ *   store(held.token());   // this thread is interrupted before another can have the lock
+ * }
+ * }</pre>
+ */
+public final class ConclaveClient implements AutoCloseable {
+  private final Engine engine;
+
+  ConclaveClient(Engine engine) {
+    this.engine = engine;
+  }
+
+  /** Returns a client for CONCLAVE_ENDPOINTS, or else for 127.0.0.1:2379. It connects on first use. */
+  public static ConclaveClient connect() {
+    return builder().build();
+  }
+
+  /** Returns a client for these servers, which are separated by commas. It connects on first use. */
+  public static ConclaveClient connect(String endpoints) {
+    return builder().endpoints(endpoints).build();
+  }
+
+  /** Returns a builder for a client with other options. */
+  public static ClientBuilder builder() {
+    return new ClientBuilder();
+  }
+
+  // ---- Locks ----
+
+  /** Waits for an exclusive lock without a limit. See {@link #lock(String, LockOptions)}. */
+  public Held lock(String name) throws InterruptedException {
+    return lock(name, LockOptions.defaults());
+  }
+
+  /** Waits for an exclusive lock for this long. See {@link #lock(String, LockOptions)}. */
+  public Held lock(String name, Duration wait) throws InterruptedException {
+    return lock(name, LockOptions.defaults().waitAtMost(wait));
+  }
+
+  /**
+   * Waits for a lock. Until it is closed, <em>this thread is interrupted</em> when the work must stop. Locks are not re-entrant.
+   *
+   * @throws NotAcquiredException if the wait has ended without the lock. No claim is left, also after an interrupt
+   */
+  public Held lock(String name, LockOptions options) throws InterruptedException {
+    return new LockClaim(engine, name, options).acquire(true);
+  }
+
+  /**
+   * Takes an exclusive lock if it is free, and returns nothing if it is not. See {@link #lock(String, LockOptions)}.
+   *
+   * @throws NotAcquiredException if the cluster could not be asked
+   */
+  public Optional<Held> tryLock(String name) throws InterruptedException {
+    try {
+      return Optional.of(lock(name, Duration.ZERO));
+    } catch (NotAcquiredException error) {
+      if (error.reason().equals("WOULD_BLOCK")) {
+        return Optional.empty();
+      }
+      throw error;
+    }
+  }
+
+  /** Takes a lock that belongs to no thread, so that none is interrupted: use {@link Guard#whenEnded}. Cancelling ends the wait. */
+  public CompletableFuture<Held> lockAsync(String name, LockOptions options) {
+    LockClaim claim = new LockClaim(engine, name, options);
+    CompletableFuture<Held> result = new CompletableFuture<>();
+    AtomicBoolean isWaiting = new AtomicBoolean(true);
+    Future<?> wait = engine.threads.start(() -> {
+      try {
+        Held held = claim.acquire(false);
+        if (!isWaiting.getAndSet(false) || !result.complete(held)) {
+          held.release();
+        }
+      } catch (InterruptedException | RuntimeException error) {
+        isWaiting.set(false);
+        result.completeExceptionally(error);
+      }
+    });
+    result.whenComplete((held, error) -> {
+      if (isWaiting.getAndSet(false)) {
+        wait.cancel(true);
+      }
+    });
+    return result;
+  }
+
+  /**
+   * Does work under a lock on this thread, and returns its result.
+   *
+   * @throws LostException if the lock was lost meanwhile, or in place of the interrupt with which the work was told to stop. Any other
+   *     exception of the work takes precedence
+   */
+  public <T, E extends Exception> T withLock(String name, LockOptions options, LockedCall<T, E> work) throws E, InterruptedException {
+    try (Held held = lock(name, options)) {
+      try {
+        return work.call(held);
+      } catch (Exception failure) {
+        if (failure instanceof ConclaveException || !held.grant.explains(failure)) {
+          throw failure;
+        }
+        LostException ending = held.grant.error(held.grant.ending());
+        ending.initCause(failure);
+        throw ending;
+      }
+    }
+  }
+
+  /**
+   * Does work under a lock, unless that has succeeded in this period. Returns whether it was done. It has succeeded if it returns without
+   * having been told to stop. If it throws, another caller may try.
+   */
+  public <E extends Exception> boolean oncePer(String name, Duration period, LockOptions options, Work<? super Held, E> work)
+      throws E, InterruptedException {
+    if (options.atOnce != 1) {
+      throw new IllegalArgumentException("oncePer needs an exclusive lock");
+    }
+    PeriodRecord record = new PeriodRecord(engine, name, PeriodRecord.periodMillis(period));
+    return !record.isDone() && this.<Boolean, E>withLock(name, options, held -> {
+      boolean isDue = !record.isDone();
+      if (isDue) {
+        record.checkWritable();
+        held.check();
+        work.run(held);
+        record.recordSuccess(held);
+      }
+      // A loss after the record was written changes nothing.
+      held.release();
+      return isDue;
+    });
+  }
+
+  // ---- Elections and groups ----
+
+  /**
+   * Leads on this thread in each term that the client wins, and resigns when the work returns. It campaigns through any outage, until the
+   * client is closed, the thread is interrupted, or the work throws anything but the end of its own term.
+   */
+  public <E extends Exception> void elect(String name, ElectionOptions options, Work<? super Term, E> lead) throws E, InterruptedException {
+    Candidacy.elect(engine, name, options, lead);
+  }
+
+  /** Returns the current leader of an election. */
+  public Optional<Leader> leader(String name) {
+    engine.checkOpen();
+    Message leadership = engine.call("/v1/election/leader", Message.of("name", Checks.name(name)), true);
+    return leadership.has("token") ? Optional.of(new Leader(leadership.number("token"), Bytes.in(leadership, "value"))) : Optional.empty();
+  }
+
+  /** Joins a group, and replaces an earlier member of the same name. */
+  public Membership join(String group, String member, Bytes value) {
+    return Membership.join(engine, group, member, value);
+  }
+
+  /** Joins a group with text as the value. */
+  public Membership join(String group, String member, String value) {
+    return join(group, member, Bytes.of(value));
+  }
+
+  /** Begins to follow the members of a group. */
+  public GroupWatch watchGroup(String group) {
+    return GroupWatch.start(engine, group);
+  }
+
+  // ---- Pools and queues ----
+
+  /** Does the work on a thread for each assigned item. It should run until it is told to stop. The item is given back when it ends. */
+  public Worker serve(String pool, PoolOptions options, Work<? super Item, Exception> work) {
+    return new PoolRunner(engine, pool, options, work).start();
+  }
+
+  /** Does the work on a thread for each task. The task is done if it returns, and is tried again later if it throws. */
+  public Worker work(String queue, QueueOptions options, Work<? super Task, Exception> work) {
+    return work(List.of(queue), options, work);
+  }
+
+  /** Like {@link #work(String, QueueOptions, Work)}, for several queues. */
+  public Worker work(List<String> queues, QueueOptions options, Work<? super Task, Exception> work) {
+    return new QueueRunner(engine, queues, options, work).start();
+  }
+
+  /** Enqueues text under a random name. */
+  public Enqueued enqueue(String queue, String value) {
+    return enqueue(queue, NewTask.of(value));
+  }
+
+  /** Enqueues a task. It replaces a task of the same name. */
+  public Enqueued enqueue(String queue, NewTask task) {
+    return batch(queue).add(task).commit().get(0);
+  }
+
+  /** Begins to enqueue several tasks at once, unique tasks, or tasks under a guard. */
+  public Batch batch(String queue) {
+    return new Batch(engine, queue);
+  }
+
+  /** Enqueues the value exactly once in each period, however many processes call this with the same period and value. */
+  public Worker every(Duration period, String queue, Bytes value) {
+    return every(period, queue, value, Schedule.defaultName(period, value));
+  }
+
+  /** Like {@link #every(Duration, String, Bytes)}, with a name that identifies the schedule even if the period or the value change. */
+  public Worker every(Duration period, String queue, Bytes value, String name) {
+    return new Schedule(engine, period, queue, value, name).start();
+  }
+
+  /** Returns the operators' calls for pools. */
+  public Pools pools() {
+    return new Pools(engine);
+  }
+
+  /** Returns the operators' calls for queues. */
+  public Queues queues() {
+    return new Queues(engine);
+  }
+
+  // ---- Keys ----
+
+  /** Reads a key. */
+  public Optional<KeyValue> get(String key) {
+    return txn().get(key).commit().read().get(0);
+  }
+
+  /** Writes a key, and returns the revision of the write. */
+  public long put(String key, String value) {
+    return txn().put(key, value).commit().revision();
+  }
+
+  /**
+   * Writes a key if the guard is still held, and returns the revision of the write.
+   *
+   * @throws LostException if it is not
+   */
+  public long put(String key, String value, Guard guard) {
+    return txn().put(key, value).guard(guard).commit().revision();
+  }
+
+  /** Deletes a key, and returns whether it existed. */
+  public boolean delete(String key) {
+    return txn().delete(key).commit().deleted() > 0;
+  }
+
+  /** Begins a transaction, which also serves for binary keys and values, and for calls that do not wait. */
+  public Txn txn() {
+    return new Txn(engine);
+  }
+
+  // ---- Ending ----
+
+  /** Drains all workers, including those that are started later. See {@link Worker#drain()}. */
+  public void drain() {
+    drain(Duration.ZERO);
+  }
+
+  /** Drains all workers for a restart. See {@link Worker#drain(Duration)}. */
+  public void drain(Duration keep) {
+    engine.drain(Worker.keepMillis(keep));
+  }
+
+  /**
+   * Tells all work to stop, and closes the sessions once it has. It waits for that for up to the client's timeout, unless this thread is
+   * itself at work under a guard. No lock is released before its holder has closed it.
+   */
+  @Override
+  public void close() {
+    engine.close();
+    if (!Interrupter.isThisThreadAtWork()) {
+      Threads.awaitUninterruptibly(engine.finished, Clock.now() + engine.settings.timeout());
+    }
+  }
+}

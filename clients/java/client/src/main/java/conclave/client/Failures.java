@@ -1,0 +1,38 @@
+package conclave.client;
+
+import conclave.client.wire.Message;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+
+/** Tells the cluster how the work on a task has failed. */
+final class Failures {
+  /** These errors are the cluster's fault, and no reason to use up a task's attempts. */
+  private static final Set<String> REFUSALS = Set.of("CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL");
+
+  private Failures() {}
+
+  /** Returns the fields of the operation Failed. Futures and frameworks wrap exceptions, so the causes count too. */
+  static Message report(Throwable failure) {
+    Message report = Message.of("error", Checks.shorten(failure.toString(), 256));
+    for (Throwable each : causes(failure)) {
+      if (each instanceof RetryAfterException retry) {
+        return report.set("retry_after_ms", Checks.millis("the delay", retry.delay(), Checks.DELAY_MAX));
+      } else if (each instanceof DoNotRetryException) {
+        return report.set("do_not_retry", true);
+      } else if (each instanceof UnknownOutcomeException || (each instanceof ConclaveException error && REFUSALS.contains(error.reason()))) {
+        return report.set("was_refused", true);
+      }
+    }
+    return report;
+  }
+
+  /** Returns the exception and its causes. */
+  static List<Throwable> causes(Throwable failure) {
+    List<Throwable> chain = new ArrayList<>();
+    for (Throwable each = failure; each != null && !chain.contains(each); each = each.getCause()) {
+      chain.add(each);
+    }
+    return chain;
+  }
+}

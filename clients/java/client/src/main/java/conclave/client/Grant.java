@@ -1,0 +1,176 @@
+package conclave.client;
+
+import static conclave.client.runtime.Clock.now;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import conclave.client.core.SessionCore;
+import conclave.client.runtime.Clock;
+import conclave.client.wire.Message;
+import java.io.InterruptedIOException;
+import java.nio.channels.ClosedByInterruptException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BooleanSupplier;
+
+/** The state of one lock, term, item or task. It takes no lock, so that the application can ask it at every step. */
+final class Grant {
+  /** Why the work must stop. */
+  record Cause(String reason, String message) {}
+
+  /** An item's value and its mod revision. */
+  record Value(Bytes bytes, long revision) {}
+
+  private static final Cause NOT_RENEWED = new Cause("IN_JEOPARDY", "no server has renewed the session in time, so it may expire");
+
+  final SessionCore core;
+  final String name;
+  final long token;
+  /** The key whose create revision is the token. */
+  final Bytes ownerKey;
+  /** This is null unless the grant is of a task. */
+  final Bytes taskKey;
+  /** These are called after each change, on any thread. */
+  final List<Runnable> listeners = new CopyOnWriteArrayList<>();
+
+  /** The thread that holds a lock, or null. */
+  volatile Thread caller;
+  /** The application has heard that it must stop, so it may have returned with the work unfinished. */
+  volatile boolean wasToldToStop;
+  /** The application is completing its task by deleting the task's key. */
+  volatile boolean isCompleting;
+  /** This is null until an item's key has been written again. */
+  volatile Value newValue;
+
+  private final boolean ridesOut;
+  private final AtomicBoolean wasInJeopardy = new AtomicBoolean();
+  private final AtomicReference<Cause> loss = new AtomicReference<>();
+  private volatile Cause stop;
+
+  Grant(SessionCore core, String name, long token, String ownerKey, Bytes taskKey, boolean ridesOut) {
+    this.core = core;
+    this.name = name;
+    this.token = token;
+    this.ownerKey = Bytes.of(ownerKey);
+    this.taskKey = taskKey;
+    this.ridesOut = ridesOut;
+  }
+
+  /** A transaction with these compares succeeds only while the grant is held. */
+  List<Message> compares() {
+    List<Message> compares = new ArrayList<>(List.of(Message.of("key", ownerKey.toArray(), "target", "CREATE", "create_revision", token)));
+    if (taskKey != null) {
+      // The task must still exist, and must not have been put again since it was assigned.
+      compares.add(Message.of("key", taskKey.toArray(), "target", "MOD", "result", "GREATER", "mod_revision", 0));
+      compares.add(Message.of("key", taskKey.toArray(), "target", "MOD", "result", "LESS", "mod_revision", token));
+    }
+    return compares;
+  }
+
+  /** A KeyGuard cannot ask that a task exists, but the cluster takes a deleted task away from its worker at once. */
+  List<Message> keyGuards() {
+    Message owner = Message.of("key", ownerKey.toArray(), "create_revision", token);
+    return taskKey == null ? List.of(owner) : List.of(owner, Message.of("key", taskKey.toArray(), "mod_revision_below", token));
+  }
+
+  void lose(String reason, String message) {
+    loss.compareAndSet(null, new Cause(reason, message));
+    changed();
+  }
+
+  /** Asks the work to end, although nothing is lost. */
+  void stop(String reason, String message) {
+    stop = new Cause(reason, message);
+    changed();
+  }
+
+  void changed() {
+    listeners.forEach(Runnable::run);
+  }
+
+  /** Returns why the grant is lost, or null. It reads the clock, because no other thread may have run since a pause. */
+  Cause loss() {
+    Cause known = loss.get();
+    if (known != null) {
+      return known;
+    }
+    if (core.hasEnded()) {
+      return new Cause(core.endReason(), core.endMessage());
+    }
+    if (!ridesOut && isInDoubt() && !wasInJeopardy.getAndSet(true)) {
+      changed();
+    }
+    return wasInJeopardy.get() ? NOT_RENEWED : null;
+  }
+
+  /** Returns why the work must end, or null. It never changes back to null. */
+  Cause ending() {
+    Cause lost = loss();
+    return lost != null ? lost : stop;
+  }
+
+  /** A task that completes itself is lost by that, which is no reason to interrupt its work. */
+  boolean shouldInterrupt() {
+    Cause asked = stop;
+    // The loss of such a task follows isCompleting, so the flag is read last.
+    return ending() != null && !(isCompleting && (asked == null || asked.reason().equals("WANTED")));
+  }
+
+  /** Returns whether an exception of the work only says that the work had to end. */
+  boolean explains(Throwable failure) {
+    return ending() != null && Failures.causes(failure).stream().anyMatch(each -> each instanceof LostException
+        || (each instanceof ConclaveException error && error.reason().equals("CLIENT_CLOSED"))
+        || (wasToldToStop && isInterrupt(each)));
+  }
+
+  private static boolean isInterrupt(Throwable failure) {
+    return failure instanceof InterruptedException || failure instanceof InterruptedIOException || failure instanceof ClosedByInterruptException;
+  }
+
+  /** Sleeps until the deadline, or until `isOver`, and then for as long as an outage is ridden out. Returns early if the work must end. */
+  Cause await(double until, BooleanSupplier isOver) throws InterruptedException {
+    if (pauseBefore(until) > 0) {
+      Semaphore changes = new Semaphore(0);
+      Runnable listener = changes::release;
+      listeners.add(listener);
+      try {
+        for (double pause; (pause = pauseBefore(isOver.getAsBoolean() ? Double.NEGATIVE_INFINITY : until)) > 0; ) {
+          changes.tryAcquire(Clock.nanosUntil(now() + pause), NANOSECONDS);
+        }
+      } finally {
+        listeners.remove(listener);
+      }
+    }
+    Cause ending = ending();
+    if (ending != null) {
+      wasToldToStop = true;
+    }
+    return ending;
+  }
+
+  private double pauseBefore(double until) {
+    if (ending() != null) {
+      return 0;
+    }
+    double remaining = until - now();
+    return remaining > 0 ? remaining : isInDoubt() ? core.ttl() / 10 : 0;
+  }
+
+  private boolean isInDoubt() {
+    return now() >= core.workUntil();
+  }
+
+  LostException error(Cause cause) {
+    return new LostException(cause.reason(), "the work on '" + name + "' must stop: " + cause.message());
+  }
+
+  /** Records that the cluster has refused the token, and returns the error of the call that it guarded. */
+  LostException refusal() {
+    lose("DELETED", "the cluster has refused its token");
+    LostException lost = error(loss());
+    return new LostException(lost.reason(), lost.detail() + "; nothing was changed");
+  }
+}

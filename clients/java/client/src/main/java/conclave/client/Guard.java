@@ -1,0 +1,105 @@
+package conclave.client;
+
+import static conclave.client.runtime.Clock.now;
+
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.function.BooleanSupplier;
+
+/**
+ * A lock, term, item or task. It tells whether the work may go on, without a call to a server, and guards writes. Any thread may use it.
+ *
+ * <p>Work that rides out outages is not told to stop by one. {@link #isHeld}, {@link #check} and {@link #sleep} then block until the
+ * session is renewed or has ended.
+ */
+public abstract sealed class Guard permits Held, Term, Item, Task {
+  final Grant grant;
+  private final Executor callbacks;
+
+  Guard(Grant grant, Executor callbacks) {
+    this.grant = grant;
+    this.callbacks = callbacks;
+  }
+
+  /** Returns the name of the lock, election, item or task. */
+  public String name() {
+    return grant.name;
+  }
+
+  /** Returns the fencing token, which is higher than that of every earlier owner. Pass it to the resource that you change. */
+  public long token() {
+    return grant.token;
+  }
+
+  /** Returns whether the work may go on. Once false, it stays false. */
+  public boolean isHeld() {
+    return ending() == null;
+  }
+
+  /**
+   * Is cheap enough for every step of the work.
+   *
+   * @throws LostException if the work must stop
+   */
+  public void check() {
+    Grant.Cause ending = ending();
+    if (ending != null) {
+      throw grant.error(ending);
+    }
+  }
+
+  /**
+   * Sleeps and returns true, or returns false as soon as the work must stop.
+   *
+   * @throws InterruptedException only if something else has interrupted the thread
+   */
+  public boolean sleep(Duration duration) throws InterruptedException {
+    return sleep(now() + Clock.seconds(duration), () -> false);
+  }
+
+  /** Returns the time for which the session cannot expire. It is a good timeout for a call to a resource. */
+  public Duration remaining() {
+    Grant.Cause loss = grant.loss();
+    boolean isGone = loss != null && !loss.reason().equals("IN_JEOPARDY");
+    return Duration.ofNanos(isGone ? 0 : Math.max(0, Clock.nanosUntil(grant.core.safeUntil())));
+  }
+
+  /** Returns a future for why the work must stop, for work that has no thread to interrupt. After a release the reason is RELEASED. */
+  public CompletableFuture<LostException> whenEnded() {
+    CompletableFuture<Grant.Cause> ended = new CompletableFuture<>();
+    Runnable listener = () -> {
+      Grant.Cause ending = grant.ending();
+      if (ending != null) {
+        ended.complete(ending);
+      }
+    };
+    grant.listeners.add(listener);
+    listener.run();
+    return ended.thenApplyAsync(grant::error, callbacks);
+  }
+
+  boolean sleep(double until, BooleanSupplier isOver) throws InterruptedException {
+    try {
+      return grant.await(until, isOver) == null;
+    } catch (InterruptedException interrupt) {
+      if (grant.ending() == null) {
+        throw interrupt;
+      }
+      grant.wasToldToStop = true;
+      Thread.currentThread().interrupt();
+      return false;
+    }
+  }
+
+  private Grant.Cause ending() {
+    return Threads.uninterruptibly(() -> grant.await(Double.NEGATIVE_INFINITY, () -> false));
+  }
+
+  @Override
+  public String toString() {
+    return getClass().getSimpleName() + "[" + name() + ", token " + token() + "]";
+  }
+}

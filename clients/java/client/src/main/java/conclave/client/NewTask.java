@@ -1,0 +1,46 @@
+package conclave.client;
+
+import java.time.Duration;
+import java.util.Objects;
+
+/** A task to enqueue. It is immutable, so each method returns a changed copy. */
+public final class NewTask {
+  final Bytes value;
+  /** The name, or the beginning of a random one. */
+  final String name;
+
+  final boolean isNamed;
+  final long delayMillis;
+
+  private NewTask(Bytes value, String name, boolean isNamed, long delayMillis) {
+    this.value = Objects.requireNonNull(value);
+    this.name = name;
+    this.isNamed = isNamed;
+    this.delayMillis = delayMillis;
+  }
+
+  /** Returns a task with a random name, which is due at once. */
+  public static NewTask of(Bytes value) {
+    return new NewTask(value, "", false, 0);
+  }
+
+  /** Returns a task whose value is text. */
+  public static NewTask of(String value) {
+    return of(Bytes.of(value));
+  }
+
+  /** Names the task. It replaces {@link #prefix}. */
+  public NewTask named(String taskName) {
+    return new NewTask(value, Checks.name(taskName), true, delayMillis);
+  }
+
+  /** Begins the random name with this, such as the key {@code acme:}. It replaces {@link #named}. */
+  public NewTask prefix(String beginning) {
+    return new NewTask(value, Checks.name(beginning), false, delayMillis);
+  }
+
+  /** Keeps the task from being handed out for up to 30 days. */
+  public NewTask delay(Duration delay) {
+    return new NewTask(value, name, isNamed, Checks.millis("the delay", delay, Checks.DELAY_MAX));
+  }
+}

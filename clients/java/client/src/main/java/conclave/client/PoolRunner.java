@@ -1,0 +1,139 @@
+package conclave.client;
+
+import static conclave.client.runtime.Threads.LOG;
+import static java.lang.System.Logger.Level.WARNING;
+
+import conclave.client.core.Event.Ended;
+import conclave.client.core.Operation;
+import conclave.client.core.Operations;
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.concurrent.CompletableFuture;
+
+/** Serves a pool. */
+final class PoolRunner extends JobRunner<Item> {
+  private final String pool;
+  private final Message serve;
+  private boolean hasServed;
+  private Operation claim;
+  private volatile long keepMillis;
+
+  PoolRunner(Engine engine, String pool, PoolOptions options, Work<? super Item, ?> work) {
+    super(engine, "serve '" + pool + "'", options.common, Clock.NEVER, work);
+    this.pool = Checks.name(pool);
+    serve = Message.of(
+        "pool", pool, "worker", name, "address", options.address.toArray(), "capacity", options.common.capacity(), "weight", options.weight);
+  }
+
+  @Override
+  void register(Session session) {
+    CompletableFuture<Ended> result = engine.monitor.get(() -> {
+      // After the first time, a successor may have taken the name, and must not be evicted.
+      Message body = serve.with(Message.of("if_free", hasServed));
+      claim = session.operations.claim("serve", body, new Operation.ClaimName(pool + ".workers", name), Clock.NEVER);
+      return startAndWake(session, claim);
+    });
+    if (!awaitUnlessDraining(session, result::isDone)) {
+      return;
+    }
+    Ended ended = result.join();
+    if (ended.reason().equals("NO_POOL")) {
+      throw new RejectedException(
+          "NO_POOL", "the pool '" + pool + "' does not exist or is being deleted; pools().create() or `conclave pool create` makes one");
+    }
+    if (!ended.isDone()) {
+      throw engine.monitor.get(() -> session.errorOf(ended));
+    }
+    hasServed = true;
+    retries.onSuccess();
+    if (awaitUnlessDraining(session, () -> !claim.isHeld())) {
+      LOG.log(WARNING, "Conclave: the pool '" + pool + "' has lost its worker '" + name + "', which serves again once the name is free");
+    }
+  }
+
+  @Override
+  public void drain(long keep) {
+    // No successor would ever come under a name that was made up.
+    if (!isDraining && !options.name().isEmpty()) {
+      keepMillis = keep;
+    }
+    super.drain(keep);
+  }
+
+  @Override
+  void unregister(Session session) {
+    if (keepMillis > 0) {
+      // The items are given back only after this, because the cluster would otherwise assign them to this worker again.
+      CompletableFuture<Ended> left = engine.monitor.get(() -> session.withdraw(claim));
+      if (left != null) {
+        Threads.awaitUninterruptibly(left, Clock.now() + engine.settings.timeout());
+      }
+      engine.monitor.run(() -> jobs.values().forEach(job -> job.callOff("WANTED", "the worker is restarting", false)));
+      return;
+    }
+    try {
+      // The cluster then recalls each item for its next owner.
+      session.perform("serve", serve.with(Message.of("capacity", 0, "update", true)));
+    } catch (ConclaveException error) {
+      engine.monitor.run(this::stop);
+    }
+  }
+
+  @Override
+  Bytes taskKeyOf(Job job) {
+    return null;
+  }
+
+  @Override
+  Item guardOf(Job job, Grant grant, Bytes value) {
+    return new Item(grant, pool, value, engine.threads);
+  }
+
+  @Override
+  Report reportOf(Job job, Throwable failure) {
+    if (failure == null && !job.isCalledOff) {
+      LOG.log(WARNING, "Conclave: the work on '" + job.id.key() + "' returned while it still owned the item, so the item is given back");
+    }
+    return giveBack(job);
+  }
+
+  @Override
+  Report giveBack(Job job) {
+    Report report = super.giveBack(job);
+    report.body().set("keep_ms", keepMillis);
+    return report;
+  }
+
+  @Override
+  void onValue(Job job, Message item) {
+    Message known = job.item;
+    if (item.number("revision") <= known.number("revision")) {
+      return;
+    }
+    job.item = item;
+    // If an older server has assigned the item, only the value shows whether a full list brings a change.
+    if (known.has("revision") || item.flag("large") || !item.text("value").equals(known.text("value"))) {
+      engine.threads.execute(() -> passOnValue(job, item));
+    }
+  }
+
+  private void passOnValue(Job job, Message item) {
+    while (item.equals(job.item) && !job.ended.isDone() && !job.isCalledOff) {
+      Bytes value = valueOf(job, item);
+      if (value != null) {
+        engine.monitor.run(() -> {
+          if (item.equals(job.item)) {
+            job.newValue = new Grant.Value(value, item.number("revision"));
+            if (job.grant != null) {
+              job.grant.newValue = job.newValue;
+              job.grant.changed();
+            }
+          }
+        });
+        return;
+      }
+      Threads.pause(Operations.RETRY_DELAY);
+    }
+  }
+}

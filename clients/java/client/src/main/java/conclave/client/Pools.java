@@ -1,0 +1,195 @@
+package conclave.client;
+
+import static conclave.client.Administration.duration;
+import static conclave.client.Administration.optional;
+import static java.util.stream.Collectors.toUnmodifiableMap;
+
+import conclave.client.wire.Message;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.stream.IntStream;
+
+/** The operators' calls for pools. */
+public final class Pools {
+  private static final int SHARDS_PER_TRANSACTION = 100;
+
+  /** The settings of a pool that are to be set. It is immutable, so each method returns a changed copy. */
+  public static final class Settings {
+    private final Message fields;
+
+    private Settings(Message fields) {
+      this.fields = fields;
+    }
+
+    /** Returns settings that set nothing. */
+    public static Settings none() {
+      return new Settings(new Message());
+    }
+
+    /** Leaves the items of an expired worker without an owner for up to a minute. */
+    public Settings delay(Duration delay) {
+      return new Settings(fields.with(Message.of("delay_ms", Checks.millis("delay", delay, Duration.ofMinutes(1)))));
+    }
+
+    /** Keeps the items of a worker that is gone for up to ten minutes, in case it comes back. */
+    public Settings rejoin(Duration time) {
+      return new Settings(fields.with(Message.of("rejoin_ms", Checks.millis("rejoin", time, Duration.ofMinutes(10)))));
+    }
+  }
+
+  /**
+   * A pool.
+   *
+   * @param name its name
+   * @param delay see {@link Settings#delay}
+   * @param rejoin see {@link Settings#rejoin}
+   * @param isBeingDeleted whether it waits for its items before it is deleted
+   * @param items the number of items
+   * @param askedBack the number of items that are being recalled
+   * @param unserved the number of items without an owner, by their reason, such as NO_WORKERS
+   * @param workers its workers
+   */
+  public record Description(String name, Duration delay, Duration rejoin, boolean isBeingDeleted, long items, long askedBack,
+      Map<String, Long> unserved, List<WorkerDescription> workers) {}
+
+  /**
+   * A worker of a pool.
+   *
+   * @param name its name
+   * @param session the id of its session
+   * @param items the number of its items
+   * @param askedBack how many of them are being recalled
+   * @param capacity the most items that it takes
+   * @param weight its share
+   * @param isDrained whether an operator has drained it
+   * @param hasLeft whether it has stopped serving, but still has items
+   */
+  public record WorkerDescription(
+      String name, long session, long items, long askedBack, long capacity, long weight, boolean isDrained, boolean hasLeft) {}
+
+  /**
+   * An item of a pool.
+   *
+   * @param name its name
+   * @param worker its owner
+   * @param token its owner's token, or zero
+   * @param nextWorker present during a recall, and "-" if no worker is to get the item
+   * @param reason why it has no owner
+   * @param freeIn how much longer it is held back, delayed or kept
+   */
+  public record ItemDescription(
+      String name, Optional<String> worker, long token, Optional<String> nextWorker, Optional<String> reason, Duration freeIn) {}
+
+  private final Administration calls;
+
+  Pools(Engine engine) {
+    calls = new Administration(engine);
+  }
+
+  /** Declares a pool, and returns whether it is new. Its items are the keys {@code POOL/NAME}. */
+  public boolean create(String pool) {
+    return create(pool, 0, Settings.none());
+  }
+
+  /** Declares a pool, and returns whether it is new. 16 shards are the items 00 to 15, and those that are missing are created. */
+  public boolean create(String pool, int shards, Settings settings) {
+    int digits = Integer.toString(Checks.count("shards", shards, 0, 100_000) - 1).length();
+    Message created = calls.call("pool/create", Message.of("name", Checks.name(pool), "settings", settings.fields));
+    for (int first = 0; first < shards; first += SHARDS_PER_TRANSACTION) {
+      createMissing(IntStream.range(first, Math.min(first + SHARDS_PER_TRANSACTION, shards)).mapToObj(Integer::toString)
+          .map(shard -> pool + "/" + "0".repeat(digits - shard.length()) + shard).toList());
+    }
+    return !created.flag("existed");
+  }
+
+  private void createMissing(List<String> keys) {
+    // Another client may be creating the same shards.
+    while (true) {
+      Txn read = new Txn(calls.engine());
+      keys.forEach(read::get);
+      List<Optional<KeyValue>> found = read.commit().read();
+      Txn write = new Txn(calls.engine());
+      IntStream.range(0, keys.size()).filter(i -> found.get(i).isEmpty()).mapToObj(keys::get).forEach(key -> write.ifAbsent(key).put(key, ""));
+      if (write.commit().succeeded()) {
+        return;
+      }
+    }
+  }
+
+  /** Changes the settings that are given. */
+  public void update(String pool, Settings settings) {
+    calls.call("pool/update", settings.fields.with(Message.of("name", Checks.name(pool))));
+  }
+
+  /** Describes a pool and its workers. */
+  public Description describe(String pool) {
+    return poolOf(calls.call("pool/describe", Message.of("name", Checks.name(pool))));
+  }
+
+  /** Describes all pools, without their workers. */
+  public List<Description> list() {
+    return calls.list("pool/list", new Message(), "pools", "name", Integer.MAX_VALUE).stream().map(Pools::poolOf).toList();
+  }
+
+  /** Lists the items by name. */
+  public List<ItemDescription> items(String pool) {
+    return items(pool, false);
+  }
+
+  private List<ItemDescription> items(String pool, boolean onlyUnsettled) {
+    return calls.list("pool/items", Message.of("pool", Checks.name(pool), "unsettled", onlyUnsettled), "items", "item", Integer.MAX_VALUE)
+        .stream()
+        .map(item -> new ItemDescription(
+            item.text("item"), optional(item, "worker"), item.number("token"), optional(item, "next"), optional(item, "why"), duration(item, "for_ms")))
+        .toList();
+  }
+
+  /** Lists the items that have no owner or are being recalled. */
+  public List<ItemDescription> unsettledItems(String pool) {
+    return items(pool, true);
+  }
+
+  /** Has an item handed over to a worker, even if it is held back. */
+  public void move(String pool, String item, String toWorker) {
+    calls.callOnce("pool/move", Message.of("pool", Checks.name(pool), "item", Checks.name(item), "to", Checks.name(toWorker)));
+  }
+
+  /** Releases an item that is held back, and returns whether it was. */
+  public boolean retry(String pool, String item) {
+    return calls.callOnce("pool/retry", Message.of("pool", Checks.name(pool), "item", Administration.nameOfOne(item))).number("items") > 0;
+  }
+
+  /** Releases all items that are held back, and returns their number. */
+  public long retryAll(String pool) {
+    return calls.callOnce("pool/retry", Message.of("pool", Checks.name(pool))).number("items");
+  }
+
+  /** Recalls a worker's items and assigns it no more. Returns the number of items that it still has. */
+  public long drainWorker(String pool, String worker) {
+    return calls.call("pool/drain", Message.of("pool", Checks.name(pool), "worker", Checks.name(worker))).number("items");
+  }
+
+  /** Lets a drained worker have items again. */
+  public void undrainWorker(String pool, String worker) {
+    calls.call("pool/drain", Message.of("pool", Checks.name(pool), "worker", Checks.name(worker), "undo", true));
+  }
+
+  /** Recalls all items, and then deletes the pool. The items' keys stay. */
+  public void delete(String pool) {
+    calls.call("pool/delete", Message.of("name", Checks.name(pool)));
+  }
+
+  private static Description poolOf(Message pool) {
+    Message settings = pool.message("settings");
+    Map<String, Long> unserved = pool.messages("unserved").stream().collect(toUnmodifiableMap(each -> each.text("why"), each -> each.number("items")));
+    return new Description(pool.text("name"), duration(settings, "delay_ms"), duration(settings, "rejoin_ms"), settings.flag("ends"),
+        pool.number("items"), pool.number("asked_back"), unserved, pool.messages("workers").stream().map(Pools::workerOf).toList());
+  }
+
+  private static WorkerDescription workerOf(Message worker) {
+    return new WorkerDescription(worker.text("name"), worker.number("session"), worker.number("items"), worker.number("asked_back"),
+        worker.number("capacity"), worker.number("weight"), worker.flag("is_drained"), worker.flag("has_left"));
+  }
+}

@@ -1,0 +1,46 @@
+package conclave.client;
+
+import conclave.client.runtime.Clock;
+import java.time.Duration;
+import java.util.concurrent.Executor;
+
+/** How a worker works on queues. It is immutable, so each method returns a changed copy. */
+public final class QueueOptions {
+  final JobRunner.Options common;
+  final double runMax;
+
+  private QueueOptions(JobRunner.Options common, double runMax) {
+    this.common = common;
+    this.runMax = runMax;
+  }
+
+  /** Returns the options of a worker with a made-up name, which runs one task at a time for as long as it takes. */
+  public static QueueOptions defaults() {
+    return new QueueOptions(JobRunner.Options.of(1), Clock.NEVER);
+  }
+
+  /** Names the worker for operators. */
+  public QueueOptions name(String name) {
+    return new QueueOptions(common.withName(name), runMax);
+  }
+
+  /** Sets how many tasks run at once, up to 1,000. */
+  public QueueOptions atOnce(int tasks) {
+    return new QueueOptions(common.withCapacity(Checks.count("atOnce", tasks, 1, 1000)), runMax);
+  }
+
+  /** Interrupts a task after this time, and fails the attempt. Work that has not ended a second later no longer counts as running. */
+  public QueueOptions runMax(Duration limit) {
+    return new QueueOptions(common, Clock.seconds(Checks.between("runMax", limit, Duration.ofMillis(1), Checks.DELAY_MAX)));
+  }
+
+  /** Runs the work there, and not on the client's own threads. It should be able to run {@link #atOnce} tasks at once. */
+  public QueueOptions executor(Executor executor) {
+    return new QueueOptions(common.withExecutor(executor), runMax);
+  }
+
+  /** Lets the work outlast an outage, during which the checks of {@link Guard} block. */
+  public QueueOptions rideOut() {
+    return new QueueOptions(common.ridingOut(), runMax);
+  }
+}

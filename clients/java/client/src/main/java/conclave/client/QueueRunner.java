@@ -1,0 +1,59 @@
+package conclave.client;
+
+import conclave.client.core.Event.Ended;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Works on queues. */
+final class QueueRunner extends JobRunner<Task> {
+  private final Message consume;
+
+  QueueRunner(Engine engine, List<String> queues, QueueOptions options, Work<? super Task, ?> work) {
+    super(engine, "work on " + queues, options.common, options.runMax, work);
+    consume = Message.of("queues", queues.stream().map(Checks::name).toList(), "worker", name, "capacity", options.common.capacity());
+  }
+
+  @Override
+  void register(Session session) {
+    CompletableFuture<Ended> result = engine.monitor.get(() -> startAndWake(session, session.operations.submit("consume", consume)));
+    if (awaitUnlessDraining(session, result::isDone)) {
+      if (!result.join().isDone()) {
+        throw engine.monitor.get(() -> session.errorOf(result.join()));
+      }
+      retries.onSuccess();
+      awaitUnlessDraining(session, session.core::hasEnded);
+    }
+  }
+
+  @Override
+  void unregister(Session session) {
+    try {
+      session.perform("consume", consume.with(Message.of("capacity", 0)));
+    } catch (ConclaveException error) {
+      // Tasks that still arrive are given back.
+      Threads.LOG.log(System.Logger.Level.DEBUG, "Conclave: cannot ask for no more tasks", error);
+    }
+  }
+
+  @Override
+  Bytes taskKeyOf(Job job) {
+    return Bytes.of(job.id.key());
+  }
+
+  @Override
+  Task guardOf(Job job, Grant grant, Bytes value) {
+    return new Task(grant, job.id.source(), value, (int) job.item.number("attempts") + 1, engine.threads);
+  }
+
+  @Override
+  Report reportOf(Job job, Throwable failure) {
+    Message task = Message.of("queue", job.id.source(), "task", job.id.name(), "token", job.id.token());
+    return failure == null ? new Report("done", task) : new Report("failed", task.with(Failures.report(failure)));
+  }
+
+  /** The work may have put its task again itself, so it is not disturbed. Its guard fails from now on. */
+  @Override
+  void onValue(Job job, Message item) {}
+}

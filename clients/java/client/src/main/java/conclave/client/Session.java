@@ -1,0 +1,234 @@
+package conclave.client;
+
+import static conclave.client.core.Operations.RETRY_DELAY;
+import static conclave.client.runtime.Clock.now;
+
+import conclave.client.core.Event;
+import conclave.client.core.Event.Ended;
+import conclave.client.core.Operation;
+import conclave.client.core.Operations;
+import conclave.client.core.Outcome;
+import conclave.client.core.SessionCore;
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Monitor;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.function.BiConsumer;
+
+/** Drives a SessionCore, and passes on what it reports. Callers hold the monitor, except for perform() and close(), which wait. */
+final class Session {
+  /** Timers stand still while the machine is suspended, so the clock is read at least this often. */
+  private static final double TIMER_INTERVAL_MAX = 1;
+  /** A session that ends for any other reason was refused, and a new one would be refused too. */
+  private static final Set<String> ORDINARY_ENDS = Set.of("SESSION_EXPIRED", "JEOPARDY", "TAKEN_OVER", "PLACE_UNKNOWN", "CLOSED");
+
+  private record Status(boolean mayWork, boolean hasEnded, boolean needsServer) {}
+
+  final SessionCore core;
+  final Operations operations;
+  /** The grants in use, by their claim or by their item. */
+  final Map<Object, Grant> grants = new HashMap<>();
+  /** This wakes after each renewal, loss and change of state. */
+  final Monitor.Signal changed;
+
+  private final Engine engine;
+  private final SessionLink link;
+  private final BiConsumer<Session, Event.ItemsUpdated> onItems;
+  private final Map<Operation, CompletableFuture<Ended>> results = new HashMap<>();
+  /** Requests to release that arrived before the application had its grant. */
+  private final Map<Operation, String> releaseRequests = new HashMap<>();
+
+  private Status lastStatus = new Status(false, false, true);
+  private Future<?> alarm;
+  private double alarmAt = Clock.NEVER;
+
+  Session(Engine engine, BiConsumer<Session, Event.ItemsUpdated> onItems) {
+    this.engine = engine;
+    this.onItems = onItems;
+    core = new SessionCore(engine.settings.ttl(), () -> (ThisProcess.RANDOM.nextLong() >>> 2) + 1);
+    operations = core.operations();
+    changed = engine.monitor.newSignal();
+    link = new SessionLink(engine, core, this::advance, changed::wake);
+    core.attach(now());
+  }
+
+  /** Sends an operation that was just added to `operations`. The result is completed under the monitor. */
+  CompletableFuture<Ended> start(Operation operation) {
+    CompletableFuture<Ended> result = new CompletableFuture<>();
+    results.put(operation, result);
+    advance();
+    return result;
+  }
+
+  /** Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background. */
+  Message perform(String kind, Message body) {
+    record Started(Operation operation, CompletableFuture<Ended> result) {}
+    Started started = engine.monitor.get(() -> {
+      Operation operation = operations.submit(kind, body);
+      return new Started(operation, start(operation));
+    });
+    if (!Threads.awaitUninterruptibly(started.result(), now() + engine.settings.timeout())) {
+      giveUp(started.operation(), started.result());
+    }
+    Ended ended = started.result().join();
+    if (!ended.isDone()) {
+      throw engine.monitor.get(() -> errorOf(ended));
+    }
+    return ended.answer();
+  }
+
+  private void giveUp(Operation operation, CompletableFuture<Ended> result) {
+    // An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
+    double giveUpAt = now() + (engine.monitor.get(operation::lastRefusal).isEmpty() ? 0 : 2 * RETRY_DELAY);
+    do {
+      engine.monitor.run(() -> {
+        if (operations.abandon(operation)) {
+          advance();
+        } else if (!result.isDone() && now() >= giveUpAt) {
+          throw new UnknownOutcomeException("TIMED_OUT", operation.lastRefusal().isEmpty() ? link.failover.trouble() : operation.lastRefusal());
+        }
+      });
+    } while (!Threads.awaitUninterruptibly(result, now() + RETRY_DELAY / 20));
+  }
+
+  void addGrant(Operation claim, Grant grant) {
+    grants.put(claim, grant);
+    if (releaseRequests.containsKey(claim)) {
+      grant.stop("WANTED", releaseRequests.remove(claim));
+    }
+  }
+
+  /** Returns null if there is none. */
+  Grant grantOn(String name) {
+    return grants.get(operations.claimOn(new Operation.ClaimName(name, "")));
+  }
+
+  /** Releases a claim and returns the future result, or cancels a claim that is not held and returns null. */
+  CompletableFuture<Ended> withdraw(Operation claim) {
+    grants.remove(claim);
+    releaseRequests.remove(claim);
+    if (claim.isHeld()) {
+      return start(operations.release(claim));
+    }
+    operations.cancel(now(), claim);
+    advance();
+    return null;
+  }
+
+  void beginToClose() {
+    core.close();
+    advance();
+  }
+
+  /** If no server confirms the end by the deadline, that goes on in the background. */
+  void close(double deadline) {
+    engine.monitor.run(this::beginToClose);
+    changed.awaitUninterruptibly(() -> !core.needsServer(), deadline);
+  }
+
+  /** Leaves a closed session to expire. */
+  void abandon() {
+    core.onClosed();
+    advance();
+  }
+
+  boolean mayWork() {
+    return !core.hasEnded() && now() < core.workUntil();
+  }
+
+  ConclaveException errorOf(Ended ended) {
+    Operation operation = ended.operation();
+    if (ended.reason().equals("TIMED_OUT")) {
+      if (!operation.lastRefusal().isEmpty() && !operation.wasQueued()) {
+        return new NotAppliedException(operation.lastRefusalReason(), operation.lastRefusal());
+      }
+      return core.isAttached()
+          ? new NotAppliedException("TIMED_OUT", "the wait has timed out")
+          : new NotAppliedException(link.failover.reason(), link.failover.trouble());
+    }
+    if (ended.outcome() == Outcome.REJECTED || (ended.reason().equals(core.endReason()) && !ORDINARY_ENDS.contains(ended.reason()))) {
+      return new RejectedException(ended.reason(), ended.message());
+    }
+    String message = !ended.message().isEmpty() ? ended.message() : core.hasEnded() ? core.endMessage() : "the wait was cancelled";
+    return switch (ended.outcome()) {
+      case LOST -> new LostException(ended.reason(), message);
+      case OUTCOME_UNKNOWN -> new UnknownOutcomeException(ended.reason(), message);
+      default -> new NotAppliedException(ended.reason(), message);
+    };
+  }
+
+  /** Carries out what the core asks for. This must follow every change to the core. */
+  private void advance() {
+    double moment = now();
+    core.tick(moment);
+    core.takeRequests(moment).forEach(link::send);
+    for (Event event; (event = core.takeEvent()) != null; ) {
+      dispatch(event);
+    }
+    Status status = new Status(mayWork(), core.hasEnded(), core.needsServer());
+    if (!status.equals(lastStatus)) {
+      lastStatus = status;
+      for (Grant grant : List.copyOf(grants.values())) {
+        grant.loss(); // This records a loss even if the application does not look until the session has recovered.
+        grant.changed();
+      }
+      changed.wake();
+    }
+    if (status.needsServer()) {
+      ringBy(Math.min(Math.min(core.nextDeadline(), moment + TIMER_INTERVAL_MAX), status.mayWork() ? core.workUntil() : Clock.NEVER));
+    } else {
+      link.abandonCalls();
+      engine.forget(this);
+    }
+  }
+
+  /** Keeping an earlier timer is cheaper than setting one for each call. */
+  private void ringBy(double deadline) {
+    if (deadline < alarmAt) {
+      if (alarm != null) {
+        alarm.cancel(false);
+      }
+      alarmAt = deadline;
+      alarm = engine.threads.at(deadline, () -> engine.monitor.run(() -> {
+        // A timer that had already begun when it was replaced must not start a second chain.
+        if (alarmAt == deadline) {
+          alarmAt = Clock.NEVER;
+          advance();
+        }
+      }));
+    }
+  }
+
+  private void dispatch(Event event) {
+    if (event instanceof Ended ended && results.containsKey(ended.operation())) {
+      results.remove(ended.operation()).complete(ended);
+    } else if (event instanceof Event.ItemsUpdated update) {
+      onItems.accept(this, update);
+    } else if (event instanceof Event.ClaimLost lost) {
+      String why = switch (lost.reason()) {
+        case "FORCED" -> "it was released by force";
+        case "REPLACED" -> "another session has taken the name";
+        default -> "its key was deleted";
+      };
+      if (grants.containsKey(lost.operation())) {
+        grants.get(lost.operation()).lose(lost.reason(), withNote(why, lost.note()));
+      }
+      changed.wake();
+    } else if (event instanceof Event.ReleaseWanted wanted) {
+      releaseRequests.put(wanted.operation(), withNote("its release was requested", wanted.note()));
+      if (grants.containsKey(wanted.operation())) {
+        addGrant(wanted.operation(), grants.get(wanted.operation()));
+      }
+    }
+  }
+
+  private static String withNote(String message, String note) {
+    return note.isEmpty() ? message : message + ": '" + note + "'";
+  }
+}

@@ -1,0 +1,81 @@
+package conclave.client;
+
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+
+/**
+ * Serves a pool, works on queues or enqueues a periodic task, in the background and through any outage.
+ *
+ * <p>Its threads are daemons, so a program that does nothing else calls {@link #await}. An error that ends it is also logged.
+ */
+public final class Worker implements AutoCloseable {
+  private final Engine engine;
+  private final Engine.Activity activity;
+  private final CompletableFuture<Void> ended;
+
+  private Worker(Engine engine, Engine.Activity activity, CompletableFuture<Void> ended) {
+    this.engine = engine;
+    this.activity = activity;
+    this.ended = ended;
+  }
+
+  static Worker start(Engine engine, String description, Engine.Activity activity, Runnable life) {
+    engine.add(activity);
+    return new Worker(engine, activity, engine.threads.async(() -> {
+      try {
+        life.run();
+        return null;
+      } catch (RuntimeException error) {
+        Threads.LOG.log(System.Logger.Level.ERROR, "Conclave: cannot " + description + ": " + error.getMessage());
+        throw error;
+      } finally {
+        engine.remove(activity);
+      }
+    }));
+  }
+
+  /** Begins to end gently: items are handed over, and tasks are finished. It does not wait, and cannot be undone. */
+  public void drain() {
+    drain(Duration.ZERO);
+  }
+
+  /** Drains for a restart. The items are reserved for up to ten minutes for the next worker of the same {@link PoolOptions#name}. */
+  public void drain(Duration keep) {
+    long keepMillis = keepMillis(keep);
+    engine.monitor.run(() -> activity.drain(keepMillis));
+  }
+
+  static long keepMillis(Duration keep) {
+    return Checks.millis("keep", keep, Duration.ofMinutes(10));
+  }
+
+  /**
+   * Waits until the worker has been drained or closed, and all its work has ended.
+   *
+   * @throws RejectedException if that has ended the worker, as for a pool that does not exist
+   */
+  public void await() throws InterruptedException {
+    try {
+      ended.get();
+    } catch (ExecutionException wrapped) {
+      throw Threads.unchecked(wrapped.getCause());
+    }
+  }
+
+  /** Returns a future that completes when {@link #await} would return. Cancelling it does not end the worker. */
+  public CompletableFuture<Void> whenEnded() {
+    return ended.copy();
+  }
+
+  /** Interrupts all work, and waits for it for up to the client's timeout. A thread that is itself at work under a guard does not wait. */
+  @Override
+  public void close() {
+    engine.monitor.run(activity::stop);
+    if (!Interrupter.isThisThreadAtWork()) {
+      Threads.awaitUninterruptibly(ended, Clock.now() + engine.settings.timeout());
+    }
+  }
+}

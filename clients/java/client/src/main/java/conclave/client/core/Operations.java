@@ -1,0 +1,401 @@
+package conclave.client.core;
+
+import conclave.client.core.Event.Ended;
+import conclave.client.core.Operation.ClaimName;
+import conclave.client.core.Operation.Stage;
+import conclave.client.wire.Message;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.NavigableSet;
+import java.util.Queue;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.stream.Stream;
+
+/**
+ * The operations of one session: their sequence numbers, retries and claims.
+ *
+ * <p>Answers and notifications travel on different connections, so either can overtake the other. A notification that comes before its
+ * claim's answer is kept until then, and one from before the claim's revision is dropped.
+ */
+public final class Operations {
+  public static final double RETRY_DELAY = 0.2;
+  public static final Set<String> TRANSIENT_REASONS = Set.of("NO_QUORUM", "OVERLOADED", "NO_SPACE");
+
+  /** The caller waits this long for the answer to a cancel, which then continues in the background. */
+  private static final double CANCEL_TIMEOUT = 2;
+  /** Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered one. */
+  private static final int SEQUENCE_WINDOW = 64;
+  /**
+   * Abandoning one of these would block others for as long as the session lives. They are retried after any error, unless it shows that
+   * there is nothing to give back.
+   */
+  private static final Set<String> GIVING_BACK =
+      Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed");
+
+  private static final Set<String> NOTHING_TO_GIVE_BACK = Set.of("NOT_MEMBER", "NOT_OWNER", "INVALID_NAME", "INVALID_REQUEST");
+
+  record Deadline(double at, long order, Operation claim) {}
+
+  private final Queue<Event> events;
+  private final Queue<Operation> unnumbered = new ArrayDeque<>();
+  private final Map<Long, Operation> unanswered = new LinkedHashMap<>();
+  /** A session can have one claim on a name. The first operation of each queue has it, and the others are blocked. */
+  private final Map<ClaimName, Deque<Operation>> claims = new LinkedHashMap<>();
+
+  private final NavigableSet<Deadline> deadlines = new TreeSet<>(Comparator.comparingDouble(Deadline::at).thenComparing(Deadline::order));
+  private long deadlinesMade;
+  private long lastSequence;
+  private boolean hasEnded;
+
+  Operations(Queue<Event> events) {
+    this.events = events;
+  }
+
+  // ---- Starting and withdrawing ----
+
+  public Operation submit(String kind, Message body) {
+    Operation operation = new Operation(kind, body);
+    if (hasEnded) {
+      finish(operation, Outcome.LOST, "SESSION_EXPIRED", "");
+    } else {
+      unnumbered.add(operation);
+    }
+    return operation;
+  }
+
+  /** Starts an acquire, campaign, join or serve. */
+  public Operation claim(String kind, Message body, ClaimName name, double deadline) {
+    Deque<Operation> others = claims.get(name);
+    Operation operation = others == null ? submit(kind, body) : new Operation(kind, body);
+    if (others != null && body.flag("try")) {
+      finish(operation, Outcome.REJECTED, "WOULD_BLOCK", "this client already holds or waits for the lock");
+    } else if (others != null && !name.member().isEmpty() && others.getLast().stage != Stage.WITHDRAWING) {
+      finish(operation, Outcome.REJECTED, "ALREADY_MEMBER", "this client has already joined under that name");
+    } else if (!hasEnded) {
+      operation.name = name;
+      operation.stage = others == null ? Stage.READY : Stage.BLOCKED;
+      claims.computeIfAbsent(name, absent -> new ArrayDeque<>()).add(operation);
+      setDeadline(operation, deadline);
+    }
+    return operation;
+  }
+
+  /** Returns null if there is none. */
+  public Operation claimOn(ClaimName name) {
+    return claims.containsKey(name) ? claims.get(name).getFirst() : null;
+  }
+
+  /** Gives up a held claim. It stops counting as held at once. */
+  public Operation release(Operation claim) {
+    ClaimName name = claim.name;
+    return switch (claim.kind) {
+      case "join" -> withdraw(claim, "leave", Message.of("group", name.name(), "member", name.member()));
+      case "serve" -> withdraw(claim, "stop_serving", Message.of("pool", claim.body.text("pool"), "worker", name.member()));
+      case "campaign" -> withdraw(claim, "resign", Message.of("name", name.name(), "token", claim.token));
+      default -> withdraw(claim, "release", Message.of("name", name.name(), "token", claim.token));
+    };
+  }
+
+  /** Ends the wait for a claim. It does nothing if the claim has been granted. */
+  public void cancel(double now, Operation claim) {
+    cancel(now, claim, Outcome.CANCELLED, "CANCELLED");
+  }
+
+  private void cancel(double now, Operation claim, Outcome outcome, String reason) {
+    if (claim.name == null || claim.isHeld() || claim.stage == Stage.WITHDRAWING || claim.stage == Stage.FINISHED) {
+      return;
+    }
+    if (claim.sequence == 0) {
+      finish(claim, outcome, reason, "");
+      return;
+    }
+    // The original request is never resent. The cancel undoes it, or keeps it from taking effect.
+    unanswered.remove(claim.sequence);
+    claim.cancelledAs = outcome;
+    claim.cancelReason = reason;
+    setDeadline(claim, now + CANCEL_TIMEOUT);
+    Message body = Message.of("operation", claim.sequence, "names", List.of(claim.name.name()), "member", claim.name.member());
+    withdraw(claim, "cancel", body).isReported = true;
+  }
+
+  /** Ends an operation that has certainly had no effect so far, and returns whether it could. */
+  public boolean abandon(Operation operation) {
+    if (operation.stage != Stage.READY || operation.attemptsInDoubt > 0 || GIVING_BACK.contains(operation.kind)) {
+      return false;
+    }
+    finish(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "");
+    return true;
+  }
+
+  private Operation withdraw(Operation claim, String kind, Message body) {
+    claim.stage = Stage.WITHDRAWING;
+    Operation operation = submit(kind, body);
+    operation.target = claim;
+    return operation;
+  }
+
+  // ---- Sending ----
+
+  List<Request> takeRequests(double now) {
+    while (!unnumbered.isEmpty() && !isWindowFull()) {
+      Operation operation = unnumbered.remove();
+      if (operation.stage == Stage.READY) {
+        operation.sequence = ++lastSequence;
+        unanswered.put(operation.sequence, operation);
+      }
+    }
+    List<Request> due = new ArrayList<>();
+    for (Operation operation : unanswered.values()) {
+      if (operation.stage == Stage.READY && operation.retryAt <= now) {
+        operation.stage = Stage.SENT;
+        operation.attemptsInDoubt++;
+        due.add(new Request(operation.kind, operation.body, operation.sequence));
+      }
+    }
+    return due;
+  }
+
+  private boolean isWindowFull() {
+    for (Operation oldest : unanswered.values()) {
+      // A join that waits for its name must not hold up the session. If it leaves the window, it fails with NOT_MEMBER.
+      if (!oldest.body.flag("if_free")) {
+        return oldest.sequence + SEQUENCE_WINDOW <= lastSequence + 1;
+      }
+    }
+    return false;
+  }
+
+  void onDetached() {
+    for (Operation operation : unanswered.values()) {
+      operation.stage = Stage.READY;
+      operation.earlyNotifications.clear();
+    }
+  }
+
+  List<Message> memberships() {
+    return claims.values().stream()
+        .map(Deque::getFirst)
+        .filter(claim -> claim.isHeld() && !claim.name.member().isEmpty())
+        .map(claim -> Message.of("group", claim.name.name(), "member", claim.name.member()))
+        .toList();
+  }
+
+  // ---- Receiving ----
+
+  /** Compares the claims with the server's list, which is authoritative. */
+  void reconcile(Message attached) {
+    Map<ClaimName, Message> listed = new HashMap<>();
+    attached.messages("claims").forEach(claim -> listed.put(new ClaimName(claim.text("name"), ""), claim));
+    attached.messages("members").forEach(member -> listed.put(new ClaimName(member.text("group"), member.text("member")), member));
+    for (Operation claim : claims.values().stream().map(Deque::getFirst).toList()) {
+      if (claim.stage != Stage.QUEUED && !claim.isHeld()) {
+        continue;
+      }
+      Message found = listed.get(claim.name);
+      if (found == null || (claim.isHeld() && claim.name.member().isEmpty() && found.number("token") != claim.token)) {
+        lose(claim, "DELETED", "");
+      } else if (claim.stage == Stage.QUEUED && found.flag("granted")) {
+        grant(claim, found.number("token"));
+      }
+    }
+  }
+
+  public void onAnswer(long sequence, Message answer) {
+    Operation operation = unanswered.get(sequence);
+    if (operation == null) {
+      return;
+    }
+    if (operation.name == null) {
+      finish(new Ended(operation, Outcome.DONE, "", "", answer));
+      return;
+    }
+    // A join has no list of claims, and its revision serves as its token.
+    long revision = answer.number("revision");
+    Message state = answer.has("claims") ? answer.messages("claims").get(0) : Message.of("granted", true, "token", revision);
+    long token = state.number("token");
+    unanswered.remove(sequence);
+    operation.revision = revision != 0 ? revision : token;
+    if (state.flag("granted")) {
+      grant(operation, token);
+    } else {
+      operation.stage = Stage.QUEUED;
+      operation.wasQueued = true;
+      // A candidate's token can change while it waits.
+      operation.token = operation.kind.equals("acquire") ? token : 0;
+    }
+    operation.earlyNotifications.forEach(this::onNotification);
+  }
+
+  void onError(double now, long sequence, String reason, String message) {
+    Operation operation = unanswered.get(sequence);
+    if (operation == null) {
+      return;
+    }
+    operation.attemptsInDoubt--;
+    if (TRANSIENT_REASONS.contains(reason) || (GIVING_BACK.contains(operation.kind) && !NOTHING_TO_GIVE_BACK.contains(reason))) {
+      operation.stage = Stage.READY;
+      operation.retryAt = now + RETRY_DELAY;
+      operation.lastRefusal = message;
+      operation.lastRefusalReason = reason;
+    } else if (reason.equals("NOT_MEMBER") && operation.target != null) {
+      finish(operation, Outcome.DONE, "", "");
+    } else if (reason.equals("CLAIM_LOST")) {
+      finish(operation, Outcome.LOST, reason, message);
+    } else if (operation.name != null && operation.attemptsInDoubt > 0) {
+      // A call can be refused before the server looks at its sequence number, so an earlier attempt may have made a claim.
+      report(new Ended(operation, Outcome.REJECTED, reason, message));
+      cancel(now, operation);
+    } else if (operation.kind.startsWith("enqueue") && operation.attemptsInDoubt > 0) {
+      finish(operation, Outcome.OUTCOME_UNKNOWN, reason, message);
+    } else {
+      finish(operation, Outcome.REJECTED, reason, message);
+    }
+  }
+
+  void onNotification(Message response) {
+    String kind = Stream.of("granted", "lost", "replaced", "release_requested").filter(response::has).findFirst().orElse(null);
+    if (kind == null) {
+      return; // This is a heartbeat, or something from a newer server.
+    }
+    Message notice = response.message(kind);
+    boolean isOfMember = kind.equals("replaced");
+    Operation claim = claimOn(new ClaimName(notice.text(isOfMember ? "group" : "name"), isOfMember ? notice.text("member") : ""));
+    if (claim != null && claim.stage == Stage.SENT) {
+      claim.earlyNotifications.add(response);
+    }
+    if (claim == null || (claim.stage != Stage.QUEUED && !claim.isHeld())) {
+      return;
+    }
+    long token = notice.number("token");
+    boolean isAboutClaim =
+        (claim.token != 0 && !isOfMember) ? token == claim.token : response.message("place").number("revision") > claim.revision;
+    if (!isAboutClaim) {
+      return;
+    }
+    if (kind.equals("lost")) {
+      lose(claim, notice.text("reason", "DELETED"), notice.text("note"));
+    } else if (isOfMember) {
+      lose(claim, notice.number("by") != 0 ? "REPLACED" : "DELETED", "");
+    } else if (kind.equals("granted") && !claim.isHeld()) {
+      grant(claim, token);
+    } else if (kind.equals("release_requested") && claim.isHeld()) {
+      events.add(new Event.ReleaseWanted(claim, notice.text("note")));
+    }
+  }
+
+  // ---- Ending ----
+
+  private void grant(Operation claim, long token) {
+    claim.token = token;
+    claim.stage = Stage.HELD;
+    report(new Ended(claim, Outcome.DONE, "", ""));
+  }
+
+  private void lose(Operation claim, String reason, String note) {
+    if (claim.isHeld()) {
+      events.add(new Event.ClaimLost(claim, reason, note));
+    }
+    finish(claim, Outcome.LOST, "CLAIM_LOST", "the claim was removed while it was waiting");
+  }
+
+  private void report(Ended ended) {
+    Operation operation = ended.operation();
+    if (!operation.isReported) {
+      operation.isReported = true;
+      setDeadline(operation, Double.POSITIVE_INFINITY);
+      events.add(ended);
+    }
+  }
+
+  private void finish(Operation operation, Outcome outcome, String reason, String message) {
+    finish(new Ended(operation, outcome, reason, message));
+  }
+
+  private void finish(Ended ended) {
+    Operation operation = ended.operation();
+    operation.stage = Stage.FINISHED;
+    unanswered.remove(operation.sequence);
+    report(ended);
+    Operation target = operation.target;
+    if (target != null) {
+      finish(target, target.cancelledAs == null ? Outcome.DONE : target.cancelledAs, target.cancelReason, "");
+    }
+    if (operation.name != null) {
+      Deque<Operation> queue = claims.get(operation.name);
+      queue.remove(operation);
+      if (queue.isEmpty()) {
+        claims.remove(operation.name);
+      } else if (queue.getFirst().stage == Stage.BLOCKED) {
+        queue.getFirst().stage = Stage.READY;
+        unnumbered.add(queue.getFirst());
+      }
+    }
+  }
+
+  /** Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect. */
+  void endAll(String reason, String message, boolean isConfirmed) {
+    hasEnded = true;
+    List<Operation> all = new ArrayList<>();
+    claims.values().forEach(all::addAll);
+    all.addAll(unanswered.values());
+    all.addAll(unnumbered);
+    for (Operation operation : all) {
+      operation.stage = Stage.FINISHED;
+      if (operation.cancelledAs != null) {
+        report(new Ended(operation, isConfirmed ? operation.cancelledAs : Outcome.OUTCOME_UNKNOWN, operation.cancelReason, ""));
+      } else if (operation.name == null && operation.attemptsInDoubt > 0) {
+        report(new Ended(operation, Outcome.OUTCOME_UNKNOWN, reason, message));
+      } else {
+        report(new Ended(operation, operation.sequence != 0 || operation.target != null ? Outcome.LOST : Outcome.NOT_APPLIED, reason, message));
+      }
+    }
+    claims.clear();
+    unanswered.clear();
+    unnumbered.clear();
+  }
+
+  // ---- Time ----
+
+  private void setDeadline(Operation claim, double at) {
+    if (claim.deadline != null) {
+      deadlines.remove(claim.deadline);
+      claim.deadline = null;
+    }
+    if (at < Double.POSITIVE_INFINITY && !claim.isReported) {
+      claim.deadline = new Deadline(at, deadlinesMade++, claim);
+      deadlines.add(claim.deadline);
+    }
+  }
+
+  double nextDeadline() {
+    return deadlines.isEmpty() ? Double.POSITIVE_INFINITY : deadlines.first().at();
+  }
+
+  double nextRetry() {
+    double earliest = Double.POSITIVE_INFINITY;
+    for (Operation operation : unanswered.values()) {
+      if (operation.stage == Stage.READY) {
+        earliest = Math.min(earliest, operation.retryAt);
+      }
+    }
+    return earliest;
+  }
+
+  void tick(double now) {
+    while (nextDeadline() <= now) {
+      Operation claim = deadlines.pollFirst().claim();
+      if (claim.cancelledAs != null) {
+        report(new Ended(claim, Outcome.OUTCOME_UNKNOWN, claim.cancelReason, ""));
+      } else {
+        cancel(now, claim, Outcome.NOT_APPLIED, "TIMED_OUT");
+      }
+    }
+  }
+}

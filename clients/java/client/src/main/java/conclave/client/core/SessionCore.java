@@ -1,0 +1,278 @@
+package conclave.client.core;
+
+import static conclave.client.core.Operations.RETRY_DELAY;
+import static java.lang.Double.POSITIVE_INFINITY;
+
+import conclave.client.wire.Message;
+import java.util.ArrayDeque;
+import java.util.List;
+import java.util.Queue;
+import java.util.function.LongSupplier;
+
+/**
+ * The state machine of one session. It has no I/O, clock or thread, so that the conformance vectors can drive it. Times are seconds.
+ *
+ * <p>The session is safe for one TTL from the time at which the last answered renewal was <em>sent</em>. After that it is in jeopardy: it
+ * may have expired. It has expired for good when a server says so, or after JEOPARDY_MAX.
+ *
+ * <p>Its owner serialises all calls, except for those that only read whether it has ended and until when it is safe.
+ */
+public final class SessionCore {
+  /** The life of a session. */
+  public enum State {
+    OPENING,
+    SAFE,
+    JEOPARDY,
+    EXPIRED,
+    CLOSED
+  }
+
+  private static final double JEOPARDY_MAX = 45;
+
+  private final double ttl;
+  private final LongSupplier newId;
+  private final Queue<Event> events = new ArrayDeque<>();
+  private final Operations operations = new Operations(events);
+  private volatile double safeUntil = Double.NEGATIVE_INFINITY;
+  private volatile String endReason = "";
+  private volatile String endMessage = "";
+  private State state = State.OPENING;
+  private long id;
+  private long incarnation = 1;
+  private boolean isOpen;
+  private boolean isAttached;
+  private boolean isClosing;
+  private boolean isCloseSent;
+  private double openSentAt;
+  private double attachAt = POSITIVE_INFINITY;
+  private double renewAt = POSITIVE_INFINITY;
+  private long newestIndex;
+  private long newestRevision;
+  private Message partialItems = new Message();
+
+  public SessionCore(double ttl, LongSupplier newId) {
+    this.ttl = ttl;
+    this.newId = newId;
+  }
+
+  public Operations operations() {
+    return operations;
+  }
+
+  public double ttl() {
+    return ttl;
+  }
+
+  public long id() {
+    return id;
+  }
+
+  public long incarnation() {
+    return incarnation;
+  }
+
+  public State state() {
+    return state;
+  }
+
+  public double safeUntil() {
+    return safeUntil;
+  }
+
+  /** Work is told to stop a fifth of the TTL before the session can expire, so that it ends while it still holds. */
+  public double workUntil() {
+    return safeUntil - ttl / 5;
+  }
+
+  public boolean isAttached() {
+    return isAttached;
+  }
+
+  public boolean hasEnded() {
+    return !endReason.isEmpty();
+  }
+
+  public String endReason() {
+    return endReason;
+  }
+
+  public String endMessage() {
+    return endMessage;
+  }
+
+  public boolean needsServer() {
+    return !hasEnded() || isClosing;
+  }
+
+  /** Returns null if there is none. */
+  public Event takeEvent() {
+    return events.poll();
+  }
+
+  /** Gives up the current event stream and all calls in flight, and opens or attaches the session at the given time. */
+  public void attach(double at) {
+    isAttached = false;
+    isCloseSent = false;
+    attachAt = at;
+    partialItems = new Message();
+    operations.onDetached();
+  }
+
+  /** Ends the session at once. It needs a server until one has confirmed that. */
+  public void close() {
+    if (!hasEnded()) {
+      end(State.CLOSED, "CLOSED", "the session was closed", false);
+      isClosing = isOpen;
+    }
+  }
+
+  public List<Request> takeRequests(double now) {
+    if (!needsServer()) {
+      return List.of();
+    }
+    if (!isAttached) {
+      return attachAt <= now ? List.of(attachRequest(now)) : List.of();
+    }
+    if (isClosing) {
+      boolean wasSent = isCloseSent;
+      isCloseSent = true;
+      return wasSent ? List.of() : List.of(new Request("close", new Message(), 0));
+    }
+    List<Request> requests = operations.takeRequests(now);
+    if (renewAt <= now) {
+      renewAt = now + ttl / 3;
+      requests.add(new Request("keep_alive", new Message(), 0));
+    }
+    return requests;
+  }
+
+  private Request attachRequest(double now) {
+    attachAt = POSITIVE_INFINITY;
+    if (isOpen) {
+      // The new incarnation keeps requests that are still in flight from taking effect after their retries.
+      Message place = Message.of("index", newestIndex, "revision", newestRevision);
+      return new Request("attach", Message.of("incarnation", ++incarnation, "place", place, "members", operations.memberships()), 0);
+    }
+    // Each attempt has a new id. Otherwise a delayed attempt could revive the session after it has ended.
+    id = newId.getAsLong();
+    openSentAt = now;
+    return new Request("open", Message.of("ttl_ms", (long) Math.ceil(ttl * 1000)), 0);
+  }
+
+  // ---- Responses ----
+
+  public void onOpened(double now) {
+    isOpen = true;
+    isAttached = true;
+    renewAt = openSentAt + ttl / 3;
+    onRenewed(now, openSentAt);
+  }
+
+  public void onRenewed(double now, double sentAt) {
+    if (!hasEnded()) {
+      // The TTL counts from the sending, because the server cannot have renewed the session any earlier.
+      double until = Math.max(safeUntil, sentAt + ttl);
+      safeUntil = until;
+      state = now < until ? State.SAFE : State.JEOPARDY;
+    }
+  }
+
+  public void onRenewalRefused(double now, String reason, String message) {
+    if (isFinal(reason)) {
+      end(State.EXPIRED, reason, message, false);
+    } else {
+      renewAt = Math.min(renewAt, now + Math.min(RETRY_DELAY, ttl / 10));
+    }
+  }
+
+  public void onClosed() {
+    isClosing = false;
+  }
+
+  /** Handles the refusal of an operation or, if the sequence number is zero, of an open, attach or close. */
+  public void onError(double now, long sequence, String reason, String message) {
+    if (reason.equals("UNKNOWN_OUTCOME") || reason.equals("NOT_ATTACHED") || (sequence == 0 && Operations.TRANSIENT_REASONS.contains(reason))) {
+      attach(sequence != 0 ? now : now + RETRY_DELAY);
+    } else if (sequence == 0 || isFinal(reason)) {
+      end(State.EXPIRED, reason, message, reason.equals("SESSION_EXPIRED"));
+    } else {
+      operations.onError(now, sequence, reason, message);
+    }
+  }
+
+  /** Remembers the newest state seen, so that a cluster that was restored from a backup refuses the session. */
+  public void onPlace(Message place) {
+    newestIndex = Math.max(newestIndex, place.number("index"));
+    newestRevision = Math.max(newestRevision, place.number("revision"));
+  }
+
+  /** Handles a line of the event stream. */
+  public void onEvent(double now, Message response) {
+    onPlace(response.message("place"));
+    if (response.has("attached")) {
+      isAttached = true;
+      renewAt = now;
+      operations.reconcile(response.message("attached"));
+    } else if (response.has("ended")) {
+      switch (response.message("ended").text("reason")) {
+        case "MOVED" -> attach(POSITIVE_INFINITY); // The server ends the stream next, and the owner then chooses another one.
+        case "TAKEN_OVER" -> end(State.EXPIRED, "TAKEN_OVER", "another client has taken over the session", false);
+        default -> end(State.EXPIRED, "SESSION_EXPIRED", "the session has ended", true);
+      }
+    } else if (response.has("items")) {
+      onItems(response.message("items"), response.message("place").number("revision"));
+    } else {
+      operations.onNotification(response);
+    }
+  }
+
+  private void onItems(Message items, long revision) {
+    for (String part : List.of("yours", "wanted")) {
+      List<Message> joined = partialItems.messages(part);
+      joined.addAll(items.messages(part));
+      items.set(part, joined);
+    }
+    partialItems = items.flag("more") ? items : new Message();
+    if (!items.flag("more") && !hasEnded()) {
+      events.add(new Event.ItemsUpdated(items, revision));
+    }
+  }
+
+  private static boolean isFinal(String reason) {
+    return reason.equals("SESSION_EXPIRED") || reason.equals("TAKEN_OVER");
+  }
+
+  private void end(State finalState, String reason, String message, boolean isConfirmed) {
+    isClosing = false;
+    if (!hasEnded()) {
+      state = finalState;
+      endMessage = message;
+      endReason = reason;
+      operations.endAll(reason, message, isConfirmed);
+    }
+  }
+
+  // ---- Time ----
+
+  public void tick(double now) {
+    if (state == State.SAFE && now >= safeUntil) {
+      state = State.JEOPARDY;
+    }
+    if (isOpen && now >= safeUntil + JEOPARDY_MAX) {
+      end(State.EXPIRED, "JEOPARDY", "no server has renewed the session for " + Math.round(ttl + JEOPARDY_MAX) + " seconds", false);
+    }
+    operations.tick(now);
+  }
+
+  /** Returns when tick() and takeRequests() must next be called. */
+  public double nextDeadline() {
+    double deadline = Math.min(attachAt, operations.nextDeadline());
+    if (isOpen) {
+      deadline = Math.min(deadline, state == State.SAFE ? safeUntil : safeUntil + JEOPARDY_MAX);
+    }
+    if (isAttached && !hasEnded()) {
+      deadline = Math.min(deadline, Math.min(renewAt, operations.nextRetry()));
+    }
+    return deadline;
+  }
+}

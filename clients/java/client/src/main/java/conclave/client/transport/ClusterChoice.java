@@ -1,0 +1,187 @@
+package conclave.client.transport;
+
+import static conclave.client.runtime.Clock.now;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import conclave.client.RejectedException;
+import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+
+/**
+ * Makes a client talk to one cluster, although its endpoints may belong to several (safety rule 10).
+ *
+ * <p>Before the first call, all endpoints are asked which cluster they belong to. The client chooses the one live cluster, and refuses to
+ * choose between two. Every call then names that cluster, so a server of another one refuses it. Such a refusal starts a new survey, and
+ * the client moves on only if its cluster is no longer live, as after a restore.
+ */
+final class ClusterChoice {
+  static final String IDENTIFY_PATH = "/v1/endpoint/identify";
+
+  /** Once a server has answered, silent ones get only this many seconds, so that a dead machine delays a client little. */
+  private static final double SILENCE_MAX = 0.5;
+  /** If most endpoints name one live cluster, all clients with this list choose alike. */
+  private static final double SILENCE_MAX_BESIDE_MAJORITY = 0.2;
+
+  private static final double SURVEY_INTERVAL_MIN = 0.2;
+  /** An endpoint that was silent, or had no quorum while others had one, is skipped for this many seconds. */
+  private static final double SKIP_FOR = 1;
+
+  /** The status is zero if the endpoint could not be reached, and 404 if it is too old to know the question. */
+  private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters) {
+    Answer(Endpoint endpoint, int status) {
+      this(endpoint, status, null, false, "", 0);
+    }
+  }
+
+  private record Found(List<Answer> answers) {
+    ClusterName name() {
+      return answers.stream().map(Answer::name).filter(name -> name.generation() != 0).findFirst().orElse(answers.get(0).name());
+    }
+
+    boolean hasLeader() {
+      return answers.stream().anyMatch(Answer::hasLeader);
+    }
+
+    /** It has a leader, or a majority of its voters answer and will elect one. */
+    boolean isLive() {
+      long answering = answers.stream().map(Answer::voter).filter(voter -> !voter.isEmpty()).distinct().count();
+      return hasLeader() || answering > answers.stream().mapToLong(Answer::voters).max().orElse(0) / 2;
+    }
+
+    @Override
+    public String toString() {
+      return answers.get(0).endpoint() + " belongs to " + name();
+    }
+  }
+
+  private final Settings settings;
+  private final Http http;
+  private final Threads threads;
+  private final Map<Endpoint, String> skipped = new HashMap<>();
+  private ClusterName chosen;
+  private boolean isMade;
+  private CompletableFuture<String> survey;
+  private double surveyedAt = Double.NEGATIVE_INFINITY;
+
+  ClusterChoice(Settings settings, Http http, Threads threads) {
+    this.settings = settings;
+    this.http = http;
+    this.threads = threads;
+    chosen = settings.cluster();
+    // A single endpoint leaves nothing to choose.
+    isMade = settings.endpoints().size() == 1;
+  }
+
+  /** Returns the cluster's name for a call, which may be empty. If no cluster is live, the call gets the server's own explanation. */
+  String headerFor(Endpoint endpoint) throws NoAnswer, InterruptedException {
+    CompletableFuture<String> awaited;
+    synchronized (this) {
+      awaited = isMade ? null : startSurvey();
+    }
+    if (awaited != null && Threads.await(awaited, Clock.NEVER) && !awaited.join().isEmpty()) {
+      throw new RejectedException("CLUSTERS_DIFFER", awaited.join());
+    }
+    synchronized (this) {
+      if (skipped.containsKey(endpoint) && now() < surveyedAt + SKIP_FOR) {
+        throw NoAnswer.notSent(skipped.get(endpoint));
+      }
+      return chosen == null ? "" : chosen.toString();
+    }
+  }
+
+  synchronized void onWrongCluster() {
+    if (settings.endpoints().size() > 1 && now() >= surveyedAt + SURVEY_INTERVAL_MIN) {
+      startSurvey();
+    }
+  }
+
+  /** Concurrent calls share one survey, which continues even if they give up. */
+  private CompletableFuture<String> startSurvey() {
+    if (survey == null || survey.isDone()) {
+      survey = threads.async(() -> choose(askAll()));
+    }
+    return survey;
+  }
+
+  /** Returns why no choice may be made, or an empty string. */
+  private synchronized String choose(Map<Endpoint, Answer> answers) {
+    List<Found> live = liveClusters(answers);
+    List<Found> own = live.stream().filter(cluster -> isMade && cluster.name().equals(chosen)).toList();
+    List<Found> candidates = own.isEmpty() ? live : own;
+    surveyedAt = now();
+    skipped.clear();
+    settings.endpoints().stream().filter(each -> !answers.containsKey(each)).forEach(each -> skipped.put(each, "no answer in time"));
+    if (candidates.size() > 1) {
+      return "the endpoints belong to different clusters, which could both grant a lock: " + candidates.get(0) + ", and "
+          + candidates.get(1) + ". Stop the wrong cluster, or name the right one in CONCLAVE_CLUSTER_ID";
+    }
+    // An older server does not know the question, and ignores the cluster's name.
+    isMade |= !candidates.isEmpty() || answers.values().stream().anyMatch(answer -> answer.status() == 404);
+    for (Found cluster : candidates) {
+      chosen = cluster.name();
+      for (Answer answer : answers.values()) {
+        if (cluster.hasLeader() && answer.status() != 404 && !(answer.hasLeader() && cluster.answers().contains(answer))) {
+          skipped.put(answer.endpoint(), "it has no quorum, or belongs to another cluster");
+        }
+      }
+    }
+    return "";
+  }
+
+  /** Leaves out the endpoints that are silent. */
+  private Map<Endpoint, Answer> askAll() throws InterruptedException {
+    List<Endpoint> endpoints = settings.endpoints().stream().distinct().toList();
+    BlockingQueue<Answer> arrived = new LinkedBlockingQueue<>();
+    List<Future<?>> questions = new ArrayList<>();
+    endpoints.forEach(endpoint -> questions.add(threads.start(() -> arrived.add(identify(endpoint)))));
+    Map<Endpoint, Answer> answers = new LinkedHashMap<>();
+    double deadline = now() + settings.timeout() / 3;
+    while (answers.size() < endpoints.size()) {
+      Answer answer = arrived.poll(Clock.nanosUntil(deadline), NANOSECONDS);
+      if (answer == null) {
+        break;
+      }
+      answers.put(answer.endpoint(), answer);
+      if (answer.status() != 0) {
+        boolean hasMajority = liveClusters(answers).stream().anyMatch(cluster -> cluster.answers().size() > endpoints.size() / 2);
+        deadline = Math.min(deadline, now() + (hasMajority ? SILENCE_MAX_BESIDE_MAJORITY : SILENCE_MAX));
+      }
+    }
+    questions.forEach(question -> question.cancel(true));
+    return answers;
+  }
+
+  private Answer identify(Endpoint endpoint) {
+    try (Response response = http.post(endpoint, IDENTIFY_PATH, new Message(), "", "", false, Clock.NEVER)) {
+      Message answer = response.next(Clock.NEVER);
+      if (response.status() != 200) {
+        return new Answer(endpoint, response.status());
+      }
+      ClusterName name = ClusterName.parse(answer.text("cluster_id") + "-" + answer.text("generation", "0"));
+      return new Answer(endpoint, 200, name, answer.flag("has_leader"), answer.text("voter_id"), answer.number("voters"));
+    } catch (NoAnswer | InterruptedException | NumberFormatException error) {
+      return new Answer(endpoint, 0);
+    }
+  }
+
+  private List<Found> liveClusters(Map<Endpoint, Answer> answers) {
+    List<Found> clusters = new ArrayList<>();
+    for (Answer answer : answers.values()) {
+      if (answer.name() != null && (settings.cluster() == null || settings.cluster().matches(answer.name()))) {
+        clusters.stream().filter(known -> known.name().matches(answer.name())).findFirst()
+            .ifPresentOrElse(known -> known.answers().add(answer), () -> clusters.add(new Found(new ArrayList<>(List.of(answer)))));
+      }
+    }
+    return clusters.stream().filter(Found::isLive).toList();
+  }
+}

@@ -1,0 +1,140 @@
+package conclave.client.transport;
+
+import static conclave.client.runtime.Clock.now;
+import static conclave.client.runtime.Threads.LOG;
+import static java.lang.System.Logger.Level.WARNING;
+
+import conclave.client.RejectedException;
+import conclave.client.runtime.Threads;
+import conclave.client.wire.Message;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+
+/** Keeps the user's token, and logs in again when it is stale or access control is enabled. */
+public final class Login {
+  /** A refused login is remembered for this many seconds, because servers slow down clients that keep guessing. */
+  private static final double RETRY_DELAY = 1;
+  /** A login that no call waits for is repeated less often. */
+  private static final double WRONG_PASSWORD_DELAY = 30;
+
+  interface Authenticator {
+    Message authenticate(Endpoint endpoint, Message credentials) throws NoAnswer, InterruptedException;
+  }
+
+  private final Settings settings;
+  private final Threads threads;
+  private final Authenticator authenticator;
+  private final Map<Endpoint, CompletableFuture<String>> attempts = new HashMap<>();
+  /** This is null while a login is due, and empty if none is needed. */
+  private String token;
+
+  private double nextProbeAt = Double.NEGATIVE_INFINITY;
+
+  Login(Settings settings, Threads threads, Authenticator authenticator) {
+    this.settings = settings;
+    this.threads = threads;
+    this.authenticator = authenticator;
+    token = settings.user().isEmpty() ? "" : null;
+  }
+
+  String token(Endpoint endpoint) throws NoAnswer, InterruptedException {
+    CompletableFuture<String> attempt;
+    synchronized (this) {
+      if (token != null) {
+        return token;
+      }
+      attempt = sharedAttempt(endpoint);
+    }
+    return resultOf(attempt);
+  }
+
+  /** Returns whether a call that was refused with this token should be repeated after a new login. */
+  synchronized boolean onRefusal(String used, RejectedException refusal) {
+    // If access control was off at the last login, the server may have taken the certificate's name for the user.
+    boolean isStale = refusal.reason().equals("UNAUTHENTICATED") || (Refusals.isDenial(refusal) && used.isEmpty());
+    if (settings.user().isEmpty() || !isStale) {
+      return false;
+    }
+    if (used.equals(token)) {
+      token = null;
+    }
+    return true;
+  }
+
+  /** Returns whether there is a token now. Other calls go on meanwhile, so a wrong password costs no session. */
+  public boolean logInIfEnabled(Endpoint endpoint) throws InterruptedException {
+    CompletableFuture<String> attempt;
+    boolean isOwn;
+    synchronized (this) {
+      if (token != null && !token.isEmpty()) {
+        return true;
+      }
+      isOwn = now() >= nextProbeAt;
+      if (isOwn) {
+        nextProbeAt = now() + RETRY_DELAY;
+      }
+      attempt = isOwn ? sharedAttempt(endpoint) : attempts.get(endpoint);
+    }
+    try {
+      return attempt != null && !resultOf(attempt).isEmpty();
+    } catch (NoAnswer | RejectedException error) {
+      if (isOwn && error instanceof RejectedException refusal && refusal.reason().equals("UNAUTHENTICATED")) {
+        LOG.log(WARNING, "Conclave: access control was enabled, and '" + settings.user() + "' cannot log in: " + error.getMessage());
+        synchronized (this) {
+          nextProbeAt = now() + WRONG_PASSWORD_DELAY;
+        }
+      }
+      return false;
+    }
+  }
+
+  /** Concurrent calls share one login, which continues even if they give up. */
+  private CompletableFuture<String> sharedAttempt(Endpoint endpoint) {
+    return attempts.computeIfAbsent(endpoint, absent -> threads.async(() -> logIn(endpoint)));
+  }
+
+  private String logIn(Endpoint endpoint) throws NoAnswer, InterruptedException {
+    boolean isRefused = false;
+    try {
+      return keep(authenticator.authenticate(endpoint, Message.of("name", settings.user(), "password", settings.password())).text("token"));
+    } catch (NoAnswer error) {
+      String hint = error.mayHaveArrived() ? " (after wrong passwords, a login is delayed by up to 30 s)" : "";
+      throw NoAnswer.notSent("cannot log in: " + error.getMessage() + hint);
+    } catch (RejectedException refusal) {
+      if (refusal.reason().equals("AUTH_NOT_ENABLED")) {
+        return keep("");
+      }
+      isRefused = true;
+      throw refusal;
+    } finally {
+      if (isRefused) {
+        threads.at(now() + RETRY_DELAY, () -> forget(endpoint));
+      } else {
+        forget(endpoint);
+      }
+    }
+  }
+
+  private synchronized String keep(String newToken) {
+    token = newToken;
+    return newToken;
+  }
+
+  private synchronized void forget(Endpoint endpoint) {
+    attempts.remove(endpoint);
+  }
+
+  private static String resultOf(CompletableFuture<String> attempt) throws NoAnswer, InterruptedException {
+    try {
+      return attempt.get();
+    } catch (ExecutionException wrapped) {
+      // Each caller gets an exception of its own.
+      if (wrapped.getCause() instanceof RejectedException refusal) {
+        throw new RejectedException(refusal.reason(), refusal.detail());
+      }
+      throw NoAnswer.notSent(wrapped.getCause().getMessage());
+    }
+  }
+}

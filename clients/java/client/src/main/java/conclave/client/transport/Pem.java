@@ -1,0 +1,103 @@
+package conclave.client.transport;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyFactory;
+import java.security.KeyStore;
+import java.security.PrivateKey;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import java.security.spec.PKCS8EncodedKeySpec;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.List;
+import java.util.regex.Pattern;
+import javax.net.ssl.KeyManager;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.TrustManagerFactory;
+
+/** Makes a TLS context from the PEM files that Conclave's other clients take. */
+public final class Pem {
+  private Pem() {}
+
+  /** Each path may be null. Without a CA the JVM's trust store is used, and without a key file the key is beside the certificate. */
+  public static SSLContext context(Path ca, Path certificate, Path key) {
+    if (key != null && certificate == null) {
+      throw new IllegalArgumentException("a key needs its certificate: use certificate() of the builder, or set CONCLAVE_CERT");
+    }
+    try {
+      if (ca == null && certificate == null) {
+        return SSLContext.getDefault();
+      }
+      SSLContext context = SSLContext.getInstance("TLS");
+      context.init(certificate == null ? null : identity(certificate, key == null ? certificate : key), ca == null ? null : trust(ca), null);
+      return context;
+    } catch (GeneralSecurityException error) {
+      throw new IllegalArgumentException("cannot set up TLS: " + error, error);
+    }
+  }
+
+  private static TrustManager[] trust(Path ca) {
+    try {
+      KeyStore store = emptyStore();
+      for (Certificate certificate : certificates(ca)) {
+        store.setCertificateEntry("ca" + store.size(), certificate);
+      }
+      TrustManagerFactory factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+      factory.init(store);
+      return factory.getTrustManagers();
+    } catch (IOException | GeneralSecurityException error) {
+      throw new IllegalArgumentException("cannot load the CA certificate " + ca + ": " + error, error);
+    }
+  }
+
+  private static KeyManager[] identity(Path certificate, Path keyFile) {
+    try {
+      List<Certificate> chain = certificates(certificate);
+      List<byte[]> keys = blocks(keyFile, "PRIVATE KEY");
+      if (keys.isEmpty()) {
+        throw new IOException("it has no unencrypted key in PKCS #8; `openssl pkcs8 -topk8 -nocrypt` converts other keys");
+      }
+      PrivateKey key =
+          KeyFactory.getInstance(chain.get(0).getPublicKey().getAlgorithm()).generatePrivate(new PKCS8EncodedKeySpec(keys.get(0)));
+      char[] password = "in memory only".toCharArray();
+      KeyStore store = emptyStore();
+      store.setKeyEntry("client", key, password, chain.toArray(Certificate[]::new));
+      KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+      factory.init(store, password);
+      return factory.getKeyManagers();
+    } catch (IOException | GeneralSecurityException error) {
+      throw new IllegalArgumentException("cannot load the certificate " + certificate + " with the key in " + keyFile + ": " + error, error);
+    }
+  }
+
+  private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
+    KeyStore store = KeyStore.getInstance("PKCS12");
+    store.load(null, null);
+    return store;
+  }
+
+  private static List<Certificate> certificates(Path file) throws IOException, GeneralSecurityException {
+    List<Certificate> found = new ArrayList<>();
+    for (byte[] block : blocks(file, "CERTIFICATE")) {
+      found.add(CertificateFactory.getInstance("X.509").generateCertificate(new ByteArrayInputStream(block)));
+    }
+    if (found.isEmpty()) {
+      throw new IOException("it has no certificate in PEM");
+    }
+    return found;
+  }
+
+  private static List<byte[]> blocks(Path file, String label) throws IOException {
+    return Pattern.compile("-----BEGIN " + label + "-----([^-]*)-----END").matcher(Files.readString(file, ISO_8859_1)).results()
+        .map(block -> Base64.getMimeDecoder().decode(block.group(1)))
+        .toList();
+  }
+}

@@ -1,0 +1,50 @@
+package conclave.tests;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import conclave.client.ConclaveClient;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+
+/** A class of these tests in a JVM of its own. It must end with its input, so that it never outlives the test. */
+final class Program implements AutoCloseable {
+  private final Process process;
+
+  /** What it tells goes to the queue, after its name. */
+  Program(Class<?> main, String name, String endpoints, BlockingQueue<String> lines) throws IOException {
+    process = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(), endpoints).redirectErrorStream(true).start();
+    Thread reader = new Thread(() -> process.inputReader(UTF_8).lines().forEach(line -> {
+      System.out.println(name + " " + line);
+      if (line.startsWith("> ")) {
+        lines.add(name + line.substring(1));
+      }
+    }));
+    reader.setDaemon(true);
+    reader.start();
+  }
+
+  /** Runs a Spring application with a client as a bean. */
+  static void runSpring(Class<?> configuration, String endpoints) throws IOException {
+    AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
+    context.registerBean(ConclaveClient.class, () -> ConclaveClient.builder().environment(Map.of()).endpoints(endpoints).build());
+    context.register(configuration);
+    context.refresh();
+    tell("started");
+    System.in.readAllBytes();
+    System.exit(0);
+  }
+
+  static void tell(String line) {
+    System.out.println("> " + line);
+  }
+
+  @Override
+  public void close() {
+    process.toHandle().destroyForcibly();
+    process.onExit().join();
+  }
+}
