@@ -42,6 +42,7 @@ _NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry",
                 *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge")))
 # Another server may be able to handle a request that was refused for one of these reasons.
 SERVER_TROUBLE = ("NO_QUORUM", "OVERLOADED")
+DENIALS = ("PERMISSION_DENIED", "NAMESPACE_CLOSED")
 
 
 class Failover:
@@ -186,7 +187,7 @@ class Cluster:
 
     def _should_log_in_again(self, token: str, error: Rejected) -> bool:
         # If access control was off at the last login, the server may have taken the certificate's name for the user.
-        is_stale = error.reason == "UNAUTHENTICATED" or (error.reason == "PERMISSION_DENIED" and not token)
+        is_stale = error.reason == "UNAUTHENTICATED" or (error.reason in DENIALS and not token)
         if not self.options.user or not is_stale:
             return False
         if self._token == token:

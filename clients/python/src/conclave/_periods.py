@@ -7,6 +7,7 @@ import contextlib
 import time
 
 from ._claims import LockClaim
+from ._cluster import DENIALS
 from ._engine import Engine, Retries
 from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant
@@ -84,7 +85,7 @@ class PeriodRecord:
         try:
             return await transaction.commit(self._engine)
         except Rejected as error:
-            if error.reason != "PERMISSION_DENIED":
+            if error.reason not in DENIALS:
                 raise
             raise Rejected(error.reason, f"{error.message}; the last success is kept at the key {self._key!r}, which must be readable "
                                          "and writable") from None

@@ -31,14 +31,39 @@ _start_lock = threading.RLock()
 _tasks: set[asyncio.Task[Any]] = set()
 
 
+class PortableClock:
+    """Counts the larger of the monotonic and the wall time that has passed. A wall clock that is set forward only stops work early."""
+
+    # Smaller differences between the two clocks may come from their resolution.
+    _JUMP_MIN = 0.05
+
+    def __init__(self, monotonic: Callable[[], float], wall: Callable[[], float]) -> None:
+        self._monotonic = monotonic
+        self._wall = wall
+        # The wall clock's lead, and the sum of its jumps forward. They are assigned together, because a signal handler can take no lock.
+        self._state = (wall() - monotonic(), 0.0)
+
+    def read(self) -> float:
+        lead, gained = self._state
+        # The wall clock is read between two monotonic readings, so that a pause of this thread does not look like a jump.
+        before, wall, after = self._monotonic(), self._wall(), self._monotonic()
+        if wall - after > lead + self._JUMP_MIN:
+            gained += wall - after - lead
+            self._state = (wall - after, gained)
+        elif wall - before < lead - self._JUMP_MIN:
+            self._state = (wall - before, gained)
+        return after + gained
+
+
+_portable_clock = PortableClock(time.monotonic, time.time)
+
+
 def now() -> float:
     """Returns seconds on a clock that keeps running while the machine is suspended, as the servers' clocks do."""
     if sys.platform == "linux":
         seconds = time.clock_gettime(time.CLOCK_BOOTTIME)
-    elif sys.platform == "darwin":
-        seconds = time.clock_gettime(time.CLOCK_MONOTONIC)
     else:
-        seconds = time.monotonic()
+        seconds = _portable_clock.read()
     return seconds
 
 
@@ -65,8 +90,8 @@ def io_loop() -> asyncio.AbstractEventLoop:
     global _loop
     with _start_lock:
         if _loop is None:
-            # Unlike epoll, poll has no state in the kernel that a forked child would share.
-            _loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+            # Unlike epoll, poll has no state in the kernel that a forked child would share. Windows has only select.
+            _loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
             threading.Thread(target=_loop.run_forever, name="conclave-io", daemon=True).start()
         return _loop
 
@@ -125,4 +150,5 @@ def _reset_after_fork() -> None:
         inherited.close()
 
 
-os.register_at_fork(after_in_child=_reset_after_fork)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reset_after_fork)
