@@ -144,7 +144,7 @@ def json_api(conclave: str) -> str:
     etcd_routes = re.findall(r'"([a-z/-]+)"\},', (ROOT / "src/api/methods.cc").read_text())
     return page(
         "The JSON API",
-        "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [connecting.md](../connecting.md#http-and-json) has an example.",
+        "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [protocol.md](../protocol.md) has examples.",
         "- Responses use the field names of the protocol files, and requests may also use camelCase.\n"
         "- Zero values are omitted, 64-bit numbers are strings, and bytes are base64.\n"
         "- Unknown fields are ignored, but unknown enum names are refused.\n"
