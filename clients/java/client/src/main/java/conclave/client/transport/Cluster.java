@@ -24,6 +24,7 @@ public final class Cluster {
   private final Threads threads;
   private final Http http;
   private final ClusterChoice choice;
+  private final SilenceWatch silenceWatch;
   private final Login login;
   private final Failover failover;
   private final Semaphore callSlots = new Semaphore(CONCURRENT_CALLS_MAX, true);
@@ -34,6 +35,7 @@ public final class Cluster {
     this.threads = threads;
     http = new Http(settings);
     choice = new ClusterChoice(settings, http, threads);
+    silenceWatch = new SilenceWatch(settings, choice, threads);
     login = new Login(settings, threads, (endpoint, user) -> post(endpoint, "/v3/auth/authenticate", user, "", settings.timeout() / 2));
     failover = new Failover(settings);
   }
@@ -122,12 +124,18 @@ public final class Cluster {
       throws NoAnswer, InterruptedException {
     String cluster = choice.headerFor(endpoint);
     double deadline = now() + timeout;
-    try (Response response = http.post(endpoint, path, request, token, cluster, false, deadline)) {
+    SilenceWatch.Call watched = silenceWatch.begin(endpoint, deadline < Clock.NEVER);
+    try (watched; Response response = http.post(endpoint, path, request, token, cluster, false, deadline)) {
       Message message = response.next(deadline);
       if (response.status() != 200) {
         throw refusal(path, response.status(), message);
       }
       return message;
+    } catch (InterruptedException interrupt) {
+      if (watched.isHopeless()) {
+        throw new NoAnswer("it is silent, and another server has replaced it as the leader");
+      }
+      throw interrupt;
     }
   }
 

@@ -37,9 +37,9 @@ final class ClusterChoice {
   private static final double SKIP_FOR = 1;
 
   /** The status is zero if the endpoint could not be reached, and 404 if it is too old to know the question. */
-  private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters) {
+  private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters, String replacedLeader) {
     Answer(Endpoint endpoint, int status) {
-      this(endpoint, status, null, false, "", 0);
+      this(endpoint, status, null, false, "", 0, "");
     }
   }
 
@@ -68,6 +68,7 @@ final class ClusterChoice {
   private final Http http;
   private final Threads threads;
   private final Map<Endpoint, String> skipped = new HashMap<>();
+  private final Map<Endpoint, Answer> lastAnswers = new HashMap<>();
   private ClusterName chosen;
   private boolean isMade;
   private CompletableFuture<String> survey;
@@ -105,6 +106,28 @@ final class ClusterChoice {
     }
   }
 
+  /** Asks a server whether a former leader has been silent since it was replaced, and returns that leader's endpoints. */
+  List<Endpoint> replacedLeader(Endpoint witness) {
+    Answer answer = identify(witness);
+    synchronized (this) {
+      remember(answer);
+      return lastAnswers.values().stream()
+          .filter(known -> isOfChosen(answer) && isOfChosen(known) && !known.voter().isEmpty() && known.voter().equals(answer.replacedLeader()))
+          .map(Answer::endpoint)
+          .toList();
+    }
+  }
+
+  private boolean isOfChosen(Answer answer) {
+    return chosen != null && answer.name() != null && chosen.matches(answer.name());
+  }
+
+  private void remember(Answer answer) {
+    if (answer.name() != null) {
+      lastAnswers.put(answer.endpoint(), answer);
+    }
+  }
+
   /** Concurrent calls share one survey, which continues even if they give up. */
   private CompletableFuture<String> startSurvey() {
     if (survey == null || survey.isDone()) {
@@ -118,6 +141,7 @@ final class ClusterChoice {
     List<Found> live = liveClusters(answers);
     List<Found> own = live.stream().filter(cluster -> isMade && cluster.name().equals(chosen)).toList();
     List<Found> candidates = own.isEmpty() ? live : own;
+    answers.values().forEach(this::remember);
     surveyedAt = now();
     skipped.clear();
     settings.endpoints().stream().filter(each -> !answers.containsKey(each)).forEach(each -> skipped.put(each, "no answer in time"));
@@ -168,7 +192,8 @@ final class ClusterChoice {
         return new Answer(endpoint, response.status());
       }
       ClusterName name = ClusterName.parse(answer.text("cluster_id") + "-" + answer.text("generation", "0"));
-      return new Answer(endpoint, 200, name, answer.flag("has_leader"), answer.text("voter_id"), answer.number("voters"));
+      return new Answer(endpoint, 200, name, answer.flag("has_leader"), answer.text("voter_id"), answer.number("voters"),
+          answer.text("replaced_leader_id"));
     } catch (NoAnswer | InterruptedException | NumberFormatException error) {
       return new Answer(endpoint, 0);
     }

@@ -1,0 +1,88 @@
+package conclave.tests;
+
+import static conclave.tests.Support.assertFails;
+import static conclave.tests.Support.eventually;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import com.sun.net.httpserver.HttpExchange;
+import com.sun.net.httpserver.HttpServer;
+import conclave.client.ConclaveClient;
+import conclave.client.TxnResult;
+import conclave.client.UnknownOutcomeException;
+import conclave.client.wire.Message;
+import java.io.IOException;
+import java.net.InetSocketAddress;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+
+/** Two imitated servers. Whichever gets the first write never answers it. */
+class SilentLeaderTest {
+  private final List<HttpServer> servers = new ArrayList<>();
+  private final AtomicInteger questions = new AtomicInteger();
+  private volatile String silentVoter = "";
+  private volatile Message testimony = new Message();
+
+  @AfterEach
+  void stopServers() {
+    servers.forEach(server -> server.stop(0));
+  }
+
+  @Test
+  void aWriteEndsOnceItsOwnClusterSaysThatTheSilentServerWasReplaced() throws Exception {
+    try (ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(start("a"), start("b")).timeout(Duration.ofDays(1)).build()) {
+      CompletableFuture<TxnResult> write = client.txn().put("key", "value").commitAsync();
+      eventually(() -> !silentVoter.isEmpty());
+      for (Message irrelevant : List.of(Message.of("replaced_leader_id", "c"), Message.of("replaced_leader_id", silentVoter, "cluster_id", "2"))) {
+        testimony = irrelevant;
+        int before = questions.get();
+        eventually(() -> questions.get() >= before + 2);
+        assertFalse(write.isDone());
+      }
+      testimony = Message.of("replaced_leader_id", silentVoter);
+      eventually(write::isDone);
+      assertFails(UnknownOutcomeException.class, "UNKNOWN_OUTCOME", () -> {
+        try {
+          write.join();
+        } catch (CompletionException wrapped) {
+          throw wrapped.getCause();
+        }
+      });
+      assertEquals(7, client.put("key", "again"));
+    }
+  }
+
+  private String start(String voter) throws IOException {
+    HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    server.createContext("/v1/endpoint/identify", exchange -> {
+      reply(exchange, Message.of("cluster_id", "1", "generation", "1", "has_leader", true, "voters", 3, "voter_id", voter).with(testimony));
+      questions.incrementAndGet();
+    });
+    server.createContext("/v3/kv/txn", exchange -> {
+      if (new String(exchange.getRequestBody().readAllBytes(), UTF_8).contains("request_put") && silentVoter.isEmpty()) {
+        silentVoter = voter;
+      } else if (!voter.equals(silentVoter)) {
+        reply(exchange, Message.of("header", Message.of("revision", "7"), "succeeded", true));
+      }
+    });
+    server.start();
+    servers.add(server);
+    return "127.0.0.1:" + server.getAddress().getPort();
+  }
+
+  private static void reply(HttpExchange exchange, Message message) throws IOException {
+    byte[] body = message.toString().getBytes(UTF_8);
+    try (exchange) {
+      exchange.sendResponseHeaders(200, body.length);
+      exchange.getResponseBody().write(body);
+    }
+  }
+}
