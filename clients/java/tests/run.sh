@@ -1,0 +1,5 @@
+#!/usr/bin/env bash
+# run.sh PROGRAM [ARGUMENT ...]: runs Driver or FleetWorker, after `mvn -Pchecks test-compile`. The flags make the JVM start quickly.
+set -euo pipefail
+here=$(dirname "$0")
+exec java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "$here/../client/target/classes:$here/target/test-classes" "conclave.tests.$1" "${@:2}"
