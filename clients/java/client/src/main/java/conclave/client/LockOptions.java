@@ -67,6 +67,7 @@ public final class LockOptions {
   }
 
   Message request(String name) {
-    return Message.of("names", List.of(name), "try", isTry(), "at_once", atOnce, "lock_delay_ms", lockDelayMillis, "note", note);
+    Message request = Message.of("names", List.of(name), "at_once", atOnce, "lock_delay_ms", lockDelayMillis, "note", note);
+    return isTry() ? request.set("try", true) : request;
   }
 }

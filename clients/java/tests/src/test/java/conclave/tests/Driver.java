@@ -205,9 +205,13 @@ final class Driver {
   }
 
   private static void tellFailure(String name, ConclaveException error) {
+    if (error instanceof NotAcquiredException) {
+      tell("not_acquired", name, "reason", error.reason());
+      return;
+    }
     String kind = error instanceof RejectedException ? "rejected"
         : error instanceof NotAppliedException ? "not_applied" : error instanceof LostException ? "lost" : "unknown";
-    tell(error instanceof NotAcquiredException ? "not_acquired" : "failed", name, "reason", error.reason(), "kind", kind);
+    tell("failed", name, "reason", error.reason(), "kind", kind);
   }
 
   private static void tell(String event, String name, Object... fields) {

@@ -1,0 +1,70 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import conclave.client.ConclaveClient;
+import io.etcd.jetcd.ByteSequence;
+import io.etcd.jetcd.Client;
+import io.etcd.jetcd.Lock;
+import io.etcd.jetcd.support.Observers;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Scanner;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+
+/** The program of bench/java_client.py: Bench ENDPOINT load|idle|empty. It ends with its input. */
+final class Bench {
+  private interface Pair {
+    void lockAndRelease(String name) throws Exception;
+  }
+
+  public static void main(String[] arguments) throws Exception {
+    if (arguments[1].equals("load")) {
+      load(arguments[0]);
+    } else {
+      if (arguments[1].equals("idle")) {
+        ConclaveClient.connect(arguments[0]).lock("idle");
+      }
+      System.out.println("ready");
+      System.in.read();
+    }
+    System.exit(0);
+  }
+
+  /** Answers each line "conclave|jetcd HOLDERS SECONDS" with the pairs a second. */
+  private static void load(String endpoint) throws Exception {
+    ConclaveClient conclave = ConclaveClient.connect(endpoint);
+    Client jetcd = Client.builder().endpoints("http://" + endpoint).build();
+    long lease = jetcd.getLeaseClient().grant(10).get().getID();
+    jetcd.getLeaseClient().keepAlive(lease, Observers.observer(renewed -> {}));
+    Lock locks = jetcd.getLockClient();
+    Pair ours = name -> conclave.lock(name).close();
+    Pair theirs = name -> locks.unlock(locks.lock(ByteSequence.from(name, UTF_8), lease).get().getKey()).get();
+    for (Scanner input = new Scanner(System.in, UTF_8); input.hasNext(); ) {
+      System.out.println(rate(input.next().equals("conclave") ? ours : theirs, input.nextInt(), Double.parseDouble(input.next())));
+    }
+  }
+
+  private static double rate(Pair pair, int holders, double seconds) throws Exception {
+    long begin = System.nanoTime();
+    List<Callable<Long>> loops = new ArrayList<>();
+    for (int holder = 0; holder < holders; holder++) {
+      String name = "bench/" + holder;
+      loops.add(() -> {
+        long pairs = 0;
+        for (; System.nanoTime() - begin < seconds * 1e9; pairs++) {
+          pair.lockAndRelease(name);
+        }
+        return pairs;
+      });
+    }
+    ExecutorService threads = Executors.newFixedThreadPool(holders);
+    long pairs = 0;
+    for (Future<Long> counted : threads.invokeAll(loops)) {
+      pairs += counted.get();
+    }
+    threads.shutdown();
+    return pairs / ((System.nanoTime() - begin) / 1e9);
+  }
+}
