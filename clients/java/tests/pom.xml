@@ -10,7 +10,6 @@
   <description>The tests that need servers, and the programs of the conformance suite and the fleet</description>
 
   <properties>
-    <jar.skipIfEmpty>true</jar.skipIfEmpty>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
   </properties>

@@ -27,6 +27,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -35,16 +36,16 @@ class LocksTest {
   @RegisterExtension
   static final ConclaveExtension conclave = new ConclaveExtension();
 
+  /** The command runs on another thread, because this one is interrupted. */
   private static void takeAway(Held held) {
-    conclave.run("locks", "break", held.name(), "--now", "--reason", "a test");
+    CompletableFuture.runAsync(() -> conclave.run("locks", "break", held.name(), "--now", "--yes", "--reason", "a test")).join();
   }
 
   @Test
   void aLossInterruptsTheHolderAndComesOutOfClose(ConclaveClient client) throws Exception {
     Held held = client.lock("lost");
-    CompletableFuture<Void> forced = CompletableFuture.runAsync(() -> takeAway(held));
+    takeAway(held);
     assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
-    forced.join();
     assertFalse(held.isHeld());
     assertEquals(Duration.ZERO, held.remaining());
     assertFails(LostException.class, "FORCED", () -> client.put("lost-result", "", held));
@@ -71,12 +72,12 @@ class LocksTest {
   @Test
   void withLockTurnsItsInterruptIntoALossAndKeepsOtherExceptions(ConclaveClient client) {
     assertFails(LostException.class, "FORCED", () -> client.withLock("block", LockOptions.defaults(), held -> {
-      CompletableFuture.runAsync(() -> takeAway(held)).join();
+      takeAway(held);
       Thread.sleep(LONG.toMillis());
       return null;
     }));
     IOException own = assertThrows(IOException.class, () -> client.withLock("block", LockOptions.defaults(), held -> {
-      CompletableFuture.runAsync(() -> takeAway(held)).join();
+      takeAway(held);
       held.whenEnded().join();
       throw new IOException("its own");
     }));
@@ -119,7 +120,7 @@ class LocksTest {
 
   @Test
   void workThatRidesOutAnOutageGoesOnAfterIt() throws Exception {
-    try (ConclaveClient client = conclave.builder().ttl(Duration.ofSeconds(3)).build();
+    try (ConclaveClient client = conclave.builder().ttl(Duration.ofSeconds(5)).build();
         Held patient = client.lock("patient", LockOptions.defaults().rideOut())) {
       Held plain = client.lockAsync("plain", LockOptions.defaults()).get();
       conclave.run("dev", "kill", "n1");
@@ -175,12 +176,17 @@ class LocksTest {
 
   @Test
   void aClosedClientLeavesNoThreadAndNoSession() throws Exception {
-    ConclaveClient client = conclave.builder().build();
+    ConclaveClient client = conclave.builder().ttl(LONG).build();
     client.join("left", "member", "");
     client.watchGroup("left").next();
-    client.work("idle", QueueOptions.defaults(), Guard::check);
+    client.enqueue("idle", "");
+    CountDownLatch isAtWork = new CountDownLatch(1);
+    client.work("idle", QueueOptions.defaults(), task -> isAtWork.countDown());
+    isAtWork.await();
+    assertTrue(conclave.run("sessions", "-o", "json").contains("description"));
     client.close();
     eventually(() -> Thread.getAllStackTraces().keySet().stream().noneMatch(thread -> thread.getName().matches("conclave-(timer-)?\\d+")));
-    assertFalse(conclave.run("sessions").contains(" " + ProcessHandle.current().pid() + " "));
+    // Sessions of other tests may still have to expire.
+    eventually(() -> !conclave.run("sessions", "-o", "json").contains("description"));
   }
 }

@@ -13,6 +13,7 @@ import conclave.client.TxnResult;
 import conclave.client.UnknownOutcomeException;
 import conclave.client.wire.Message;
 import java.io.IOException;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -61,7 +62,7 @@ class SilentLeaderTest {
   }
 
   private String start(String voter) throws IOException {
-    HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    HttpServer server = HttpServer.create(new InetSocketAddress(InetAddress.getByAddress(new byte[] {127, 0, 0, 1}), 0), 0);
     server.createContext("/v1/endpoint/identify", exchange -> {
       reply(exchange, Message.of("cluster_id", "1", "generation", "1", "has_leader", true, "voters", 3, "voter_id", voter).with(testimony));
       questions.incrementAndGet();

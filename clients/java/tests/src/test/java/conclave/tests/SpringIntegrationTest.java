@@ -67,8 +67,8 @@ class SpringIntegrationTest {
       try (first) {
         firstToken = tokenOf("first", lines);
         second = new Program(Application.class, "second", conclave.endpoints(), lines);
-        while (!next(lines).equals("second started")) {
-          assertTrue(lines.stream().allMatch(line -> line.endsWith("started")), lines::toString);
+        for (String line = next(lines); !line.equals("second started"); line = next(lines)) {
+          assertEquals("first started", line);
         }
         conclave.run("dev", "kill", "leader");
         // This outlasts the TTL, so the holder has renewed its session with the new leader.
@@ -77,7 +77,7 @@ class SpringIntegrationTest {
       long secondToken = tokenOf("second", lines);
       assertTrue(secondToken > firstToken);
 
-      conclave.run("locks", "break", "spring/leader", "--now", "--reason", "a test");
+      conclave.run("locks", "break", "spring/leader", "--now", "--yes", "--reason", "a test");
       assertEquals("second revoked", next(lines));
       assertTrue(tokenOf("second", lines) > secondToken);
     } finally {

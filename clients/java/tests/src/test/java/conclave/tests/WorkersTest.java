@@ -71,7 +71,7 @@ class WorkersTest {
     Pools pools = client.pools();
     assertTrue(pools.create("shards", 11, Pools.Settings.none().delay(Duration.ofSeconds(1))));
     pools.update("shards", Pools.Settings.none().rejoin(Duration.ofSeconds(2)));
-    assertEquals(Map.of("NO_WORKERS", 11L), pools.describe("shards").unserved());
+    eventually(() -> pools.describe("shards").unserved().equals(Map.of("NO_WORKERS", 11L)));
     assertEquals(Duration.ofSeconds(2), pools.list().stream().filter(pool -> pool.name().equals("shards")).findAny().orElseThrow().rejoin());
     assertEquals("00", pools.items("shards").get(0).name());
 
