@@ -183,10 +183,10 @@ class LocksTest {
     CountDownLatch isAtWork = new CountDownLatch(1);
     client.work("idle", QueueOptions.defaults(), task -> isAtWork.countDown());
     isAtWork.await();
-    assertTrue(conclave.run("sessions", "-o", "json").contains("description"));
+    assertTrue(conclave.run("sessions", "-o", "json").contains("ttl_ms"));
     client.close();
     eventually(() -> Thread.getAllStackTraces().keySet().stream().noneMatch(thread -> thread.getName().matches("conclave-(timer-)?\\d+")));
     // Sessions of other tests may still have to expire.
-    eventually(() -> !conclave.run("sessions", "-o", "json").contains("description"));
+    eventually(() -> !conclave.run("sessions", "-o", "json").contains("ttl_ms"));
   }
 }
