@@ -13,7 +13,10 @@ set_tests_properties(fleet.mixed fleet.cancels PROPERTIES LABELS interop PROCESS
 # Its Go program is built beside the other one's.
 set_tests_properties(fleet.mixed PROPERTIES RESOURCE_LOCK interop_go)
 conclave_long_tests(fleet.mixed fleet.cancels PROGRAMS fleet_native fleet_cancels)
-# Workers in C++, Python, Go and Java on one lock, one pool and one queue.
+# Workers in C++, Python, Go and Java on one lock, one pool and one queue. Sanitizer builds lack the Java client.
+if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
+  return()
+endif()
 conclave_binary(fleet_languages_worker SOURCES languages_worker.cc DEPENDS conclave_client)
 add_test(NAME fleet.languages
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/languages_test.py --conclave $<TARGET_FILE:conclave>

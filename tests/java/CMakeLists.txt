@@ -1,4 +1,7 @@
 # The Java client. Its build runs the linters, and installs the jars in the local Maven repository.
+if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
+  return()
+endif()
 set(java_sources ${PROJECT_SOURCE_DIR}/clients/java)
 set(maven mvn --batch-mode --no-transfer-progress --activate-profiles checks)
 add_test(NAME java_client.build WORKING_DIRECTORY ${java_sources} COMMAND ${maven} install -DskipTests)

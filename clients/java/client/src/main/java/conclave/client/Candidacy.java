@@ -10,7 +10,8 @@ final class Candidacy extends Claim {
   private static final double TERM_PAUSE = 0.1;
 
   private Candidacy(Engine engine, String name, ElectionOptions options) {
-    super(engine, "campaign", name, Message.of("name", name, "value", options.value.toArray(), "priority", options.priority), options.ridesOut);
+    super(engine, "campaign", name, Message.of("name", name, "value", options.value.toArray(), "priority", options.priority),
+        options.ridesOut);
   }
 
   static <E extends Exception> void elect(Engine engine, String name, ElectionOptions options, Work<? super Term, E> lead)

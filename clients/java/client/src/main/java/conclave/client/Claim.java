@@ -52,7 +52,8 @@ class Claim implements Engine.Activity {
       if (loss != null) {
         return grant.error(loss);
       }
-      boolean wasGone = grant != null && released != null && Threads.awaitUninterruptibly(released, now() + engine.settings.attemptTimeout())
+      boolean wasGone = grant != null && released != null
+          && Threads.awaitUninterruptibly(released, now() + engine.settings.attemptTimeout())
           && released.join().isDone() && !released.join().answer().flag("held");
       return wasGone ? new LostException("DELETED", "'" + name + "' was lost before it was released") : null;
     } finally {

@@ -32,7 +32,10 @@ public final class ClientBuilder {
     environment(System.getenv());
   }
 
-  /** Takes the endpoints, the files of TLS, the user and the cluster's id from these variables instead. An empty map ignores the environment. */
+  /**
+   * Takes the endpoints, the files of TLS, the user and the cluster's id from these variables instead. An empty map ignores the
+   * environment.
+   */
   public ClientBuilder environment(Map<String, String> variables) {
     String listed = variables.getOrDefault("CONCLAVE_ENDPOINTS", "");
     endpoints = listed.isBlank() ? "127.0.0.1" : listed;

@@ -8,7 +8,8 @@ import java.util.Set;
 /** Tells the cluster how the work on a task has failed. */
 final class Failures {
   /** These errors are the cluster's fault, and no reason to use up a task's attempts. */
-  private static final Set<String> REFUSALS = Set.of("CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL");
+  private static final Set<String> REFUSALS =
+      Set.of("CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL");
 
   private Failures() {}
 
@@ -20,7 +21,8 @@ final class Failures {
         return report.set("retry_after_ms", Checks.millis("the delay", retry.delay(), Checks.DELAY_MAX));
       } else if (each instanceof DoNotRetryException) {
         return report.set("do_not_retry", true);
-      } else if (each instanceof UnknownOutcomeException || (each instanceof ConclaveException error && REFUSALS.contains(error.reason()))) {
+      } else if (each instanceof UnknownOutcomeException
+          || (each instanceof ConclaveException error && REFUSALS.contains(error.reason()))) {
         return report.set("was_refused", true);
       }
     }

@@ -127,7 +127,8 @@ final class Grant {
   }
 
   private static boolean isInterrupt(Throwable failure) {
-    return failure instanceof InterruptedException || failure instanceof InterruptedIOException || failure instanceof ClosedByInterruptException;
+    return failure instanceof InterruptedException || failure instanceof InterruptedIOException
+        || failure instanceof ClosedByInterruptException;
   }
 
   /** Sleeps until the deadline, or until `isOver`, and then for as long as an outage is ridden out. Returns early if the work must end. */

@@ -61,7 +61,8 @@ public final class GroupWatch implements AutoCloseable {
 
   private Optional<View> next(double deadline) throws InterruptedException {
     boolean isInTime = changed.await(
-        () -> isClosed || failure != null || (newest != null && (lastTaken == null || !newest.members().equals(lastTaken.members()))), deadline);
+        () -> isClosed || failure != null
+            || (newest != null && (lastTaken == null || !newest.members().equals(lastTaken.members()))), deadline);
     return engine.monitor.get(() -> {
       if (isClosed || !isInTime) {
         return Optional.empty();

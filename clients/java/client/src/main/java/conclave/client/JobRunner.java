@@ -190,7 +190,8 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
       Job previous = latestByKey.put(id.key(), job);
       (previous == null ? CompletableFuture.<Void>completedFuture(null) : previous.ended).thenRunAsync(() -> launch(job), engine.threads);
     });
-    changes.lost().stream().filter(jobs::containsKey).forEach(id -> jobs.get(id).callOff("NOT_OWNER", "this worker no longer owns it", true));
+    changes.lost().stream().filter(jobs::containsKey)
+        .forEach(id -> jobs.get(id).callOff("NOT_OWNER", "this worker no longer owns it", true));
     changes.wanted().stream().filter(jobs::containsKey).forEach(id -> jobs.get(id).callOff("WANTED", "it is to be handed over", false));
     changes.values().forEach((id, item) -> {
       if (jobs.containsKey(id)) {
@@ -240,7 +241,8 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   }
 
   private Grant makeGrant(Job job) {
-    job.grant = new Grant(job.session.core, job.id.name(), job.id.token(), "/.conclave/owned/" + job.id.key(), taskKeyOf(job), options.ridesOut());
+    job.grant =
+        new Grant(job.session.core, job.id.name(), job.id.token(), "/.conclave/owned/" + job.id.key(), taskKeyOf(job), options.ridesOut());
     job.grant.newValue = job.newValue;
     job.session.grants.put(job, job.grant);
     return job.grant;

@@ -44,7 +44,8 @@ final class PeriodRecord {
     // The clock is read after the record, so that a caller that has waited takes no later success for the future.
     long last = Long.parseLong(record.get().value().text());
     if (last >= end && last > System.currentTimeMillis() + CLOCK_SKEW_MAX_MILLIS) {
-      throw new RejectedException("FUTURE_RECORD", "the last success is recorded for a time in the future. Correct the clock that is wrong; "
+      throw new RejectedException("FUTURE_RECORD",
+          "the last success is recorded for a time in the future. Correct the clock that is wrong; "
           + "if it was another machine's, also delete the key '" + key + "', whose value is " + last);
     }
     return last >= start;

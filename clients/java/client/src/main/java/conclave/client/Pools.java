@@ -111,7 +111,8 @@ public final class Pools {
       keys.forEach(read::get);
       List<Optional<KeyValue>> found = read.commit().read();
       Txn write = new Txn(calls.engine());
-      IntStream.range(0, keys.size()).filter(i -> found.get(i).isEmpty()).mapToObj(keys::get).forEach(key -> write.ifAbsent(key).put(key, ""));
+      IntStream.range(0, keys.size()).filter(i -> found.get(i).isEmpty()).mapToObj(keys::get)
+          .forEach(key -> write.ifAbsent(key).put(key, ""));
       if (write.commit().succeeded()) {
         return;
       }
@@ -142,7 +143,8 @@ public final class Pools {
     return calls.list("pool/items", Message.of("pool", Checks.name(pool), "unsettled", onlyUnsettled), "items", "item", Integer.MAX_VALUE)
         .stream()
         .map(item -> new ItemDescription(
-            item.text("item"), optional(item, "worker"), item.number("token"), optional(item, "next"), optional(item, "why"), duration(item, "for_ms")))
+            item.text("item"), optional(item, "worker"), item.number("token"), optional(item, "next"), optional(item, "why"),
+            duration(item, "for_ms")))
         .toList();
   }
 
@@ -183,7 +185,8 @@ public final class Pools {
 
   private static Description poolOf(Message pool) {
     Message settings = pool.message("settings");
-    Map<String, Long> unserved = pool.messages("unserved").stream().collect(toUnmodifiableMap(each -> each.text("why"), each -> each.number("items")));
+    Map<String, Long> unserved =
+        pool.messages("unserved").stream().collect(toUnmodifiableMap(each -> each.text("why"), each -> each.number("items")));
     return new Description(pool.text("name"), duration(settings, "delay_ms"), duration(settings, "rejoin_ms"), settings.flag("ends"),
         pool.number("items"), pool.number("asked_back"), unserved, pool.messages("workers").stream().map(Pools::workerOf).toList());
   }

@@ -85,7 +85,8 @@ public final class Queues {
 
   /** Changes the settings that are given, and returns all of them. */
   public QueueSettings update(String queue, QueueSettings settings) {
-    return new QueueSettings(calls.call("queue/update", Message.of("name", Checks.name(queue), "settings", settings.fields)).message("settings"));
+    return new QueueSettings(calls.call("queue/update", Message.of("name", Checks.name(queue), "settings", settings.fields))
+        .message("settings"));
   }
 
   /** Describes a queue. */
@@ -105,7 +106,8 @@ public final class Queues {
 
   /** Lists the first tasks by name, without their values. */
   public List<TaskDescription> tasks(String queue, int limit) {
-    return calls.list("queue/tasks", Message.of("queue", Checks.name(queue)), "tasks", "task", Checks.count("limit", limit, 1, Integer.MAX_VALUE))
+    return calls.list("queue/tasks", Message.of("queue", Checks.name(queue)), "tasks", "task",
+        Checks.count("limit", limit, 1, Integer.MAX_VALUE))
         .stream().map(task -> taskOf(task, false)).toList();
   }
 
@@ -159,7 +161,8 @@ public final class Queues {
 
   private static Description queueOf(Message queue) {
     Optional<TaskDescription> longest = queue.has("longest") ? Optional.of(taskOf(queue.message("longest"), false)) : Optional.empty();
-    return new Description(queue.text("name"), queue.number("waiting"), queue.number("running"), queue.number("later"), queue.number("dead"),
+    return new Description(queue.text("name"), queue.number("waiting"), queue.number("running"), queue.number("later"),
+        queue.number("dead"),
         queue.number("workers"), duration(queue, "oldest_ms"), longest, new QueueSettings(queue.message("settings")));
   }
 }

@@ -23,7 +23,8 @@ final class Schedule implements Engine.Activity {
 
   Schedule(Engine engine, Duration period, String queue, Bytes value, String name) {
     if (name.contains("/") || name.isEmpty() || Bytes.of(name).size() > 128) {
-      throw new RejectedException("INVALID_NAME", "a schedule's name has 1 to 128 bytes without slashes: '" + Checks.shorten(name, 60) + "'");
+      throw new RejectedException("INVALID_NAME",
+          "a schedule's name has 1 to 128 bytes without slashes: '" + Checks.shorten(name, 60) + "'");
     }
     this.engine = engine;
     periodMillis = PeriodRecord.periodMillis(period);

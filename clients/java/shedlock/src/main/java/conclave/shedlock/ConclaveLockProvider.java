@@ -134,7 +134,8 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
     /** Returns false if the run has ended. */
     private synchronized boolean limit(Instant until) {
       isOverdue.complete(false);
-      isOverdue = new CompletableFuture<Boolean>().completeOnTimeout(true, Duration.between(ClockProvider.now(), until).toMillis(), MILLISECONDS);
+      isOverdue =
+          new CompletableFuture<Boolean>().completeOnTimeout(true, Duration.between(ClockProvider.now(), until).toMillis(), MILLISECONDS);
       isOverdue.thenAccept(isLate -> {
         if (isLate) {
           // The release waits for a server, which the JDK's timer thread must not.
@@ -155,7 +156,8 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
         wasInterrupted = true;
         holder.thread().interrupt();
       }
-      LOG.log(WARNING, "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so it is interrupted and its lock is released");
+      LOG.log(WARNING,
+          "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so it is interrupted and its lock is released");
       release();
     }
 

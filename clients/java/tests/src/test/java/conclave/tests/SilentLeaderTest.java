@@ -39,10 +39,12 @@ class SilentLeaderTest {
 
   @Test
   void aWriteEndsOnceItsOwnClusterSaysThatTheSilentServerWasReplaced() throws Exception {
-    try (ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(start("a"), start("b")).timeout(Duration.ofDays(1)).build()) {
+    try (ConclaveClient client =
+        ConclaveClient.builder().environment(Map.of()).endpoints(start("a"), start("b")).timeout(Duration.ofDays(1)).build()) {
       CompletableFuture<TxnResult> write = client.txn().put("key", "value").commitAsync();
       eventually(() -> !silentVoter.isEmpty());
-      for (Message irrelevant : List.of(Message.of("replaced_leader_id", "c"), Message.of("replaced_leader_id", silentVoter, "cluster_id", "2"))) {
+      for (Message irrelevant : List.of(Message.of("replaced_leader_id", "c"),
+          Message.of("replaced_leader_id", silentVoter, "cluster_id", "2"))) {
         testimony = irrelevant;
         int before = questions.get();
         eventually(() -> questions.get() >= before + 2);

@@ -29,7 +29,8 @@ class TlsTest {
     cert("init");
     cert("issue", "n1", "--host", "127.0.0.1");
     cert("issue", "tester", "--client");
-    Process server = new ProcessBuilder("setpriv", "--pdeathsig", "KILL", BINARY, "start", "--data", "data", "--client-listen", "127.0.0.1:0",
+    Process server =
+        new ProcessBuilder("setpriv", "--pdeathsig", "KILL", BINARY, "start", "--data", "data", "--client-listen", "127.0.0.1:0",
         "--peer-listen", "127.0.0.1:0", "--client-cert", "server-n1.pem", "--client-key", "server-n1.key", "--client-ca", "ca.pem")
         .directory(directory.toFile()).redirectError(directory.resolve("log").toFile()).start();
     try {
@@ -37,7 +38,8 @@ class TlsTest {
       String port = ready.replaceFirst(".*?127\\.0\\.0\\.1:(\\d+).*", "$1");
       Map<String, String> variables = Map.of("CONCLAVE_ENDPOINTS", "127.0.0.1:" + port, "CONCLAVE_CACERT", file("ca.pem"),
           "CONCLAVE_CERT", file("client-tester.pem"), "CONCLAVE_KEY", file("client-tester.key"));
-      try (ConclaveClient client = ConclaveClient.builder().environment(variables).timeout(LONG).build(); Held held = client.lock("secure")) {
+      try (ConclaveClient client = ConclaveClient.builder().environment(variables).timeout(LONG).build();
+          Held held = client.lock("secure")) {
         assertTrue(client.put("key", "value", held) > held.token());
       }
       ClientBuilder bare = ConclaveClient.builder().environment(Map.of());

@@ -72,7 +72,8 @@ class WorkersTest {
     assertTrue(pools.create("shards", 11, Pools.Settings.none().delay(Duration.ofSeconds(1))));
     pools.update("shards", Pools.Settings.none().rejoin(Duration.ofSeconds(2)));
     eventually(() -> pools.describe("shards").unserved().equals(Map.of("NO_WORKERS", 11L)));
-    assertEquals(Duration.ofSeconds(2), pools.list().stream().filter(pool -> pool.name().equals("shards")).findAny().orElseThrow().rejoin());
+    assertEquals(Duration.ofSeconds(2),
+        pools.list().stream().filter(pool -> pool.name().equals("shards")).findAny().orElseThrow().rejoin());
     assertEquals("00", pools.items("shards").get(0).name());
 
     Worker first = client.serve("shards", PoolOptions.defaults().name("first"), item -> Thread.sleep(LONG.toMillis()));
@@ -82,7 +83,8 @@ class WorkersTest {
     pools.drainWorker("shards", "second");
     eventually(() -> pools.items("shards").stream().allMatch(item -> item.worker().equals(Optional.of("first"))));
     pools.undrainWorker("shards", "second");
-    eventually(() -> pools.unsettledItems("shards").isEmpty() && pools.describe("shards").workers().stream().allMatch(each -> each.items() >= 5));
+    eventually(() -> pools.unsettledItems("shards").isEmpty()
+        && pools.describe("shards").workers().stream().allMatch(each -> each.items() >= 5));
     String moved = pools.items("shards").stream().filter(item -> item.worker().equals(Optional.of("first"))).findAny().orElseThrow().name();
     pools.move("shards", moved, "second");
     assertEquals(0, pools.retryAll("shards"));
@@ -126,7 +128,8 @@ class WorkersTest {
     worker.await();
     executor.shutdown();
     Queues.TaskDescription task = client.queues().describeTask("swallowed", name);
-    assertEquals(List.of(Queues.TaskState.WAITING, 0L, Optional.of(Bytes.of("value"))), List.of(task.state(), task.attempts(), task.value()));
+    assertEquals(List.of(Queues.TaskState.WAITING, 0L, Optional.of(Bytes.of("value"))),
+        List.of(task.state(), task.attempts(), task.value()));
   }
 
   @Test
@@ -182,7 +185,8 @@ class WorkersTest {
   @Test
   void twoSchedulesEnqueueOneTaskInEachPeriod(ConclaveClient first, ConclaveClient second) throws Exception {
     first.queues().create("ticks", QueueSettings.none());
-    List<Worker> schedules = Stream.of(first, second).map(client -> client.every(Duration.ofMillis(200), "ticks", Bytes.EMPTY, "tick")).toList();
+    List<Worker> schedules =
+        Stream.of(first, second).map(client -> client.every(Duration.ofMillis(200), "ticks", Bytes.EMPTY, "tick")).toList();
     BlockingQueue<String> names = new LinkedBlockingQueue<>();
     first.work("ticks", QueueOptions.defaults(), task -> names.add(task.name()));
     Set<String> seen = new HashSet<>();

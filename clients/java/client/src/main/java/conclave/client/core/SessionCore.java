@@ -191,7 +191,8 @@ public final class SessionCore {
 
   /** Handles the refusal of an operation or, if the sequence number is zero, of an open, attach or close. */
   public void onError(double now, long sequence, String reason, String message) {
-    if (reason.equals("UNKNOWN_OUTCOME") || reason.equals("NOT_ATTACHED") || (sequence == 0 && Operations.TRANSIENT_REASONS.contains(reason))) {
+    if (reason.equals("UNKNOWN_OUTCOME") || reason.equals("NOT_ATTACHED")
+        || (sequence == 0 && Operations.TRANSIENT_REASONS.contains(reason))) {
       attach(sequence != 0 ? now : now + RETRY_DELAY);
     } else if (sequence == 0 || isFinal(reason)) {
       end(State.EXPIRED, reason, message, reason.equals("SESSION_EXPIRED"));

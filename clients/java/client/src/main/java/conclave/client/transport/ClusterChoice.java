@@ -37,7 +37,8 @@ final class ClusterChoice {
   private static final double SKIP_FOR = 1;
 
   /** The status is zero if the endpoint could not be reached, and 404 if it is too old to know the question. */
-  private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters, String replacedLeader) {
+  private record Answer(Endpoint endpoint, int status, ClusterName name, boolean hasLeader, String voter, long voters,
+      String replacedLeader) {
     Answer(Endpoint endpoint, int status) {
       this(endpoint, status, null, false, "", 0, "");
     }
@@ -112,7 +113,8 @@ final class ClusterChoice {
     synchronized (this) {
       remember(answer);
       return lastAnswers.values().stream()
-          .filter(known -> isOfChosen(answer) && isOfChosen(known) && !known.voter().isEmpty() && known.voter().equals(answer.replacedLeader()))
+          .filter(known -> isOfChosen(answer) && isOfChosen(known) && !known.voter().isEmpty()
+              && known.voter().equals(answer.replacedLeader()))
           .map(Answer::endpoint)
           .toList();
     }

@@ -46,7 +46,8 @@ public final class Failover {
     // Concurrent calls fail together, and only the first of them counts.
     if (target.number() == number) {
       causes.put(target.endpoint(),
-          error instanceof RejectedException refusal ? new Cause(refusal.reason(), refusal.detail()) : new Cause("NO_SERVER", error.getMessage()));
+          error instanceof RejectedException refusal
+              ? new Cause(refusal.reason(), refusal.detail()) : new Cause("NO_SERVER", error.getMessage()));
       if (++failures == servers + 2L) {
         LOG.log(WARNING, "Conclave: " + trouble() + "; still trying");
       }

@@ -19,7 +19,9 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLHandshakeException;
 import javax.net.ssl.SSLParameters;
 
-/** Posts JSON over HTTP/1.1. It blocks, because the JDK's asynchronous calls complete on the common pool, which the application may fill. */
+/**
+ * Posts JSON over HTTP/1.1. It blocks, because the JDK's asynchronous calls complete on the common pool, which the application may fill.
+ */
 final class Http {
   /** The JDK's client with its idle connections. */
   private static final class Connections {

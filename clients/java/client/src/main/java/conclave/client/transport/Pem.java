@@ -37,7 +37,8 @@ public final class Pem {
         return SSLContext.getDefault();
       }
       SSLContext context = SSLContext.getInstance("TLS");
-      context.init(certificate == null ? null : identity(certificate, key == null ? certificate : key), ca == null ? null : trust(ca), null);
+      context.init(certificate == null ? null : identity(certificate, key == null ? certificate : key), ca == null
+          ? null : trust(ca), null);
       return context;
     } catch (GeneralSecurityException error) {
       throw new IllegalArgumentException("cannot set up TLS: " + error, error);
@@ -74,7 +75,8 @@ public final class Pem {
       factory.init(store, password);
       return factory.getKeyManagers();
     } catch (IOException | GeneralSecurityException error) {
-      throw new IllegalArgumentException("cannot load the certificate " + certificate + " with the key in " + keyFile + ": " + error, error);
+      throw new IllegalArgumentException("cannot load the certificate " + certificate + " with the key in " + keyFile + ": " + error,
+          error);
     }
   }
 

@@ -75,7 +75,8 @@ final class Response implements HttpResponse.BodySubscriber<Response>, AutoClose
         throw new NoAnswer("its response cannot be read: " + error.getMessage());
       }
       // Proxies, and the server's own HTTP layer, explain their errors in plain text.
-      return Message.of("message", "HTTP " + status + ": " + text.substring(0, Math.min(300, text.length())).strip().replaceAll("\\s+", " "));
+      return Message.of("message",
+          "HTTP " + status + ": " + text.substring(0, Math.min(300, text.length())).strip().replaceAll("\\s+", " "));
     }
   }
 

@@ -104,9 +104,11 @@ class VectorsTest {
         case "cancel" -> operations.cancel(now, calls.get(step.text("of")));
         case "release" -> calls.put(label, operations.release(calls.get(step.text("of"))));
         case "serve" ->
-            calls.put(label, operations.claim(kind, Message.of("pool", name), new ClaimName(name + ".workers", step.text("member")), deadline));
+            calls.put(label,
+                operations.claim(kind, Message.of("pool", name), new ClaimName(name + ".workers", step.text("member")), deadline));
         case "acquire", "campaign", "join" ->
-            calls.put(label, operations.claim(kind, Message.of("try", step.flag("try")), new ClaimName(name, step.text("member")), deadline));
+            calls.put(label,
+                operations.claim(kind, Message.of("try", step.flag("try")), new ClaimName(name, step.text("member")), deadline));
         default -> calls.put(label, operations.submit(kind, new Message()));
       }
       if (step.has("token")) {
@@ -159,7 +161,8 @@ class VectorsTest {
       }
       boolean isSafe = core.state() == SessionCore.State.SAFE;
       List<String> holds =
-          calls.entrySet().stream().filter(each -> isSafe && each.getValue().isHeld()).map(each -> each.getKey() + " " + each.getValue().token()).toList();
+          calls.entrySet().stream().filter(each -> isSafe && each.getValue().isHeld())
+              .map(each -> each.getKey() + " " + each.getValue().token()).toList();
       return Message.of("sends", sent, "sends_count", (long) sent.size(), "told", told, "state", words(core.state()),
           "safe_until", Math.round(core.safeUntil() * 1000), "holds", holds, "items", items.stream().sorted().toList(),
           "owns", isSafe ? describe(running, "") : List.of(), "session_ids", core.id(), "needs_server", core.needsServer());

@@ -13,7 +13,8 @@ import org.junit.jupiter.api.Test;
 class RefusalsTest {
   @Test
   void aClosedNamespaceIsADenial() throws NoAnswer {
-    Message error = Message.of("code", 7, "message", "NAMESPACE_CLOSED: it has moved", "details", List.of(Message.of("reason", "NAMESPACE_CLOSED")));
+    Message error =
+        Message.of("code", 7, "message", "NAMESPACE_CLOSED: it has moved", "details", List.of(Message.of("reason", "NAMESPACE_CLOSED")));
     RejectedException refusal = Refusals.read(Cluster.TXN_PATH, 200, Message.of("error", error.set("http_code", 403)));
     assertEquals("it has moved (NAMESPACE_CLOSED)", refusal.getMessage());
     assertTrue(Refusals.isDenial(refusal));

@@ -21,7 +21,8 @@ class JsonTest {
 
   @Test
   void readsTheFormsOfProtobuf() {
-    Message read = Json.parse(" { \"big\": \"9007199254740993\", \"rate\": 1e-2, \"none\": null, \"name\": \"\\u003c\\ud83d\\ude00\\/\" }\n");
+    Message read =
+        Json.parse(" { \"big\": \"9007199254740993\", \"rate\": 1e-2, \"none\": null, \"name\": \"\\u003c\\ud83d\\ude00\\/\" }\n");
     assertEquals(9007199254740993L, read.number("big"));
     assertEquals("0.01", read.text("rate"));
     assertEquals("<😀/", read.text("name"));
