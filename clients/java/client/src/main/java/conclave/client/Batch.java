@@ -108,8 +108,7 @@ public final class Batch {
   private static List<Enqueued> resultsOf(List<Message> listed, Message answer) {
     List<String> results = answer.list("results", String.class);
     return IntStream.range(0, listed.size())
-        .mapToObj(i -> new Enqueued(listed.get(i).text("task"), results.isEmpty()
-            ? Enqueued.Result.ENQUEUED : Enqueued.Result.valueOf(results.get(i))))
+        .mapToObj(i -> new Enqueued(listed.get(i).text("task"), Enqueued.Result.valueOf(results.isEmpty() ? "ENQUEUED" : results.get(i))))
         .toList();
   }
 }

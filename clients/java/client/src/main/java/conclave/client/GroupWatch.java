@@ -60,9 +60,7 @@ public final class GroupWatch implements AutoCloseable {
   }
 
   private Optional<View> next(double deadline) throws InterruptedException {
-    boolean isInTime = changed.await(
-        () -> isClosed || failure != null
-            || (newest != null && (lastTaken == null || !newest.members().equals(lastTaken.members()))), deadline);
+    boolean isInTime = changed.await(() -> isClosed || failure != null || hasNews(), deadline);
     return engine.monitor.get(() -> {
       if (isClosed || !isInTime) {
         return Optional.empty();
@@ -73,6 +71,10 @@ public final class GroupWatch implements AutoCloseable {
       lastTaken = newest;
       return Optional.of(newest);
     });
+  }
+
+  private boolean hasNews() {
+    return newest != null && (lastTaken == null || !newest.members().equals(lastTaken.members()));
   }
 
   /** Ends the watch. Any thread may call it. */

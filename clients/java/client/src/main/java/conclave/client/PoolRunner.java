@@ -23,8 +23,8 @@ final class PoolRunner extends JobRunner<Item> {
     super(engine, "serve '" + pool + "'", options.common, Clock.NEVER, work);
     this.pool = Checks.name(pool);
     serve = Message.of(
-        "pool", pool, "worker", name, "address", options.address.toArray(), "capacity", options.common.capacity(), "weight",
-        options.weight);
+        "pool", pool, "worker", name, "address", options.address.toArray(),
+        "capacity", options.common.capacity(), "weight", options.weight);
   }
 
   @Override

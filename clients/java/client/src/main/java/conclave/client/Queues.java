@@ -162,7 +162,6 @@ public final class Queues {
   private static Description queueOf(Message queue) {
     Optional<TaskDescription> longest = queue.has("longest") ? Optional.of(taskOf(queue.message("longest"), false)) : Optional.empty();
     return new Description(queue.text("name"), queue.number("waiting"), queue.number("running"), queue.number("later"),
-        queue.number("dead"),
-        queue.number("workers"), duration(queue, "oldest_ms"), longest, new QueueSettings(queue.message("settings")));
+        queue.number("dead"), queue.number("workers"), duration(queue, "oldest_ms"), longest, new QueueSettings(queue.message("settings")));
   }
 }

@@ -91,8 +91,8 @@ final class Session {
         if (operations.abandon(operation)) {
           advance();
         } else if (!result.isDone() && now() >= giveUpAt) {
-          throw new UnknownOutcomeException("TIMED_OUT", operation.lastRefusal().isEmpty()
-              ? link.failover.trouble() : operation.lastRefusal());
+          String why = operation.lastRefusal().isEmpty() ? link.failover.trouble() : operation.lastRefusal();
+          throw new UnknownOutcomeException("TIMED_OUT", why);
         }
       });
     } while (!Threads.awaitUninterruptibly(result, now() + RETRY_DELAY / 20));

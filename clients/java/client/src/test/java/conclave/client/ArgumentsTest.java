@@ -22,8 +22,8 @@ class ArgumentsTest {
 
   @Test
   void aBadVariableIsNamed() {
-    Map.of("CONCLAVE_USER", "CONCLAVE_PASSWORD", "CONCLAVE_KEY", "CONCLAVE_CERT", "CONCLAVE_CLUSTER_ID", "hexadecimal", "CONCLAVE_CACERT",
-        "nothing")
+    Map.of("CONCLAVE_USER", "CONCLAVE_PASSWORD", "CONCLAVE_KEY", "CONCLAVE_CERT",
+            "CONCLAVE_CLUSTER_ID", "hexadecimal", "CONCLAVE_CACERT", "nothing")
         .forEach((variable, hint) -> {
           ClientBuilder builder = ConclaveClient.builder().environment(Map.of(variable, "nothing"));
           assertTrue(assertThrows(IllegalArgumentException.class, builder::build).getMessage().contains(hint), variable);

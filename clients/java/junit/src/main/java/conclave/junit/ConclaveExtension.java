@@ -21,8 +21,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  * </pre>
  *
  * <p>In a static field, or with {@code ExtendWith} on a class, one cluster serves the class. In an instance field each test has its own.
- * The
- * program is CONCLAVE_BINARY, or else {@code conclave} on the PATH. The servers also end if the JVM is killed.
+ * The program is CONCLAVE_BINARY, or else {@code conclave} on the PATH. The servers also end if the JVM is killed.
  */
 public final class ConclaveExtension
     implements BeforeAllCallback, AfterAllCallback, BeforeEachCallback, AfterEachCallback, ParameterResolver {

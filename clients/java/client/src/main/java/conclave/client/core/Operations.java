@@ -353,8 +353,8 @@ public final class Operations {
       } else if (operation.name == null && operation.attemptsInDoubt > 0) {
         report(new Ended(operation, Outcome.OUTCOME_UNKNOWN, reason, message));
       } else {
-        report(new Ended(operation, operation.sequence != 0 || operation.target != null
-            ? Outcome.LOST : Outcome.NOT_APPLIED, reason, message));
+        boolean hasBegun = operation.sequence != 0 || operation.target != null;
+        report(new Ended(operation, hasBegun ? Outcome.LOST : Outcome.NOT_APPLIED, reason, message));
       }
     }
     claims.clear();

@@ -37,8 +37,8 @@ public final class Pem {
         return SSLContext.getDefault();
       }
       SSLContext context = SSLContext.getInstance("TLS");
-      context.init(certificate == null ? null : identity(certificate, key == null ? certificate : key), ca == null
-          ? null : trust(ca), null);
+      KeyManager[] keys = certificate == null ? null : identity(certificate, key == null ? certificate : key);
+      context.init(keys, ca == null ? null : trust(ca), null);
       return context;
     } catch (GeneralSecurityException error) {
       throw new IllegalArgumentException("cannot set up TLS: " + error, error);
