@@ -11,7 +11,7 @@ import pytest
 from support import eventually, raises
 
 import conclave
-from conclave._cluster import _error_of
+from conclave._cluster import Cluster, _error_of
 from conclave._http import Connection, NoAnswer
 from conclave._options import Endpoint, read_options
 
@@ -145,3 +145,11 @@ def test_damaged_responses_are_no_answer_or_a_refusal():
     asyncio.run(fuzz())
     for foreign in ({"details": "text"}, {"details": [1]}, {"error": {"http_code": "x"}}, {"message": None}):
         assert isinstance(_error_of("/", 502, foreign), NoAnswer)
+
+
+@pytest.mark.parametrize("reason", ["PERMISSION_DENIED", "NAMESPACE_CLOSED"])
+def test_a_denial_leads_to_a_login_only_if_the_call_had_no_token(reason):
+    denial = _error_of("/v3/kv/txn", 403, {"code": 7, "message": f"{reason}: no", "details": [{"reason": reason}]})
+    cluster = Cluster(read_options("127.0.0.1", {"user": "app", "password": "secret"}))
+    assert isinstance(denial, conclave.Rejected) and denial.reason == reason
+    assert cluster._should_log_in_again("", denial) and not cluster._should_log_in_again("token", denial)
