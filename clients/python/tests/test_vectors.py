@@ -125,3 +125,13 @@ def test_vector(vector):
         expected = {"told": [], "items": []} | {name: value for name, value in step.items() if name not in INPUTS}
         observed = player.observe()
         assert {name: observed[name] for name in expected} == expected, step
+
+
+def test_a_try_waits_for_an_unanswered_cancel_and_then_asks_the_server():
+    operations = SessionCore(10, itertools.count(1).__next__).operations
+    abandoned = operations.claim("acquire", {}, ("lock", ""))
+    operations.take_requests(0)
+    operations.cancel(0, abandoned)
+    assert operations.claim("acquire", {"try": True}, ("lock", "")).stage is Stage.BLOCKED
+    operations.on_answer(operations.take_requests(0)[0].sequence, {})
+    assert [request.kind for request in operations.take_requests(0)] == ["acquire"]

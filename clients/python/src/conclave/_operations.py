@@ -135,7 +135,8 @@ class Operations:
         """Starts an acquire, campaign, join or serve."""
         others = self._claims.get(name)
         operation = Operation(kind, body, Stage.BLOCKED) if others else self.submit(kind, body)
-        if others and body.get("try"):
+        # A claim that is only waiting for its release or cancel to be answered says nothing about whether the lock is free.
+        if others and body.get("try") and others[-1].stage is not Stage.WITHDRAWING:
             self._finish(operation, "rejected", "WOULD_BLOCK", "this client already holds or waits for the lock")
         elif others and name[1] and others[-1].stage is not Stage.WITHDRAWING:
             self._finish(operation, "rejected", "ALREADY_MEMBER", "this client has already joined under that name")

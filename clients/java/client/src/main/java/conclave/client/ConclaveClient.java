@@ -282,8 +282,8 @@ public final class ConclaveClient implements AutoCloseable {
   @Override
   public void close() {
     engine.close();
-    if (!Interrupter.isThisThreadAtWork()) {
-      Threads.awaitUninterruptibly(engine.finished, Clock.now() + engine.settings.timeout());
+    if (!Interrupter.isThisThreadAtWork() && !Threads.awaitUninterruptibly(engine.finished, Clock.now() + engine.settings.timeout())) {
+      engine.warnOfWorkLeft();
     }
   }
 }

@@ -165,6 +165,15 @@ final class Engine {
     });
   }
 
+  void warnOfWorkLeft() {
+    List<String> names =
+        monitor.get(() -> liveSessions.stream().flatMap(each -> each.grants.values().stream()).map(grant -> grant.name).toList());
+    if (!names.isEmpty()) {
+      Threads.LOG.log(System.Logger.Level.WARNING,
+          "Conclave: the client is closed, but keeps " + names + " until the work has ended and each Held is closed, or the process ends");
+    }
+  }
+
   private void shutDownIfIdle() {
     if (isClosed && activities.isEmpty() && !isShuttingDown) {
       isShuttingDown = true;

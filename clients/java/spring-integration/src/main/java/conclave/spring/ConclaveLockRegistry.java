@@ -129,7 +129,13 @@ public final class ConclaveLockRegistry implements LockRegistry {
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-      return registry.acquire(name, LockOptions.defaults().waitAtMost(Duration.ofNanos(Math.max(0, unit.toNanos(time)))));
+      // A free lock must be taken even if the time is shorter than a call to the cluster.
+      long begin = System.nanoTime();
+      if (registry.acquire(name, LockOptions.defaults().waitAtMost(Duration.ZERO))) {
+        return true;
+      }
+      long left = Math.max(0, unit.toNanos(time)) - (System.nanoTime() - begin);
+      return left > 0 && registry.acquire(name, LockOptions.defaults().waitAtMost(Duration.ofNanos(left)));
     }
 
     @Override

@@ -2,6 +2,7 @@ package conclave.tests;
 
 import static conclave.tests.Support.LONG;
 import static conclave.tests.Support.next;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
 import static java.util.concurrent.TimeUnit.SECONDS;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -101,6 +102,8 @@ class SpringIntegrationTest {
   void locksAreReentrantAndBelongToTheirThread(ConclaveClient client) throws Exception {
     ConclaveLockRegistry registry = new ConclaveLockRegistry(client, "spring/");
     Lock lock = registry.obtain(7);
+    assertTrue(lock.tryLock(1, NANOSECONDS));
+    lock.unlock();
     registry.executeLocked(7, () -> {
       long token = registry.held(7).token();
       assertEquals(token, registry.executeLocked(7, LONG, () -> registry.held(7).token()));

@@ -74,7 +74,8 @@ public final class Operations {
   public Operation claim(String kind, Message body, ClaimName name, double deadline) {
     Deque<Operation> others = claims.get(name);
     Operation operation = others == null ? submit(kind, body) : new Operation(kind, body);
-    if (others != null && body.flag("try")) {
+    // A claim that is only waiting for its release or cancel to be answered says nothing about whether the lock is free.
+    if (others != null && body.flag("try") && others.getLast().stage != Stage.WITHDRAWING) {
       finish(operation, Outcome.REJECTED, "WOULD_BLOCK", "this client already holds or waits for the lock");
     } else if (others != null && !name.member().isEmpty() && others.getLast().stage != Stage.WITHDRAWING) {
       finish(operation, Outcome.REJECTED, "ALREADY_MEMBER", "this client has already joined under that name");
