@@ -20,7 +20,8 @@ Duration LagMonitor::lag(Instant now) const {
     if (index > state_.applied()) break;
     current_at = at;
   }
-  return now - current_at;
+  // After a restart, nothing tells how old the state is.
+  return current_at == Instant{} ? Duration::max() : now - current_at;
 }
 
 Instant LagMonitor::next_deadline() const {

@@ -132,8 +132,11 @@ TEST_F(PlacementTest, AReplicaThatFallsBehindKnowsItsLagAndDelaysNobody) {
   EXPECT_EQ(group_.kind(put), "applied");
   group_.advance(30s);
   EXPECT_GE(group_.replica(4).lag(group_.now), 30s);
+  group_.crash(4);
+  group_.restart(4);
+  EXPECT_EQ(group_.replica(4).lag(group_.now), Duration::max()) << "a restart must not make it look current";
   group_.should_drop = {};
-  group_.advance(1s);
+  group_.advance(2s);
   EXPECT_LT(group_.replica(4).lag(group_.now), 1s);
   EXPECT_EQ(group_.count(4, "a"), 1);
 }

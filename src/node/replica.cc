@@ -46,7 +46,6 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
 
 void Replica::start(Instant now) {
   read_queue_.start(now);
-  lag_monitor_.start(now);
   driver_.step(now, raft::Start{});
   settings_.reload(now);
 }

@@ -349,8 +349,10 @@ std::string metrics_text(Context& context, const SessionsHost& sessions, Duratio
       replica.is_lagging(context.now()) ? 1 : 0);
   add("raft_is_replica", "gauge", "1 if this server serves clients but never votes.",
       replica.is_serving_replica(context.options().self) ? 1 : 0);
-  add("raft_lag_seconds", "gauge", "How long ago this server last had all that the leader had. Below 1 is current.",
-      std::chrono::duration<double>(replica.lag(context.now())).count());
+  const Duration lag = replica.lag(context.now());
+  add("raft_lag_seconds", "gauge",
+      "How long ago this server last had all that the leader had; +Inf if not since its start.",
+      lag == Duration::max() ? "+Inf" : fmt::format("{:.3f}", std::chrono::duration<double>(lag).count()));
   add("writes_pending", "gauge", "Writes that wait for a leader or for their commit.", replica.writes_pending());
   add("write_window_bytes", "gauge", "How many bytes of large writes may be in flight from this server.",
       replica.write_window_bytes(context.now()));

@@ -317,7 +317,11 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
     }
     return kOk;
   }
-  return report(endpoints.failure_of(answer));
+  Failure failure = endpoints.failure_of(answer);
+  if (answer.status.message.ends_with("request timed out"))
+    failure.hint =
+        fmt::format("{} did not take over. `conclave status` shows whether it is up.", name_of(targets.back()));
+  return report(failure);
 }
 
 int transfer(Endpoints& endpoints, const Arguments& arguments) {
@@ -330,6 +334,8 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
   if (!arguments.member.empty()) {
     const auto target = find(*members, arguments.member);
     if (!target) return report(target.error());
+    if (target->islearner())
+      return report({kNegativeResult, fmt::format("{} does not vote, so it cannot lead", name_of(*target)), ""});
     targets.push_back(*target);
   } else {
     for (const Member& member : members->members()) {

@@ -156,7 +156,8 @@ class Diagnosis {
                                   : std::string("was not heard yet");
     const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
     add_finding(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
-                inputs_.waits_for == StartupWait::kNothing
+                server.is_replica() ? "Start it again, or read its log. If it is lost for good: `conclave member rm`."
+                : inputs_.waits_for == StartupWait::kNothing
                     ? "Start it again, or read its log. If it is lost for good: `conclave member replace`."
                     : "Start it, with the same --join as the others.");
   }
