@@ -24,7 +24,8 @@ keyspace::Usage recount(const keyspace::Keyspace& keyspace, const keyspace::Name
     if (belongs && !entry.head->is_tombstone()) usage.add(keyspace::Usage::of_key(key, entry.head->value().size()));
   }
   for (const auto& [key, record] : keyspace.tables().records()) {
-    if (key.starts_with("namespace/") || key.starts_with("auth/")) continue;
+    // The timer of a lock delay is named after a lease, and belongs to no namespace.
+    if (key.starts_with("namespace/") || key.starts_with("auth/") || key.starts_with("timer/lock/")) continue;
     if (key.starts_with(keyspace::owner_record_prefix(space.id)) || mentions_prefix(key, space.prefix))
       usage.add(keyspace::Usage::of_record(key, record.value.size()));
   }

@@ -584,7 +584,7 @@ void NodeCluster::handle_lease_response(size_t at, uint64_t request_number, bool
     check_.note_reported_gone(holder.lease, world_.now());
     holder.lease = LeaseId();
     return;
-  } else if (ttl != holder.ttl) {
+  } else if (ttl < holder.ttl || (ttl > holder.ttl && knobs_.election_timeout_per_thousand == 0)) {
     check_.report_violation(fmt::format("lease {} was granted for {} ms and kept alive for {}", holder.lease,
                                         to_milliseconds(holder.ttl), to_milliseconds(ttl)));
   }

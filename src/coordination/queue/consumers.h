@@ -21,7 +21,7 @@ namespace conclave::coordination {
 class Consumers {
  public:
   struct Consumer {
-    ConsumerRecord record{.capacity = 0};  // the capacity is zero while the consumer has no record
+    ConsumerRecord record{.capacity = 0};       // the capacity is zero while the consumer has no record
     std::vector<std::string> forbidden_queues;  // those that it asks for without permission; not in `record`
     LogIndex record_written_at;
     uint32_t tasks = 0;                   // including those that the command in flight assigns
