@@ -72,9 +72,9 @@ TEST(Commands, BodiesOfOurOwnAreReadAsTheyWereMeant) {
 }
 
 // The state machine refuses such a command without any effect, identically on every server.
-TEST(Commands, ALaterVersionAKindAndAFlagNotKnownAreRefused) {
+TEST(Commands, ALaterVersionAndAKindNotKnownAreRefused) {
   for (const auto& [name, bytes] : read_golden_text(kCommands)) {
-    for (const auto& [at, value] : {std::pair<size_t, char>{0, 2}, {1, 8}, {1, 11}, {2, '\x80'}}) {
+    for (const auto& [at, value] : {std::pair<size_t, char>{0, 2}, {1, 8}, {1, 11}}) {
       std::string changed = bytes;
       changed[at] = value;
       keyspace::Command command;

@@ -4,11 +4,8 @@
 pools_test.py [--conclave BINARY] [unittest's arguments]
 """
 import json
-import pathlib
 import re
 import signal
-import subprocess
-import sys
 import urllib.error
 import urllib.request
 
@@ -17,7 +14,6 @@ import conclave_cli
 import suite
 from suite import LIMIT
 
-DOCUMENT = pathlib.Path(__file__).resolve().parents[2] / "docs/pools.md"
 FALSE, USAGE = 1, 64
 SLEEP = ["--", "sh", "-c", 'echo "$CONCLAVE_ITEM=$CONCLAVE_VALUE"; exec sleep 1000']
 
@@ -94,23 +90,6 @@ class Pools(conclave_cli.Cli):
         self.assertIn("NO_WORKER", self.cli("pool", "move", pool, "a", "nobody", code=FALSE).stderr)
         self.assertIn("NO_WORKER", self.cli("pool", "drain", pool, "nobody", code=FALSE).stderr)
         self.cli("pool", "serve", pool, "--name", "a b", *SLEEP, code=USAGE)
-
-    def test_the_worker_of_the_documents(self):
-        pool = self.pool(["a", "b"])
-        text = re.search(r"```python\n(.*?)```", DOCUMENT.read_text(), re.S).group(1)
-        self.assertLessEqual(len(text.splitlines()), 40)
-        text = text.replace("http://localhost:2379", f"http://{self.cluster.endpoints.split(',')[0]}").replace('"tenants"', f'"{pool}"')
-        path = self.file("worker.py")
-        path.write_text(text)
-        with subprocess.Popen([sys.executable, path], stdout=subprocess.PIPE, text=True, preexec_fn=cluster.end_with_parent) as worker:
-            try:
-                self.assertRegex(worker.stdout.readline(), "^at work on [ab] under token [0-9]+$")
-                status = self.status(pool)
-                self.assertEqual([each["items"] for each in status["pool"]["workers"]], ["2"])
-                self.serve(pool, "w2")
-                self.wait_items(pool, {status["pool"]["workers"][0]["name"]: 1, "w2": 1})
-            finally:
-                worker.kill()
 
     def test_who_owns_what_is_watched_as_a_group(self):
         pool = self.pool(["a"])

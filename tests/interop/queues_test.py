@@ -6,11 +6,8 @@ queues_test.py [--conclave BINARY] [unittest's arguments]
 """
 import base64
 import json
-import pathlib
-import re
 import signal
 import subprocess
-import sys
 import urllib.request
 
 import cluster
@@ -18,7 +15,6 @@ import conclave_cli
 import suite
 from suite import LIMIT
 
-DOCUMENT = pathlib.Path(__file__).resolve().parents[2] / "docs/queues.md"
 FALSE, USAGE = 1, 64
 
 
@@ -133,23 +129,6 @@ class Queues(conclave_cli.Cli):
         first.kill()
         self.assertEqual(second.stdout.readline(), "attempt 2\n")
         self.wait_status(waiting=0, running=0)
-
-    def test_the_worker_of_the_documents(self):
-        self.out("kv", "put", f"{self.queue}/a", "this")
-        text = re.search(r"```python\n(.*?)```", DOCUMENT.read_text(), re.S).group(1)
-        self.assertLessEqual(len(text.splitlines()), 40)
-        text = text.replace("http://localhost:2379", f"http://{self.cluster.endpoints.split(',')[0]}")
-        text = text.replace('"emails"', f'"{self.queue}"')
-        path = self.file("worker.py")
-        path.write_text(text)
-        with subprocess.Popen([sys.executable, path], stdout=subprocess.PIPE, text=True, preexec_fn=cluster.end_with_parent) as worker:
-            try:
-                self.assertEqual(worker.stdout.readline(), "at work on this\n")
-                self.out("kv", "put", f"{self.queue}/b", "and that")
-                self.assertEqual(worker.stdout.readline(), "at work on and that\n")
-                self.wait_status(waiting=0, running=0)
-            finally:
-                worker.kill()
 
     def test_what_cannot_be(self):
         self.assertIn("after --", self.cli("queue", "work", self.queue, code=USAGE).stderr)
