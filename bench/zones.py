@@ -31,7 +31,8 @@ def measure_latency(options: argparse.Namespace) -> None:
 
         def p50_ms(*arguments: str) -> float:
             # On the leader's machine, so that the client's own way does not count.
-            out = network.run("bench", "kv", *arguments, "--clients", "1", "--connections", "1", "--for", "2s", "--json", at=["n1"], machine="n1")
+            out = network.run("bench", "kv", *arguments, "--clients", "1", "--connections", "1", "--for", "2s", "--json",
+                              at=["n1"], machine="n1")
             return float(json.loads(out.splitlines()[-1])["p50_ms"])
 
         def sync_ms() -> float:
@@ -73,7 +74,8 @@ def leader_cost(options: argparse.Namespace, kind: str, on_replicas: bool) -> fl
         replicas = [add_replica(servers, name) for name in ("r1", "r2")]
         hosts = replicas if on_replicas else [leader]
         command = ([options.conclave, "bench", "watch", "--watchers", str(CROWD), "--for", "1h"] if kind == "watchers" else
-                   [pathlib.Path(options.conclave).parent / "bench_sessions", "--streams", "1000", "--sessions", str(CROWD // 1000), "--ttl", "10"])
+                   [pathlib.Path(options.conclave).parent / "bench_sessions", "--streams", "1000",
+                    "--sessions", str(CROWD // 1000), "--ttl", "10"])
         with subprocess.Popen([*command, "--endpoints", ",".join(host.endpoint for host in hosts)], stdout=subprocess.DEVNULL) as crowd:
             try:
                 cluster.wait_until("the crowd is there", lambda: metric(leader, "revision") > 3 if kind == "watchers" else

@@ -50,7 +50,6 @@ void Raft::on(const WillingToLead& input) {
 void Raft::on(const ElectionTimeoutSetting& input) {
   const Duration timeout = input.timeout > Duration::zero() ? input.timeout : default_election_timeout_;
   if (std::exchange(leader_timeout_, timeout) == timeout) return;
-  REACHED(election_timeout_changed);
   // Only the wait for the leader gets shorter. Transfers, reads and snapshots take as long as they did.
   context_.options.election_timeout = std::max(timeout, default_election_timeout_);
   context_.options.heartbeat_interval =

@@ -144,7 +144,8 @@ def check_kind(options, kind, is_limited):
                 rounds.append((control, work_of_b(servers, follower, options.seconds)))
         require(not listed_by_root(servers)["b"]["last_refusal"], "a limit has refused B")
         require(all(holder.poll() is None for holder in holders), "B lost a lock")
-        print(f"{kind:9} {' '.join(limits) if is_limited else 'no limits':40} B's p99 {statistics.median(each for _, each in rounds):.1f} ms,"
+        print(f"{kind:9} {' '.join(limits) if is_limited else 'no limits':40}"
+              f" B's p99 {statistics.median(each for _, each in rounds):.1f} ms,"
               f" {statistics.median(loaded / control for control, loaded in rounds):.1f} times the control's", flush=True)
 
 
@@ -154,7 +155,8 @@ def check_history(options):
         revision = int(Connection(servers.servers[0], "b").call("/v3/kv/put", {"key": encode("b/key")})["header"]["revision"])
         with worst_of_a(servers, ["kv", "--clients", "256", "--keys", "100", "--value-bytes", "10000"]):
             time.sleep(HISTORY_SECONDS)
-            watch = Connection(servers.servers[0], "b").send("/v3/watch", {"create_request": {"key": encode("b/key"), "start_revision": revision}})
+            request = {"create_request": {"key": encode("b/key"), "start_revision": revision}}
+            watch = Connection(servers.servers[0], "b").send("/v3/watch", request)
             results = [json.loads(watch.readline())["result"] for _ in range(2)]
         require(results[1].get("events"), f"B's watch could not resume: {results}")
         print(f"history   B's watch resumed {int(results[0]['header']['revision']) - revision} revisions later", flush=True)
@@ -163,7 +165,8 @@ def check_history(options):
 def check_many(options):
     def cpu_per_put(servers):
         before = servers.cpu_seconds(), metric(servers.servers[0], "revision")
-        with servers.bench(["kv", "--clients", "256", "--connections", "8", "--keys", "10000", "--prefix", "team500/"], options.seconds) as bench:
+        puts = ["kv", "--clients", "256", "--connections", "8", "--keys", "10000", "--prefix", "team500/"]
+        with servers.bench(puts, options.seconds) as bench:
             result_of(bench, options.seconds)
         return (servers.cpu_seconds() - before[0]) / (metric(servers.servers[0], "revision") - before[1])
 
@@ -178,7 +181,8 @@ def check_many(options):
         connection = Connection(many.servers[0])
         for number in range(1000):
             limits = {"stored_bytes": 1 << 30, "written_bytes_per_second": 1 << 30, "sessions": 1000}
-            require("name" in connection.call("/v1/namespace/create", {"name": f"team{number}", "limits": limits}), "no namespace was created")
+            created = connection.call("/v1/namespace/create", {"name": f"team{number}", "limits": limits})
+            require("name" in created, f"no namespace was created: {created}")
         ratios = [cpu_per_put(many) / cpu_per_put(none) for _ in range(options.rounds)]
         print(f"many      a put costs {statistics.median(ratios):.3f} times the CPU (from {min(ratios):.3f} to {max(ratios):.3f});"
               f" a scrape takes {1000 * statistics.median(scrape_seconds(many.servers[0]) for _ in range(9)):.0f} ms", flush=True)

@@ -63,7 +63,7 @@ class Regions(machines.Network):
         return json.loads(self.run("status", "-o", "json"))["cluster"]
 
     def leader(self):
-        return cluster.wait_until("a leader", lambda: next((each["name"] for each in self.view()["servers"] if each["role"] == "leader"), None))
+        return cluster.wait_until("a leader", lambda: [each["name"] for each in self.view()["servers"] if each["role"] == "leader"])[0]
 
     def add_standby(self):
         added = json.loads(self.run("member", "add", f"far={address('far')}:2380", "--replica", "--zone", "west", "-o", "json"))
