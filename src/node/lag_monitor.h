@@ -15,9 +15,9 @@ class LagMonitor {
  public:
   LagMonitor(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
 
-  void start(Instant now) { current_at_ = now; }
   [[nodiscard]] bool is_lagging(Instant now) const;
-  // Returns the age of the newest announcement that this server has applied. It keeps growing without a leader.
+  // Returns the age of the newest announcement that this server has applied. It keeps growing without a leader, and
+  // is Duration::max() until the first one after a start.
   [[nodiscard]] Duration lag(Instant now) const;
   [[nodiscard]] Instant next_deadline() const;
   // Broadcasts the leader's applied index. It uses the consensus lane so that it overtakes queued bulk data.
