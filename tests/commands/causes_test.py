@@ -5,6 +5,8 @@ by itself and name the cause.
 causes_test.py [--conclave BINARY] [unittest's arguments], with EACH_CALL naming the program client_each_call
 """
 import concurrent.futures
+import contextlib
+import http.client
 import logging
 import os
 import re
@@ -72,6 +74,16 @@ def reason_of(call):
     except conclave.Error as error:
         return error.reason
     return "OK"
+
+
+def wait_until_cut_off(server):
+    """A server first waits a few election timeouts for a new leader. The Python client asks it not to, so it cannot tell."""
+    def is_refused_at_once():
+        with contextlib.closing(http.client.HTTPConnection(server.endpoint, timeout=1)) as connection, contextlib.suppress(TimeoutError):
+            connection.request("POST", "/v1/queue/list", "{}")
+            return connection.getresponse().status == 503
+        return False
+    wait_until("the server refuses at once", is_refused_at_once)
 
 
 class Causes(shell.Shell):
@@ -143,7 +155,7 @@ class Causes(shell.Shell):
         for server in servers.servers[1:]:
             server.kill()
         self.environment["CONCLAVE_ENDPOINTS"] = servers.servers[0].endpoint
-        # A server first waits a few election timeouts for a new leader.
+        wait_until_cut_off(servers.servers[0])
         with conclave.connect(servers.servers[0].endpoint, timeout=0.5) as client:
             wait_until("the server refuses", lambda: reason_of(client.list_queues) == "NO_QUORUM")
         # A snapshot needs no quorum.
@@ -158,6 +170,7 @@ class Causes(shell.Shell):
         for server in servers.servers[1:]:
             server.kill()
         endpoint = self.environment["CONCLAVE_ENDPOINTS"] = servers.servers[0].endpoint
+        wait_until_cut_off(servers.servers[0])
         with conclave.connect(endpoint, timeout=1, user="root", password=PASSWORD) as client:
             wait_until("a login is refused for the lost quorum", lambda: reason_of(client.list_queues) == "NO_QUORUM")
         self.expect_verbs(["status"], (UNAVAILABLE,), "quorum|no leader|majority")
