@@ -182,7 +182,7 @@ class ListNamespacesCall final : public UnaryCall {
       for (const auto& [name, space] : namespaces.all()) add(&space);
       add(nullptr);
     } else if (const Namespace* const space = namespaces.named(request_.name()); !may_see(space)) {
-      // What is hidden must not be reported as absent.
+      // A hidden namespace must not be reported as absent.
       return deny(access::Check(check).require_root());
     } else if (space == nullptr && request_.name() != keyspace::kDefaultNamespaceName) {
       return finish(status_of(no_such_namespace(request_.name())));
