@@ -164,9 +164,9 @@ inline constexpr char kPoolDiffers[] = "POOL_DIFFERS";
 inline constexpr char kQueueDiffers[] = "QUEUE_DIFFERS";
 // The queue has reached its limit of tasks.
 inline constexpr char kQueueFull[] = "QUEUE_FULL";
-// The cluster has reached its limit of pools.
+// The namespace has reached its limit of pools.
 inline constexpr char kTooManyPools[] = "TOO_MANY_POOLS";
-// The cluster has reached its limit of queues.
+// The namespace has reached its limit of queues.
 inline constexpr char kTooManyQueues[] = "TOO_MANY_QUEUES";
 
 }  // namespace conclave::client::reason
