@@ -27,6 +27,7 @@ BASELINE = "207e9a1"
 CLANG = "clang++-19"
 CLANG_FORMAT = "clang-format-19"
 CLANG_TIDY = "clang-tidy-19"
+BATCH_FILES_MAX = 32
 SUFFIXES = (".cc", ".h")
 INCLUDE = re.compile(rb'^[ \t]*#[ \t]*include[ \t]*["<]([^">\n]+)[">].*\n?', re.MULTILINE)
 FINDING = re.compile(r"^(.+?):\d+:\d+: (?:warning|error): ", re.MULTILINE)
@@ -40,6 +41,23 @@ class CannotRun(Exception):
 class CompileCommand:
     directory: pathlib.Path
     flags: list[str]
+
+
+@dataclasses.dataclass(frozen=True)
+class Batch:
+    """Files that are checked as one source. Most of clang-tidy's time goes to the headers of libraries, which they share."""
+    files: list[pathlib.Path]
+    command: CompileCommand
+
+
+@dataclasses.dataclass(frozen=True)
+class Verdict:
+    findings: str = ""
+    failed: frozenset[pathlib.Path] = frozenset()
+    cached: int = 0
+
+    def __add__(self, other: "Verdict") -> "Verdict":
+        return Verdict(self.findings + other.findings, self.failed | other.failed, self.cached + other.cached)
 
 
 def run(command: list[str], directory: pathlib.Path) -> subprocess.CompletedProcess[str]:
@@ -129,7 +147,7 @@ def flags_for_clang(words: list[str], source: str) -> list[str]:
             header = next(rest)
             if not os.path.basename(header).startswith("cmake_pch."):
                 flags += [word, header]
-        elif word not in ("-c", source) and not word.startswith(("-W", "--param=", "-fpch-", "-fno-pch-")):
+        elif word not in ("-c", source) and not word.startswith(("-W", "-O", "--param=", "-fpch-", "-fno-pch-")):
             flags.append(word)
     return flags
 
@@ -143,7 +161,7 @@ def read_compile_commands(root: pathlib.Path, build: pathlib.Path) -> dict[pathl
         directory = pathlib.Path(entry["directory"])
         flags = flags_for_clang(shlex.split(entry["command"]), entry["file"])
         source = (directory / entry["file"]).resolve()
-        # The files of a batch (cmake/batches.cmake) are checked one by one, with its flags.
+        # The files that the build compiles together (cmake/batches.cmake) get the flags of their batch.
         is_batch = re.search(r"_batch\d+\.cc$", source.name) and source.is_file()
         for file in [root / name.decode() for name in INCLUDE.findall(source.read_bytes())] if is_batch else [source]:
             commands[file] = CompileCommand(directory, flags)
@@ -159,54 +177,72 @@ def command_for_header(header: pathlib.Path, commands: dict[pathlib.Path, Compil
     return commands[max(sorted(commands), key=closeness)]
 
 
+def make_batches(files: list[pathlib.Path], commands: dict[pathlib.Path, CompileCommand]) -> list[Batch]:
+    """Groups the files that have the same flags. They must all be headers or have a compile command."""
+    groups: dict[tuple[str, ...], Batch] = {}
+    for file in files:
+        command = command_for_header(file, commands) if file.suffix == ".h" else commands[file]
+        groups.setdefault(tuple(command.flags), Batch([], command)).files.append(file)
+    return [Batch(group.files[first:first + BATCH_FILES_MAX], group.command)
+            for group in groups.values() for first in range(0, len(group.files), BATCH_FILES_MAX)]
+
+
 class Tidy:
-    """Runs clang-tidy on one file at a time, and counts only the findings in `files`."""
+    """Runs clang-tidy on one batch at a time, and counts only the findings in `files`."""
 
     def __init__(self, root: pathlib.Path, build: pathlib.Path, files: list[pathlib.Path]) -> None:
         self.root = root
         self.build = build
         self.files = set(files)
-        self.commands = read_compile_commands(root, build)
         self.version = run([CLANG_TIDY, "--version"], root).stdout
         cache_home = os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache"
         self.cache = pathlib.Path(cache_home, "conclave/lint")
 
-    def check(self, file: pathlib.Path) -> tuple[str, bool]:
-        """Returns the findings, and whether the result came from the cache."""
-        command = command_for_header(file, self.commands) if file.suffix == ".h" else self.commands.get(file)
-        if command is None:
-            return f"{file}: is in no compile command of {self.build}; add it to a CMake target\n", False
-        flags = [*command.flags, "-x", "c++-header" if file.suffix == ".h" else "c++"]
-        listed = run([CLANG, *flags, "-M", "-MT", "inputs", str(file)], command.directory)
-        if listed.returncode != 0:
-            return f"{file}: cannot be preprocessed; has the build made the generated headers?\n{listed.stderr}", False
-        inputs = [(command.directory / name).resolve() for name in shlex.split(listed.stdout.replace("\\\n", " "))[1:]]
-        key = self.cache_key(file, flags, inputs)
-        if (self.cache / key).exists():
-            return "", True
-        findings = self.findings(file, flags, command.directory)
+    def check(self, batch: Batch) -> Verdict:
+        # The source is inside the checkout, so that clang-tidy finds its configuration.
+        with tempfile.TemporaryDirectory(prefix=".lint-", dir=self.root) as folder:
+            source = pathlib.Path(folder, "batch.cxx")
+            source.write_text("".join(f'#include "{file}"\n' for file in batch.files))
+            listed = run([CLANG, *batch.command.flags, "-M", "-MT", "inputs", str(source)], batch.command.directory)
+            if listed.returncode != 0:
+                return self.split(batch, f"cannot be preprocessed; has the build made the generated headers?\n{listed.stderr}")
+            names = shlex.split(listed.stdout.replace("\\\n", " "))[2:]
+            inputs = [(batch.command.directory / name).resolve() for name in names]
+            key = self.cache_key(batch, inputs)
+            if (self.cache / key).exists():
+                return Verdict(cached=len(batch.files))
+            verdict = self.run_tidy(batch, source)
         # If somebody saved a file in the meantime, the result may not belong to the key.
-        if not findings and key == self.cache_key(file, flags, inputs):
+        if not verdict.failed and key == self.cache_key(batch, inputs):
             self.remember(key)
-        return findings, False
+        return verdict
 
-    def findings(self, file: pathlib.Path, flags: list[str], directory: pathlib.Path) -> str:
-        # With findings as mere warnings, a failure means that the file does not compile or that clang-tidy crashed.
-        done = run([CLANG_TIDY, "--quiet", "--header-filter=.*", "--warnings-as-errors=-*", str(file), "--", *flags],
-                   directory)
+    def split(self, batch: Batch, error: str) -> Verdict:
+        """Checks the halves of a batch that does not compile, perhaps only because two of its files define the same name."""
+        if len(batch.files) == 1:
+            return Verdict(f"{batch.files[0]}: {error}", frozenset(batch.files))
+        middle = len(batch.files) // 2
+        return self.check(Batch(batch.files[:middle], batch.command)) + self.check(Batch(batch.files[middle:], batch.command))
+
+    def run_tidy(self, batch: Batch, source: pathlib.Path) -> Verdict:
+        flags, directory = batch.command.flags, batch.command.directory
+        # The compiler finds a clash far sooner than clang-tidy does.
+        if (compiled := run([CLANG, *flags, "-fsyntax-only", "-ferror-limit=1", "-w", str(source)], directory)).returncode != 0:
+            return self.split(batch, f"does not compile\n{compiled.stderr}")
+        # With findings as mere warnings, a failure means that clang-tidy crashed.
+        done = run([CLANG_TIDY, "--quiet", "--header-filter=.*", "--warnings-as-errors=-*", str(source), "--", *flags], directory)
         # clang-tidy goes on with its default checks after it has failed to read its configuration.
         if done.returncode != 0 or "Error parsing" in done.stderr:
-            return f"{file}: {CLANG_TIDY} failed\n{done.stdout}{done.stderr}"
+            return Verdict(f"{batch.files[0]}: {CLANG_TIDY} failed\n{done.stdout}{done.stderr}", frozenset(batch.files))
         found = list(FINDING.finditer(done.stdout))
         starts = [finding.start() for finding in found] + [len(done.stdout)]
-        return "".join(done.stdout[finding.start():end] for finding, end in zip(found, starts[1:], strict=True)
-                       if (directory / finding[1]).resolve() in self.files)
+        return sum((Verdict(done.stdout[finding.start():end], frozenset([file])) for finding, end in zip(found, starts[1:], strict=True)
+                    if (file := (directory / finding[1]).resolve()) in self.files), Verdict())
 
-    def cache_key(self, file: pathlib.Path, flags: list[str], inputs: list[pathlib.Path]) -> str:
+    def cache_key(self, batch: Batch, inputs: list[pathlib.Path]) -> str:
         """Covers all that decides the result. It leaves out where the checkout is, so that other clones profit."""
-        configurations = [path for folder in file.parents if (path := folder / ".clang-tidy").is_file()]
-        parts = [self.version, hashlib.sha256(pathlib.Path(__file__).read_bytes()).hexdigest(), *flags]
-        for path in [*configurations, *inputs]:
+        parts = [self.version, hashlib.sha256(pathlib.Path(__file__).read_bytes()).hexdigest(), *batch.command.flags]
+        for path in [self.root / ".clang-tidy", *inputs]:
             parts.append(f"{path} {path in self.files} {hashlib.sha256(path.read_bytes()).hexdigest()}")
         text = "\0".join(parts).replace(str(self.build), "BUILD").replace(str(self.root), "ROOT")
         return hashlib.sha256(text.encode()).hexdigest()
@@ -224,15 +260,18 @@ def lint(root: pathlib.Path, build: pathlib.Path, files: list[pathlib.Path]) -> 
     formatted = run([CLANG_FORMAT, "--dry-run", "--Werror", *map(str, files)], root)
     print(formatted.stderr, end="")
     is_formatted = formatted.returncode == 0
-    failed = cached = 0
+    commands = read_compile_commands(root, build)
+    unbuilt = frozenset(file for file in files if file.suffix != ".h" and file not in commands)
+    for file in sorted(unbuilt):
+        print(f"{file}: is in no compile command of {build}; add it to a CMake target")
+    total = Verdict(failed=unbuilt)
     with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        for findings, was_cached in pool.map(tidy.check, files):
-            print(findings, end="", flush=True)
-            failed += bool(findings)
-            cached += was_cached
+        for verdict in pool.map(tidy.check, make_batches([file for file in files if file not in unbuilt], commands)):
+            print(verdict.findings, end="", flush=True)
+            total += verdict
     print(f"clang-format: {'clean' if is_formatted else 'not clean; run `make format`'}")
-    print(f"clang-tidy: {len(files) - failed} of {len(files)} files clean, {cached} of them from the cache")
-    return is_formatted and failed == 0
+    print(f"clang-tidy: {len(files) - len(total.failed)} of {len(files)} files clean, {total.cached} of them from the cache")
+    return is_formatted and not total.failed
 
 
 def main() -> int:

@@ -72,12 +72,21 @@ class LintTest(unittest.TestCase):
         self.write("src/new.cc", '#include "old/old.h"\n' + CLEAN)
         self.assertIn("1 of 1 files clean", self.lint(0))
 
-    def test_a_file_that_is_compiled_in_a_batch_is_checked_alone(self):
+    def test_a_file_that_is_compiled_in_a_batch_is_checked_without_the_old_ones(self):
         self.write("src/new.cc", faulty("half"))
         self.write("build/release/all_batch1.cc", '#include "src/old/old.cc"\n#include "src/new.cc"\n')
         output = self.lint(1, batches=[self.root / "build/release/all_batch1.cc"])
         self.assertIn(CHECK, output)
         self.assertNotIn("old.cc", output)
+
+    def test_files_that_define_the_same_name_are_still_checked(self):
+        self.write("src/first.cc", CLEAN)
+        self.write("src/second.cc", CLEAN)
+        self.assertIn("2 of 2 files clean", self.lint(0))
+        self.write("src/third.cc", CLEAN + faulty("half"))
+        output = self.lint(1)
+        self.assertRegex(output, f"third.cc.*{CHECK}")
+        self.assertIn("2 of 3 files clean", output)
 
     def test_a_new_file_fails_before_and_after_it_is_committed(self):
         self.write("src/new_test.cc", faulty("half"))
