@@ -17,10 +17,6 @@ void ServiceTime::add_sample(Instant now, const std::optional<Leader>& leader) {
   const bool is_prompt = recent_samples_.size() == kSamplesToCommitMax && leader &&
                          leader->applied >= recent_samples_.front().last &&
                          leader->failed_writes == recent_samples_.front().failed_writes;
-  // A leader that gives up on a tick of the clock loses the time until that is applied, as a new leader would.
-  const bool has_given_up = leader && !recent_samples_.empty() && leader->applied < recent_samples_.back().last &&
-                            leader->failed_writes != recent_samples_.back().failed_writes;
-  if (has_given_up && !terms_.empty()) terms_.back().term = Term();
   if (leader) recent_samples_.push_back(*leader);
   if (recent_samples_.size() > kSamplesToCommitMax) recent_samples_.pop_front();
   prompt_since_ = is_prompt ? std::min(prompt_since_, now) : kNever;

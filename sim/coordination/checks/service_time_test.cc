@@ -59,17 +59,5 @@ TEST_F(ServiceTimeTest, NothingIsOverdueUntilTheLeaderCommitsAgain) {
   }
 }
 
-TEST_F(ServiceTimeTest, AStuckLeaderThatGivesUpOnAWriteCountsAsANewOne) {
-  run(seconds(1), Leader::kPrompt);
-  const Instant began = now;
-  run(seconds(50), Leader::kStuck);
-  ++leader.failed_writes;
-  run(seconds(50), Leader::kStuck);
-  run(seconds(10), Leader::kPrompt);
-  EXPECT_FALSE(service.is_overdue(began, seconds(10)));
-  run(seconds(2), Leader::kPrompt);
-  EXPECT_TRUE(service.is_overdue(began, seconds(10)));
-}
-
 }  // namespace
 }  // namespace conclave::sim

@@ -63,6 +63,21 @@ TEST_F(QueueLifeTest, ATickThatArrivesLateShortensNoDelay) {
   EXPECT_EQ(running(), "a");
 }
 
+TEST_F(QueueLifeTest, ALeaderLosesNoTimeToATickThatItHadGivenUpOn) {
+  (void)consume(1, 1);
+  (void)enqueue_later("a", 10s);
+  backend_.advance(2s);
+  backend_.now = backend_.sessions().next_deadline();
+  backend_.sessions().tick(backend_.now);
+  backend_.delay_write();
+  backend_.now += 3s;
+  backend_.apply_delayed_writes();
+  backend_.advance(4500ms);
+  EXPECT_EQ(running(), "");
+  backend_.advance(700ms);
+  EXPECT_EQ(running(), "a");
+}
+
 TEST_F(QueueLifeTest, ADelayOfAnEarlierReleaseGoesOnWhereItWas) {
   backend_.level = 5;
   (void)consume(1, 1);

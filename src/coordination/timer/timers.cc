@@ -48,22 +48,27 @@ void Timers::rebuild() {
   garbage_.take(timers_);
   next_key_to_load_.emplace();
   is_clock_read_ = false;
-  own_tick_.reset();
   pacer_.forget();
 }
 
+void Timers::set_leader_term(Term term) {
+  is_leader_ = term != Term();
+  if (is_leader_) last_term_led_ = term;
+}
+
 void Timers::on_applied(Instant now, const keyspace::Applied& applied) {
+  // The term also tells a command whose outcome this server has given up on.
+  const bool is_own_tick = last_term_led_ != Term() && applied.reply.header.term == last_term_led_;
   for (const keyspace::RecordChange& change : applied.effects.records) {
-    if (change.key == kClockRecordKey) read_clock(now);
+    if (change.key == kClockRecordKey) read_clock(now, is_own_tick);
     if (change.key.starts_with(kTimerRecordPrefix)) refresh(now, change.key);
   }
-  own_tick_.reset();
 }
 
 void Timers::work(Instant now) {
   garbage_.free_some(options_.pool_keys_per_turn);
   if (!next_key_to_load_) return;
-  if (!is_clock_read_) read_clock(now);
+  if (!is_clock_read_) read_clock(now, false);
   const std::string from = *std::exchange(next_key_to_load_, std::nullopt);
   size_t count = 0;
   backend_.view().scan_records(kTimerRecordPrefix, from, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
@@ -77,13 +82,14 @@ void Timers::work(Instant now) {
 }
 
 // A reading was taken before it was applied, so counting on from now never runs ahead of the server that took it. That
-// server knows when it did, and so loses no time to its own ticks.
-void Timers::read_clock(Instant now) {
+// server's own count tells when it did, and so it loses no time to its own ticks.
+void Timers::read_clock(Instant now, bool is_own_tick) {
   const keyspace::Record* const record = backend_.view().system_record(kClockRecordKey);
-  is_clock_read_ = true;
   has_clock_record_ = record != nullptr;
-  clock_ = {.reading = has_clock_record_ ? decode_clock(record->value).value_or(Duration()) : Duration(), .at = now};
-  if (has_clock_record_ && own_tick_) clock_ = *own_tick_;
+  const Duration reading = has_clock_record_ ? decode_clock(record->value).value_or(Duration()) : Duration();
+  const bool knows_when = is_own_tick && is_clock_read_ && has_clock_record_;
+  clock_ = {.reading = reading, .at = knows_when ? std::min(now, local_time_of(reading)) : now};
+  is_clock_read_ = true;
 }
 
 void Timers::refresh(Instant now, ByteView key) {
@@ -138,15 +144,14 @@ std::optional<Proposal> Timers::next_proposal(Instant now) {
   command.if_record_written_at(kClockRecordKey, last == nullptr ? LogIndex() : last->last_write_index);
   const size_t ended = end_due_timers(now, pacer_.batch_size(), command);
   (void)start_timers(now, pacer_.batch_size() - ended, command);
-  const ClockSample sample{.reading = clock_at(now), .at = now};
   if (ended == timers_.size()) {
     command.erase_record(kClockRecordKey);
   } else {
-    command.put_record(kClockRecordKey, encode_clock(sample.reading), {});
+    command.put_record(kClockRecordKey, encode_clock(clock_at(now)), {});
   }
   return Proposal{.command = command.build(),
-                  .on_finished = [this, sample, number = pacer_.begin()](Instant at, ProposalOutcome outcome) {
-                    if (pacer_.finish(at, number, outcome) && outcome == ProposalOutcome::kDone) own_tick_ = sample;
+                  .on_finished = [this, number = pacer_.begin()](Instant at, ProposalOutcome outcome) {
+                    (void)pacer_.finish(at, number, outcome);
                   }};
 }
 

@@ -29,7 +29,7 @@ class Timers final : public Primitive {
 
   void on_applied(Instant now, const keyspace::Applied& applied) override;
   void rebuild() override;
-  void set_leader_term(Term term) override { is_leader_ = term != Term(); }
+  void set_leader_term(Term term) override;
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
   [[nodiscard]] Instant next_deadline() const override;
   void tick(Instant now) override { pacer_.tick(now); }
@@ -65,7 +65,7 @@ class Timers final : public Primitive {
     return clock_.at + with_drift_margin(reading - clock_.reading);
   }
   [[nodiscard]] Instant next_command_at() const;
-  void read_clock(Instant now);
+  void read_clock(Instant now, bool is_own_tick);
   void refresh(Instant now, ByteView key);
   // These two return the number of timers that they added to the command.
   size_t end_due_timers(Instant now, size_t count_max, CommandBuilder& command) const;
@@ -83,9 +83,9 @@ class Timers final : public Primitive {
   ClockSample clock_;
   bool is_clock_read_ = false;
   bool has_clock_record_ = false;
-  std::optional<ClockSample> own_tick_;  // set while this server's command is being applied
 
   bool is_leader_ = false;
+  Term last_term_led_;
   DecisionPacer pacer_;
 };
 
