@@ -122,6 +122,28 @@ TEST_F(PlacementTest, ReplicasAreNotLimitedToOneAndAreNeverPromoted) {
   EXPECT_FALSE(group_.replica(5).is_serving_replica(NodeId(5)));
 }
 
+TEST_F(PlacementTest, AReplicaGathersRenewalsAndAFollowerDoesNot) {
+  ASSERT_EQ(add_learner(4, true), "done");
+  group_.grant(leader_, 7, 10'000);
+  group_.advance(1s);
+  std::map<uint64_t, int> frames;
+  group_.should_drop = [&frames](uint64_t from, uint64_t, const std::string& frame) {
+    frames[from] += frame.starts_with(static_cast<char>(FrameKind::kKeepAlive)) ? 1 : 0;
+    return false;
+  };
+  std::vector<RequestId> renewals;
+  for (int i = 0; i < 100; ++i) {
+    renewals.push_back(group_.keep_alive(4, 7));
+    renewals.push_back(group_.keep_alive(follower_, 7));
+    group_.advance(2ms);
+  }
+  group_.advance(50ms);
+  for (const RequestId renewal : renewals) EXPECT_EQ(group_.kind(renewal), "alive");
+  EXPECT_LE(frames[4], 5);
+  EXPECT_EQ(frames[follower_], 100);
+  group_.should_drop = {};
+}
+
 TEST_F(PlacementTest, AReplicaThatFallsBehindKnowsItsLagAndDelaysNobody) {
   ASSERT_EQ(add_learner(4, true), "done");
   group_.advance(1s);

@@ -142,10 +142,10 @@ void ReadQueue::flush(Instant now) {
         retry_later(now, std::move(request));
       }
     }
-  } else if (reachable && !leading) {
+  } else if (reachable && !leading && !new_keep_alives_.empty() && !holds_back_keep_alives(now)) {
     forward_keep_alives(now);
   }
-  // Keep-alives remain here if there is no leader, or if this leader is not yet ready to renew leases.
+  // Keep-alives remain here if they are held back, there is no leader, or this leader is not ready to renew leases.
   for (LeaseRequest& request : std::exchange(new_keep_alives_, {})) retry_later(now, std::move(request));
   if (reachable) round.reads = std::exchange(new_reads_, {});
   if (!new_reads_.empty()) {
@@ -283,7 +283,15 @@ void ReadQueue::requeue_failed(Instant now) {
   std::ranges::move(std::exchange(failed_keep_alives_, {}), std::back_inserter(new_keep_alives_));
 }
 
+// Each frame costs the leader a heartbeat round. A replica exists to spare the leader, so it gathers renewals.
+bool ReadQueue::holds_back_keep_alives(Instant now) const {
+  const Member* const self = raft_.membership().find(options_.raft.self);
+  return self != nullptr && self->role != MemberRole::kVoter && now < keep_alives_forwarded_at_ + kRoundRetryDelay &&
+         std::ranges::all_of(new_keep_alives_, &LeaseRequest::is_renewal);
+}
+
 void ReadQueue::forward_keep_alives(Instant now) {
+  keep_alives_forwarded_at_ = now;
   const raft::Status status = raft_.status();
   std::vector<LeaseRequest> all = std::exchange(new_keep_alives_, {});
   for (auto at = all.begin(); at != all.end();) {

@@ -90,6 +90,7 @@ class ReadQueue {
   void serve_up_to(std::multimap<Key, WaitingRead>& waiting, Key reached, uint32_t& count);
   void time_out_reads(Instant now, const std::vector<WaitingRead>& late);
   void requeue_failed(Instant now);
+  [[nodiscard]] bool holds_back_keep_alives(Instant now) const;
   // Forwards the new keep-alives to the leader in as few frames as possible.
   void forward_keep_alives(Instant now);
   // Renews or queries each lease and stores the results. Returns false if a renewal cannot be acknowledged yet.
@@ -128,6 +129,7 @@ class ReadQueue {
   std::multimap<LogIndex, UnknownLeaseRequest> unknown_lease_requests_;
   std::map<uint64_t, ForwardedKeepAlives> forwarded_keep_alives_;
   uint64_t last_frame_id_ = 0;
+  Instant keep_alives_forwarded_at_ = Instant::min();
 };
 
 }  // namespace conclave::node
