@@ -57,6 +57,11 @@ std::unordered_map<std::string, const Method*> make_routes() {
 
 constexpr std::string_view kJsonContentType = "application/json";
 
+// Without this field, nginx keeps a stream's messages until its buffer is full.
+net::HttpResponse stream_head() {
+  return {.content_type = std::string(kJsonContentType), .fields = {{"x-accel-buffering", "no"}}};
+}
+
 // Formats a native error's reason as google.rpc.ErrorInfo. etcd's errors have no details.
 Json details_of(const net::GrpcStatus& status) {
   Json details = Json::array();
@@ -243,7 +248,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       context_.timers().set(*this, context_.now());
       return;
     }
-    if (!std::exchange(response_started_, true)) responder_->begin({.content_type = std::string(kJsonContentType)});
+    if (!std::exchange(response_started_, true)) responder_->begin(stream_head());
     responder_->send("{\"result\":" + json + "}\n");
   }
   void begin_message(size_t bytes) override {
@@ -266,7 +271,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
       std::exchange(responder_, nullptr)
           ->answer({.content_type = std::string(kJsonContentType), .body = std::move(json)});
     } else {
-      if (!response_started_) responder_->begin({.content_type = std::string(kJsonContentType)});
+      if (!response_started_) responder_->begin(stream_head());
       std::exchange(responder_, nullptr)->finish();
     }
   }

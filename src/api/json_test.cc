@@ -38,6 +38,7 @@ class FakeHttp final : public net::HttpResponder {
   void begin(const net::HttpResponse& head) override {
     ASSERT_EQ(status, 0);
     status = head.status;
+    EXPECT_EQ(head.fields, (decltype(head.fields){{"x-accel-buffering", "no"}}));
   }
   void send(std::string_view piece) override {
     ASSERT_FALSE(is_finished);

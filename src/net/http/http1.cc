@@ -294,9 +294,10 @@ void format_http1(const HttpResponse& response, bool keep_alive, bool head, std:
 }
 
 void format_http1_head(const HttpResponse& response, bool keep_alive, bool chunked, std::string& out) {
-  fmt::format_to(std::back_inserter(out), "HTTP/1.1 {} {}\r\nContent-Type: {}\r\n{}Connection: {}\r\n\r\n",
+  fmt::format_to(std::back_inserter(out), "HTTP/1.1 {} {}\r\nContent-Type: {}\r\n{}{}Connection: {}\r\n\r\n",
                  response.status, reason_phrase(response.status), first_line_of(response.content_type),
-                 chunked ? "Transfer-Encoding: chunked\r\n" : "", keep_alive ? "keep-alive" : "close");
+                 further_fields(response), chunked ? "Transfer-Encoding: chunked\r\n" : "",
+                 keep_alive ? "keep-alive" : "close");
 }
 
 void format_http1_chunk(std::string_view piece, std::string& out) {

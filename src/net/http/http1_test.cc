@@ -339,6 +339,14 @@ TEST_F(Http1ServerTest, AnOversizedBodyIsRejected) {
   EXPECT_EQ(service.http_requests, 0U);
 }
 
+TEST(Http1Test, TheHeadOfAStreamHasItsFields) {
+  std::string out;
+  format_http1_head({.content_type = "text/plain", .fields = {{"x-one", "1"}}}, true, true, out);
+  EXPECT_EQ(out,
+            "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nx-one: 1\r\nTransfer-Encoding: chunked\r\n"
+            "Connection: keep-alive\r\n\r\n");
+}
+
 TEST_F(Http1ServerTest, APageOfAnotherServerIsRefusedAndTheConnectionStays) {
   RawPeer peer(loop, server->port());
   peer.send("POST /b HTTP/1.1\r\nHost: 127.0.0.1\r\nOrigin: http://evil.example\r\nContent-Length: 1\r\n\r\nb");
