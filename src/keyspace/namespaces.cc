@@ -94,8 +94,11 @@ const Namespace* Namespaces::with_id(NamespaceId id) const {
 
 // Prefixes are disjoint, so only the last one that is not above the key can match.
 const Namespace* Namespaces::containing(ByteView key) const {
+  if (last_found_ != nullptr && key.starts_with(last_found_->prefix)) return last_found_;
   const auto after = by_prefix_.upper_bound(key);
-  return after != by_prefix_.begin() && key.starts_with(std::prev(after)->first) ? std::prev(after)->second : nullptr;
+  if (after == by_prefix_.begin() || !key.starts_with(std::prev(after)->first)) return nullptr;
+  last_found_ = std::prev(after)->second;
+  return last_found_;
 }
 
 const Namespace* Namespaces::of_key(ByteView key) const {
@@ -158,6 +161,7 @@ void Namespaces::erase(std::string_view name) {
   const Namespace& space = found->second;
   total_.add(space.usage, -1);
   closed_count_ -= space.is_closed ? 1 : 0;
+  last_found_ = nullptr;
   by_prefix_.erase(space.prefix);
   by_id_.erase(space.id);
   uncounted_.erase(space.id);
@@ -174,7 +178,8 @@ void Namespaces::add_record(ByteView key, size_t value_bytes, int64_t times) {
 
 void Namespaces::add(const Namespace* owner, const Usage& usage, int64_t times) {
   if (owner == nullptr || !owner->is_counted) return;
-  by_id_.at(owner->id)->usage.add(usage, times);
+  // The look-ups are const only for the sake of other callers.
+  const_cast<Namespace*>(owner)->usage.add(usage, times);
   total_.add(usage, times);
 }
 

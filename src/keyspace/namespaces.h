@@ -126,6 +126,7 @@ class Namespaces {
   std::map<ByteView, Namespace*> by_prefix_;
   std::map<NamespaceId, Namespace*> by_id_;
   std::map<NamespaceId, Namespace*> uncounted_;
+  mutable const Namespace* last_found_ = nullptr;  // A write looks up its key several times.
   Usage total_;
   size_t closed_count_ = 0;
 };

@@ -97,12 +97,12 @@ void FairWrites::send(Instant now, uint64_t request_id, const keyspace::CommandH
 }
 
 void FairWrites::refuse(uint64_t request_id, ErrorId error) {
-  forget(request_id);
+  forget(admitted_.find(request_id));
   sink_.refuse(request_id, error);
 }
 
-void FairWrites::forget(uint64_t request_id) {
-  const auto entry = admitted_.extract(request_id);
+void FairWrites::forget(AdmittedWrites::iterator write) {
+  const auto entry = admitted_.extract(write);
   const Charge& charge = entry.mapped().charge;
   if (charge.grown) charge.grown->pending.add(charge.growth, -1);
 }
@@ -114,7 +114,7 @@ void FairWrites::on_finished(Instant now, uint64_t request_id, bool was_applied)
   line.cost_in_flight -= found->second.cost;
   if (was_applied) window_.record_applied(now, found->second.cost);
   if (!line.waiting.empty()) next_deadline_ = now;
-  forget(request_id);
+  forget(found);
 }
 
 bool FairWrites::run(Instant now) {

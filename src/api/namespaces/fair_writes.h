@@ -50,6 +50,7 @@ class FairWrites {
     size_t cost = 0;
     [[nodiscard]] WriteLine& line() const { return charge.account->line(charge.kind); }
   };
+  using AdmittedWrites = std::unordered_map<uint64_t, Admitted>;
   struct Backlog {
     std::shared_ptr<Account> account;
     WriteKind kind = WriteKind::kOrdinary;
@@ -61,13 +62,13 @@ class FairWrites {
   void hold(Instant now, uint64_t request_id, const keyspace::CommandHeader& header, ByteView body);
   void send(Instant now, uint64_t request_id, const keyspace::CommandHeader& header, ByteView body);
   void refuse(uint64_t request_id, keyspace::ErrorId error);
-  void forget(uint64_t request_id);
+  void forget(AdmittedWrites::iterator write);
   // Sends or refuses the line's first write. Returns false, and notes when to look again, if that has to wait.
   bool run_first(Instant now, const Backlog& backlog);
 
   node::WriteWindow window_;
   Sink& sink_;
-  std::unordered_map<uint64_t, Admitted> admitted_;  // waiting or in flight
+  AdmittedWrites admitted_;                          // waiting or in flight
   std::vector<Backlog> backlogs_;                    // the lines that have writes waiting
   size_t lines_sharing_window_ = 0;                  // those of them that wait for room, and not for their rate
   size_t waiting_cost_ = 0;

@@ -147,6 +147,17 @@ ErrorId refusal_of_growth(const Namespace& space, const Account& account, const 
   return is_full ? ErrorId::kNamespaceStoredBytes : ErrorId::kNone;
 }
 
+// While half of the quota is free, a put counts as a new key, which saves looking it up.
+Growth growth_in(const Namespace& space, const keyspace::Keyspace& keyspace, const Accounts& accounts,
+                 const LimitedWrite& write) {
+  if (write.kind == CommandKind::kPut) {
+    const auto at_most = static_cast<int64_t>(keyspace::Store::live_bytes_of(write.canonical.size(), 0));
+    const int64_t wanted = space.usage.stored_bytes + accounts.of(space.id)->pending.stored_bytes + at_most;
+    if (!exceeds(space, Limit::kStoredBytes, 2 * wanted)) return {.bytes = at_most, .has_puts = true};
+  }
+  return estimate_growth(keyspace, write.kind, write.canonical, &space);
+}
+
 }  // namespace
 
 Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, const access::Check& check,
@@ -179,7 +190,7 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
   }
   for (const Namespace* const space : footprint.grown) {
     if (space->limit(Limit::kStoredBytes) == 0) continue;
-    const Growth growth = estimate_growth(keyspace, write.kind, write.canonical, space);
+    const Growth growth = growth_in(*space, keyspace, accounts, write);
     if (growth.bytes <= 0) continue;
     const ErrorId error =
         grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data ? QuotaClass::kData : write.quota_class);

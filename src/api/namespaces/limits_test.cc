@@ -46,6 +46,24 @@ TEST_F(NamespaceLimitsTest, TheQuotaBindsGuestsAndCountsWritesInFlight) {
   EXPECT_EQ(std::ranges::count_if(puts, &testing::FakeCall::ok), 3);
 }
 
+TEST_F(NamespaceLimitsTest, OverwritesInFlightDoNotFillTheQuota) {
+  limit_ann("stored_bytes: 10000");
+  call_expecting_ok("ann", kPut, put_of("a/x", 1000));
+  std::vector<std::unique_ptr<testing::FakeCall>> puts;
+  puts.reserve(30);
+  for (int i = 0; i < 30; ++i) puts.push_back(send("ann", kPut, put_of("a/x", 1000)));
+  cluster_.advance(1s);
+  EXPECT_TRUE(std::ranges::all_of(puts, &testing::FakeCall::ok));
+}
+
+TEST_F(NamespaceLimitsTest, TheLimitsOfADeletedNamespaceDoNotBindItsPrefix) {
+  call_expecting_ok("root", kCreate, "name: 'gone' prefix: 'a-gone/' limits { stored_bytes: 1 }");
+  grant("bob", "a-gone");
+  EXPECT_EQ(outcome("bob", kPut, put_of("a-gone/x")), kNoSpace);
+  call_expecting_ok("root", kDelete, "name: 'gone'");
+  call_expecting_ok("bob", kPut, put_of("a-gone/x"));
+}
+
 TEST_F(NamespaceLimitsTest, ATaskCanBeCompletedWhileTheQuotaIsFull) {
   limit_ann("stored_bytes: 10000");
   EXPECT_EQ(open_session("ann", 5), "OK");
