@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""`conclave kv` in a terminal, and a watch that outlives its server."""
+"""`conclave kv` in a terminal, a watch that outlives its server, and what `conclave bench` leaves behind."""
+import json
 import time
 
 import shell
@@ -38,6 +39,19 @@ class Keys(shell.Shell):
         wait_until("the server serves", server.healthy)
         self.conclave("kv", "put", "quiet", "after")
         watch.wait_for("after")
+
+    def test_a_benchmark_fills_exactly_its_keys(self):
+        server, = self.start_cluster().servers
+        self.conclave("bench", "kv", "--workload", "get", "--fill", "--keys", "12345", "--for", "100ms")
+        counted = call(server.endpoint, "kv/range", key=encoded("bench/"), range_end=encoded("bench0"), count_only=True)
+        self.assertEqual(counted["count"], "12345")
+
+    def test_the_benchmark_of_an_idle_queue_has_one_task_at_a_time(self):
+        server, = self.start_cluster().servers
+        figures = json.loads(self.conclave("bench", "queue", "--workload", "idle", "--for", "2s", "--json").splitlines()[-1])
+        self.assertGreater(figures["operations"], 0)
+        counted = call(server.endpoint, "kv/range", key=encoded("bench/"), range_end=encoded("bench0"), count_only=True)
+        self.assertLessEqual(int(counted.get("count", 0)), 1)
 
 
 if __name__ == "__main__":

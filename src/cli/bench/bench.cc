@@ -22,8 +22,11 @@ using namespace std::chrono_literals;
 constexpr Duration kPauseAfterFailure = 10ms;
 constexpr Duration kCallTimeout = 30s;
 constexpr size_t kPrepareConcurrency = 256;
+
 // The run is aborted if setting up the load takes longer than this.
-constexpr Duration kPrepareTimeout = 60s;
+Duration prepare_timeout(const BenchOptions& options) {
+  return 60s + (options.fills_keys ? static_cast<int64_t>(options.keys) * 100us : 0us);
+}
 
 double milliseconds(Duration duration) {
   return std::chrono::duration<double, std::milli>(duration).count();
@@ -60,7 +63,7 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   const std::unique_ptr<BenchLoad> load = make(context);
   net::Loop& loop = context.loop();
   bool prepared = false;
-  const net::TimerId too_long = loop.call_at(loop.now() + kPrepareTimeout, [&] { loop.stop(); });
+  const net::TimerId too_long = loop.call_at(loop.now() + prepare_timeout(options), [&] { loop.stop(); });
   loop.post([&] {
     load->prepare([&] {
       prepared = true;
@@ -205,6 +208,7 @@ void add_bench(const Command& top) {
   clients(kv);
   kv.add_choice("--workload", options.workload, {"put", "get", "lease"}, "put, get or lease");
   kv.add_bounded("--keys", options.keys, {1, 100'000'000}, "how many keys are used (default 100000)");
+  kv.add_switch("--fill", options.fills_keys, "create all the keys first");
   kv.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 20}, "the value size in bytes (default 64)");
   const Command lock =
       verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
@@ -214,8 +218,11 @@ void add_bench(const Command& top) {
       verb("locks", "locks through native sessions: one per session, or one contended lock", make_session_lock_load);
   locks.add_bounded("--clients", options.clients, {1, 100'000}, "the number of closed-loop sessions (default 16)");
   locks.add_choice("--workload", options.workload, {"own", "contended"}, "own or contended");
-  const Command queue = verb("queue", "put and complete tasks, with 64 in flight per worker", make_queue_load);
+  const Command queue = verb("queue", "put and complete tasks", make_queue_load);
   queue.add_bounded("--clients", options.clients, {1, 10'000}, "workers (default 16)");
+  queue.add_bounded("--capacity", options.worker_capacity, {1, 64}, "tasks in flight per worker (default 64)");
+  queue.add_choice("--workload", options.workload, {"busy", "idle"},
+                   "busy, or idle: one task at a time, from its put to its start");
   queue.add_bounded("--waiting", options.backlog_tasks, {0, 10'000'000},
                     "the number of tasks kept waiting (default 1000)");
   queue.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 16}, "the task size in bytes (default 64)");

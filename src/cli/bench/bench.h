@@ -24,9 +24,11 @@ struct BenchOptions {
   size_t connections = 16;
   Duration run_duration = std::chrono::seconds(10);
   size_t keys = 100'000;
+  bool fills_keys = false;  // all keys are created before the run
   size_t value_bytes = 64;
   size_t watchers = 1000;
   size_t backlog_tasks = 1000;  // the number of tasks kept waiting in the queue
+  size_t worker_capacity = 64;
   uint64_t seed = 1;
 };
 

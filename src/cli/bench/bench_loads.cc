@@ -19,6 +19,7 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
+constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
 constexpr std::string_view kGrantPath = "/etcdserverpb.Lease/LeaseGrant";
 constexpr std::string_view kLockPath = "/v3lockpb.Lock/Lock";
@@ -75,6 +76,7 @@ class KvLoad final : public BenchLoad {
     range_request_ = std::make_unique<KeyedRequest>(context.options(), range.SerializeAsString());
   }
   void prepare(std::function<void()> ready) override {
+    if (context_.options().fills_keys) return fill(std::move(ready));
     if (context_.options().workload != "get") return ready();
     // Only some of the keys are created, because hits and misses cost about the same.
     context_.for_each(
@@ -99,6 +101,28 @@ class KvLoad final : public BenchLoad {
   }
 
  private:
+  void fill(std::function<void()> ready) {
+    const BenchOptions& options = context_.options();
+    const size_t per_batch = std::clamp<size_t>((size_t{16} << 10) / (options.value_bytes + 1), 1, 100);
+    context_.for_each((options.keys + per_batch - 1) / per_batch,
+                      [this, &options, per_batch](size_t batch, std::function<void()> done) {
+                        etcdserverpb::TxnRequest request;
+                        for (size_t key = batch * per_batch; key < std::min(options.keys, (batch + 1) * per_batch);
+                             ++key) {
+                          etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
+                          put.set_key(KeyedRequest::key(options, key));
+                          put.set_value(std::string(options.value_bytes, 'v'));
+                        }
+                        put_batch(batch, request.SerializeAsString(), std::move(done));
+                      },
+                      std::move(ready));
+  }
+  void put_batch(size_t client, const std::string& request, std::function<void()> done) {
+    context_.call(client, kTxnPath, request, [this, client, request, done = std::move(done)](bool ok, ByteView) {
+      if (!ok) return put_batch(client, request, done);
+      done();
+    });
+  }
   void run(size_t client, std::string_view path, KeyedRequest& request) {
     const Instant from = context_.now();
     context_.call(client, path, request.with_key_number(random_.below(context_.options().keys)),

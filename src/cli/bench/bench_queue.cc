@@ -22,14 +22,13 @@ constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr size_t kPutBatchSize = 100;
-// A worker takes as many tasks as a session may have operations in flight.
-constexpr uint32_t kWorkerCapacity = 64;
 
 // An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
-// sessions outlast the run without renewal, and then expire.
+// sessions outlast the run without renewal, and then expire. In the "idle" workload there is one task at a time, and an
+// operation lasts from its put to its assignment.
 class QueueLoad final : public BenchLoad {
  public:
-  explicit QueueLoad(BenchContext& context) : context_(context) {
+  explicit QueueLoad(BenchContext& context) : context_(context), is_idle_(context.options().workload == "idle") {
     Random random(static_cast<uint64_t>(to_nanoseconds(context.now())));
     queue_ = fmt::format("{}queue{:x}", context.options().prefix, random.next());
     streams_.resize(std::min(context.options().connections, context.options().clients));
@@ -47,7 +46,15 @@ class QueueLoad final : public BenchLoad {
           {.on_message = [this](ByteView message) { on_message(message); },
            .on_finished = [this](const net::GrpcStatus& status) { context_.meter().record_failure(status); }});
     }
-    const size_t backlog_tasks = context_.options().backlog_tasks + kWorkerCapacity * workers_.size();
+    if (is_idle_) {
+      on_ready_ = std::move(ready);
+      return open_sessions([this] {
+        consume();
+        put(0);
+      });
+    }
+    const size_t backlog_tasks =
+        context_.options().backlog_tasks + context_.options().worker_capacity * workers_.size();
     context_.for_each((backlog_tasks + kPutBatchSize - 1) / kPutBatchSize,
                       [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
                       [this, ready = std::move(ready)]() mutable {
@@ -95,7 +102,7 @@ class QueueLoad final : public BenchLoad {
     for (size_t i = 0; i < workers_.size(); ++i) {
       v1::SessionRequest request = operation_of(workers_[i]);
       request.mutable_consume()->add_queues(queue_);
-      request.mutable_consume()->set_capacity(kWorkerCapacity);
+      request.mutable_consume()->set_capacity(static_cast<uint32_t>(context_.options().worker_capacity));
       send(i, request);
     }
   }
@@ -122,11 +129,12 @@ class QueueLoad final : public BenchLoad {
     } else if (response.has_opened() && worker.on_opened) {
       std::exchange(worker.on_opened, nullptr)();
     } else if (response.has_items()) {
+      if (is_idle_ && response.items().yours_size() > 0) context_.meter().done(context_.now() - last_put_at_);
       for (const v1::OwnedItem& task : response.items().yours()) complete_task(found->second, task);
       if (response.items().yours_size() > 0 && on_ready_) std::exchange(on_ready_, nullptr)();
     } else if (response.has_task_ended()) {
       const auto start_times = worker.start_times.extract(response.sequence());
-      if (!start_times.empty()) context_.meter().done(context_.now() - start_times.mapped());
+      if (!start_times.empty() && !is_idle_) context_.meter().done(context_.now() - start_times.mapped());
       put(found->second);
     }
   }
@@ -139,6 +147,7 @@ class QueueLoad final : public BenchLoad {
     send(index, request);
   }
   void put(size_t client) {
+    if (is_idle_) last_put_at_ = context_.now();
     etcdserverpb::PutRequest request;
     request.set_key(next_task());
     request.set_value(std::string(context_.options().value_bytes, 'v'));
@@ -148,6 +157,8 @@ class QueueLoad final : public BenchLoad {
   }
 
   BenchContext& context_;
+  const bool is_idle_;
+  Instant last_put_at_;
   std::string queue_;
   uint64_t task_count_ = 0;
   std::function<void()> on_ready_;
