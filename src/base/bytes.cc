@@ -1,5 +1,6 @@
 #include "base/bytes.h"
 
+#include <algorithm>
 #include <cstdlib>
 #include <limits>
 #include <new>
@@ -37,17 +38,18 @@ void ByteWriter::varint(uint64_t value) {
 }
 
 uint64_t ByteReader::varint() {
+  constexpr size_t kBytesMax = 10;
+  const size_t available = std::min(rest_.size(), kBytesMax);
+  const char* const bytes = rest_.data();
   uint64_t value = 0;
-  for (unsigned shift = 0; shift < 64; shift += 7) {
-    if (rest_.empty()) return set_error<uint64_t>();
-    const auto byte = static_cast<uint8_t>(rest_.front());
-    rest_.remove_prefix(1);
-    if (shift == 63 && byte > 1) return set_error<uint64_t>();  // overflows 64 bits
-    value |= static_cast<uint64_t>(byte & 0x7f) << shift;
-    if ((byte & 0x80) == 0) {
-      if (byte == 0 && shift != 0) return set_error<uint64_t>();  // not the shortest encoding
-      return value;
-    }
+  for (size_t i = 0; i < available; ++i) {
+    const auto byte = static_cast<uint8_t>(bytes[i]);
+    value |= static_cast<uint64_t>(byte & 0x7f) << (7 * i);
+    if ((byte & 0x80) != 0) continue;
+    if (i == kBytesMax - 1 && byte > 1) break;  // overflows 64 bits
+    if (byte == 0 && i != 0) break;             // not the shortest encoding
+    rest_.remove_prefix(i + 1);
+    return value;
   }
   return set_error<uint64_t>();
 }

@@ -1,5 +1,6 @@
 #include "coordination/recipe.h"
 
+#include <fmt/compile.h>
 #include <fmt/format.h>
 
 #include "keyspace/wire.h"
@@ -60,7 +61,7 @@ std::string claim_prefix(ByteView name) {
 }
 
 std::string claim_key(ByteView name, LeaseId lease) {
-  return fmt::format("{}/{:x}", name, lease.value());
+  return fmt::format(FMT_COMPILE("{}/{:x}"), name, lease.value());
 }
 
 std::string claim_prefix_end(ByteView prefix) {

@@ -239,7 +239,7 @@ void Sessions::set_lagging(Instant now, bool lagging) {
 }
 
 void Sessions::Impl::propose(Instant now) {
-  if (!backend.is_readable()) return;
+  if (leader_term == Term() || !backend.is_readable()) return;
   for (Primitive* primitive : primitives) {
     while (std::optional<Proposal> proposal = primitive->next_proposal(now)) {
       const BackendRequestId request_id = pending.add(

@@ -6,6 +6,7 @@
 #include <new>
 
 #include "base/assert.h"
+#include "keyspace/digest.h"
 #include "keyspace/key_tree_node.h"
 
 namespace conclave::keyspace {
@@ -72,6 +73,9 @@ void KeyTree::free_separator(Separator* separator) {
 }
 
 Key* KeyTree::find(ByteView key) const {
+  const uint64_t hash = hash_bytes(key, 0);
+  RecentKey& recent = recent_key_for(hash);
+  if (recent.hash == hash && recent.key != nullptr && recent.key->bytes() == key) return recent.key;
   const void* node = root_;
   for (uint32_t height = height_; height > 0; --height) {
     const Inner* inner = static_cast<const Inner*>(node);
@@ -80,7 +84,9 @@ Key* KeyTree::find(ByteView key) const {
   }
   const Leaf* leaf = static_cast<const Leaf*>(node);
   uint32_t at = lower_bound_in_node(*leaf, 0, key);
-  return at < leaf->count && leaf->bytes(at) == key ? leaf->keys[at] : nullptr;
+  if (at == leaf->count || leaf->bytes(at) != key) return nullptr;
+  recent = {.hash = hash, .key = leaf->keys[at]};
+  return recent.key;
 }
 
 void KeyTree::prefetch(std::span<const ByteView> keys) const {
@@ -98,8 +104,9 @@ void KeyTree::prefetch(std::span<const ByteView> keys) const {
   std::array<Key* const*, kPrefetchKeysMax> places{};
   for (size_t i = 0; i < keys.size(); ++i) {
     const Leaf* leaf = static_cast<const Leaf*>(nodes[i]);
+    if (leaf->count == 0) continue;
     const uint64_t head = key_head_of(keys[i], leaf->prefix_length);
-    const auto at = std::lower_bound(leaf->key_heads, leaf->key_heads + leaf->count, head) - leaf->key_heads;
+    const auto at = first_head_not_below(leaf->key_heads, leaf->count, head) - leaf->key_heads;
     if (at == leaf->count) continue;
     places[i] = leaf->keys + at;
     __builtin_prefetch(places[i]);
@@ -325,6 +332,7 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
     right->previous = leaf;
     if (right->next != nullptr) right->next->previous = right;
     leaf->next = right;
+    for (const Key* each : leaf->keys) __builtin_prefetch(each);
     rebuild_heads(*leaf, 0);
     rebuild_heads(*right, 0);
     Separator* separator = separator_between(leaf->bytes(keep - 1), right->bytes(0));
@@ -341,6 +349,8 @@ void KeyTree::insert(Path& path, Key* key, int64_t create) {
   open_gap(leaf->key_heads, leaf->count, at);
   open_gap(leaf->keys, leaf->count, at);
   open_gap(leaf->create_revisions, leaf->count, at);
+  const uint64_t hash = hash_bytes(bytes, 0);
+  recent_key_for(hash) = {.hash = hash, .key = key};
   ++leaf->count;
   leaf->keys[at] = key;
   leaf->create_revisions[at] = 0;
@@ -415,6 +425,7 @@ void KeyTree::erase(Path& path) {
   Leaf* leaf = path.leaf_;
   ASSERT(leaf->create_revisions[path.index_in_leaf_] == 0);
   --size_;
+  recent_key_for(hash_bytes(leaf->bytes(path.index_in_leaf_), 0)) = {};
   close_gap(leaf->key_heads, leaf->count, path.index_in_leaf_);
   close_gap(leaf->keys, leaf->count, path.index_in_leaf_);
   close_gap(leaf->create_revisions, leaf->count, path.index_in_leaf_);

@@ -134,7 +134,16 @@ class KeyTree {
   static void expand_candidate(const Candidate& candidate, CreateRevisionSearch& search);
   bool check_subtree(const void* node, uint32_t height, const ByteView* low, const ByteView* high) const;
 
+  // A command and the indexes that follow it look up the same few keys again and again.
+  struct RecentKey {
+    uint64_t hash = 0;
+    Key* key = nullptr;
+  };
+  static constexpr size_t kRecentKeyCount = 1024;
+  [[nodiscard]] RecentKey& recent_key_for(uint64_t hash) const { return recent_keys_[hash % kRecentKeyCount]; }
+
   Pool& pool_;
+  mutable std::array<RecentKey, kRecentKeyCount> recent_keys_;
   void* root_ = nullptr;
   uint32_t height_ = 0;  // 0 if the root is a leaf
   size_t size_ = 0;

@@ -84,6 +84,16 @@ static uint32_t search_by_full_key(const Node& node, uint32_t begin, uint32_t en
   return begin;
 }
 
+// Like std::lower_bound on a range that is not empty, but without branches, which the processor would guess wrong.
+static inline const uint64_t* first_head_not_below(const uint64_t* begin, uint32_t count, uint64_t head) {
+  while (count > 1) {
+    const uint32_t half = count / 2;
+    begin += begin[half - 1] < head ? half : 0;
+    count -= half;
+  }
+  return begin + (*begin < head ? 1 : 0);
+}
+
 // Returns the first entry in [first, count) that is >= `key`, or > `key` with `after_equal`.
 template <class Node>
 static uint32_t search_node(const Node& node, uint32_t first, ByteView key, bool after_equal) {
@@ -91,7 +101,7 @@ static uint32_t search_node(const Node& node, uint32_t first, ByteView key, bool
   int order = compare_with_prefix(node, first, key);
   if (order != 0) return order < 0 ? first : node.count;
   uint64_t head = key_head_of(key, node.prefix_length);
-  const uint64_t* begin = std::lower_bound(node.key_heads + first, node.key_heads + node.count, head);
+  const uint64_t* begin = first_head_not_below(node.key_heads + first, node.count - first, head);
   const uint64_t* end = begin;
   while (end != node.key_heads + node.count && *end == head) ++end;
   return search_by_full_key(node, static_cast<uint32_t>(begin - node.key_heads),

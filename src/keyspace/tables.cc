@@ -34,6 +34,16 @@ SessionId session_of(const std::string& key) {
   return SessionId(decode_sortable_key(key));
 }
 
+void encode_session(const Session& session, ByteWriter& writer) {
+  writer.varint(session.id.value());
+  writer.varint(static_cast<uint64_t>(session.lease.value()));
+  writer.raw({session.secret_hash.data(), session.secret_hash.size()});
+  writer.varint(session.incarnation);
+  writer.varint(session.highest_sequence);
+  writer.fixed(session.window);
+  writer.sized(session.description);
+}
+
 }  // namespace
 
 void LeaseKeys::insert(Key* key) {
@@ -168,12 +178,19 @@ void Tables::open_session(Session session) {
   after_change(TableKind::kSession, key);
 }
 
+// Every operation of a session comes here, so this does without the look-ups of before_change() and after_change().
 void Tables::update_session(Session& session, uint64_t incarnation, std::optional<uint64_t> applied) {
-  std::string key = key_of(session.id);
-  before_change(TableKind::kSession, key);
+  const auto hash = [this, &session] {
+    scratch_.clear();
+    ByteWriter writer(scratch_);
+    encode_session(session, writer);
+    return hash_bytes(scratch_, static_cast<uint64_t>(TableKind::kSession));
+  };
+  digest_ -= hash();
+  if (!open_snapshots_.empty()) preserve_for_open_snapshots(TableKind::kSession, key_of(session.id));
   session.incarnation = std::max(session.incarnation, incarnation);
   if (applied) session.mark_applied(*applied);
-  after_change(TableKind::kSession, key);
+  digest_ += hash();
 }
 
 void Tables::put_record(ByteView name, ByteView value, LeaseId lease, LogIndex index) {
@@ -234,14 +251,7 @@ bool Tables::encode_entry(const TablesSnapshot::EntryKey& name, std::string& out
     case TableKind::kSession: {
       auto at = sessions_.find(session_of(name.second));
       if (at == sessions_.end()) return false;
-      const Session& session = at->second;
-      writer.varint(session.id.value());
-      writer.varint(static_cast<uint64_t>(session.lease.value()));
-      writer.raw({session.secret_hash.data(), session.secret_hash.size()});
-      writer.varint(session.incarnation);
-      writer.varint(session.highest_sequence);
-      writer.fixed(session.window);
-      writer.sized(session.description);
+      encode_session(at->second, writer);
       return true;
     }
     case TableKind::kRecord: {

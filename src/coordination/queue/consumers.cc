@@ -123,16 +123,18 @@ void Consumers::reindex(LeaseId lease, Consumer& consumer) {
   const bool has_room = consumer.tasks < capacity;
   if (has_room && consumer.rank == consumer.tasks) return;
   const bool has_gained_room = !consumer.rank || consumer.tasks < *consumer.rank;
-  remove_from_available(lease, consumer);
   if (has_room) {
     for (const std::string& queue : consumer.record.queues) {
-      available_[queue].emplace(consumer.tasks, lease);
+      Available& line = available_[queue];
+      if (consumer.rank) line.erase({*consumer.rank, lease});
+      line.emplace(consumer.tasks, lease);
       if (has_gained_room) queues_to_plan_.insert(queue);
     }
     consumer.rank = consumer.tasks;
-  } else if (consumer.record.capacity == 0 && consumer.tasks == 0) {
-    consumers_.erase(lease);
+    return;
   }
+  remove_from_available(lease, consumer);
+  if (consumer.record.capacity == 0 && consumer.tasks == 0) consumers_.erase(lease);
 }
 
 }  // namespace conclave::coordination

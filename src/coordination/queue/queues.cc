@@ -144,7 +144,7 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   // The tasks are sorted into other lines by loading them again, in slices.
   discard_tasks(*found);
   queue.waiting = Backlog(queue.settings.running_per_key_max());
-  for (const auto& [task, running] : queue.running) queue.waiting.on_started(task, running.token);
+  for (const auto& [token, task] : queue.running_by_token) queue.waiting.on_started(task, token);
   queues_to_load_.push_back(found->first);
 }
 
@@ -152,7 +152,7 @@ void Queues::forget_queue(ByteView name) {
   const auto found = queues_.find(name);
   if (found == queues_.end()) return;
   Queue& queue = found->second;
-  while (!queue.running.empty()) remove_running_task(queue, std::string(queue.running.begin()->first));
+  while (!queue.running.empty()) remove_running_task(queue, queue.running.begin());
   discard_tasks(*found);
   queues_.erase(found);
   may_have_no_queue_ = true;
@@ -228,11 +228,13 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
   Queue& queue = entry.second;
   const auto had = queue.running.find(name);
   const bool is_known = had != queue.running.end() && owner && had->second.token == owner->create;
-  if (had != queue.running.end() && !is_known) remove_running_task(queue, name);
+  if (had != queue.running.end() && !is_known) remove_running_task(queue, had);
   if (owner && !is_known) {
     const uint32_t limit = task ? enforced_runs_among_max(task_record(view, entry.first, *task)) : 0;
-    queue.running.emplace(name, RunningTask{.lease = owner->lease, .token = owner->create, .runs_among_max = limit});
-    queue.running_by_token.emplace(owner->create, name);
+    const RunningTask running{.lease = owner->lease, .token = owner->create, .runs_among_max = limit};
+    const auto added = queue.running.emplace(name, running).first;
+    added->second.by_token =
+        queue.running_by_token.emplace_hint(queue.running_by_token.end(), owner->create, added->first);
     queue.waiting.on_started(name, owner->create);
     consumers_.add_task(view, owner->lease, limit, !queue.is_loaded);
   }
@@ -244,12 +246,11 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
   }
 }
 
-void Queues::remove_running_task(Queue& queue, const std::string& task) {
-  const auto had = queue.running.find(task);
-  consumers_.remove_task(had->second.lease, had->second.runs_among_max);
-  queue.waiting.on_stopped(task);
-  queue.running_by_token.erase({had->second.token, task});
-  queue.running.erase(had);
+void Queues::remove_running_task(Queue& queue, RunningTasks::iterator task) {
+  consumers_.remove_task(task->second.lease, task->second.runs_among_max);
+  queue.waiting.on_stopped(task->first);
+  queue.running_by_token.erase(task->second.by_token);
+  queue.running.erase(task);
 }
 
 // ---- Loading the index ----

@@ -13,6 +13,8 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
+#include <unordered_map>
 #include <utility>
 #include <vector>
 
@@ -89,11 +91,15 @@ class Queues {
 
  private:
   using Task = Backlog::Task;
+  // The names point into Queue::running.
+  using TasksByToken = std::set<std::pair<Revision, std::string_view>>;
   struct RunningTask {
     LeaseId lease;
     Revision token;
+    TasksByToken::iterator by_token;
     uint32_t runs_among_max = 0;
   };
+  using RunningTasks = std::unordered_map<std::string, RunningTask>;
   // A task whose worker was lost. What follows from that is stored when the task is next assigned.
   struct Loss {
     Revision token;
@@ -104,8 +110,8 @@ class Queues {
     v1::QueueSettings settings;
     Backlog waiting;
     std::set<std::string, std::less<>> delayed;
-    std::map<std::string, RunningTask, std::less<>> running;
-    std::set<std::pair<Revision, std::string>> running_by_token;  // the running tasks, ordered by fencing token
+    RunningTasks running;
+    TasksByToken running_by_token;
     std::map<std::string, Loss, std::less<>> losses;
     StartWindow starts;
     size_t starts_in_flight = 0;
@@ -134,7 +140,7 @@ class Queues {
   void refresh_task(const keyspace::View& view, const PendingChange& changed);
   void refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, const std::string& name,
                      const std::optional<keyspace::KeyValue>& task, const std::optional<keyspace::KeyValue>& owner);
-  void remove_running_task(Queue& queue, const std::string& task);
+  void remove_running_task(Queue& queue, RunningTasks::iterator task);
   void declare_queue(Instant now, ByteView name, ByteView settings);
   void forget_queue(ByteView name);
   void discard_tasks(QueueMap::value_type& entry);
