@@ -1,5 +1,5 @@
 // The permissions in the table of methods. A native call needs the same permissions as direct access to its keys would.
-// For example, the lock `orders` consists of the keys below `orders/`. See docs/access.md.
+// For example, the lock `orders` consists of the keys below `orders/`. See docs/operate/access.md.
 //
 // A malformed request is checked as if it were empty. Its handler refuses it.
 #pragma once

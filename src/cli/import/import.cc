@@ -1,4 +1,4 @@
-// Implements `conclave import`, which copies a running etcd into an empty cluster (docs/moving-from-etcd.md).
+// Implements `conclave import`, which copies a running etcd into an empty cluster (docs/start/moving-from-etcd.md).
 #include <unistd.h>
 
 #include <algorithm>

@@ -1,5 +1,5 @@
-// Implements `conclave namespace move` (docs/moving-a-namespace.md). docs/internals/namespaces.md explains why it may
-// be killed at any step, and run twice at once.
+// Implements `conclave namespace move` (docs/operate/moving-a-namespace.md). docs/internals/namespaces.md explains why
+// it may be killed at any step, and run twice at once.
 #include <algorithm>
 #include <memory>
 #include <optional>

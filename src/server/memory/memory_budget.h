@@ -1,4 +1,5 @@
-// Compares a server's memory with its limit: what it should be given (docs/running.md), and when it must refuse work.
+// Compares a server's memory with its limit: what it should be given (docs/operate/running.md), and when it must refuse
+// work.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Diagnoses the cluster for operators: whether it works, how many more servers may fail, what is wrong and how to fix
-// it. docs/on-call.md describes each finding.
+// it. docs/operate/on-call.md describes each finding.
 #pragma once
 
 #include <cstdint>
