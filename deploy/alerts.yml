@@ -10,7 +10,7 @@ groups:
           severity: warning
         annotations:
           summary: "Prometheus cannot reach the server {{ $labels.instance }}."
-          runbook_url: docs/monitoring.md#conclaveserverdown
+          runbook_url: docs/operate/monitoring.md#conclaveserverdown
 
       # This also fires when no server answers at all.
       - alert: ConclaveNoLeader
@@ -20,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: "The cluster {{ $labels.job }} has no leader and accepts no writes."
-          runbook_url: docs/monitoring.md#conclavenoleader
+          runbook_url: docs/operate/monitoring.md#conclavenoleader
 
       # A cluster of one has no peers and never tolerates a failure, so it is left out.
       - alert: ConclaveOneFailureLeft
@@ -30,7 +30,7 @@ groups:
           severity: critical
         annotations:
           summary: "One more failure stops the cluster {{ $labels.job }}."
-          runbook_url: docs/monitoring.md#conclaveonefailureleft
+          runbook_url: docs/operate/monitoring.md#conclaveonefailureleft
 
       - alert: ConclaveServerLagging
         expr: conclave_raft_is_lagging{job=~"conclave.*"} == 1
@@ -39,7 +39,7 @@ groups:
           severity: warning
         annotations:
           summary: "The server {{ $labels.instance }} lags behind its leader."
-          runbook_url: docs/monitoring.md#conclaveserverlagging
+          runbook_url: docs/operate/monitoring.md#conclaveserverlagging
 
       - alert: ConclaveDiskFull
         expr: conclave_wal_full{job=~"conclave.*"} == 1
@@ -47,7 +47,7 @@ groups:
           severity: critical
         annotations:
           summary: "The server {{ $labels.instance }} has no disk space for its log."
-          runbook_url: docs/monitoring.md#conclavediskfull
+          runbook_url: docs/operate/monitoring.md#conclavediskfull
 
       - alert: ConclaveDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"conclave.*"}[5m])) > 0.1
@@ -56,7 +56,7 @@ groups:
           severity: warning
         annotations:
           summary: "One log write in a hundred takes {{ $value | humanizeDuration }} or more on {{ $labels.instance }}."
-          runbook_url: docs/monitoring.md#conclavediskslow
+          runbook_url: docs/operate/monitoring.md#conclavediskslow
 
       # History does not count toward the quota, and a quota of 0 means that there is none.
       - alert: ConclaveQuotaNearlyUsed
@@ -70,7 +70,7 @@ groups:
           severity: warning
         annotations:
           summary: "The cluster {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota."
-          runbook_url: docs/monitoring.md#conclavequotanearlyused
+          runbook_url: docs/operate/monitoring.md#conclavequotanearlyused
 
       - alert: ConclaveMemoryShort
         expr: conclave_memory_pressure{job=~"conclave.*"} > 0
@@ -79,7 +79,7 @@ groups:
           severity: critical
         annotations:
           summary: "The server {{ $labels.instance }} is near its memory limit and refuses new data."
-          runbook_url: docs/monitoring.md#conclavememoryshort
+          runbook_url: docs/operate/monitoring.md#conclavememoryshort
 
       - alert: ConclaveReplicaBehind
         expr: conclave_raft_lag_seconds{job=~"conclave.*"} > 30 and conclave_raft_is_replica{job=~"conclave.*"} == 1
@@ -88,7 +88,7 @@ groups:
           severity: warning
         annotations:
           summary: "The replica {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the leader."
-          runbook_url: docs/monitoring.md#conclavereplicabehind
+          runbook_url: docs/operate/monitoring.md#conclavereplicabehind
 
       # increase() extrapolates, and without rounding five changes would count as more than five.
       - alert: ConclaveLeaderChangesOften
@@ -97,7 +97,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader of {{ $labels.job }} has changed {{ $value }} times in an hour."
-          runbook_url: docs/monitoring.md#conclaveleaderchangesoften
+          runbook_url: docs/operate/monitoring.md#conclaveleaderchangesoften
 
       - alert: ConclaveCertificateExpiring
         expr: conclave_certificate_end_seconds{job=~"conclave.*"} - time() < 14 * 24 * 3600
@@ -105,7 +105,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate {{ $labels.file }} on {{ $labels.instance }} has less than 14 days left."
-          runbook_url: docs/monitoring.md#conclavecertificateexpiring
+          runbook_url: docs/operate/monitoring.md#conclavecertificateexpiring
 
   # These alerts are about the applications that use the cluster, so you may want to route them to other people.
   - name: conclave-workloads
@@ -118,7 +118,7 @@ groups:
           severity: warning
         annotations:
           summary: "The pool {{ $labels.pool }} has items without an owner: {{ $value }}."
-          runbook_url: docs/monitoring.md#conclavepoolitemwithoutowner
+          runbook_url: docs/operate/monitoring.md#conclavepoolitemwithoutowner
 
       - alert: ConclaveLockWaitedForLong
         expr: max by (job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
@@ -126,7 +126,7 @@ groups:
           severity: warning
         annotations:
           summary: "A client of {{ $labels.job }} has waited {{ $value | humanizeDuration }} for a lock."
-          runbook_url: docs/monitoring.md#conclavelockwaitedforlong
+          runbook_url: docs/operate/monitoring.md#conclavelockwaitedforlong
 
       - alert: ConclaveElectionWithoutLeader
         expr: max by (job) (conclave_elections_without_leader{job=~"conclave.*"}) > 0
@@ -135,7 +135,7 @@ groups:
           severity: warning
         annotations:
           summary: "An election in {{ $labels.job }} has observers or candidates, but no leader."
-          runbook_url: docs/monitoring.md#conclaveelectionwithoutleader
+          runbook_url: docs/operate/monitoring.md#conclaveelectionwithoutleader
 
       - alert: ConclaveQueueDeadTasks
         expr: max by (job, queue) (conclave_queue_tasks{job=~"conclave.*", state="dead"}) > 0
@@ -143,7 +143,7 @@ groups:
           severity: warning
         annotations:
           summary: "The queue {{ $labels.queue }} has dead tasks: {{ $value }}."
-          runbook_url: docs/monitoring.md#conclavequeuedeadtasks
+          runbook_url: docs/operate/monitoring.md#conclavequeuedeadtasks
 
       - alert: ConclaveQueueTaskWaitsLong
         expr: max by (job, queue) (conclave_queue_oldest_seconds{job=~"conclave.*", queue!~".+[.]dead"}) > 15 * 60
@@ -151,7 +151,7 @@ groups:
           severity: warning
         annotations:
           summary: "The oldest task in the queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
-          runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong
+          runbook_url: docs/operate/monitoring.md#conclavequeuetaskwaitslong
 
       - alert: ConclaveNamespaceNearQuota
         expr: >-
@@ -162,7 +162,7 @@ groups:
           severity: warning
         annotations:
           summary: "The namespace {{ $labels.name }} has used {{ $value | humanizePercentage }} of its quota."
-          runbook_url: docs/monitoring.md#conclavenamespacenearquota
+          runbook_url: docs/operate/monitoring.md#conclavenamespacenearquota
 
       # Closing a namespace is meant to refuse it.
       - alert: ConclaveNamespaceRefused
@@ -172,4 +172,4 @@ groups:
           severity: warning
         annotations:
           summary: "The namespace {{ $labels.name }} keeps running into its limit {{ $labels.limit }}."
-          runbook_url: docs/monitoring.md#conclavenamespacerefused
+          runbook_url: docs/operate/monitoring.md#conclavenamespacerefused

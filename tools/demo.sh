@@ -110,5 +110,5 @@ cat sent
 heading "To go on"
 cat << END
   $(command -v conclave) dev    starts a cluster of your own, with a web console
-  docs/getting-started.md takes you through it, and docs/recipes.md has complete programs.
+  docs/start/getting-started.md takes you through it, and docs/start/recipes.md has complete programs.
 END

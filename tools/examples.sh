@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The examples of docs/client.md against a server of their own: each runs, and ends with its server.
+# The examples of docs/clients/cpp.md against a server of their own: each runs, and ends with its server.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 conclave=${CONCLAVE:-build/release/conclave}

@@ -62,7 +62,7 @@ class Inputs(unittest.TestCase):
         return {step.name for step in nightly.all_steps() if file.startswith(step.inputs)}
 
     def test_the_manual_affects_nothing(self):
-        self.assertEqual(self.affected_by("docs/concepts.md"), set())
+        self.assertEqual(self.affected_by("docs/start/concepts.md"), set())
 
     def test_the_log_affects_what_stands_on_it_and_not_raft(self):
         affected = self.affected_by("src/wal/log.cc")

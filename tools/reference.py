@@ -79,7 +79,7 @@ def metrics(conclave: str) -> str:
     return page(
         "Metrics",
         "Each server has `/metrics` in Prometheus' format. Only the leader reports those of pools and queues, `failures_tolerated` and\n"
-        "`entries_behind`, so sums over all servers are right. [monitoring.md](../monitoring.md) has alerts and a dashboard.",
+        "`entries_behind`, so sums over all servers are right. [monitoring.md](../operate/monitoring.md) has alerts and a dashboard.",
         table(["metric", "type", "meaning"], [[f"`{name}`", kind, meanings[name]] for name, kind in kinds if name.startswith("conclave_")]),
         "## With etcd's names",
         "These have the same meaning as in etcd, so its dashboards and alerts keep working. [api.md](../internals/api.md#metrics) lists\n"
@@ -101,7 +101,7 @@ def errors() -> str:
         "libraries. [command-line.md](command-line.md) has the exit codes.",
         *parts,
         "## Web pages",
-        table(["reason", "meaning"], [["`READ_ONLY`", "The server's [console](../console.md) is read-only or off."]]),
+        table(["reason", "meaning"], [["`READ_ONLY`", "The server's [console](../operate/console.md) is read-only or off."]]),
         "## etcd's API",
         "These calls fail with etcd's codes and texts.",
         table(["text", "gRPC code"], [[f"`{text}`", code] for code, text in dict.fromkeys(etcd_errors)]))
@@ -148,7 +148,7 @@ def json_api(conclave: str) -> str:
     etcd_routes = re.findall(r'"([a-z/-]+)"\},', (ROOT / "src/api/methods.cc").read_text())
     return page(
         "The JSON API",
-        "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [protocol.md](../protocol.md) has examples.",
+        "Every call is a POST to the client port, over HTTP/1.1 or HTTP/2. [protocol.md](../clients/protocol.md) has examples.",
         "- Responses use the field names of the protocol files, and requests may also use camelCase.\n"
         "- Zero values are omitted, 64-bit numbers are strings, and bytes are base64.\n"
         "- Unknown fields are ignored, but unknown enum names are refused.\n"

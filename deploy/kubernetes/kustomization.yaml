@@ -1,4 +1,4 @@
-# Three Conclave servers, for `kubectl apply -k`. docs/kubernetes.md explains the image and the two Secrets that they need.
+# Three Conclave servers, for `kubectl apply -k`. docs/operate/kubernetes.md explains the image and the two Secrets that they need.
 #
 # These manifests have not been applied to a real Kubernetes cluster, because none was at hand. They are validated against
 # Kubernetes' schemas, and tests/packages/kubernetes_test.py runs the image with their arguments, mounts and probes.

@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/name: conclave
 spec:
-  # Changing this number does not change the cluster's members. See docs/kubernetes.md.
+  # Changing this number does not change the cluster's members. See docs/operate/kubernetes.md.
   replicas: 3
   serviceName: conclave-peer
   # No server is ready before `conclave init`, which needs all of them.

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The guarantee of docs/commands.md, as a matrix of verbs, events and kinds of command.
+"""The guarantee of docs/use/commands.md, as a matrix of verbs, events and kinds of command.
 
 supervision_test.py [--conclave BINARY] [Sample | Whole]
 CELLS in the environment is a regular expression that selects cells, such as "queue/unreachable/traps".

@@ -33,7 +33,7 @@ class Library(unittest.TestCase):
             go(CLIENT, "build", "-gcflags=all=-N -l -dwarf=false", ".", "./conclavetest", GOOS=system, GOARCH=architecture)
 
     def test_a_new_project_takes_it_from_git_and_runs_the_first_example(self):
-        page = (ROOT / "docs/go.md").read_text()
+        page = (ROOT / "docs/clients/go.md").read_text()
         directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         repository, project = directory / "conclave.git", directory / "project"
         shutil.copytree(CLIENT, repository / "clients/go")

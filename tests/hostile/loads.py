@@ -8,7 +8,7 @@ loads.py [--conclave BINARY] [--seconds 60] [--kinds a,b]
                                    its latency beside that without the load is printed, never asserted.
   readers_100, readers_1000        8 and then 80 clients list that many MB. The server may grow by 128 MiB.
   too_large                        A list above 1 GiB is refused with an error that says so.
-  sizing                           Full servers with the memory that docs/running.md asks for are overwritten and listed. They stay
+  sizing                           Full servers with the memory that the manual asks for are overwritten and listed. They stay
                                    within it.
   shortage                         A server with too little memory warns, refuses data before it reaches its limit, still grants locks,
                                    and gives the memory back when the data is gone.
@@ -187,7 +187,7 @@ def check_too_large(options, kind):
 
 
 def documented_memory_mib(quota_mib, history_mib):
-    copies, fixed = re.search(r"(\d+) × \(quota \+ history\) \+ (\d+) MiB", (ROOT / "docs/running.md").read_text()).groups()
+    copies, fixed = re.search(r"(\d+) × \(quota \+ history\) \+ (\d+) MiB", (ROOT / "docs/operate/running.md").read_text()).groups()
     return int(copies) * (quota_mib + history_mib) + int(fixed)
 
 

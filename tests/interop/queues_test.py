@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Queues as people use them: `conclave queue`, transactions of etcd's clients, and the worker of docs/queues.md, which has
+"""Queues as people use them: `conclave queue`, transactions of etcd's clients, and the worker of docs/use/queues.md, which has
 Python's standard library alone.
 
 queues_test.py [--conclave BINARY] [unittest's arguments]

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A project outside the checkout takes the jars from the local Maven repository, and runs the programs of docs/java.md."""
+"""A project outside the checkout takes the jars from the local Maven repository, and runs the programs of docs/clients/java.md."""
 import os
 import pathlib
 import re
@@ -12,7 +12,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/interop"))
 import suite  # noqa: E402
 
-PAGE = (ROOT / "docs/java.md").read_text()
+PAGE = (ROOT / "docs/clients/java.md").read_text()
 POM = """<project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>example</groupId> <artifactId>outside</artifactId> <version>1</version>

@@ -17,7 +17,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, instance: n1}
             exp_annotations:
               summary: "Prometheus cannot reach the server n1."
-              runbook_url: docs/monitoring.md#conclaveserverdown
+              runbook_url: docs/operate/monitoring.md#conclaveserverdown
 
   - name: A cluster has no leader if no server knows one, or none answers
     interval: 1m
@@ -37,11 +37,11 @@ tests:
           - exp_labels: {severity: critical, job: conclave}
             exp_annotations:
               summary: "The cluster conclave has no leader and accepts no writes."
-              runbook_url: docs/monitoring.md#conclavenoleader
+              runbook_url: docs/operate/monitoring.md#conclavenoleader
           - exp_labels: {severity: critical, job: conclave-down}
             exp_annotations:
               summary: "The cluster conclave-down has no leader and accepts no writes."
-              runbook_url: docs/monitoring.md#conclavenoleader
+              runbook_url: docs/operate/monitoring.md#conclavenoleader
 
   - name: A new leader does not restart the five minutes, and a cluster of one is left out
     interval: 1m
@@ -58,7 +58,7 @@ tests:
           - exp_labels: {severity: critical, job: conclave}
             exp_annotations:
               summary: "One more failure stops the cluster conclave."
-              runbook_url: docs/monitoring.md#conclaveonefailureleft
+              runbook_url: docs/operate/monitoring.md#conclaveonefailureleft
 
   - name: Only a lag that lasts counts
     interval: 1m
@@ -73,7 +73,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, instance: n1}
             exp_annotations:
               summary: "The server n1 lags behind its leader."
-              runbook_url: docs/monitoring.md#conclaveserverlagging
+              runbook_url: docs/operate/monitoring.md#conclaveserverlagging
 
   - name: A short spike of memory is not a shortage
     interval: 1m
@@ -90,7 +90,7 @@ tests:
           - exp_labels: {severity: critical, job: conclave, instance: n1}
             exp_annotations:
               summary: "The server n1 is near its memory limit and refuses new data."
-              runbook_url: docs/monitoring.md#conclavememoryshort
+              runbook_url: docs/operate/monitoring.md#conclavememoryshort
 
   - name: A full disk is reported at once
     interval: 1m
@@ -104,7 +104,7 @@ tests:
           - exp_labels: {severity: critical, job: conclave, instance: n1}
             exp_annotations:
               summary: "The server n1 has no disk space for its log."
-              runbook_url: docs/monitoring.md#conclavediskfull
+              runbook_url: docs/operate/monitoring.md#conclavediskfull
       - {alertname: ConclaveDiskFull, eval_time: 2m, exp_alerts: []}
 
   - name: Two slow writes in a hundred count, but neither one in a thousand nor those of etcd
@@ -130,7 +130,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, instance: n1}
             exp_annotations:
               summary: "One log write in a hundred takes 192ms or more on n1."
-              runbook_url: docs/monitoring.md#conclavediskslow
+              runbook_url: docs/operate/monitoring.md#conclavediskslow
 
   - name: History does not count, and a cluster may have no quota
     interval: 1m
@@ -152,7 +152,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave}
             exp_annotations:
               summary: "The cluster conclave uses 81% of its quota."
-              runbook_url: docs/monitoring.md#conclavequotanearlyused
+              runbook_url: docs/operate/monitoring.md#conclavequotanearlyused
 
   - name: Six changes in an hour count, and five do not
     interval: 1m
@@ -167,7 +167,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave}
             exp_annotations:
               summary: "The leader of conclave has changed 6 times in an hour."
-              runbook_url: docs/monitoring.md#conclaveleaderchangesoften
+              runbook_url: docs/operate/monitoring.md#conclaveleaderchangesoften
       - {alertname: ConclaveLeaderChangesOften, eval_time: 140m, exp_alerts: []}
 
   - name: A certificate that ends 14 days and 2 minutes after the start
@@ -182,7 +182,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, instance: n1, port: peer, file: peer.pem}
             exp_annotations:
               summary: "The certificate peer.pem on n1 has less than 14 days left."
-              runbook_url: docs/monitoring.md#conclavecertificateexpiring
+              runbook_url: docs/operate/monitoring.md#conclavecertificateexpiring
 
   - name: The reason may change, but items that wait on purpose do not count
     interval: 1m
@@ -199,7 +199,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, pool: tenants}
             exp_annotations:
               summary: "The pool tenants has items without an owner: 2."
-              runbook_url: docs/monitoring.md#conclavepoolitemwithoutowner
+              runbook_url: docs/operate/monitoring.md#conclavepoolitemwithoutowner
 
   - name: All servers report the same waiter, which raises one alert
     interval: 1m
@@ -214,7 +214,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave}
             exp_annotations:
               summary: "A client of conclave has waited 16m 0s for a lock."
-              runbook_url: docs/monitoring.md#conclavelockwaitedforlong
+              runbook_url: docs/operate/monitoring.md#conclavelockwaitedforlong
 
   - name: Only replicas have an alert for their lag
     interval: 1m
@@ -231,7 +231,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, instance: far}
             exp_annotations:
               summary: "The replica far is 2m 0s behind the leader."
-              runbook_url: docs/monitoring.md#conclavereplicabehind
+              runbook_url: docs/operate/monitoring.md#conclavereplicabehind
 
   - name: A handover is not an election without a leader
     interval: 1m
@@ -247,7 +247,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave}
             exp_annotations:
               summary: "An election in conclave has observers or candidates, but no leader."
-              runbook_url: docs/monitoring.md#conclaveelectionwithoutleader
+              runbook_url: docs/operate/monitoring.md#conclaveelectionwithoutleader
 
   - name: Only dead tasks count
     interval: 1m
@@ -262,7 +262,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, queue: emails}
             exp_annotations:
               summary: "The queue emails has dead tasks: 2."
-              runbook_url: docs/monitoring.md#conclavequeuedeadtasks
+              runbook_url: docs/operate/monitoring.md#conclavequeuedeadtasks
 
   - name: Dead tasks have their own alert
     interval: 1m
@@ -277,7 +277,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, queue: emails}
             exp_annotations:
               summary: "The oldest task in the queue emails has waited 16m 0s."
-              runbook_url: docs/monitoring.md#conclavequeuetaskwaitslong
+              runbook_url: docs/operate/monitoring.md#conclavequeuetaskwaitslong
 
   - name: Only a namespace with a quota can be near it
     interval: 1m
@@ -294,7 +294,7 @@ tests:
           - exp_labels: {severity: warning, job: conclave, name: payments}
             exp_annotations:
               summary: "The namespace payments has used 90% of its quota."
-              runbook_url: docs/monitoring.md#conclavenamespacenearquota
+              runbook_url: docs/operate/monitoring.md#conclavenamespacenearquota
 
   - name: A short burst of refusals and a closed namespace do not count
     interval: 1m
@@ -309,4 +309,4 @@ tests:
           - exp_labels: {severity: warning, job: conclave, name: payments, limit: sessions}
             exp_annotations:
               summary: "The namespace payments keeps running into its limit sessions."
-              runbook_url: docs/monitoring.md#conclavenamespacerefused
+              runbook_url: docs/operate/monitoring.md#conclavenamespacerefused

@@ -172,12 +172,12 @@ def system_calls(names):
 
 
 class ClusterOfThree(InDebian):
-    """Follows docs/install.md on three machines, with the commands that it shows."""
+    """Follows docs/operate/install.md on three machines, with the commands that it shows."""
 
     def set_up_machine(self, root, name, certificates):
         install(root)
         shutil.copytree(certificates, root / "tmp/tls")
-        for command in harness.documented("install.md", "sudo install "):
+        for command in harness.documented("operate/install.md", "sudo install "):
             run(*roots.inside(root, "sh", "-c", command.removeprefix("sudo ").replace("n1", name), directory="/tmp/tls"))
         configuration = root / "etc/conclave/conclave.toml"
         configuration.write_text(configuration.read_text().replace('name = "n1"', f'name = "{name}"'))
@@ -200,7 +200,7 @@ class ClusterOfThree(InDebian):
         certificates = self.directory / "tls"
         certificates.mkdir()
         shell = {"cwd": certificates, "env": {"PATH": f"{self.unpack_tarball()}/bin:{roots.SEARCH_PATH}"}}
-        for command in harness.documented("install.md", "conclave cert "):
+        for command in harness.documented("operate/install.md", "conclave cert "):
             run("sh", "-c", command, **shell)
 
         services = []
@@ -216,7 +216,8 @@ class ClusterOfThree(InDebian):
             services.append(service)
 
         def as_operator(command):
-            return run(*on(operator, "sh", "-ec", "\n".join([*harness.documented("install.md", "export CONCLAVE_"), command])), **shell)
+            exports = harness.documented("operate/install.md", "export CONCLAVE_")
+            return run(*on(operator, "sh", "-ec", "\n".join([*exports, command])), **shell)
 
         self.assertIn("has begun", as_operator("conclave init"))
         self.assertGreater(int(as_operator("conclave lock first -- sh -c 'echo $CONCLAVE_TOKEN'")), 0)

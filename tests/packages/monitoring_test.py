@@ -34,10 +34,10 @@ class Rules(harness.Case):
 
 class Runbook(harness.Case):
     def test_each_alert_links_to_its_own_section(self):
-        sections = re.findall(r"^### (Conclave\w+)$", (ROOT / "docs/monitoring.md").read_text(), re.M)
+        sections = re.findall(r"^### (Conclave\w+)$", (ROOT / "docs/operate/monitoring.md").read_text(), re.M)
         self.assertEqual(sections, [rule["alert"] for rule in RULES])
         for rule in RULES:
-            self.assertEqual(rule["annotations"]["runbook_url"], f"docs/monitoring.md#{rule['alert'].lower()}")
+            self.assertEqual(rule["annotations"]["runbook_url"], f"docs/operate/monitoring.md#{rule['alert'].lower()}")
 
 
 class Metrics(harness.Case):

@@ -36,7 +36,7 @@ class Contents(harness.Case):
                      "share/bash-completion/completions/conclave", "share/zsh/site-functions/_conclave",
                      "share/fish/vendor_completions.d/conclave.fish", "share/conclave/conclave.toml.example",
                      "share/conclave/alerts.yml", "share/conclave/dashboard.json", "share/conclave/kubernetes/kustomization.yaml",
-                     "share/doc/conclave/docs/monitoring.md", "share/doc/conclave/licences/conclave.txt"):
+                     "share/doc/conclave/docs/operate/monitoring.md", "share/doc/conclave/licences/conclave.txt"):
             self.assertGreater((tree / path).stat().st_size, 0, path)
 
     def test_each_library_has_its_licence(self):

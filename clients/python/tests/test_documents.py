@@ -10,7 +10,7 @@ from support import LIMIT, ROOT, background, eventually, python_blocks, run_pyth
 
 pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
 
-FIRST_PROGRAM, OVERVIEW, TASKS, KEYS, ASYNCIO = python_blocks("docs/python.md")
+FIRST_PROGRAM, OVERVIEW, TASKS, KEYS, ASYNCIO = python_blocks("docs/clients/python.md")
 CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
 
 
