@@ -11,7 +11,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format btrfs plain arm64-test planted digests differential kubernetes clean
+  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
 define release
@@ -42,7 +42,7 @@ package:
 test:
 	@./test
 
-## make nightly   sanitizers, planted bugs, digests, fuzzing, the upgrade and arm64, where a change can affect them: ONLY=asan
+## make nightly   sanitizers, planted bugs, digests, fuzzing, the upgrade, Kubernetes and arm64, where a change can affect them: ONLY=asan
 nightly: setup
 	@tools/nightly.py $(ONLY)
 
@@ -160,6 +160,11 @@ kubernetes:
 	$(call release,all,conclave)
 	@tests/kubernetes/kubernetes.py --conclave build/release/conclave
 	@tests/go/adapters_test.py --conclave build/release/conclave ClientGo
+
+## make control-plane  a real Kubernetes control plane through killed leaders, a restore and an import; needs its programs on PATH
+control-plane:
+	$(call release,all,conclave)
+	@tests/kubernetes/control_plane_test.py -v || [ $$? = 77 ]
 
 clean:
 	rm -rf build

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""Runs the checks that take hours: sanitizers, planted bugs, digests, fuzzing, the upgrade test and the arm64 binary.
+"""Runs the checks that take hours: sanitizers, planted bugs, digests, fuzzing, the upgrade test, Kubernetes and the arm64 binary.
 
 The work is cut into steps, and each step names the files that can affect it. When a step passes, a hash of those files
 is saved in build/nightly. A later run leaves out every step whose hash is unchanged. That is also how an interrupted run
-resumes. A step that fails does not stop the others, and runs again next time.
+resumes. A step that fails does not stop the others, and runs again next time. So does one that
+is skipped for lack of a program.
 """
 import argparse
 import contextlib
@@ -12,6 +13,7 @@ import fcntl
 import hashlib
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
@@ -33,6 +35,7 @@ class Step:
     name: str
     command: str  # for the shell, at the root of the tree
     inputs: tuple[str, ...]  # files, and folders with a slash at the end
+    programs: tuple[str, ...] = ()  # what must be on PATH, and is not installed by tools/setup.sh
 
 
 def code_below(folder: str) -> tuple[str, ...]:
@@ -69,6 +72,7 @@ def all_steps() -> Iterator[Step]:
     for target in sorted(ROOT.glob("fuzz/fuzz_*.cc")):
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", (*code_below("server"), "fuzz/", "tools/fuzz.sh"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
+    yield Step("control-plane", "make control-plane", ALL_CODE, ("kube-apiserver", "kube-controller-manager", "kube-scheduler"))
     yield Step("btrfs", "make btrfs", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
     yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
@@ -114,13 +118,17 @@ def run(steps: list[Step], root: pathlib.Path, toolchain: str, is_dry_run: bool 
         except BlockingIOError:
             print("nightly: another run is using this tree", file=sys.stderr)
             return 1
-        passed = failed = unchanged = 0
+        passed = failed = skipped = unchanged = 0
         files = hash_files(root)
         for step in steps:
             stamp, log = state / f"{step.name}.passed", state / f"{step.name}.log"
             before = fingerprint(step, files, toolchain)
             if stamp.exists() and stamp.read_text() == before:
                 unchanged += 1
+                continue
+            if missing := [program for program in step.programs if not shutil.which(program)]:
+                skipped += 1
+                print(f"{step.name} ... skipped, because these are not on PATH: {', '.join(missing)}", flush=True)
                 continue
             if is_dry_run:
                 print(f"{step.name}: {step.command}")
@@ -140,7 +148,7 @@ def run(steps: list[Step], root: pathlib.Path, toolchain: str, is_dry_run: bool 
                 ending = log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
                 print("\n".join(f"  {line}" for line in [*ending, f"To repeat it: {step.command}", f"The whole output: {log}"]), flush=True)
     if not is_dry_run:
-        print(f"nightly: {passed} passed, {failed} failed, {unchanged} unchanged since they last passed")
+        print(f"nightly: {passed} passed, {failed} failed, {skipped} skipped, {unchanged} unchanged since they last passed")
     return 1 if failed else 0
 
 

@@ -43,6 +43,14 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.started(one="false", exit_code=1), ["one", "two"])
         self.assertEqual(self.started(one="false", exit_code=1), ["one"])
 
+    def test_a_step_without_its_program_is_skipped_and_stays_due(self):
+        def output_with(program):
+            with contextlib.redirect_stdout(io.StringIO()) as output:
+                self.assertEqual(nightly.run([nightly.Step("one", "true", ("one/",), (program,))], self.root, "12"), 0)
+            return output.getvalue()
+        self.assertIn("skipped, because these are not on PATH: no-such-program", output_with("no-such-program"))
+        self.assertIn("1 passed, 0 failed, 0 skipped", output_with("sh"))
+
     def test_an_interrupted_run_resumes_at_its_step(self):
         interrupts_once = "test -e build/seen || { touch build/seen; kill -INT $PPID; sleep 60; }"
         with self.assertRaises(KeyboardInterrupt):
