@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Writes the pages of docs/reference on configuration, metrics, errors and JSON, from a real server and the sources.
+"""Writes the pages of docs/reference on configuration, metrics, errors, log events and JSON, from a real server and the sources.
 
 With --check it changes nothing, and fails if a page is out of date.
 """
@@ -12,6 +12,8 @@ import subprocess
 import sys
 import urllib.error
 import urllib.request
+
+import log_events
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests/interop"))
@@ -82,8 +84,8 @@ def metrics(conclave: str) -> str:
         "`entries_behind`, so sums over all servers are right. [monitoring.md](../operate/monitoring.md) has alerts and a dashboard.",
         table(["metric", "type", "meaning"], [[f"`{name}`", kind, meanings[name]] for name, kind in kinds if name.startswith("conclave_")]),
         "## With etcd's names",
-        "These have the same meaning as in etcd, so its dashboards and alerts keep working. [api.md](../internals/api.md#metrics) lists\n"
-        "the metrics of etcd that have no equivalent.",
+        "These have the same meaning as in etcd, so its dashboards and alerts keep working.\n"
+        "[Differences from etcd](etcd.md#metrics) lists the metrics of etcd that have no equivalent.",
         table(["metric", "type"], [[f"`{name}`", kind] for name, kind in kinds if not name.startswith("conclave_")]))
 
 
@@ -105,6 +107,17 @@ def errors() -> str:
         "## etcd's API",
         "These calls fail with etcd's codes and texts.",
         table(["text", "gRPC code"], [[f"`{text}`", code] for code, text in dict.fromkeys(etcd_errors)]))
+
+
+def events() -> str:
+    return page(
+        "Log events",
+        "Each line on stderr has a time, a level, a sentence, an `event=` name and its fields. The names are stable and the sentences are\n"
+        "not, so match on names. `--log-format json` writes one object per line. In the text format, `cannot_start`, `single_node`,\n"
+        "`unknown_variable` and `disk_failed` are plain lines that begin with `conclave:`.",
+        "A slow reader never blocks the server: beyond 8,192 lines the oldest are dropped, and counted in\n"
+        "`conclave_log_lines_dropped_total`. `POST /v1/cluster/log` returns the last 1,000 lines.",
+        *(f"## {topic}\n\n{table(['event', 'level', 'meaning'], rows)}" for topic, rows in log_events.rows_by_topic().items()))
 
 
 def snake_case(name: str) -> str:
@@ -171,7 +184,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true")
     options = parser.parse_args()
     pages = {"configuration.md": configuration(options.conclave), "metrics.md": metrics(options.conclave), "errors.md": errors(),
-             "json.md": json_api(options.conclave)}
+             "log-events.md": events(), "json.md": json_api(options.conclave)}
     is_current = True
     for name, text in pages.items():
         path = ROOT / "docs/reference" / name

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Pools as people use them: `conclave pool`, and the worker of docs/use/pools.md, which has Python's standard library alone.
+"""Pools as people use them: `conclave pool` (docs/use/pools.md).
 
 pools_test.py [--conclave BINARY] [unittest's arguments]
 """

@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""Queues as people use them: `conclave queue`, transactions of etcd's clients, and the worker of docs/use/queues.md, which has
-Python's standard library alone.
+"""Queues as people use them: `conclave queue`, and transactions of etcd's clients (docs/use/queues.md).
 
 queues_test.py [--conclave BINARY] [unittest's arguments]
 """
