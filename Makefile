@@ -71,11 +71,12 @@ arm64-test: build
 demo:
 	@./demo
 
-## make compare   beside etcd, Redis and a bare floor on this machine: make compare ROUNDS=5; writes build/compare.json
+## make compare   beside etcd, ZooKeeper, RabbitMQ, Redis and a bare floor on this machine: ROUNDS=5; writes build/compare.json
+##                BESIDE="etcd current" and WORKLOADS="put-8 get" choose (tools/compare.py --help); FAILOVER=1 adds bench/failover.py
 compare:
 	$(call release,developer,conclave bench_floor)
-	@tools/compare.py --rounds $(ROUNDS)
-	@bench/failover.py --rounds $(ROUNDS)
+	@tools/compare.py --rounds $(ROUNDS) $(if $(BESIDE),--beside $(BESIDE)) $(if $(WORKLOADS),--workloads $(WORKLOADS))
+	$(if $(filter-out 0,$(FAILOVER)),@bench/failover.py --rounds $(ROUNDS))
 
 ## make hostile   heavy loads and attacks on real servers, and what they cost who does nothing wrong
 hostile:

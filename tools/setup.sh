@@ -120,6 +120,9 @@ for_developer() {
   need_file /usr/lib/llvm-19/bin/llvm-symbolizer llvm-19 "llvm-symbolizer 19"
   # For `make compare`.
   need_command redis-benchmark redis-tools
+  # These hold only jars. ZooKeeper's server is among them, and no service.
+  need_file /usr/share/java/zookeeper.jar libzookeeper-java ZooKeeper
+  need_file /usr/share/java/amqp-client.jar librabbitmq-client-java "RabbitMQ's Java client"
 }
 
 for_package() { # [ARCHITECTURE]
@@ -142,12 +145,15 @@ for_package() { # [ARCHITECTURE]
 # Servers of others that tests start: unpacked below build/ and not installed, since their packages would start a service.
 # Without one its test is skipped, so a failure here is told and no more; it is tried once, and leaves a marker, so that a
 # machine without a network is not kept waiting by every build.
-unpack() { # PACKAGE PROGRAM
+unpack() { # PACKAGE PROGRAM [PACKAGE THAT IT NEEDS...]
   local place=build/$2
-  if has_command "$2" || [ -x "$place/usr/bin/$2" ] || [ -e "$place/not-fetched" ]; then return 0; fi
+  if has_command "$2" || compgen -G "$place/usr/*bin/$2" > /dev/null || [ -e "$place/not-fetched" ]; then return 0; fi
   echo "setup: fetches $1 into $place"
   mkdir -p "$place"
-  (cd "$place" && apt-get download -qq "$1" > /dev/null 2>&1 && dpkg -x "$1"_*.deb . && rm "$1"_*.deb) || {
+  (
+    cd "$place" && apt-get download -qq "${@:3}" "$1" > /dev/null 2>&1 || exit 1
+    for package in "${@:3}" "$1"; do dpkg -x "$package"_*.deb . && rm "$package"_*.deb || exit 1; done
+  ) || {
     touch "$place/not-fetched"
     echo "setup: $1 cannot be fetched; its tests are skipped. To try again: rm $place/not-fetched" >&2
   }
@@ -255,3 +261,8 @@ case $purpose in
     install_kubernetes_validate
     ;;
 esac
+if [ "$purpose" = developer ]; then
+  # For `make compare`. Erlang is unpacked too, because its package starts epmd.
+  unpack rabbitmq-server rabbitmq-server \
+    erlang-{asn1,base,crypto,eldap,inets,mnesia,os-mon,parsetools,public-key,runtime-tools,ssl,syntax-tools,tools,xmerl}
+fi

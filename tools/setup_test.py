@@ -82,6 +82,11 @@ class Setup(unittest.TestCase):
             self.run_setup(purpose)
             self.assertEqual([call[-1] for call in self.calls if call[0] == "download"], wanted)
 
+    def test_rabbitmq_and_erlang_are_unpacked_and_never_installed(self):
+        self.run_setup("developer")
+        self.assertLessEqual({"rabbitmq-server", "erlang-base"}, {word for call in self.calls if call[0] == "download" for word in call})
+        self.assertEqual([name for name in self.installed() if name.startswith(("rabbitmq", "erlang", "zookeeper"))], [])
+
     def test_a_cross_compiler_is_installed_only_for_another_architecture(self):
         self.have_all_for_the_server_but("nothing.h")
         self.assertEqual(self.installed_for("package"), set())
