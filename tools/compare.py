@@ -16,8 +16,9 @@ within a round, so that what else the machine does hits all. CPU is user and sys
 load generator.
 
 Ends with 1 if a workload is slower than etcd, or a measurement has failed. Writes build/compare.json after every round:
-{"workloads": [{"name", "unit", "conclave", PEER, "ratio_PEER", ...}], "rounds": [{SYSTEM: {NAME: figure}}], "not_measured": [...]}.
-A ratio above 1 means that Conclave is better, null that this system was not measured.
+{"workloads": [{"name", "unit", "conclave", PEER, "ratio_PEER", ...}], "rounds": [{SYSTEM: {NAME: figure}}],
+"not_measured": [...], "not_warm": [...]}. A ratio above 1 means that Conclave is better, null that this system was not
+measured.
 """
 import argparse
 import contextlib
@@ -58,10 +59,12 @@ def why_missing(system: str, options: argparse.Namespace) -> str | None:
 
 def warm_up(system: str, servers: System, work: list[Workload], limit: int) -> None:
     """Runs one workload of each job in turn, until Java's compilers have little left to do for any, or the limit is reached."""
-    began = time.monotonic()
-    cold = list({workload.job: workload for workload in work}.values())
+    began, cold = time.monotonic(), True
+    jobs = {workload.job: workload for workload in work}
+    # All jobs run in every pass, because one can make Java discard the code that it has compiled for another.
     while cold and time.monotonic() - began < limit:
-        cold = [workload for workload in cold if not servers.measure(workload, min(limit, WARM_UP_STEP_SECONDS)).is_warm]
+        results = [servers.measure(workload, min(limit, WARM_UP_STEP_SECONDS)) for workload in jobs.values()]
+        cold = not all(result.is_warm for result in results)
     tell(f"  {system}: {'not yet warm' if cold else 'warm'} after {time.monotonic() - began:.0f} s")
 
 
@@ -72,7 +75,9 @@ class Comparison:
         self.options = options
         self.stack = stack
         self.warm: dict[str, System] = {}
+        self.round = 0
         self.failures: list[str] = []
+        self.not_warm: list[str] = []  # measurements that flatter Conclave
 
     def start(self, system: str, stack: contextlib.ExitStack) -> System:
         directory = ROOT / "build" / "compare" / system
@@ -107,8 +112,9 @@ class Comparison:
             figures[workload.name + summary.SERVER_CPU] = result.server_cpu / result.operations * 1e6
             figures[workload.name + summary.GENERATOR_CPU] = result.generator_cpu / result.operations * 1e6
         errors = f", {result.figures['errors']} errors" if result.figures.get("errors") else ""
-        cold = "" if result.is_warm else f", while Java's compilers took {result.compiler_cpu:.1f} s of CPU"
-        tell(f"  {system} {workload.key}: {figures[workload.name]:.2f} {workload.unit}{errors}{cold}")
+        tell(f"  {system} {workload.key}: {figures[workload.name]:.2f} {workload.unit}{errors}")
+        if not result.is_warm:
+            self.not_warm.append(f"{system} {workload.key}, round {self.round}")
         return figures
 
     def fail(self, what: str, error: Exception) -> None:
@@ -181,14 +187,18 @@ def main() -> int:
         comparison = Comparison(options, stack)
         for number in range(options.rounds):
             began, first = time.monotonic(), number % len(systems)
+            comparison.round = number + 1
             rounds.append({system: comparison.turn(system, plan[system]) for system in systems[first:] + systems[:first]})
             rows = summary.summarise(rounds, options.chosen)
             not_measured = [f"{peer}: {why}" for peer, why in absent.items()] + comparison.failures
-            options.out.write_text(json.dumps({"workloads": rows, "rounds": rounds, "not_measured": not_measured}, indent=1) + "\n")
+            results = {"workloads": rows, "rounds": rounds, "not_measured": not_measured, "not_warm": comparison.not_warm}
+            options.out.write_text(json.dumps(results, indent=1) + "\n")
             tell(f"round {number + 1} of {options.rounds} done in {time.monotonic() - began:.0f} s")
     print(summary.table(rows))
     for line in not_measured:
         print(f"not measured: {line}")
+    if comparison.not_warm:
+        print("measured while Java was still compiling: " + "; ".join(comparison.not_warm))
     slower = summary.slower_than_etcd(rows)
     if slower:
         print("slower than etcd: " + "; ".join(slower))

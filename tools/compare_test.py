@@ -1,8 +1,11 @@
 #!/usr/bin/python3
 """Tests what tools/compare.py chooses and how it sums up. It starts no server."""
 import unittest
+from unittest import mock
 
+import compare
 from comparison import summary, workloads
+from comparison.system import Result
 
 BY_KEY = {each.key: each for each in workloads.WORKLOADS}
 PUT, IDLE = BY_KEY["put-8"], BY_KEY["task-idle"]
@@ -54,6 +57,14 @@ class Summary(unittest.TestCase):
         figures = {"conclave": {PUT.name: 2, server: 2, generator: 2}, "etcd": {PUT.name: 1, server: 1, generator: 1},
                    "floor": {PUT.name: 9}}
         self.assertEqual(summary.slower_than_etcd(summary.summarise([figures], [PUT])), [server])
+
+
+class WarmUp(unittest.TestCase):
+    def test_it_ends_after_a_pass_in_which_every_job_was_warm(self):
+        servers = mock.Mock()
+        servers.measure.side_effect = [Result({}, 1, 4, 1, compiler_cpu) for compiler_cpu in (0, 2, 2, 0, 0.4, 0)]
+        compare.warm_up("zookeeper", servers, [BY_KEY[key] for key in ("put-256", "put-8", "lock-own")], 60)
+        self.assertEqual([call.args[0].job for call in servers.measure.call_args_list], ["kv put", "locks own"] * 3)
 
 
 if __name__ == "__main__":
