@@ -16,6 +16,7 @@ import http.client
 import itertools
 import json
 import os
+import signal
 import statistics
 import subprocess
 import sys
@@ -27,6 +28,7 @@ from loads import LEAD_SECONDS, ROOT, VALUE_BYTES, Failure, Servers, cluster, me
 PASSWORD = "a password for tests"
 HOLDERS = 20
 HISTORY_SECONDS = 300
+SLICE_SECONDS = 0.05
 LARGE_PUTS = ["kv", "--clients", "256", "--keys", "100", "--value-bytes", str(VALUE_BYTES)]
 WRITE_RATE = ["--write-rate", "2MiB/s"]
 # What A does, as arguments of `conclave bench` or as a call that it repeats; its limits; and the figure that gives it away.
@@ -163,12 +165,29 @@ def check_history(options):
 
 
 def check_many(options):
-    def cpu_per_put(servers):
-        before = servers.cpu_seconds(), metric(servers.servers[0], "revision")
-        puts = ["kv", "--clients", "256", "--connections", "8", "--keys", "10000", "--prefix", "team500/"]
-        with servers.bench(puts, options.seconds) as bench:
-            result_of(bench, options.seconds)
-        return (servers.cpu_seconds() - before[0]) / (metric(servers.servers[0], "revision") - before[1])
+    def cpu_seconds(servers):
+        """Reads the clocks of clock_getcpuclockid(3), because the ticks in /proc are too coarse."""
+        return sum(time.clock_gettime(~server.pid << 3 | 2) for server in servers.servers)
+
+    def ratio_of_cpu_per_put(*sides):
+        """The loads take turns in short slices, because a shared machine's speed drifts by far more than 5 % within a second."""
+        puts = ["kv", "--clients", "256", "--connections", "9", "--keys", "10000", "--prefix", "team500/"]
+        with contextlib.ExitStack() as stack:
+            loads = [stack.enter_context(servers.bench(puts, 3600)) for servers in sides]
+            time.sleep(0.5)
+            for load in loads:
+                stack.callback(load.send_signal, signal.SIGCONT)
+                load.send_signal(signal.SIGSTOP)
+            # A scrape costs more with many namespaces, so the CPU is read between the scrapes.
+            before = [(metric(servers.servers[0], "revision"), cpu_seconds(servers)) for servers in sides]
+            for load in loads * round(options.seconds / SLICE_SECONDS):
+                load.send_signal(signal.SIGCONT)
+                time.sleep(SLICE_SECONDS)
+                load.send_signal(signal.SIGSTOP)
+            after = [(cpu_seconds(servers), metric(servers.servers[0], "revision")) for servers in sides]
+        first, second = ((cpu - cpu_before) / (revision - revision_before)
+                         for (revision_before, cpu_before), (cpu, revision) in zip(before, after, strict=True))
+        return first / second
 
     def scrape_seconds(server):
         began = time.monotonic()
@@ -183,7 +202,7 @@ def check_many(options):
             limits = {"stored_bytes": 1 << 30, "written_bytes_per_second": 1 << 30, "sessions": 1000}
             created = connection.call("/v1/namespace/create", {"name": f"team{number}", "limits": limits})
             require("name" in created, f"no namespace was created: {created}")
-        ratios = [cpu_per_put(many) / cpu_per_put(none) for _ in range(options.rounds)]
+        ratios = [ratio_of_cpu_per_put(many, none) for _ in range(options.rounds)]
         print(f"many      a put costs {statistics.median(ratios):.3f} times the CPU (from {min(ratios):.3f} to {max(ratios):.3f});"
               f" a scrape takes {1000 * statistics.median(scrape_seconds(many.servers[0]) for _ in range(9)):.0f} ms", flush=True)
 
