@@ -122,6 +122,7 @@ simulated_range(access access "--seeds;1-2;--seconds;15" "${access_range}")
 simulation(access.twice access --seeds 1-2 --seconds 15 --twice)
 # Teams that run into their limits and flood the servers.
 simulated_range(namespaces namespaces "--seeds;1-3;--seconds;15" "${access_range}")
+simulation(namespaces.restart namespaces --seed 130 --seconds 15)
 simulation(namespaces.twice namespaces --seeds 1-2 --seconds 15 --twice)
 # Founding, wiping and restoring, by an operator who makes mistakes.
 simulated_range(formation formation "--seeds;1-10;--seconds;120" "--seeds;1-300;--seconds;120;--coverage")

@@ -37,6 +37,8 @@ bool LimitsCheck::fitted_at(const Write& write, LogIndex applied, keyspace::Usag
   usage.add(write.growth);
   if (const auto recent = recent_writes_.find(write.server); recent != recent_writes_.end()) {
     for (const Write& earlier : recent->second) {
+      // A server that restarts may be behind the writes that it has answered.
+      if (earlier.answered_at < write.sent_at) continue;
       // Calls of different kinds may overtake each other before they are admitted.
       if (earlier.call < write.call && earlier.index > applied && earlier.growth == write.growth)
         usage.add(earlier.growth);
