@@ -66,9 +66,11 @@ TEST_F(QueuesTest, ATaskMayBeEndedByATransactionOfItsWorker) {
   put("q/b");
   EXPECT_EQ(worker_of("a"), "none") << "the leader cleans up";
   EXPECT_EQ(worker_of("b"), "w1");
-  // The task is deleted and recreated before the leader notices.
+  // The task is deleted and recreated before the leader has cleaned up.
   backend_.erase("q/b");
+  backend_.lose_write();
   put("q/b", "new");
+  backend_.advance(std::chrono::seconds(1));
   EXPECT_EQ(worker_of("b"), "w1");
   EXPECT_GT(token_of("b"), token);
   const std::string responses = stream_.responses();
