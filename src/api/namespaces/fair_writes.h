@@ -68,9 +68,9 @@ class FairWrites {
 
   node::WriteWindow window_;
   Sink& sink_;
-  AdmittedWrites admitted_;                          // waiting or in flight
-  std::vector<Backlog> backlogs_;                    // the lines that have writes waiting
-  size_t lines_sharing_window_ = 0;                  // those of them that wait for room, and not for their rate
+  AdmittedWrites admitted_;          // waiting or in flight
+  std::vector<Backlog> backlogs_;    // the lines that have writes waiting
+  size_t lines_sharing_window_ = 0;  // those of them that wait for room, and not for their rate
   size_t waiting_cost_ = 0;
   Instant next_deadline_ = kNever;
 };
