@@ -188,7 +188,7 @@ void RaftServer::start_raft() {
   options.boot = boot_;
   options.seed = world_.decisions().generator("raft.seed", id_.value() * 1'000'000 + boot_.value()).next();
   if (newest_snapshot_.last.index.value() > 0)
-    check_.note_state_digest(id_, newest_snapshot_.last.index, state_machine_.digest());
+    if (!knobs_.has_hostile_peer) check_.note_state_digest(id_, newest_snapshot_.last.index, state_machine_.digest());
   raft_ = std::make_unique<raft::Raft>(options, std::move(recovered_));
   world_.network().attach(node_, *this, world_.machine(node_).gate);
   step(raft::Start{});
@@ -520,7 +520,7 @@ void RaftServer::install_snapshot() {
   pending_install_.reset();
   ASSERT_CMP(machine->applied(), ==, metadata.last.index);
   state_machine_ = *machine;
-  check_.note_state_digest(id_, metadata.last.index, state_machine_.digest());
+  if (!knobs_.has_hostile_peer) check_.note_state_digest(id_, metadata.last.index, state_machine_.digest());
   newest_snapshot_ = metadata;
   older_snapshot_ = {};
   if (const Status removed = snapshots_.remove_before(metadata.last.index);
