@@ -173,9 +173,12 @@ def check_many(options):
         """The loads take turns in short slices, because a shared machine's speed drifts by far more than 5 % within a second."""
         puts = ["kv", "--clients", "256", "--connections", "9", "--keys", "10000", "--prefix", "team500/"]
         with contextlib.ExitStack() as stack:
-            loads = [stack.enter_context(servers.bench(puts, 3600)) for servers in sides]
-            time.sleep(0.5)
-            for load in loads:
+            loads = []
+            for servers in sides:
+                warm = metric(servers.servers[0], "revision") + 10_000
+                load = stack.enter_context(servers.bench(puts, 3600))
+                cluster.wait_until("the load runs", lambda first=servers.servers[0], warm=warm: metric(first, "revision") > warm, 60)
+                loads.append(load)
                 stack.callback(load.send_signal, signal.SIGCONT)
                 load.send_signal(signal.SIGSTOP)
             # A scrape costs more with many namespaces, so the CPU is read between the scrapes.
