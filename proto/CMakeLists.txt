@@ -31,6 +31,6 @@ conclave_proto_library(conclave_native_proto
 if(PROJECT_IS_TOP_LEVEL)
   conclave_proto_library(conclave_proto
     etcd/auth etcd/election etcd/health etcd/kv etcd/lock etcd/rpc grpc/reflection_v1 grpc/reflection_v1alpha
-    conclave/v1/keys conclave/v1/move)
+    conclave/v1/keys conclave/v1/monitoring conclave/v1/move)
   target_link_libraries(conclave_proto PUBLIC conclave_native_proto)
 endif()

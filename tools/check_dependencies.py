@@ -16,6 +16,8 @@ import sys
 ALLOWED = {
     "base": set(),
     "env": {"base"},
+    "text": {"base"},
+    "diagnosis": {"base", "text", "proto"},
     "raft": {"base"},
     "keyspace": {"base", "proto"},
     "wal": {"base", "env"},
@@ -23,17 +25,17 @@ ALLOWED = {
     "coordination": {"base", "access", "keyspace", "proto"},
     "node": {"base", "env", "raft", "keyspace", "wal", "coordination"},
     "net": {"base", "env"},
-    "api": {"base", "access", "env", "keyspace", "coordination", "net", "node", "proto"},
+    "api": {"base", "access", "diagnosis", "env", "keyspace", "coordination", "net", "node", "proto"},
     "client": {"base", "env", "env/posix", "net", "proto"},
     "server/formation": {"base"},
     "server": {"base", "env", "env/posix", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "server/formation", "proto"},
-    "cli": {"base", "env", "env/posix", "wal", "net", "client", "server", "server/formation", "proto"},
+    "cli": {"base", "diagnosis", "text", "env", "env/posix", "wal", "net", "client", "server", "server/formation", "proto"},
     "sim": {"base", "access", "env", "raft", "keyspace", "wal", "coordination", "node", "net", "api", "client", "server/formation",
             "proto"},
 }
 KNOWN = set(ALLOWED) | {"proto"}
 # The core: owns no clock, socket, thread or randomness of the world.
-PURE = {"base", "access", "raft", "keyspace", "wal", "coordination", "node", "server/formation"}
+PURE = {"base", "access", "diagnosis", "text", "raft", "keyspace", "wal", "coordination", "node", "server/formation"}
 # And of rooms with IO what the simulator runs too.
 PURE_FILES = {f"client/core/{name}.{suffix}" for suffix in ("h", "cc")
               for name in ("observed_elections", "owned_items", "session_core", "session_operations", "session_outbox")}

@@ -10,8 +10,8 @@ conclave_library(conclave_api
     monitoring/longest_wait.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc native/inspection.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc
     native/sessions_host.cc namespaces/accounts.cc namespaces/description.cc namespaces/fair_writes.cc namespaces/limiter.cc
-    namespaces/namespace_calls.cc service.cc
-  DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_net conclave_node conclave_proto OpenSSL::Crypto
+    namespaces/namespace_calls.cc service.cc monitoring/diagnose.cc monitoring/history.cc
+  DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto
   BATCHED APART native/key_usage.cc cluster/growth.cc cluster/server_calls.cc json.cc methods.cc monitoring/metrics_text.cc native/group_feed.cc native/groups.cc
     namespaces/description.cc namespaces/limiter.cc namespaces/namespace_calls.cc)
 
@@ -19,5 +19,5 @@ conclave_test(api_test
   SOURCES auth/access_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc native/groups_test.cc native/inspection_test.cc json_test.cc
     namespaces/limits_test.cc namespaces/move_calls_test.cc namespaces/namespace_calls_test.cc namespaces/turns_test.cc
     etcd/kv_test.cc etcd/lease_test.cc etcd/lock_test.cc auth/logins_test.cc call/overload_test.cc native/operators_test.cc native/pools_test.cc native/queues_test.cc
-    native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc etcd/watch_test.cc
+    native/session_events_test.cc native/session_streams_test.cc native/sessions_test.cc etcd/watch_test.cc monitoring/monitoring_test.cc
   DEPENDS conclave_api)

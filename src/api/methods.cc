@@ -19,7 +19,9 @@
 #include "api/etcd/maintenance.h"
 #include "api/etcd/snapshot.h"
 #include "api/etcd/watch.h"
+#include "api/monitoring/diagnose.h"
 #include "api/monitoring/grpc_services.h"
+#include "api/monitoring/history.h"
 #include "api/namespaces/namespace_calls.h"
 #include "api/native/groups.h"
 #include "api/native/inspection.h"
@@ -27,6 +29,7 @@
 #include "api/native/session_stream_calls.h"
 #include "api/native/sessions.h"
 #include "conclave/v1/auth.pb.h"
+#include "conclave/v1/monitoring.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "coordination/election/election_calls.h"
 #include "coordination/group/group_calls.h"
@@ -135,6 +138,10 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Namespaces/List", kListNamespacesHandler, needs::user, kExempt, kReadOnly | kOnLearners},
 
       {"/conclave.v1.Keys/Usage", inspection<kKeyUsage>, needs::or_monitor<key_usage_needs>, kExempt, kReadOnly},
+
+      {"/conclave.v1.Monitoring/Diagnose", kDiagnoseHandler,
+       needs::or_monitor<needs::list_prefix<&v1::DiagnoseRequest::prefix>>, kExempt, kReadOnly},
+      {"/conclave.v1.Monitoring/History", kHistoryHandler, needs::user, kExempt, kReadOnly | kOnLearners},
 
       {"/conclave.v1.Moves/Holders", inspection<coordination::kListHolders>, needs::root, kExempt,
        kReadOnly | kGrpcOnly},

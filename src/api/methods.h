@@ -23,6 +23,7 @@ namespace conclave::api {
 class Claims;
 class Context;
 class GroupFeeds;
+class History;
 class SessionsHost;
 struct Method;
 
@@ -32,6 +33,8 @@ struct ServiceParts {
   Claims& claims;
   SessionsHost& sessions;
   GroupFeeds& group_feeds;
+  const History& history;
+  net::Service& service;
 };
 
 // Creates the object that serves one call. Returns null if this server does not offer the method.

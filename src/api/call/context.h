@@ -51,6 +51,7 @@ class Context {
 
   [[nodiscard]] const ServiceOptions& options() const { return options_; }
   [[nodiscard]] Instant now() { return clock_.now(); }
+  [[nodiscard]] int64_t wall_milliseconds() { return clock_.wall_milliseconds(); }
   [[nodiscard]] const node::Replica& replica() const { return replica_; }
   [[nodiscard]] node::Replica& mutable_replica() { return replica_; }
   [[nodiscard]] keyspace::Keyspace& keyspace() { return replica_.keyspace(); }

@@ -517,6 +517,7 @@ TEST_F(ClusterTest, Reflection) {
                                             "conclave.v1.Groups",
                                             "conclave.v1.Keys",
                                             "conclave.v1.Locks",
+                                            "conclave.v1.Monitoring",
                                             "conclave.v1.Moves",
                                             "conclave.v1.Namespaces",
                                             "conclave.v1.Pools",

@@ -217,32 +217,36 @@ class Cluster {
     for (FakeCall* call : calls_) call->reap();
   }
   void turn(uint64_t id = 1) { turn(server(id)); }
+  // Gives each server a turn, and delivers what they wrote and sent. Returns false if all are idle.
+  bool run_one_round() {
+    bool worked = false;
+    for (auto& [id, server] : servers_) {
+      turn(server);
+      while (!server.writes.empty() && !server.is_disk_stalled) {
+        const WriteSequence sequence = server.writes.front();
+        server.writes.pop_front();
+        server.replica->on_storage(clock.instant, node::WritePersisted{.group = kGroup, .sequence = sequence});
+        worked = true;
+      }
+      worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();
+    }
+    while (!messages_.empty()) {
+      const PeerMessage peer_message = std::move(messages_.front());
+      messages_.pop_front();
+      const auto found = servers_.find(peer_message.to.value());
+      if (found == servers_.end()) continue;  // a member that no test started
+      Server& to = found->second;
+      if (to.is_partitioned || servers_.at(peer_message.from.value()).is_partitioned) continue;
+      to.replica->on_frame(clock.instant, peer_message.from, peer_message.frame);
+      worked = true;
+    }
+    return worked;
+  }
   // Runs servers, disks and the network until all are idle, without advancing the clock.
   void settle() {
     for (int rounds = 0;; ++rounds) {
       ASSERT_LT(rounds, 100'000) << "never comes to rest";
-      bool worked = false;
-      for (auto& [id, server] : servers_) {
-        turn(server);
-        while (!server.writes.empty() && !server.is_disk_stalled) {
-          const WriteSequence sequence = server.writes.front();
-          server.writes.pop_front();
-          server.replica->on_storage(clock.instant, node::WritePersisted{.group = kGroup, .sequence = sequence});
-          worked = true;
-        }
-        worked |= server.replica->has_work() || server.service->has_work() || server.service->has_low_priority_work();
-      }
-      while (!messages_.empty()) {
-        const PeerMessage peer_message = std::move(messages_.front());
-        messages_.pop_front();
-        const auto found = servers_.find(peer_message.to.value());
-        if (found == servers_.end()) continue;  // a member that no test started
-        Server& to = found->second;
-        if (to.is_partitioned || servers_.at(peer_message.from.value()).is_partitioned) continue;
-        to.replica->on_frame(clock.instant, peer_message.from, peer_message.frame);
-        worked = true;
-      }
-      if (!worked) return;
+      if (!run_one_round()) return;
     }
   }
   void advance(Duration duration) {

@@ -1,0 +1,8 @@
+conclave_library(conclave_diagnosis
+  SOURCES descriptions.cc examination.cc lock_problems.cc namespace_limits.cc namespace_problems.cc problem.cc work_problems.cc
+  DEPENDS conclave_base conclave_proto conclave_text
+  BATCHED)
+
+conclave_test(diagnosis_test
+  SOURCES diagnosis_test.cc
+  DEPENDS conclave_diagnosis)

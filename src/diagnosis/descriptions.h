@@ -1,0 +1,20 @@
+// Phrases that findings and the command line's lists share.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "conclave/v1/lock.pb.h"
+#include "conclave/v1/pool.pb.h"
+
+namespace conclave::diagnosis {
+
+// Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.
+[[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
+// Explains in a few words why a pool item has no owner.
+[[nodiscard]] std::string describe_unserved(v1::Unserved why);
+// The meaning of NO_WORKERS in a pool that has workers.
+inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
+[[nodiscard]] std::string describe_workers_without_permission(const std::string& queue, int64_t workers);
+
+}  // namespace conclave::diagnosis

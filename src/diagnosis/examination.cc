@@ -1,0 +1,175 @@
+#include "diagnosis/examination.h"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include <fmt/format.h>
+
+#include "diagnosis/work_problems.h"
+
+namespace conclave::diagnosis {
+namespace {
+
+// Each lock with waiters takes a call.
+constexpr uint32_t kContendedLocksMax = 500;
+constexpr size_t kCallsAtOnceMax = 25;
+
+// The lists of pools and queues take no prefix, so they are begun just before it. A character is never cut in two.
+std::string name_before(std::string prefix) {
+  while (!prefix.empty() && (static_cast<unsigned char>(prefix.back()) & 0xc0U) == 0x80U) prefix.pop_back();
+  if (!prefix.empty()) prefix.pop_back();
+  return prefix;
+}
+
+template <class Request>
+Examination::Call list_after(Examination::CallKind kind, const std::string& after) {
+  Request request;
+  request.set_after(after);
+  return {.kind = kind, .request = request.SerializeAsString()};
+}
+
+template <class Request>
+Examination::Call describe_named(Examination::CallKind kind, const std::string& name) {
+  Request request;
+  request.set_name(name);
+  return {.kind = kind, .request = request.SerializeAsString()};
+}
+
+void append(Problems more, Problems& problems) {
+  std::ranges::move(more, std::back_inserter(problems));
+}
+
+}  // namespace
+
+Problem not_checked(std::string_view what, std::string_view message, std::string_view remedy) {
+  return make_problem({}, kWarning, "not_checked", fmt::format("the {} could not be checked: {}", what, message),
+                      std::string(remedy.empty() ? "Try again." : remedy));
+}
+
+std::string_view Examination::Call::path() const {
+  switch (kind) {
+    case CallKind::kListLocks:
+      return "/conclave.v1.Locks/List";
+    case CallKind::kDescribeLock:
+      return "/conclave.v1.Locks/Describe";
+    case CallKind::kListPools:
+      return "/conclave.v1.Pools/List";
+    case CallKind::kDescribePool:
+      return "/conclave.v1.Pools/Describe";
+    case CallKind::kListQueues:
+      return "/conclave.v1.Queues/List";
+  }
+  std::unreachable();
+}
+
+Examination::Examination(Options options)
+    : options_(std::move(options)),
+      long_wait_ms_(std::chrono::ceil<std::chrono::milliseconds>(options_.long_wait).count()) {
+  v1::ListLocks locks;
+  locks.set_prefix(options_.prefix);
+  locks.set_count(kContendedLocksMax);
+  locks.set_only_waited_for(true);
+  calls_.push_back({.kind = CallKind::kListLocks, .request = locks.SerializeAsString()});
+  calls_.push_back(list_after<v1::ListPools>(CallKind::kListPools, name_before(options_.prefix)));
+  calls_.push_back(list_after<v1::ListQueues>(CallKind::kListQueues, name_before(options_.prefix)));
+}
+
+std::vector<Examination::Call> Examination::next_calls() {
+  std::vector<Call> calls;
+  for (; !calls_.empty() && calls.size() < kCallsAtOnceMax; calls_.pop_front()) {
+    if (!part_of(calls_.front().kind).has_failed) calls.push_back(std::move(calls_.front()));
+  }
+  return calls;
+}
+
+void Examination::on_answer(CallKind kind, std::string_view response) {
+  switch (kind) {
+    case CallKind::kListLocks:
+      return parse_for(kind, response, &Examination::on_locks);
+    case CallKind::kDescribeLock:
+      return parse_for(kind, response, &Examination::on_lock);
+    case CallKind::kListPools:
+      return parse_for(kind, response, &Examination::on_pools);
+    case CallKind::kDescribePool:
+      return parse_for(kind, response, &Examination::on_pool);
+    case CallKind::kListQueues:
+      return parse_for(kind, response, &Examination::on_queues);
+  }
+}
+
+void Examination::on_failure(CallKind kind, std::string_view message, std::string_view remedy) {
+  Part& part = part_of(kind);
+  if (!std::exchange(part.has_failed, true)) part.problems.push_back(not_checked(part.name, message, remedy));
+}
+
+Examination::Report Examination::finish() {
+  // The answers may have come in any order.
+  std::ranges::sort(contended_locks_, {}, &ContendedLock::name);
+  append(lock_problems(contended_locks_, long_wait_ms_), report_.locks.problems);
+  std::ranges::stable_sort(report_.pools.problems, {}, &Problem::name);
+  return std::move(report_);
+}
+
+Examination::Part& Examination::part_of(CallKind kind) {
+  if (kind == CallKind::kListQueues) return report_.queues;
+  return kind == CallKind::kListPools || kind == CallKind::kDescribePool ? report_.pools : report_.locks;
+}
+
+template <class Message>
+void Examination::parse_for(CallKind kind, std::string_view response, void (Examination::*handle)(const Message&)) {
+  Message message;
+  if (!message.ParseFromArray(response.data(), static_cast<int>(response.size())))
+    return on_failure(kind, "the server's response cannot be parsed", {});
+  (this->*handle)(message);
+}
+
+void Examination::on_locks(const v1::LockList& list) {
+  report_.locks.has_more = list.more();
+  for (const v1::LockDescription& lock : list.locks())
+    calls_.push_back(describe_named<v1::DescribeLock>(CallKind::kDescribeLock, lock.name()));
+}
+
+void Examination::on_lock(const v1::LockDescription& lock) {
+  ++report_.locks.checked;
+  contended_locks_.emplace_back(lock);
+}
+
+void Examination::on_pools(const v1::PoolList& list) {
+  report_.is_partial = report_.is_partial || list.partial();
+  for (const v1::PoolDescription& pool : list.pools()) {
+    if (!pool.name().starts_with(options_.prefix)) continue;
+    ++report_.pools.checked;
+    if (needs_workers(pool)) {
+      calls_.push_back(describe_named<v1::DescribePool>(CallKind::kDescribePool, pool.name()));
+    } else {
+      on_pool(pool);
+    }
+  }
+  if (list.more() && !list.pools().empty())
+    continue_list<v1::ListPools>(CallKind::kListPools, list.pools().rbegin()->name());
+}
+
+void Examination::on_pool(const v1::PoolDescription& pool) {
+  append(pool_problems(pool), report_.pools.problems);
+}
+
+void Examination::on_queues(const v1::QueueList& list) {
+  for (const v1::QueueDescription& queue : list.queues()) {
+    if (!queue.name().starts_with(options_.prefix)) continue;
+    ++report_.queues.checked;
+    append(queue_problems(queue, long_wait_ms_), report_.queues.problems);
+  }
+  if (list.more() && !list.queues().empty())
+    continue_list<v1::ListQueues>(CallKind::kListQueues, list.queues().rbegin()->name());
+}
+
+template <class Request>
+void Examination::continue_list(CallKind kind, const std::string& last) {
+  if (last > options_.prefix && !last.starts_with(options_.prefix)) return;
+  Part& part = part_of(kind);
+  part.has_more = part.checked >= options_.names_max;
+  if (!part.has_more) calls_.push_back(list_after<Request>(kind, last));
+}
+
+}  // namespace conclave::diagnosis

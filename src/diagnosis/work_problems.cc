@@ -1,0 +1,94 @@
+#include "diagnosis/work_problems.h"
+
+#include <algorithm>
+#include <string>
+
+#include <fmt/format.h>
+
+#include "diagnosis/descriptions.h"
+#include "text/quoting.h"
+#include "text/short_duration.h"
+
+namespace conclave::diagnosis {
+namespace {
+
+std::string permission_remedy(const std::string& name) {
+  return fmt::format("The workers must log in as a user with readwrite on {}.", shell_quote(name + '/'));
+}
+
+std::string unserved_remedy(const std::string& pool, v1::Unserved why) {
+  if (why == v1::NO_WORKERS || why == v1::NO_ROOM)
+    return fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_quote(pool));
+  const std::string name = quote_final_argument(pool);
+  if (why != v1::HELD_BACK) return fmt::format("`conclave pools {}` shows which.", name);
+  return fmt::format("`conclave pools {0}` shows which. Once the cause is fixed: `conclave pool retry --all {0}`.",
+                     name);
+}
+
+Problem waiting_tasks_problem(const v1::QueueDescription& queue) {
+  const v1::QueueSettings& settings = queue.settings();
+  const bool may_be_limited = queue.workers() > 0 && (settings.running_max() > 0 || settings.starts_per_second() > 0 ||
+                                                      settings.running_per_key_max() > 0);
+  return make_problem(
+      {.kind = "queue", .name = queue.name()}, kWarning, "tasks_wait",
+      fmt::format("a task has waited {} in the queue '{}', which has {}{}", format_short_duration(queue.oldest_ms()),
+                  queue.name(), queue.workers() == 0 ? "no worker" : "too few workers",
+                  may_be_limited ? " or is at one of its limits" : ""),
+      may_be_limited ? fmt::format("`conclave queue status {}` shows the limits.", quote_final_argument(queue.name()))
+                     : fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
+}
+
+}  // namespace
+
+bool needs_workers(const v1::PoolDescription& pool) {
+  return !pool.settings().ends() &&
+         std::ranges::any_of(pool.unserved(), [](const auto& count) { return count.why() == v1::NO_WORKERS; });
+}
+
+Problems pool_problems(const v1::PoolDescription& pool) {
+  if (pool.settings().ends()) return {};
+  const Subject subject{.kind = "pool", .name = pool.name()};
+  const bool has_workers = !std::ranges::all_of(pool.workers(), &v1::WorkerDescription::has_left);
+  Problems problems;
+  for (const v1::UnservedCount& count : pool.unserved()) {
+    const v1::Unserved why = count.why();
+    if (why == v1::BEING_PLACED || why == v1::BEING_LOOKED_AT) continue;
+    if (why == v1::NO_WORKERS && has_workers) {
+      problems.push_back(
+          make_problem(subject, kWarning, "items_without_owner",
+                       fmt::format("the pool '{}' has items without an owner: {}", pool.name(), kWorkersLackPermission),
+                       permission_remedy(pool.name())));
+      continue;
+    }
+    problems.push_back(make_problem(subject, why == v1::DELAYED || why == v1::KEPT ? kNote : kWarning,
+                                    "items_without_owner",
+                                    fmt::format("the pool '{}' has {} item{} without an owner: {}", pool.name(),
+                                                count.items(), count.items() == 1 ? "" : "s", describe_unserved(why)),
+                                    unserved_remedy(pool.name(), why)));
+  }
+  return problems;
+}
+
+Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms) {
+  const Subject subject{.kind = "queue", .name = queue.name()};
+  Problems problems;
+  if (queue.dead() > 0) {
+    problems.push_back(make_problem(
+        subject, kWarning, "dead_tasks",
+        fmt::format("the queue '{}' has {} dead task{}", queue.name(), queue.dead(), queue.dead() == 1 ? "" : "s"),
+        fmt::format("`conclave queue status {0}` shows why they failed. Then: `conclave queue retry --all {0}`.",
+                    quote_final_argument(queue.name()))));
+  }
+  if (queue.workers_without_permission() > 0) {
+    problems.push_back(
+        make_problem(subject, kWarning, "workers_lack_permission",
+                     describe_workers_without_permission(queue.name(), queue.workers_without_permission()),
+                     permission_remedy(queue.name())));
+    if (queue.workers() == 0) return problems;
+  }
+  if (queue.waiting() > 0 && !queue.settings().paused() && (queue.workers() == 0 || queue.oldest_ms() >= long_wait_ms))
+    problems.push_back(waiting_tasks_problem(queue));
+  return problems;
+}
+
+}  // namespace conclave::diagnosis

@@ -1,0 +1,17 @@
+// Finds pool items without an owner, and tasks that are dead or wait too long.
+#pragma once
+
+#include <cstdint>
+
+#include "conclave/v1/pool.pb.h"
+#include "conclave/v1/queue.pb.h"
+#include "diagnosis/problem.h"
+
+namespace conclave::diagnosis {
+
+// Returns whether the rules need the pool's workers, which a list of pools does not have.
+[[nodiscard]] bool needs_workers(const v1::PoolDescription& pool);
+[[nodiscard]] Problems pool_problems(const v1::PoolDescription& pool);
+[[nodiscard]] Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms);
+
+}  // namespace conclave::diagnosis
