@@ -92,7 +92,7 @@ sim:
 	build/release/simulate layers --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 	build/release/simulate access --seeds $(SEEDS) --seconds $(SECONDS_SIMULATED) --jobs $(JOBS)
 
-## make soak      a million damaged logs, tens of millions of keyspace steps, then fresh seeds: make soak FOR=45m
+## make soak      a million damaged logs, tens of millions of keyspace steps, then fresh seeds of every suite: make soak FOR=45m
 soak:
 	$(call release,test,simulate wal_damage_test keyspace_model_test)
 	@seed=$$(date +%s); echo "wal_damage_test: CONCLAVE_WAL_SEED=$$seed"; \
