@@ -40,8 +40,8 @@ install(DIRECTORY include/conclave DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPO
 set(CONCLAVE_CMAKE_DIRECTORY ${CMAKE_INSTALL_LIBDIR}/cmake/Conclave)
 configure_package_config_file(package/ConclaveConfig.cmake.in ${CMAKE_BINARY_DIR}/package/ConclaveConfig.cmake
   INSTALL_DESTINATION ${CONCLAVE_CMAKE_DIRECTORY} PATH_VARS CMAKE_INSTALL_INCLUDEDIR CMAKE_INSTALL_LIBDIR)
-# Before 1.0 a minor version may change what is there.
-write_basic_package_version_file(${CMAKE_BINARY_DIR}/package/ConclaveConfigVersion.cmake COMPATIBILITY SameMinorVersion)
+# A project that asks for an earlier version keeps working, as docs/operate/versions.md promises.
+write_basic_package_version_file(${CMAKE_BINARY_DIR}/package/ConclaveConfigVersion.cmake COMPATIBILITY SameMajorVersion)
 install(FILES ${CMAKE_BINARY_DIR}/package/ConclaveConfig.cmake ${CMAKE_BINARY_DIR}/package/ConclaveConfigVersion.cmake
   DESTINATION ${CONCLAVE_CMAKE_DIRECTORY} COMPONENT client)
 

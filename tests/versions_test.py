@@ -1,0 +1,48 @@
+#!/usr/bin/python3
+"""The clients, the manifests, the manual and the changelog must state the version that CMakeLists.txt gives to the server.
+
+The C++ client and the packages take theirs from CMake, and a Go module states none.
+"""
+import pathlib
+import re
+import unittest
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+NUMBER = r"(\d+\.\d+\.\d+)"
+MAVEN = rf"<artifactId>conclave[\w-]*</artifactId>\s*<version>{NUMBER}"
+FILE_OR_IMAGE = rf"\bconclave[-_:]{NUMBER}"
+# Every file that a glob matches must state the version at least once.
+STATEMENTS = {
+    "clients/python/pyproject.toml": rf'(?m)^version = "{NUMBER}"',
+    "clients/java/pom.xml": MAVEN,
+    "clients/java/*/pom.xml": MAVEN,
+    "bench/java/pom.xml": MAVEN,
+    "deploy/kubernetes/kustomization.yaml": rf"newTag: {NUMBER}",
+    "docs/clients/java.md": MAVEN,
+    "docs/operate/install.md": FILE_OR_IMAGE,
+    "docs/operate/kubernetes.md": FILE_OR_IMAGE,
+}
+
+
+def versions_in(path: pathlib.Path, pattern: str) -> list[str]:
+    return re.findall(pattern, path.read_text())
+
+
+class Versions(unittest.TestCase):
+    def setUp(self) -> None:
+        [self.version] = versions_in(ROOT / "CMakeLists.txt", rf"project\(conclave VERSION {NUMBER}")
+
+    def test_every_file_states_the_version_of_the_server(self) -> None:
+        for glob, pattern in STATEMENTS.items():
+            paths = sorted(ROOT.glob(glob))
+            self.assertTrue(paths, f"no file matches {glob}")
+            for path in paths:
+                with self.subTest(str(path.relative_to(ROOT))):
+                    self.assertEqual(set(versions_in(path, pattern)), {self.version})
+
+    def test_the_newest_release_in_the_changelog_is_this_version(self) -> None:
+        self.assertEqual(versions_in(ROOT / "CHANGELOG.md", rf"(?m)^## {NUMBER}")[:1], [self.version])
+
+
+if __name__ == "__main__":
+    unittest.main()
