@@ -53,7 +53,7 @@ def configuration(conclave: str) -> str:
         "variable `CONCLAVE_CLIENT_LISTEN`. Flags override the environment, which overrides the file that `--config` names.",
         table(["key", "default", "meaning"], rows),
         "The quota, the election timeout, clock-lease reads and the hold on the feature level apply to the whole cluster.\n"
-        "`conclave settings` shows them, and `conclave setting` changes them.")
+        "`conclave setting ls` shows them, and `conclave setting NAME VALUE` changes one.")
 
 
 def leader_metrics(conclave: str) -> str:

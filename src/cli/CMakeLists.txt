@@ -17,7 +17,7 @@ find_package(ZLIB REQUIRED)
 conclave_binary(conclave
   SOURCES operate/access.cc operate/archive.cc bench/bench.cc bench/bench_loads.cc bench/bench_queue.cc bench/bench_sessions.cc operate/cert.cc coordinate/claim_command.cc
           calls/cluster_queries.cc help/completion.cc operate/debug.cc dev/dev.cc dev/dev_cluster.cc
-          dev/dev_control.cc dev/dev_faults.cc operate/diagnosis.cc operate/doctor.cc coordinate/group.cc coordinate/group_join.cc help/help.cc import/import.cc
+          dev/dev_control.cc dev/dev_faults.cc operate/diagnosis.cc operate/doctor.cc operate/etcd_flags.cc coordinate/group.cc coordinate/group_join.cc help/help.cc import/import.cc
           import/import_changes.cc import/import_comparison.cc import/import_connection.cc import/import_leases.cc import/import_writer.cc operate/init.cc
           operate/inspect.cc coordinate/key_reader.cc kv/kv.cc kv/kv_txn.cc coordinate/list_commands.cc output/listing_format.cc coordinate/lock.cc coordinate/once_per.cc main.cc help/manual.cc
           operate/member.cc coordinate/operator_commands.cc coordinate/pool.cc coordinate/pool_serve.cc coordinate/queue.cc coordinate/queue_admin.cc coordinate/queue_status.cc

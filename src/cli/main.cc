@@ -21,6 +21,8 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/password.h"
+#include "cli/help/help_texts.h"
+#include "cli/operate/etcd_flags.h"
 #include "server/build.h"
 
 namespace {
@@ -41,7 +43,9 @@ using conclave::cli::CommandHelp;
 std::vector<std::string> subcommand_names(const CommandHelp& command) {
   std::vector<std::string> verbs;
   verbs.reserve(command.subcommands.size());
-  for (const CommandHelp& verb : command.subcommands) verbs.push_back(verb.name);
+  for (const CommandHelp& verb : command.subcommands) {
+    if (conclave::cli::is_listed(verb)) verbs.push_back(verb.name);
+  }
   return verbs;
 }
 
@@ -70,8 +74,9 @@ void suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
   for (const std::string written : words) {
     const std::vector<std::string> verbs = subcommand_names(*command);
     if (verbs.empty() || written.starts_with('-')) return;
-    if (std::ranges::find(verbs, written) != verbs.end()) {
-      command = &*std::ranges::find(command->subcommands, written, &CommandHelp::name);
+    if (const auto found = std::ranges::find(command->subcommands, written, &CommandHelp::name);
+        found != command->subcommands.end()) {
+      command = &*found;
       before += written + " ";
       continue;
     }
@@ -80,8 +85,8 @@ void suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
     if (!command->needs_subcommand) return;
     const std::string meant = guess_subcommand(*command, written);
     conclave::cli::print_progress(
-        meant.empty() ? fmt::format("there is no '{}{}', but {}", before, written, fmt::join(verbs, ", "))
-                      : fmt::format("there is no '{}{}': did you mean '{}{}'?", before, written, before, meant));
+        meant.empty() ? fmt::format("unknown command '{}{}': choose from {}", before, written, fmt::join(verbs, ", "))
+                      : fmt::format("unknown command '{}{}': did you mean '{}{}'?", before, written, before, meant));
     return;
   }
 }
@@ -169,6 +174,8 @@ int main(int argc, char** argv) {
     if (first == "lock" && !has_dashes) {
       conclave::cli::print_progress("put a command that has its own flags after --: conclave lock NAME -- COMMAND ...");
     }
+    if (first == "start" || first == "config")
+      conclave::cli::explain_etcd_flags(std::span(argv, static_cast<size_t>(argc)));
     if (argc > 1) suggest_subcommand(top.describe(), std::span(argv + 1, static_cast<size_t>(argc - 1)));
     return conclave::cli::kUsage;
   } catch (const std::system_error& error) {

@@ -73,12 +73,12 @@ suggests() {
 }
 suggests "did you mean 'status'?" stauts
 suggests "flags after --" lock l sh -c 'echo hi'
-suggests "a flag within the command was taken" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
+suggests "a flag of the command was read as" lock l --endpoints 127.0.0.1:1 echo --timeout 1s there
 suggests "must not be negative" kv get k --limit -1
 suggests "did you mean 'kv get'?" get k
-suggests "there is no 'member list': did you mean 'member ls'?" member list
+suggests "unknown command 'member list': did you mean 'member ls'?" member list
 suggests "did you mean 'member rm'?" member remove n1
-suggests "there is no 'leader xyz', but transfer" leader xyz
+suggests "unknown command 'leader xyz': choose from transfer" leader xyz
 expect 64 bench
 expect 64 bench kv --clients 0
 expect 64 bench kv --workload nonsense

@@ -75,9 +75,9 @@ class Queues(OnOneServer):
             self.conclave("queue", "failed", self.json("queue", "take", "q")["ticket"], *flags)
             self.wait_for_state(task, state)
         self.put("a")
-        self.assertIn("1 stay dead", self.conclave("queue", "retry", "q", "--all"))
-        self.assertIn("1 dead tasks are deleted", self.conclave("queue", "purge", "q", "--dead"))
-        self.assertIn("4 tasks are deleted", self.conclave("queue", "purge", "q"))
+        self.assertIn("skipped 1 dead task:", self.conclave("queue", "retry", "q", "--all"))
+        self.assertIn("deleted 1 dead task\n", self.conclave("queue", "purge", "q", "--dead"))
+        self.assertIn("deleted 4 tasks", self.conclave("queue", "purge", "q"))
         for flags in ("--no-retry", "0"), ("--retry-after", "75"), ("--retry-after", "75=1s", "--no-retry", "75"):
             self.assertIn(flags[-2], self.refusal("queue", "work", "q", *flags, "--", "true", code=USAGE))
 
@@ -97,7 +97,7 @@ class Queues(OnOneServer):
         self.put("a")
         worker = self.start("queue", "work", "q", "--", "sh", "-c", "trap 'echo stopped; exit' TERM; echo on; sleep 600 & wait")
         worker.wait_for("on\n")
-        self.assertIn("1 that run are left alone", self.conclave("queue", "purge", "q"))
+        self.assertIn("kept 1 running task\n", self.conclave("queue", "purge", "q"))
         self.conclave("queue", "cancel", "q", "a")
         worker.wait_for("stopped")
         self.refusal("queue", "show", "q", "a", code=FALSE)
@@ -120,7 +120,7 @@ class Pools(OnOneServer):
         self.assertIn("--delay", self.refusal("pool", "set", "p", "--rejoin", "1s", "--delay", "2m", code=USAGE))
         self.assertEqual(self.json("pool", "status", "p", code=FALSE)["pool"]["rejoin_ms"], "30000")
         self.assertIn("NOT_HELD_BACK", self.refusal("pool", "retry", "p", "07", code=FALSE))
-        self.assertIn("0 items", self.conclave("pool", "retry", "p", "--all"))
+        self.assertIn("released 0 held-back items", self.conclave("pool", "retry", "p", "--all"))
         self.assertIn("--name", self.refusal("pool", "serve", "p", "--keep", "1m", "--", "true", code=USAGE))
 
     def test_a_rolling_deploy_starts_each_shard_once(self):

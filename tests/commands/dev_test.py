@@ -67,14 +67,14 @@ class Dev(Shell):
         first = wait_until("there is a leader", self.leader)
         self.assertEqual(self.conclave("dev", "pause", "leader"), f"paused {first}, the leader\n")
         wait_until("another server leads", lambda: self.leader() not in (first, None))
-        self.assertIn("paused already", self.refusal("dev", "pause", first, code=FALSE))
+        self.assertIn("already paused", self.refusal("dev", "pause", first, code=FALSE))
         self.assertEqual(self.conclave("dev", "resume", "leader"), f"resumed {first}\n")
         self.conclave("kv", "put", "k", "v")
 
         self.assertIn(f"export CONCLAVE_ENDPOINTS={self.environment['CONCLAVE_ENDPOINTS']}",
                       self.refusal("dev", "kill", "1", "--endpoints", only_n1, code=OK))
         self.conclave("kv", "get", "k", "--endpoints", only_n1, code=UNAVAILABLE)
-        self.assertIn("no majority", self.refusal("dev", "kill", "n2", code=OK))
+        self.assertIn("no quorum", self.refusal("dev", "kill", "n2", code=OK))
         self.assertIn("no leader", self.refusal("dev", "kill", "leader", code=FALSE))
         self.assertEqual(self.conclave("dev", "resume"), "restarted n1\nrestarted n2\n")
         self.assertEqual(self.conclave("kv", "get", "k", "--endpoints", only_n1), "v\n")
@@ -107,14 +107,14 @@ class Dev(Shell):
     def test_a_directory_keeps_its_data(self):
         job = self.start_dev("--dir", "kept")
         self.conclave("kv", "put", "k", "v")
-        self.assertIn("running already", self.refusal("dev", "--free-ports", "--dir", "kept", code=UNAVAILABLE))
+        self.assertIn("already running", self.refusal("dev", "--free-ports", "--dir", "kept", code=UNAVAILABLE))
         job.stop()
         self.assertEqual(self.conclave("dev", "--free-ports", "--dir", "kept", "--", "conclave", "kv", "get", "k"), "v\n")
         self.assertIn("cluster of 3", self.refusal("dev", "--free-ports", "--dir", "kept", "--nodes", "5", code=USAGE))
 
     def test_mistakes(self):
         self.assertIn("not empty", self.refusal("dev", "--free-ports", "--dir", ".", code=USAGE))
-        self.assertIn("there is no 'dev kil'", self.refusal("dev", "--free-ports", "kil", "n1", code=USAGE))
+        self.assertIn("unknown command 'dev kil'", self.refusal("dev", "--free-ports", "kil", "n1", code=USAGE))
         self.refusal("dev", "--free-ports", "--nodes", "0", code=USAGE)
         (self.directory / "file").touch()
         self.refusal("dev", "--free-ports", "--dir", "file", code=LOCAL_IO)

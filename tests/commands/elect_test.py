@@ -54,7 +54,7 @@ class Elect(Shell):
         first = self.lead("a", "--restart")
         second = self.stand_by("b")
         self.refusal("elections", "transfer", "api", "--to", second.session, code=USAGE)
-        self.assertIn("no candidate", self.refusal("elections", "transfer", "api", "--to", "1", "--yes", code=FALSE))
+        self.assertIn("not a candidate", self.refusal("elections", "transfer", "api", "--to", "1", "--yes", code=FALSE))
         self.conclave("elections", "transfer", "api", "--to", second.session, "--yes")
         second.wait_for("leads ")
         session = self.session_of("a")

@@ -43,7 +43,7 @@ class Help(Shell):
         self.assertIn("Did you mean `conclave kv put`?", self.refusal("help", "kv", "pat", code=USAGE))
         self.refusal("help", "--man", "lock", code=USAGE)
         self.refusal("completion", "csh", code=USAGE)
-        self.assertNotIn("there is no", self.refusal("locks", "backup", "--nonsense", code=USAGE))
+        self.assertNotIn("unknown command", self.refusal("locks", "backup", "--nonsense", code=USAGE))
 
     def test_version(self):
         self.assertEqual(self.conclave("version"), self.conclave("--version"))
@@ -68,6 +68,8 @@ class Completion(Shell):
         "conclave kv get k -o ": {"table", "json", "value", "raw"},
         "conclave completion ": {"bash", "zsh", "fish"},
         "conclave help doc": {"doctor"},
+        "conclave mem": {"member"},
+        "conclave members --wa": {"--watch"},
     }
 
     def test_bash(self):

@@ -249,7 +249,7 @@ class Import(Shell):
         put(self.destination, "made again")
         job.process.send_signal(signal.SIGUSR1)
         self.assertEqual(job.wait(), FALSE)
-        for text in ("NOT EQUAL: 4 differences", "'changed' has another value", "'added' exists only", "'deleted' is missing",
+        for text in ("NOT EQUAL: 4 differences", "'changed' has a different value", "'added' exists only", "'deleted' is missing",
                      "'last' should have been created after 'made again'"):
             self.assertIn(text, job.output())
 

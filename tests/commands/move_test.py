@@ -118,7 +118,7 @@ class Moves(TwoClusters):
         self.start("queue", "work", "pay/mail", "--ttl", "3s", *script).wait_for("began")
         holder, neighbour = self.hold("pay/l", "--ttl", "4s", "--lock-delay", "2s"), self.hold("other/l")
         move = self.start(*self.move)
-        move.wait_for("until a holder that is cut off")
+        move.wait_for("for disconnected holders to stop")
         self.assertEqual(self.conclave("kv", "get", "/conclave-move/pay").split()[2], "6000")
         self.assertEqual((holder.wait(), move.wait()), (LOST, OK), move.output())
         self.assertGreater(int(self.hold("pay/l", *self.there).token), int(holder.token))
@@ -160,7 +160,7 @@ class Interrupted(TwoClusters):
     def start_waiting_move(self):
         self.hold("pay/l", "--ttl", "5s")
         move = self.start(*self.move)
-        move.wait_for("until a holder that is cut off")
+        move.wait_for("for disconnected holders to stop")
         move.process.send_signal(signal.SIGSTOP)
         self.addCleanup(move.process.send_signal, signal.SIGCONT)
         if self.is_open(*self.there):
@@ -196,7 +196,7 @@ class Interrupted(TwoClusters):
         keys = self.keys()
         first = self.start_waiting_move()
         self.assertIn("unfinished move", self.refusal("namespace", "set", "pay", "--open", *self.there, code=FALSE))
-        self.assertIn("until a holder that is cut off", self.refusal(*self.move, code=OK))
+        self.assertIn("for disconnected holders to stop", self.refusal(*self.move, code=OK))
         self.conclave("kv", "put", "pay/new", "v", *self.there)
         first.process.send_signal(signal.SIGCONT)
         self.assertEqual(first.wait(), FALSE, first.output())

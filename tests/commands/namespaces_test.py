@@ -33,7 +33,7 @@ class Namespaces(shell.Shell):
         self.start_cluster()
         self.create("old")
         self.conclave("namespace", "delete", "old")
-        self.assertIn("the role old existed already", self.refusal("namespace", "create", "old", "--prefix", "elsewhere/", code=0))
+        self.assertIn("the role old already existed", self.refusal("namespace", "create", "old", "--prefix", "elsewhere/", code=0))
         self.assertIn("the role old may also use keys below old/", self.refusal("namespace", "create", "new", "--prefix", "old/", code=0))
         self.assertNotIn("warning", self.refusal("namespace", "create", "old0", code=0))
 
@@ -95,8 +95,8 @@ class Namespaces(shell.Shell):
         self.conclave("setting", "quota", "1MiB")
         self.conclave("kv", "put", "more", "v", code=UNAVAILABLE)
         wait_until("the alarm is raised", lambda: "quota_used_up" in self.findings())
-        self.assertIn("most is in logs/ (1.", self.findings()["quota_used_up"])
-        self.assertIn("most is in logs/", self.conclave("status", code=None))
+        self.assertIn("the largest prefixes are logs/ (1.", self.findings()["quota_used_up"])
+        self.assertIn("the largest prefixes are logs/", self.conclave("status", code=None))
 
 
 if __name__ == "__main__":

@@ -236,7 +236,7 @@ class Cell:
     def terminate(self, pid):
         os.kill(pid, signal.SIGTERM)
         if self.verb == "queue":
-            self.first.wait_for("ending after 1 tasks")
+            self.first.wait_for("waiting for 1 running task before exiting")
             assert not self.is_told(), "the first signal must let the task finish"
             os.kill(pid, signal.SIGTERM)
         else:

@@ -71,7 +71,7 @@ class Teams(shell.Shell):
     def test_a_queue_worker_without_permission_is_reported_as_that(self):
         self.enable()
         self.start("queue", "work", "a/q", *ANN, "--", "true")
-        wait_until("it works", lambda: "1 workers" in self.conclave("queue", "status", "a/q", code=None))
+        wait_until("it works", lambda: "1 worker\n" in self.conclave("queue", "status", "a/q", code=None))
         self.conclave("user", "revoke", "ann", "a")
         self.conclave("queue", "put", "a/q", "task")
         said = "has 1 worker without the permission"

@@ -54,7 +54,7 @@ class Values(Workers):
             for key, value in VALUES.items():
                 with self.subTest(channel=channel, value=key):
                     if channel == "env" and key in UNFIT:
-                        self.assertRegex(worker.wait_for(f"'env/{key}' has failed"), f"{key}' has failed: .* --value ")
+                        self.assertRegex(worker.wait_for(f"'env/{key}' failed"), f"{key}' failed: .* --value ")
                         self.assertTrue(self.exists(f"env/{key}"))
                         self.assertFalse((self.directory / f"env-{key}").exists())
                     else:

@@ -132,7 +132,7 @@ class Status(Historian):
         self.assertIn("recover plan", self.conclave("doctor", code=None))
         self.kill(*self.servers)
         plan = self.offline("recover", "plan", *(server.data for server in self.servers))
-        self.assertIn(f"The most advanced is {n1.data}", plan)
+        self.assertIn(f"The most advanced directory is {n1.data}", plan)
         self.assertIn("'n2' holds nothing", plan)
 
 

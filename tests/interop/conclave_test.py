@@ -298,7 +298,7 @@ class Status(conclave_cli.Cli):
         self.assertEqual(len(re.findall(r"\bfollower\b", out)), 2)
         for server in self.cluster.servers:
             self.assertRegex(out, rf"(?m)^{server.name} .* {server.endpoint}$")
-        self.assertIn("quorum: 3 of 3 members are there; tolerates 1 more failure", out)
+        self.assertIn("quorum: 3 of 3 members up; tolerates 1 more failure", out)
 
     def test_json(self):
         status = json.loads(self.out("status", "-o", "json"))
@@ -334,7 +334,7 @@ class Failures(conclave_cli.Cli):
         cluster.wait_until("there is a leader", lambda: "leader" in self.out("status", code=None).split(), LIMIT)
         out = self.out("status")
         self.assertRegex(out, rf"(?m)^{dead.name} +down .* {dead.endpoint}$")
-        self.assertIn("quorum: 2 of 3 members are there; tolerates 0 more failures", out)
+        self.assertIn("quorum: 2 of 3 members up; tolerates 0 more failures", out)
 
     def test_calls_go_to_the_living(self):
         self.cli("kv", "put", self.prefix, "x")

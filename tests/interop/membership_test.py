@@ -214,7 +214,7 @@ class Grow(Membership):
         cluster.wait_until("it may vote", lambda: self.cli("member", "promote", "n4", code=None).returncode == 0, LIMIT)
         self.wait_role("n4", "voter")
         self.even()
-        self.assertIn("can only promote a learner member", self.cli("member", "promote", "n4", code=NOT_FOUND).stderr)
+        self.assertIn("cannot promote member n4: it is not a learner", self.cli("member", "promote", "n4", code=NOT_FOUND).stderr)
         self.cli("member", "promote", "nobody", code=NOT_FOUND)
 
 
@@ -242,7 +242,7 @@ class Replace(Membership):
         leader = self.cluster.leader()
         with Writer(self) as writer:
             writer.wait_more()
-            self.assertIn("is out", self.cli("member", "rm", leader.name).stdout)
+            self.assertIn(f"removed member {leader.name} ", self.cli("member", "rm", leader.name).stdout)
             self.wait_ended(leader)
             writer.wait_more()
         self.assertEqual(set(self.members()), {"n1", "n2", "n3"} - {leader.name})
@@ -256,7 +256,7 @@ class Replace(Membership):
     def test_leadership_is_moved(self):
         leader = self.cluster.leader()
         other = next(s for s in self.cluster.servers if s is not leader)
-        self.assertIn("leads", self.cli("leader", "transfer", other.name).stdout)
+        self.assertIn(f"transferred leadership to {other.name} ", self.cli("leader", "transfer", other.name).stdout)
         self.assertEqual(self.cluster.leader(), other)
         moved = json.loads(self.cli("leader", "transfer", "-o", "json").stdout)
         self.assertNotEqual(moved["name"], other.name)

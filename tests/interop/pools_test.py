@@ -23,7 +23,7 @@ class Pools(conclave_cli.Cli):
 
     def pool(self, items=(), *more):
         name = self.prefix.rstrip("/")
-        self.assertIn("is made", self.out("pool", "create", name, *more))
+        self.assertIn("created pool", self.out("pool", "create", name, *more))
         for item in items:
             self.out("kv", "put", f"{name}/{item}", f"value of {item}")
         return name
@@ -44,7 +44,7 @@ class Pools(conclave_cli.Cli):
     def test_workers_come_drain_and_die(self):
         pool = self.pool(["a", "b", "c", "d"])
         status = self.cli("pool", "status", pool, code=FALSE).stdout
-        self.assertEqual(len(re.findall("nobody serves the pool", status)), 4, status)
+        self.assertEqual(len(re.findall("no worker serves the pool", status)), 4, status)
         first = self.serve(pool, "w1")
         self.wait_items(pool, {"w1": 4})
         self.assertIn(first.stdout.readline(), [f"{item}=value of {item}\n" for item in "abcd"])
@@ -59,7 +59,7 @@ class Pools(conclave_cli.Cli):
         self.wait_items(pool, {"w2": 4, "w3": 0})
         self.out("pool", "drain", pool, "w3", "--undo")
         self.wait_items(pool, {"w2": 2, "w3": 2})
-        self.assertIn("is asked for", self.out("pool", "move", pool, "a", "w3" if self.owner(pool, "a") == "w2" else "w2"))
+        self.assertIn("moving 'a' from", self.out("pool", "move", pool, "a", "w3" if self.owner(pool, "a") == "w2" else "w2"))
         second.kill()
         self.wait_items(pool, {"w3": 4})
 
@@ -76,10 +76,10 @@ class Pools(conclave_cli.Cli):
     def test_shards_and_settings(self):
         pool = self.pool((), "--shards", "12", "--rejoin", "1s")
         self.assertEqual(self.status(pool)["pool"]["items"], "12")
-        self.assertIn("was there", self.out("pool", "create", pool + "/", "--rejoin", "1s"))
+        self.assertIn("already exists", self.out("pool", "create", pool + "/", "--rejoin", "1s"))
         self.assertIn("POOL_DIFFERS", self.cli("pool", "create", pool, code=FALSE).stderr)
         self.assertIn(pool, self.out("pool", "status"))
-        self.assertIn("its items stay", self.out("pool", "delete", pool))
+        self.assertIn("the items' keys are kept", self.out("pool", "delete", pool))
         cluster.wait_until("it is gone", lambda: self.cli("pool", "status", pool, code=None).returncode == FALSE, LIMIT)
         self.assertEqual(self.out("kv", "get", f"{pool}/00", "-o", "json").count('"key"'), 1)
 

@@ -95,12 +95,12 @@ class Queues(conclave_cli.Cli):
         self.assertIn("no task", self.cli("queue", "take", self.queue, "--wait", "100ms", code=FALSE).stderr)
         self.out("queue", "failed", ticket, "--error", "no such address")
         self.assertIn("no longer valid", self.cli("queue", "done", ticket, code=FALSE).stderr)
-        self.assertIn("1 tasks are due again", self.out("queue", "retry", self.queue, "a"))
+        self.assertIn("retrying 1 task\n", self.out("queue", "retry", self.queue, "a"))
         task = json.loads(self.out("queue", "take", self.queue, "-o", "json"))
         self.assertEqual((task["task"], task["value"], task["attempt"]), ("a", "x", "1"))
         self.out("queue", "done", task["ticket"])
         self.wait_status(waiting=0, running=0, later=0)
-        self.assertIn("is forgotten", self.out("queue", "delete", self.queue))
+        self.assertIn("deleted queue", self.out("queue", "delete", self.queue))
         self.assertIn("NO_QUEUE", self.cli("queue", "status", self.queue, code=FALSE).stderr)
 
     def test_a_transaction_puts_a_task_and_another_ends_it_with_its_result(self):

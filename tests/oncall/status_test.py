@@ -28,7 +28,7 @@ class Members(Operator):
         cluster.wait_until("all tell their condition",
                            lambda: all("condition" in server for server in self.status()["servers"]))
         self.assertEqual(self.findings(), {})
-        self.assertIn("quorum: 3 of 3 members are there; tolerates 1 more failure\n", self.conclave("status"))
+        self.assertIn("quorum: 3 of 3 members up; tolerates 1 more failure\n", self.conclave("status"))
         answer, text = self.http(f"http://{self.servers[0].endpoint}/v1/cluster/status", {})
         self.assertEqual((answer, json.loads(text)["seen_by"]), (200, leader))
 
@@ -39,7 +39,7 @@ class Members(Operator):
         lost.kill()
         self.wait_log(leader, "member_lost", f"name={lost.name}")
         findings = cluster.wait_until("the loss is told", self.findings)
-        self.assertIn(f"{lost.name} has not been heard for", findings["server_down"])
+        self.assertIn(f"{lost.name} has not responded for", findings["server_down"])
         self.assertIn("no_spare", findings)
         lost.start()
         self.wait_log(leader, "member_back", f"name={lost.name}")
@@ -85,11 +85,11 @@ class Members(Operator):
         endpoints = ",".join(server.endpoint for server in (cut_off, *others))
         put = self.conclave("kv", "put", "a", "new", to=endpoints).strip()
         saved = str(self.cluster.directory / "saved")
-        self.assertNotIn("knows no leader", self.conclave("snapshot", "save", saved, to=endpoints))
+        self.assertNotIn("has no leader", self.conclave("snapshot", "save", saved, to=endpoints))
         verified = subprocess.run([self.OPTIONS.conclave, "snapshot", "verify", saved], capture_output=True, text=True, timeout=60,
                                   check=True)
-        self.assertIn(f"is good: {put}, ", verified.stdout)
-        self.assertIn(f"{cut_off.endpoint} knows no leader", self.conclave("snapshot", "save", saved, at=cut_off))
+        self.assertIn(f"is valid: {put}, ", verified.stdout)
+        self.assertIn(f"{cut_off.endpoint} has no leader", self.conclave("snapshot", "save", saved, at=cut_off))
         said = self.conclave("kv", "put", "a", "b", "--timeout", "2s", at=cut_off, code=UNAVAILABLE)
         self.assertIn(f"as {cut_off.name} sees it, 2 of 3 members are down", said)
 

@@ -219,7 +219,7 @@ class ClusterOfThree(InDebian):
             exports = harness.documented("operate/install.md", "export CONCLAVE_")
             return run(*on(operator, "sh", "-ec", "\n".join([*exports, command])), **shell)
 
-        self.assertIn("has begun", as_operator("conclave init"))
+        self.assertRegex(as_operator("conclave init"), r"cluster \w+ initialized")
         self.assertGreater(int(as_operator("conclave lock first -- sh -c 'echo $CONCLAVE_TOKEN'")), 0)
         harness.wait_until("all servers are members", lambda: "3 of 3" in as_operator("conclave status"), LIMIT)
         self.assertIn("conclave_raft_has_leader 1", as_operator("curl -fsS http://10.0.0.1:2381/metrics"))

@@ -183,7 +183,7 @@ class Pods(harness.Case):
             pod.start()
             pod.wait_for("readinessProbe")
         self.job.start()
-        self.assertIn("had begun already", self.finish_job())
+        self.assertIn("is already initialized", self.finish_job())
         advertised = re.findall(r"https://[\w.-]+\.svc:\d+", self.client("https://conclave:2379", "member", "ls", "-o", "json"))
         self.assertEqual(len(advertised), len(self.servers))
         for url in advertised:

@@ -27,7 +27,7 @@ class Addresses(unittest.TestCase):
     def begin(self, servers):
         done = servers[0].conclave("init")
         self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertIn("has begun", done.stdout)
+        self.assertRegex(done.stdout, r"cluster \w+ initialized")
 
     def works(self, server, key, **where):
         """A key is put and read through this server, once it can be: it has a leader, and is a voter."""

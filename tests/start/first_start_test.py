@@ -187,9 +187,9 @@ class Three(FirstStart):
         for server in (self.servers[1], self.servers[2], self.servers[1]):
             server.kill()
             self.start(server)
-        self.assertIn("has begun", self.init())
+        self.assertRegex(self.init(), r"cluster \w+ initialized")
         self.works()
-        self.assertIn("had begun already", self.init())
+        self.assertIn("is already initialized", self.init())
 
     def test_a_typo_in_one_list(self):
         def mistype(line):
@@ -203,7 +203,7 @@ class Three(FirstStart):
         self.more.clear()
         self.servers[2].stop()
         self.start(self.servers[2])
-        self.assertIn("has begun", self.init())
+        self.assertRegex(self.init(), r"cluster \w+ initialized")
         self.works()
 
     def test_who_is_missing_is_named(self):
@@ -214,7 +214,7 @@ class Three(FirstStart):
         self.assertEqual(done.returncode, UNAVAILABLE)
         self.assertIn(f"n3 (nobody listens at {cluster.HOST}:{self.servers[2].peer_port})", done.stderr)
         self.start(self.servers[2])
-        self.assertIn("has begun", self.init())
+        self.assertRegex(self.init(), r"cluster \w+ initialized")
 
     def test_nothing_begins_beside_a_server_that_lost_its_data(self):
         """It may have voted. Two new disks and one log that cannot be read are no cluster, and init says whose it is."""
@@ -234,7 +234,7 @@ class Three(FirstStart):
         lost.stop()
         subprocess.run(["rm", "-r", str(lost.data)], check=True, timeout=30)
         self.start(lost)
-        self.assertIn("has begun", self.init())
+        self.assertRegex(self.init(), r"cluster \w+ initialized")
 
     def test_an_old_disk_is_not_let_into_the_next_cluster(self):
         """Servers that are emptied and begin anew with the same --join have the same names, ids and addresses."""
@@ -285,7 +285,7 @@ class Three(FirstStart):
             return [*line[:at], " " + line[at].replace(",", " , ,") + ",\n", *line[at + 1:]]
         self.more["n2"] = loosely
         self.start(*self.servers)
-        self.assertIn("has begun", self.init())
+        self.assertRegex(self.init(), r"cluster \w+ initialized")
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::cli {
@@ -41,9 +42,9 @@ void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
   const double seconds = std::chrono::duration<double>(options.run_duration).count();
   const double rate = static_cast<double>(meter.operations) / seconds;
   const auto at = [&](double share) { return milliseconds(meter.latency.quantile(share)); };
-  fmt::print("{}: {:.0f}/s in {:.1f} s; p50 {:.3f} ms, p90 {:.3f}, p99 {:.3f}, p99.9 {:.3f}, max {:.3f}; {} errors\n",
+  fmt::print("{}: {:.0f}/s in {:.1f} s; p50 {:.3f} ms, p90 {:.3f}, p99 {:.3f}, p99.9 {:.3f}, max {:.3f}; {}\n",
              options.workload, rate, seconds, at(0.5), at(0.9), at(0.99), at(0.999), milliseconds(meter.latency.max()),
-             meter.errors);
+             format_count(meter.errors, "error"));
   if (meter.errors > 0) fmt::print("first error: {}\n", meter.first_error);
   if (!json) return;
   const auto rounded = [](double value, double steps) { return std::round(value * steps) / steps; };

@@ -10,6 +10,7 @@
 
 #include "cli/calls/with_client.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "etcd/rpc.pb.h"
 
 namespace conclave::cli {
@@ -18,7 +19,7 @@ namespace {
 constexpr uint32_t kPageSize = 1000;
 // From this feature level on, all servers say whether a list is partial.
 constexpr uint64_t kPartialListsFeatureLevel = 7;
-constexpr const char* kOnlyWhatUserMaySee = "only what your user may see is shown";
+constexpr const char* kOnlyWhatUserMaySee = "showing only what your user may see";
 
 // Reads pages until the list ends or the query's limit is reached. `entries_of` returns a page's entries, and
 // `continue_after` sets the request up for the page that follows an entry. `continue_after` also returns whether to
@@ -138,8 +139,8 @@ Outcome<Listing> query_lock(Endpoints& cluster, const std::string& name) {
   for (const v1::LockClaim& claim : lock.waiters()) claims.rows.push_back(claim_row(claim, false, times));
   claims.has_more = lock.holding() + lock.waiting() > std::ssize(claims.rows);
   if (claims.has_more) {
-    listing.notice =
-        fmt::format("of {} holders and {} waiters, only the first are shown", lock.holding(), lock.waiting());
+    listing.notice = fmt::format("showing the first {} of {} and {}", claims.rows.size(),
+                                 format_count(lock.holding(), "holder"), format_count(lock.waiting(), "waiter"));
   }
   if (listing.is_missing_or_free) listing.notice = fmt::format("nobody holds '{}'", name);
   listing.sections.push_back(std::move(claims));
@@ -170,7 +171,8 @@ Outcome<Listing> query_election(Endpoints& cluster, const std::string& name) {
                   .values = std::vector<std::string>(),
                   .is_missing_or_free = election.leader().token() == 0};
   if (candidates.has_more)
-    listing.notice = fmt::format("of {} candidates, only the first are shown", election.waiting());
+    listing.notice = fmt::format("showing the first {} of {}", election.candidates_size(),
+                                 format_count(election.waiting(), "candidate"));
   if (listing.is_missing_or_free) {
     listing.notice = fmt::format("nobody leads '{}'", name);
   } else if (election.values_hidden()) {
@@ -541,9 +543,9 @@ Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
   Listing listing = listing_of(std::move(members), query);
   listing.is_missing_or_free = query.name && listing.sections.front().rows.empty();
   if (listing.is_missing_or_free) {
-    listing.notice = fmt::format("no member has the name or the id '{}'", *query.name);
+    listing.notice = fmt::format("member '{}' not found", *query.name);
   } else if (!view.is_leaders_view()) {
-    listing.notice = fmt::format("this is how {} sees it, because no leader answered", view.seen_by());
+    listing.notice = fmt::format("no leader answered, so this is the view of {}", view.seen_by());
   }
   return listing;
 }
@@ -583,7 +585,7 @@ Outcome<int64_t> parse_session_id(const std::string& text) {
   const char* const end = text.data() + text.size();
   const auto parsed = std::from_chars(text.data(), end, id, 16);
   if (parsed.ec == std::errc() && parsed.ptr == end && id > 0) return id;
-  return failed(kUsage, fmt::format("'{}' is not the id of a session", text),
+  return failed(kUsage, fmt::format("'{}' is not a session id", text),
                 "Ids are hexadecimal, as `conclave sessions` shows them.");
 }
 

@@ -189,8 +189,8 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
 
 Failure Endpoints::failure_of_call(std::string_view path, const Answer& answer) {
   if (answer.status.code != net::grpc_code::kUnimplemented) return failure_of(answer);
-  return {kUnavailable, fmt::format("{} does not know the call {}", at(answer.endpoint).text(), path.substr(1)),
-          "It runs an older version of Conclave, or it is an etcd. `conclave status` shows the versions."};
+  return {kUnavailable, fmt::format("{} does not support the call {}", at(answer.endpoint).text(), path.substr(1)),
+          "It runs an older version of Conclave, or etcd. `conclave status` shows the versions."};
 }
 
 Failure Endpoints::failure_of(const Answer& answer) {
@@ -239,7 +239,7 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
     return {kUnavailable, text, "That port speaks plain HTTP: leave out https://, --cacert and --cert."};
   }
   if (answer.status.message.find("speaks TLS only") != std::string::npos) {
-    return {kUnavailable, text, "Write https:// before it; --cacert names the CA to trust."};
+    return {kUnavailable, text, "Add https:// to the endpoint; --cacert names the CA to trust."};
   }
   if (answer.status.message.starts_with("TLS:")) {
     return {kUnavailable, text,

@@ -361,7 +361,7 @@ int ClaimCommand::run_command(const client::Held& hold) {
   SupervisorEvents events;
   while (events.ended.empty()) {
     if (hold.stop_token().stop_requested()) supervisor.evict(name, "is lost");
-    if (is_release_forced_) supervisor.evict(name, "is being taken away");
+    if (is_release_forced_) supervisor.evict(name, "is being released by force");
     events = supervisor.wait(kNever);
     if (is_termination_signal(events.signal)) got_termination_signal_ = true;
     if (events.signal != 0) supervisor.signal(name, events.signal);
@@ -414,10 +414,10 @@ int run_claim_command(const ClaimArguments& arguments) {
     return report({kUsage, fmt::format("the {}'s name is empty", arguments.candidacy ? "election" : "lock"), ""});
   }
   if (arguments.candidacy && arguments.candidacy->value.size() > kValueBytesMax) {
-    return report({kUsage, "--value must have at most 64 KiB", ""});
+    return report({kUsage, "--value must be at most 64 KiB", ""});
   }
   if (arguments.ttl < kTtlMin || arguments.ttl > kTtlMax) {
-    return report({kUsage, fmt::format("--ttl must lie between {} and {}", describe(kTtlMin), describe(kTtlMax)), ""});
+    return report({kUsage, fmt::format("--ttl must be between {} and {}", describe(kTtlMin), describe(kTtlMax)), ""});
   }
   if (arguments.ttl <= 2 * times.grace) return report({kUsage, "--ttl must be more than twice --grace", ""});
   if (times.grace < 2 * times.margin) {

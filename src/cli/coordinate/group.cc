@@ -18,6 +18,7 @@
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
+#include "cli/output/plural.h"
 #include "cli/output/table.h"
 #include "conclave/client.h"
 
@@ -155,8 +156,8 @@ int run_wait(const Arguments& arguments) {
     if (view.error().reason != client::reason::kTimedOut) return report_error(view.error());
     const auto there = client.view_group(arguments.group);
     return report({kNotAcquired,
-                   fmt::format("'{}' has {} members, not {}", arguments.group,
-                               there ? fmt::format("{}", there->members.size()) : "other", arguments.members),
+                   fmt::format("timed out waiting for {} in '{}'{}", format_count(arguments.members, "member"),
+                               arguments.group, there ? fmt::format("; it has {}", there->members.size()) : ""),
                    ""});
   });
 }
@@ -200,7 +201,7 @@ void add_group(const Command& top, std::vector<std::string> after_dashes) {
   };
   add_join(group, std::move(after_dashes));
   const Command leave = add("leave", "remove a member; its command keeps running", &run_leave);
-  leave.add_required("MEMBER", arguments->member, "its name");
+  leave.add_required("MEMBER", arguments->member, "the member's name");
   add_output_flag(add("view", "list the current members", &run_view), arguments->json);
   add_output_flag(add("watch", "list the members and then each change: + joined, - left, = changed", &run_watch),
                   arguments->json);

@@ -69,8 +69,9 @@ class HealthCheck {
  private:
   void set_result(int code) {
     if (std::exchange(is_healthy_, code == 0) == (code == 0)) return;
-    print_progress(is_healthy_ ? fmt::format("the check succeeds: '{}' joins", arguments_.member)
-                               : fmt::format("the check fails with {}: '{}' leaves", code, arguments_.member));
+    print_progress(
+        is_healthy_ ? fmt::format("health check passed: '{}' is joining", arguments_.member)
+                    : fmt::format("health check failed with exit code {}: '{}' is leaving", code, arguments_.member));
   }
 
   const JoinArguments& arguments_;

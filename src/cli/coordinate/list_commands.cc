@@ -1,5 +1,5 @@
 // Implements the read-only list commands: `conclave locks`, `elections`, `groups`, `pools`, `queues`, `sessions`,
-// `namespaces` and `members`.
+// `namespaces` and `members`, which is also `member status`.
 #include <algorithm>
 #include <cstdio>
 #include <limits>
@@ -37,9 +37,10 @@ constexpr ListCommand kListCommands[] = {
     {"queues", query_queues, "list the queues, or one queue's tasks", "NAME", "one queue"},
     {"sessions", query_sessions, "list the sessions, or the locks and elections of one session", "ID",
      "one session, in hexadecimal"},
-    {"namespaces", query_namespaces, "list the namespaces with their usage and load, or one's limits", "NAME",
+    {"namespaces", query_namespaces, "list the namespaces with their usage and load, or one namespace's limits", "NAME",
      "one namespace"},
-    {"members", query_members, "list the servers of the cluster", "NAME", "one server's name or id"},
+    {"members", query_members, "show which members are up, with their roles and builds", "NAME",
+     "one member's name or id; exit code 1 if it is not found"},
 };
 
 std::string format_listing(const Listing& listing, const std::string& output) {
@@ -51,7 +52,7 @@ std::vector<std::string> notices_for(const Listing& listing, const Query& query)
   if (!listing.notice.empty()) {
     notices.insert(notices.begin(), listing.notice);
   } else if (std::ranges::any_of(listing.sections, &Section::has_more)) {
-    notices.insert(notices.begin(), fmt::format("only the first {} are shown; --limit 0 shows all", query.limit));
+    notices.insert(notices.begin(), fmt::format("showing only the first {}; --limit 0 shows all", query.limit));
   }
   return notices;
 }
@@ -81,7 +82,7 @@ int watch(const ListCommand& list_command, Endpoints& cluster, const ListCommand
 
 int run(const ListCommand& list_command, const ListCommandArguments& arguments) {
   const Query& query = arguments.query;
-  if (!is_utf8(query.name.value_or(query.prefix))) return report({kUsage, "a name must be text in UTF-8", ""});
+  if (!is_utf8(query.name.value_or(query.prefix))) return report({kUsage, "names must be valid UTF-8", ""});
   Outcome<Endpoints> cluster = open_endpoints(arguments.common);
   if (!cluster) return report(cluster.error());
   if (arguments.watches) return watch(list_command, *cluster, arguments);
@@ -99,35 +100,41 @@ int run(const ListCommand& list_command, const ListCommandArguments& arguments) 
   return listing->is_missing_or_free ? kNegativeResult : kOk;
 }
 
+void declare(const Command& command, const ListCommand& list_command,
+             const std::shared_ptr<ListCommandArguments>& arguments) {
+  add_connection_flags(command, arguments->common);
+  command.add_optional(list_command.argument, arguments->query.name, list_command.argument_help);
+  command.add_string("--prefix", "TEXT", arguments->query.prefix,
+                     list_command.query == query_sessions ? "list only sessions whose description begins with this"
+                                                          : "list only names that begin with this");
+  command.forbid_together("--prefix", list_command.argument);
+  if (list_command.query != query_members) {
+    command.add_number("--limit", arguments->query.limit, {0, std::numeric_limits<int32_t>::max()},
+                       "the most rows to list; 0 lists all (default 10000)");
+  }
+  if (list_command.query == query_locks) {
+    command.add_switch("--contended", arguments->query.only_contended, "list only locks that have waiters");
+    command.forbid_together("--contended", list_command.argument);
+  }
+  if (list_command.query == query_sessions) {
+    command.add_string("--of", "USER", arguments->query.user, "list only the sessions of this user");
+    command.forbid_together("--of", list_command.argument);
+  }
+  command.add_switch("-w,--watch", arguments->watches, "refresh every second; in a pipe, print each change");
+  command.add_choice("-o,--output", arguments->output, {"table", "json", "value"},
+                     "the output format; value prints the first column");
+  command.on_run([&list_command, arguments] { return run(list_command, *arguments); });
+}
+
 }  // namespace
 
 void add_list_commands(const Command& top) {
   const auto arguments = std::make_shared<ListCommandArguments>();
   for (const ListCommand& list_command : kListCommands) {
-    const Command command = top.add_subcommand(list_command.name, list_command.text);
-    add_connection_flags(command, arguments->common);
-    command.add_optional(list_command.argument, arguments->query.name, list_command.argument_help);
-    command.add_string("--prefix", "TEXT", arguments->query.prefix,
-                       list_command.query == query_sessions ? "list only sessions whose description begins with this"
-                                                            : "list only names that begin with this");
-    command.forbid_together("--prefix", list_command.argument);
-    if (list_command.query != query_members) {
-      command.add_number("--limit", arguments->query.limit, {0, std::numeric_limits<int32_t>::max()},
-                         "the most rows to list; 0 lists all (default 10000)");
+    declare(top.add_subcommand(list_command.name, list_command.text), list_command, arguments);
+    if (list_command.query == query_members) {
+      declare(top.subcommand("member").add_subcommand("status", list_command.text), list_command, arguments);
     }
-    if (list_command.query == query_locks) {
-      command.add_switch("--contended", arguments->query.only_contended, "list only locks that have waiters");
-      command.forbid_together("--contended", list_command.argument);
-    }
-    if (list_command.query == query_sessions) {
-      command.add_string("--of", "USER", arguments->query.user, "list only the sessions of this user");
-      command.forbid_together("--of", list_command.argument);
-    }
-    command.add_switch("-w,--watch", arguments->watches,
-                       "look every second; a terminal is redrawn, and a pipe gets each change");
-    command.add_choice("-o,--output", arguments->output, {"table", "json", "value"},
-                       "the output format; value prints the first column");
-    command.on_run([&list_command, arguments] { return run(list_command, *arguments); });
   }
   add_operator_commands(top, arguments);
 }

@@ -66,7 +66,7 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
     // Without "--", a flag meant for the child command may be parsed as a flag of `conclave lock`. Only warn about
     // that, because existing scripts may rely on it.
     if (!lock.command.empty() && std::ranges::search(words, lock.command).empty()) {
-      print_progress("a flag within the command was taken for one of `conclave lock`: write -- before the command");
+      print_progress("a flag of the command was read as a flag of `conclave lock`: put -- before the command");
     }
     lock.command.insert(lock.command.end(), command.begin(), command.end());
     lock.at_once = static_cast<uint32_t>(arguments->at_once);
@@ -76,7 +76,8 @@ void add_lock(const Command& top, std::vector<std::string> after_dashes, std::ve
 }
 
 void add_elect(const Command& top, std::vector<std::string> after_dashes) {
-  const Command verb = top.add_subcommand("elect", "run a command, or wait, while being the leader of an election");
+  const Command verb =
+      top.add_subcommand("elect", "campaign in an election, and run a command or wait while leading it");
   const auto arguments = std::make_shared<Arguments>();
   ClaimArguments& claim = arguments->claim;
   arguments->candidacy.value = server::machine_name();
@@ -86,9 +87,9 @@ void add_elect(const Command& top, std::vector<std::string> after_dashes) {
                   "what the leader publishes, such as its address (default: the host's name)");
   verb.add_number("--priority", arguments->priority,
                   {std::numeric_limits<int32_t>::min(), std::numeric_limits<int32_t>::max()},
-                  "the highest candidate is elected next, but never deposes a leader (default 0)");
+                  "the candidate with the highest priority is elected next, but never replaces a leader (default 0)");
   verb.add_switch("--restart", arguments->candidacy.restarts,
-                  "after losing the leadership, campaign again and run the command anew, instead of exiting with 76");
+                  "after losing the leadership, campaign again and restart the command, instead of exiting with 76");
   add_duration_flag(verb, "--ttl", claim.ttl, "how long the term outlives a leader that is gone (default 15s)");
   add_duration_flag(verb, "--wait", claim.wait, "give up after this time, with exit code 75 (default: never)");
   add_grace_flag(verb, claim.grace);

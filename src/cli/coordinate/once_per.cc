@@ -42,8 +42,8 @@ Outcome<> OncePer::record_success(const client::Held& lock, const Pause& pause) 
     may_have_applied = may_have_applied || error.kind == client::ErrorKind::kOutcomeUnknown;
     if (!is_lost && error.kind != client::ErrorKind::kRejected && pause(error)) continue;
     return failed(is_lost && !may_have_applied ? kLost : kOutcomeUnknown,
-                  fmt::format("the command has succeeded, but that {} recorded, so it may run again: {}",
-                              may_have_applied ? "may not be" : "could not be", error.message));
+                  fmt::format("the command succeeded, but that {} recorded, so it may run again: {}",
+                              may_have_applied ? "may not have been" : "could not be", error.message));
   }
 }
 

@@ -12,6 +12,7 @@
 #include "cli/coordinate/list_commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/framework/password.h"
+#include "cli/output/plural.h"
 #include "cli/output/quoting.h"
 
 namespace conclave::cli {
@@ -79,7 +80,7 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
     // is no wait.
     if (const auto session = describe_session(cluster, holder.lease())) {
       grace = std::chrono::milliseconds(session->ttl_ms());
-      print_progress(fmt::format("the holder is asked to release '{}', and has {} to do so; --now does not wait", name,
+      print_progress(fmt::format("asked the holder to release '{}', waiting up to {}; --now does not wait", name,
                                  format_short_duration(session->ttl_ms())));
       has_notice = give_notice(cluster, arguments, holder.token());
     }
@@ -91,7 +92,7 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   request.set_now(arguments.skips_grace_period);
   ASSIGN_OR_RETURN(const auto released, cluster.write<v1::Released>("/conclave.v1.Locks/ForceRelease", request, grace));
   if (!released.held() && !has_notice) {
-    return failed(kNegativeResult, fmt::format("token {} had given up '{}' already", holder.token(), name));
+    return failed(kNegativeResult, fmt::format("token {} had already released '{}'", holder.token(), name));
   }
   print_result(fmt::format("token {} no longer holds '{}'", holder.token(), name));
   return {};
@@ -131,10 +132,10 @@ Outcome<> kill_sessions_of_user(Endpoints& cluster, const Arguments& arguments) 
                                                sessions.is_partial ? " that your user may see" : ""));
   }
   const auto describe = [&](size_t count) {
-    return fmt::format("{} session{} of {}", count, count == 1 ? "" : "s", arguments.user);
+    return fmt::format("{} of {}", format_count(count, "session"), arguments.user);
   };
   RETURN_IF_ERROR(confirm(
-      arguments, fmt::format("End {}? They lose everything that they hold.", describe(sessions.entries.size()))));
+      arguments, fmt::format("End {}? All locks and other claims are released.", describe(sessions.entries.size()))));
   std::vector<std::string> requests;
   for (const v1::SessionDescription& session : sessions.entries) {
     v1::KillSession request;
@@ -168,25 +169,25 @@ Outcome<> transfer_leadership(Endpoints& cluster, const Arguments& arguments) {
   ASSIGN_OR_RETURN(const v1::ElectionDescription election, describe_election(cluster, name));
   if (election.leader().token() == 0) return failed(kNegativeResult, fmt::format("nobody leads '{}'", name));
   if (election.leader().lease() == successor) {
-    print_result(fmt::format("session {:x} leads '{}' already", successor, name));
+    print_result(fmt::format("session {:x} already leads '{}'", successor, name));
     return {};
   }
   const bool is_listed = std::ranges::any_of(election.candidates(),
                                              [&](const v1::Candidate& each) { return each.session() == successor; });
   if (!is_listed && election.waiting() == election.candidates_size() && election.claims_waiting() == 0) {
-    return failed(kNegativeResult, fmt::format("session {:x} is no candidate in '{}'", successor, name),
+    return failed(kNegativeResult, fmt::format("session {:x} is not a candidate in '{}'", successor, name),
                   fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(name)));
   }
   const std::string& leader = election.leader_description();
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Make session {:x} the leader of '{}'? {} may still be working.",
-                                                 successor, name, leader.empty() ? "The present leader" : leader)));
+                                                 successor, name, leader.empty() ? "The current leader" : leader)));
   v1::HandOverElection request;
   request.set_name(name);
   request.set_token(election.leader().token());
   request.set_to(successor);
   request.set_reason(arguments.reason);
   ASSIGN_OR_RETURN(const auto ended, cluster.write<v1::TermEnded>("/conclave.v1.Elections/HandOver", request));
-  if (!ended.held()) return failed(kNegativeResult, fmt::format("the leader of '{}' has changed meanwhile", name));
+  if (!ended.held()) return failed(kNegativeResult, fmt::format("the leader of '{}' changed in the meantime", name));
   print_result(fmt::format("session {:x} leads '{}'", successor, name));
   return {};
 }
@@ -217,7 +218,7 @@ Outcome<> run(const OperatorCommand& operation, ListCommandArguments noun, Argum
     return failed(kUsage, "--to is required",
                   fmt::format("`conclave elections {}` shows the candidates.", quote_final_argument(*arguments.name)));
   }
-  if (!is_utf8(arguments.name.value_or(""))) return failed(kUsage, "a name must be text in UTF-8");
+  if (!is_utf8(arguments.name.value_or(""))) return failed(kUsage, "names must be valid UTF-8");
   if (arguments.reason.size() > kReasonBytesMax || !is_utf8(arguments.reason)) {
     return failed(kUsage, "--reason must be text of at most 256 bytes");
   }
@@ -236,7 +237,7 @@ void add_operator_commands(const Command& top, const std::shared_ptr<ListCommand
     // The name is declared optional and checked in run(), which gives a better hint than CLI11 would.
     command.add_optional(argument, arguments->name,
                          argument_text + (operation.execute == kill_session ? "" : " (required)"));
-    command.add_string("--reason", "TEXT", arguments->reason, "why, for the people who run the client or read the log");
+    command.add_string("--reason", "TEXT", arguments->reason, "the reason, which is sent to the client and logged");
     command.add_switch("-y,--yes", arguments->skips_confirmation, "do not ask first; needed outside a terminal");
     command.on_run([operation, noun, arguments] { return exit_code_of(run(operation, *noun, *arguments)); });
     return command;

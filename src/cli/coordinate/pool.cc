@@ -18,6 +18,7 @@
 #include "cli/framework/durations.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "cli/output/table.h"
 
 namespace conclave::cli {
@@ -69,7 +70,11 @@ int run_create(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto created = client.create_pool(arguments.pool, options);
     if (!created) return report_pool_error(created.error());
-    fmt::print("pool '{}' {}\n", escape_controls(arguments.pool), *created ? "is made" : "was there");
+    if (*created) {
+      fmt::print("created pool '{}'\n", escape_controls(arguments.pool));
+    } else {
+      fmt::print("pool '{}' already exists\n", escape_controls(arguments.pool));
+    }
     return static_cast<int>(kOk);
   });
 }
@@ -81,7 +86,7 @@ int run_set(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto pool = client.update_pool(arguments.pool, *changes);
     if (!pool) return report_pool_error(pool.error());
-    fmt::print("pool '{}' has --delay {} --rejoin {}\n", escape_controls(arguments.pool),
+    fmt::print("updated pool '{}': --delay {} --rejoin {}\n", escape_controls(arguments.pool),
                format_duration_flag(pool->delay), format_duration_flag(pool->rejoin));
     return static_cast<int>(kOk);
   });
@@ -94,8 +99,9 @@ int run_delete(const Arguments& arguments) {
     if (const auto done = client.delete_pool(arguments.pool); !done) return report_pool_error(done.error());
     int64_t owned = 0;
     for (const client::PoolWorker& worker : before->workers) owned += worker.items;
-    fmt::print("pool '{}' is deleted{}; its items stay, as keys\n", escape_controls(arguments.pool),
-               owned == 0 ? "" : fmt::format(" once its workers have given back {} items", owned));
+    fmt::print("{} pool '{}'{}; the items' keys are kept\n", owned == 0 ? "deleted" : "deleting",
+               escape_controls(arguments.pool),
+               owned == 0 ? "" : " once its workers release " + format_count(owned, "item"));
     return static_cast<int>(kOk);
   });
 }
@@ -105,12 +111,12 @@ int run_move(const Arguments& arguments) {
     const auto from = client.move_item(arguments.pool, arguments.item, arguments.worker);
     if (!from) return report_pool_error(from.error());
     if (from->empty()) {
-      fmt::print("'{}' was held back, and goes to {}\n", escape_controls(arguments.item),
+      fmt::print("moving held-back item '{}' to {}\n", escape_controls(arguments.item),
                  escape_controls(arguments.worker));
     } else if (*from == arguments.worker) {
-      fmt::print("{} has '{}'\n", escape_controls(*from), escape_controls(arguments.item));
+      fmt::print("'{}' is already assigned to {}\n", escape_controls(arguments.item), escape_controls(*from));
     } else {
-      fmt::print("{} is asked for '{}', for {}\n", escape_controls(*from), escape_controls(arguments.item),
+      fmt::print("moving '{}' from {} to {}\n", escape_controls(arguments.item), escape_controls(*from),
                  escape_controls(arguments.worker));
     }
     return static_cast<int>(kOk);
@@ -122,7 +128,7 @@ int run_retry(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
     const auto items = client.retry_items(arguments.pool, arguments.item);
     if (!items) return report_pool_error(items.error());
-    fmt::print("{} items are no longer held back\n", *items);
+    fmt::print("released {}\n", format_count(*items, "held-back item"));
     return static_cast<int>(kOk);
   });
 }
@@ -132,10 +138,9 @@ int run_drain(const Arguments& arguments) {
     const auto items = client.drain_worker(arguments.pool, arguments.worker, arguments.undo);
     if (!items) return report_pool_error(items.error());
     if (arguments.undo) {
-      fmt::print("{} takes items again\n", escape_controls(arguments.worker));
+      fmt::print("stopped draining {}\n", escape_controls(arguments.worker));
     } else {
-      fmt::print("{} is given nothing more, and asked for the {} items it has\n", escape_controls(arguments.worker),
-                 *items);
+      fmt::print("draining {}: recalling {}\n", escape_controls(arguments.worker), format_count(*items, "item"));
     }
     return static_cast<int>(kOk);
   });
@@ -146,14 +151,14 @@ int run_drain(const Arguments& arguments) {
 // Explains a reason from pool.proto in words.
 std::string reason_text(const std::string& reason) {
   static const std::map<std::string, std::string> texts{
-      {"NO_WORKERS", "nobody serves the pool"},
-      {"NO_ROOM", "all workers have as many as they take"},
-      {"BEING_PLACED", "it is being given to a worker"},
-      {"DELAYED", "its worker was lost, and the pool's delay is not over"},
-      {"KEPT", "kept for the worker that had it (--rejoin or --keep)"},
-      {"HELD_BACK", "held back: three workers in a row were lost, or gave it back, soon after they got it"},
-      {"NOT_SERVABLE", "its name is no text or too long, or the pool has more than 100,000 items"},
-      {"BEING_LOOKED_AT", "the server has just begun, and reads the pool"}};
+      {"NO_WORKERS", "no worker serves the pool"},
+      {"NO_ROOM", "all workers are full"},
+      {"BEING_PLACED", "being assigned"},
+      {"DELAYED", "its worker was lost; waiting for the pool's delay"},
+      {"KEPT", "reserved for its previous worker (--rejoin or --keep)"},
+      {"HELD_BACK", "held back: three workers in a row were lost or released it soon after getting it"},
+      {"NOT_SERVABLE", "its name is not UTF-8 or is too long, or the pool has more than 100,000 items"},
+      {"BEING_LOOKED_AT", "the server is still loading the pool"}};
   const auto found = texts.find(reason);
   return found == texts.end() ? reason : found->second;
 }
@@ -207,10 +212,10 @@ int list(const Arguments& arguments, client::Client& client) {
     print_json(json_array(*pools, pool_json));
     return kOk;
   }
-  Table table({"POOL", ">ITEMS", ">WITHOUT A WORKER", ">ASKED BACK", ""});
+  Table table({"POOL", ">ITEMS", ">UNASSIGNED", ">RECALLED", ""});
   for (const client::PoolDescription& pool : *pools) {
     table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
-               fmt::format("{}", pool.asked_back), pool.ends ? "is being deleted" : ""});
+               fmt::format("{}", pool.asked_back), pool.ends ? "being deleted" : ""});
   }
   fmt::print("{}", table.text());
   return kOk;
@@ -218,11 +223,11 @@ int list(const Arguments& arguments, client::Client& client) {
 
 void print_workers(const client::PoolDescription& pool) {
   if (pool.workers.empty()) return;
-  Table table({"WORKER", ">ITEMS", ">ASKED BACK", ">TAKES", ">WEIGHT", ""});
+  Table table({"WORKER", ">ITEMS", ">RECALLED", ">CAPACITY", ">WEIGHT", ""});
   for (const client::PoolWorker& worker : pool.workers) {
     std::string note = worker.is_drained ? "drained" : "";
-    if (worker.lacks_permission) note = "lacks the permission";
-    if (worker.has_left) note = "has left, and has items still";
+    if (worker.lacks_permission) note = "no permission";
+    if (worker.has_left) note = "left, but still has items";
     table.add({worker.name, fmt::format("{}", worker.items), fmt::format("{}", worker.asked_back),
                worker.has_left ? "-" : fmt::format("{}", worker.capacity), fmt::format("{}", worker.weight), note});
   }
@@ -243,8 +248,8 @@ int run_status(const Arguments& arguments) {
       print_json(Json::object({{"pool", pool_json(*pool)}, {"unsettled", json_array(*items, item_json)}}));
       return static_cast<int>(is_served ? kOk : kNegativeResult);
     }
-    fmt::print("{} items, {} without a worker, {} asked back{}\n", pool->items, count_unserved(*pool), pool->asked_back,
-               pool->ends ? "; the pool is being deleted" : "");
+    fmt::print("{}, {} unassigned, {} recalled{}\n", format_count(pool->items, "item"), count_unserved(*pool),
+               pool->asked_back, pool->ends ? "; the pool is being deleted" : "");
     if (pool->delay.count() > 0 || pool->rejoin.count() > 0) {
       fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool->delay),
                  format_duration_flag(pool->rejoin));
@@ -254,11 +259,11 @@ int run_status(const Arguments& arguments) {
     const bool is_staffed = !std::ranges::all_of(pool->workers, &client::PoolWorker::has_left);
     Table table({"ITEM", "WORKER", "WHY"});
     for (const client::PoolItemStanding& item : *items) {
-      std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("asked back for {}", item.next);
+      std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("moving to {}", item.next);
       if (item.reason == "NO_WORKERS" && is_staffed) why = kWorkersLackPermission;
-      if (item.next == "-") why = "asked back";
+      if (item.next == "-") why = "recalled";
       if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
-      if (item.is_late) why += ", more than a minute ago: the worker does not give it back";
+      if (item.is_late) why += ", for more than a minute: the worker has not released it";
       table.add({item.name, item.worker.empty() ? "-" : item.worker, why});
     }
     fmt::print("\n{}", table.text());
@@ -272,13 +277,13 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
   WorkerFlags& worker = arguments->worker;
   add_connection_flags(serve, worker.common);
   serve.add_required("POOL", arguments->pool, kPoolHelp);
-  serve.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and four letters)");
+  serve.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and a random suffix)");
   serve.add_string("--address", "TEXT", arguments->address, "the address to publish to routers");
   serve.add_bounded("--capacity", worker.capacity, {0, 4000}, "the maximum number of items (default 100)");
   serve.add_bounded("--weight", arguments->weight, {1, 1000}, "this worker's relative share of the items (default 1)");
   add_duration_flag(serve, "--ttl", worker.ttl, "how long items stay with a worker that is gone (default 10s)");
   add_duration_flag(serve, "--keep", arguments->keep,
-                    "when told to end, have the items reserved this long for the next worker of the same --name, "
+                    "on shutdown, reserve the items this long for the next worker of the same --name, "
                     "instead of handing them over (default 0s)");
   serve.add_choice("--on-change", arguments->on_change, {"ignore", "restart", "hup"},
                    "when an item's key is written again: do nothing, restart its command with the new value, or send "
@@ -287,7 +292,7 @@ void add_serve(const Command& pool, std::vector<std::string> after_dashes) {
   serve.add_string_list(
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_ITEM, CONCLAVE_TOKEN and CONCLAVE_VALUE in its environment; "
-      "SIGTERM asks it to end when another worker is to have the item");
+      "it gets SIGTERM when the item moves to another worker");
   serve.on_run([arguments, command = std::move(after_dashes)] {
     if (arguments->keep > kKeepMax) return report({kUsage, "--keep must be at most 10m", ""});
     if (arguments->keep > Duration::zero() && arguments->worker.name.empty())
@@ -315,7 +320,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
     });
     return verb;
   };
-  const Command create = add("create", "declare a pool", &run_create);
+  const Command create = add("create", "create a pool", &run_create);
   create.add_bounded("--shards", arguments->options.shards, {0, 100'000},
                      "create this many items, numbered from zero with equal width: 16 gives POOL/00 to POOL/15");
   const auto add_settings = [&](const Command& verb, const std::string& fallback) {
@@ -326,7 +331,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
                       "how long a lost worker's items are reserved for a worker of the same name" + fallback);
   };
   add_settings(create, " (default 0s)");
-  add_settings(add("set", "change a pool's settings, also while workers run", &run_set), "");
+  add_settings(add("set", "change a pool's settings, even while workers are running", &run_set), "");
   add_serve(pool, std::move(after_dashes));
   add_output_flag(
       add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
@@ -338,7 +343,7 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   retry.add_string("ITEM", "TEXT", arguments->item, "the item's name, without the pool prefix");
   retry.add_switch("--all", arguments->all, "release all items that are held back");
   const Command drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
-  drain.add_required("WORKER", arguments->worker, "its name");
+  drain.add_required("WORKER", arguments->worker, "the worker's name");
   drain.add_switch("--undo", arguments->undo, "assign items to the worker again");
   add("delete", "recall all items and delete the pool; the items' keys are kept", &run_delete);
 }

@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/key_reader.h"
+#include "cli/output/plural.h"
 #include "conclave/reasons.h"
 
 namespace conclave::cli {
@@ -104,7 +105,7 @@ class PoolServer {
     if (!is_running(item)) return;
     if (arguments_.on_change == "hup") supervisor_.signal(item.name, SIGHUP);
     if (arguments_.on_change != "restart") return;
-    print_progress(fmt::format("'{}' has changed, and is restarted", item.name));
+    print_progress(fmt::format("'{}' changed; restarting its command", item.name));
     supervisor_.stop(item.name);
     on_assigned(item);
   }
@@ -183,13 +184,14 @@ class PoolServer {
   void drain() {
     if (std::exchange(is_draining_, true)) return;
     worker_->set_capacity(0);
-    print_progress(fmt::format("handing over {} items", worker_->items()));
+    print_progress("handing over " + format_count(worker_->items(), "item"));
   }
 
   void leave_for_restart() {
     if (std::exchange(is_draining_, true)) return;
     is_restarting_ = true;
-    print_progress(fmt::format("leaving {} items for the next {}", worker_->items(), worker_->name()));
+    print_progress(fmt::format("reserving {} for the next worker named {}", format_count(worker_->items(), "item"),
+                               worker_->name()));
     (void)worker_->leave_for_restart(milliseconds_of(arguments_.keep), {});
   }
 
@@ -211,7 +213,7 @@ class PoolServer {
 
 int report_pool_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoPool;
-  return report_error(error, is_none ? "`conclave pool create` makes one, `conclave pool status` lists them" : "");
+  return report_error(error, is_none ? "`conclave pool create` creates one, `conclave pool status` lists them" : "");
 }
 
 int run_pool_serve(const ServeArguments& arguments) {

@@ -60,8 +60,8 @@ int run_put(const PutArguments& arguments, client::Client& client) {
   } else if (is_new) {
     fmt::print("{}\n", escape_controls(name));
   } else {
-    print_progress(fmt::format("'{}' was not put, because it {}", name,
-                               is_there ? "is already in the queue" : "was done a short time ago"));
+    print_progress(
+        fmt::format("skipped '{}': it {}", name, is_there ? "is already in the queue" : "was completed recently"));
   }
   return is_new ? kOk : kNegativeResult;
 }
@@ -119,7 +119,7 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
   add_connection_flags(work, worker.common);
   work.add_string_list("QUEUE", arguments->queues, "tasks come from the first queue that has any");
   work.require("QUEUE");
-  work.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and four letters)");
+  work.add_string("--name", "TEXT", worker.name, "the worker's name (default: host, pid and a random suffix)");
   work.add_bounded("--capacity", worker.capacity, {1, 1000}, "the number of tasks to run in parallel (default 1)");
   add_duration_flag(work, "--ttl", worker.ttl, "how long tasks stay with a worker that is gone (default 10s)");
   add_duration_flag(work, "--run-max", arguments->run_max,
@@ -133,7 +133,7 @@ void add_work(const Command& queue, std::vector<std::string> after_dashes) {
   work.add_string_list(
       "CMD", worker.command,
       "after --: the command, with CONCLAVE_TASK, CONCLAVE_VALUE, CONCLAVE_TOKEN and CONCLAVE_ATTEMPT in "
-      "its environment; exit code 0: done, otherwise it is tried again later");
+      "its environment; exit code 0 completes the task, and any other retries it later");
   work.on_run([arguments, retry_after, no_retry, command = std::move(after_dashes)] {
     auto failures = parse_exit_rules(*retry_after, *no_retry);
     if (!failures) return report(failures.error());
@@ -168,7 +168,7 @@ void add_task_time_flag(const Command& verb, const std::string& name, std::optio
   verb.add_parsed(name, "DURATION", text, [name, &target](const std::string& value) {
     const auto parsed = parse_duration(value);
     if (!parsed) throw UsageError(name, parsed.error().message);
-    if (*parsed > kTaskTimeMax) throw UsageError(name, "it may be at most 30 days");
+    if (*parsed > kTaskTimeMax) throw UsageError(name, "must be at most 30 days");
     target = milliseconds_of(*parsed);
   });
 }

@@ -10,6 +10,7 @@
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
 #include "cli/framework/durations.h"
+#include "cli/output/plural.h"
 #include "cli/output/quoting.h"
 #include "conclave/reasons.h"
 
@@ -68,9 +69,9 @@ void add_settings_flags(const Command& verb, client::QueueSettings& settings) {
   add_number_setting<uint32_t>(verb, "--running-per-key-max", settings.running_per_key_max, is_limit, limit,
                                "the most tasks of one key that run at a time; the key is the part of a task's name "
                                "before the first colon; 0 means no limit");
-  add_task_time_flag(verb, "--unique-for", settings.unique_for,
-                     "skip a task that is put while one of its name is there, or within this time after that was "
-                     "done; 0 turns this off");
+  add_task_time_flag(
+      verb, "--unique-for", settings.unique_for,
+      "skip a new task if one of the same name is in the queue, or was completed within this time; 0 turns this off");
 }
 
 int run_create(const Arguments& arguments, client::Client& client) {
@@ -78,7 +79,11 @@ int run_create(const Arguments& arguments, client::Client& client) {
   if (arguments.paused) settings.paused = true;
   const auto created = client.create_queue(arguments.queue, settings);
   if (!created) return report_settings_error(created.error(), arguments.queue);
-  fmt::print("queue '{}' {}\n", escape_controls(arguments.queue), *created ? "is made" : "was there");
+  if (*created) {
+    fmt::print("created queue '{}'\n", escape_controls(arguments.queue));
+  } else {
+    fmt::print("queue '{}' already exists\n", escape_controls(arguments.queue));
+  }
   return kOk;
 }
 
@@ -91,15 +96,15 @@ int run_set(const Arguments& arguments, client::Client& client) {
   const auto settings = client.update_queue(arguments.queue, given);
   if (!settings) return report_settings_error(settings.error(), arguments.queue);
   const std::string flags = describe_settings(*settings);
-  fmt::print("queue '{}' has {}\n", escape_controls(arguments.queue), flags.empty() ? "no settings" : flags);
+  fmt::print("updated queue '{}': {}\n", escape_controls(arguments.queue), flags.empty() ? "no settings" : flags);
   return kOk;
 }
 
 int set_paused(const Arguments& arguments, client::Client& client, bool paused) {
   const auto settings = client.update_queue(arguments.queue, {.paused = paused});
   if (!settings) return report_queue_error(settings.error());
-  fmt::print("queue '{}' {}\n", escape_controls(arguments.queue),
-             paused ? "is paused; running tasks go on" : "hands out tasks again");
+  fmt::print("{} queue '{}'{}\n", paused ? "paused" : "resumed", escape_controls(arguments.queue),
+             paused ? "; running tasks continue" : "");
   return kOk;
 }
 
@@ -117,10 +122,10 @@ int run_retry(const Arguments& arguments, client::Client& client) {
   if (arguments.task.empty() != arguments.all) return report({kUsage, "name a task, or pass --all", ""});
   const auto retried = client.retry_queue(arguments.queue, arguments.task);
   if (!retried) return report_queue_error(retried.error());
-  fmt::print("{} tasks are due again\n", retried->tasks);
+  fmt::print("retrying {}\n", format_count(retried->tasks, "task"));
   if (retried->skipped > 0) {
-    fmt::print("{} stay dead, because a worker of '{}.dead' has them or the queue has a task of the same name\n",
-               retried->skipped, escape_controls(arguments.queue));
+    fmt::print("skipped {}: held by a worker of '{}.dead', or the queue has a task of the same name\n",
+               format_count(retried->skipped, "dead task"), escape_controls(arguments.queue));
   }
   return kOk;
 }
@@ -128,25 +133,28 @@ int run_retry(const Arguments& arguments, client::Client& client) {
 int run_cancel(const Arguments& arguments, client::Client& client) {
   const auto state = client.cancel_task(arguments.queue, arguments.task);
   if (!state) return report_queue_error(state.error());
-  const char* result = "is cancelled";
-  if (*state == "RUNNING") result = "is cancelled, and its worker is told to stop";
-  if (*state == "DEAD") result = "was dead, and is deleted";
-  if (*state == "DONE") result = "was done already";
-  fmt::print("'{}' {}\n", escape_controls(arguments.task), result);
+  const std::string task = escape_controls(arguments.task);
+  if (*state == "DEAD") {
+    fmt::print("deleted dead task '{}'\n", task);
+  } else if (*state == "DONE") {
+    fmt::print("task '{}' is already done\n", task);
+  } else {
+    fmt::print("cancelled task '{}'{}\n", task, *state == "RUNNING" ? " and told its worker to stop" : "");
+  }
   return kOk;
 }
 
 int run_purge(const Arguments& arguments, client::Client& client) {
   const auto purged = client.purge_queue(arguments.dead ? arguments.queue + ".dead" : arguments.queue);
   if (!purged) return report_queue_error(purged.error());
-  fmt::print("{} {}tasks are deleted{}\n", purged->tasks, arguments.dead ? "dead " : "",
-             purged->running == 0 ? "" : fmt::format("; {} that run are left alone", purged->running));
+  fmt::print("deleted {}{}\n", format_count(purged->tasks, arguments.dead ? "dead task" : "task"),
+             purged->running == 0 ? "" : "; kept " + format_count(purged->running, "running task"));
   return kOk;
 }
 
 int run_delete(const Arguments& arguments, client::Client& client) {
   if (const auto done = client.delete_queue(arguments.queue); !done) return report_queue_error(done.error());
-  fmt::print("queue '{}' is forgotten; its tasks stay, as keys\n", escape_controls(arguments.queue));
+  fmt::print("deleted queue '{}'; the tasks' keys are kept\n", escape_controls(arguments.queue));
   return kOk;
 }
 
@@ -178,14 +186,15 @@ std::string describe_settings(const client::QueueSettings& settings) {
 
 void add_queue_settings_verbs(const Command& queue) {
   const auto arguments = std::make_shared<Arguments>();
-  const Command create = add_verb(queue, arguments, "create", "declare a queue, with or without settings", &run_create);
+  const Command create = add_verb(queue, arguments, "create", "create a queue, with or without settings", &run_create);
   add_settings_flags(create, arguments->settings);
   create.add_switch("--paused", arguments->paused, "hand out no task until `conclave queue resume`");
-  add_settings_flags(add_verb(queue, arguments, "set", "change a queue's settings, also while workers run", &run_set),
-                     arguments->settings);
-  add_verb(queue, arguments, "pause", "start no more tasks; running ones go on, and tasks can still be put",
+  add_settings_flags(
+      add_verb(queue, arguments, "set", "change a queue's settings, even while workers are running", &run_set),
+      arguments->settings);
+  add_verb(queue, arguments, "pause", "start no more tasks; running ones continue, and tasks can still be put",
            &run_pause);
-  add_verb(queue, arguments, "resume", "end a pause", &run_resume);
+  add_verb(queue, arguments, "resume", "resume a paused queue", &run_resume);
 }
 
 void add_queue_cleanup_verbs(const Command& queue) {

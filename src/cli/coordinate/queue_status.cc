@@ -10,6 +10,7 @@
 #include "cli/framework/durations.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
+#include "cli/output/plural.h"
 #include "cli/output/table.h"
 
 namespace conclave::cli {
@@ -67,7 +68,7 @@ Json queue_json(const client::QueueDescription& queue) {
 
 const char* note_on(const client::QueueDescription& queue) {
   if (is_paused(queue)) return "paused";
-  return queue.workers_without_permission > 0 ? "workers lack the permission" : "";
+  return queue.workers_without_permission > 0 ? "workers lack permission" : "";
 }
 
 int list(const Arguments& arguments, client::Client& client) {
@@ -78,7 +79,7 @@ int list(const Arguments& arguments, client::Client& client) {
     print_json(json_array(*queues, queue_json));
     return kOk;
   }
-  Table table({"QUEUE", ">WAIT", ">RUN", ">LATER", ">DEAD", ">WORKERS", ">OLDEST", ""});
+  Table table({"QUEUE", ">WAITING", ">RUNNING", ">LATER", ">DEAD", ">WORKERS", ">OLDEST", ""});
   for (const client::QueueDescription& queue : *queues) {
     table.add({queue.name, fmt::format("{}", queue.waiting), fmt::format("{}", queue.running),
                fmt::format("{}", queue.later), fmt::format("{}", queue.dead), fmt::format("{}", queue.workers),
@@ -100,8 +101,8 @@ int run_status(const Arguments& arguments, client::Client& client) {
     print_json(Json::object({{"queue", queue_json(*queue)}, {"dead", json_array(*dead, task_json)}}));
     return is_healthy ? kOk : kNegativeResult;
   }
-  fmt::print("{} wait, {} run, {} are to be tried later, {} are dead; {} workers\n", queue->waiting, queue->running,
-             queue->later, queue->dead, queue->workers);
+  fmt::print("{} waiting, {} running, {} due later, {} dead; {}\n", queue->waiting, queue->running, queue->later,
+             queue->dead, format_count(queue->workers, "worker"));
   if (queue->workers_without_permission > 0) {
     fmt::print("{}\n",
                escape_controls(describe_workers_without_permission(queue->name, queue->workers_without_permission)));
@@ -109,9 +110,9 @@ int run_status(const Arguments& arguments, client::Client& client) {
   if (is_paused(*queue)) fmt::print("the queue is paused\n");
   if (const std::string settings = describe_settings(queue->settings); !settings.empty())
     fmt::print("settings: {}\n", settings);
-  if (queue->waiting > 0) fmt::print("the oldest waits for {}\n", describe(queue->oldest));
+  if (queue->waiting > 0) fmt::print("the oldest task has been waiting for {}\n", describe(queue->oldest));
   if (queue->longest) {
-    fmt::print("{} has had '{}' for {}\n", escape_controls(queue->longest->worker),
+    fmt::print("{} has been running '{}' for {}\n", escape_controls(queue->longest->worker),
                escape_controls(queue->longest->name), describe(queue->longest->runs_for));
   }
   if (dead->empty()) return is_healthy ? kOk : kNegativeResult;
@@ -126,7 +127,7 @@ int run_status(const Arguments& arguments, client::Client& client) {
 std::string state_text(const client::TaskDescription& task) {
   const std::string due_in = format_short_duration(task.due_in.count());
   if (task.state == "RUNNING") {
-    return fmt::format("running at {} for {}, with token {}", task.worker, format_short_duration(task.runs_for.count()),
+    return fmt::format("running on {} for {}, with token {}", task.worker, format_short_duration(task.runs_for.count()),
                        task.token);
   }
   if (task.state == "LATER") return fmt::format("due in {}", due_in);
@@ -154,12 +155,15 @@ int run_show(const Arguments& arguments, client::Client& client) {
   if (task->attempts > 0) line("failures", fmt::format("{}", task->attempts));
   if (!task->error.empty()) line("error", task->error);
   if (task->runs_among_max > 0)
-    line("suspect", fmt::format("it was lost with others, and runs among at most {} tasks", task->runs_among_max));
+    line("suspect", fmt::format("its worker was lost; it now runs on a worker with at most {}",
+                                format_count(task->runs_among_max, "task")));
   if (task->values_hidden) {
-    line("value", fmt::format("({} bytes; your user may not read them, or the error)", task->value_bytes));
+    line("value",
+         fmt::format("({}; your user may not read the value or the error)", format_count(task->value_bytes, "byte")));
   } else if (task->state != "DONE") {
     line("value",
-         has_value ? task->value : fmt::format("({} bytes; `conclave kv get` prints them)", task->value_bytes));
+         has_value ? task->value
+                   : fmt::format("({}; `conclave kv get` prints the value)", format_count(task->value_bytes, "byte")));
   }
   return kOk;
 }

@@ -100,7 +100,7 @@ std::expected<std::string, Failure> value_of(const v1::TakenTask& taken, Endpoin
   request.set_key(fmt::format("{}/{}", taken.queue(), taken.task().item()));
   const auto read = endpoints.read<etcdserverpb::RangeResponse>("/etcdserverpb.KV/Range", request);
   if (!read) return std::unexpected(read.error());
-  if (read->kvs().empty()) return std::unexpected(Failure{kNegativeResult, "the task was deleted meanwhile", ""});
+  if (read->kvs().empty()) return std::unexpected(Failure{kNegativeResult, "the task was deleted in the meantime", ""});
   return read->kvs(0).value();
 }
 
@@ -172,7 +172,7 @@ int run_take(const Arguments& arguments) {
     }
     close_session(*endpoints, receipt);
   } while (boot_clock_now() < give_up_at);
-  return report({kNegativeResult, "there was no task", ""});
+  return report({kNegativeResult, "no task is available", ""});
 }
 
 // Completes or fails a task from `queue take`. `sequence` is a fixed request number, so the server applies a repeated
@@ -243,7 +243,7 @@ void add_queue_take_verbs(const Command& queue) {
   add("done", "mark a taken task as done", &run_done).add_required("TICKET", arguments->ticket, receipt);
   const Command failure = add("failed", "mark a taken task as failed", &run_failed);
   failure.add_required("TICKET", arguments->ticket, receipt);
-  failure.add_string("--error", "TEXT", arguments->error, "why, for people");
+  failure.add_string("--error", "TEXT", arguments->error, "the error message to record");
   add_task_time_flag(failure, "--retry-after", arguments->retry_after,
                      "retry the task after this time instead of the queue's back-off");
   failure.add_switch("--no-retry", arguments->no_retry, "move the task to QUEUE.dead at once");

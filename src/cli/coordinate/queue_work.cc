@@ -11,6 +11,7 @@
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/key_reader.h"
+#include "cli/output/plural.h"
 #include "conclave/reasons.h"
 
 namespace conclave::cli {
@@ -215,7 +216,8 @@ class QueueWorker {
   void drain() {
     if (std::exchange(is_draining_, true)) return;
     (void)consumer_->stop(0ms);
-    if (!running_.empty()) print_progress(fmt::format("ending after {} tasks", running_.size()));
+    if (!running_.empty())
+      print_progress(fmt::format("waiting for {} before exiting", format_count(running_.size(), "running task")));
   }
 
   // ---- Reporting ----
@@ -248,7 +250,7 @@ class QueueWorker {
   }
 
   void fail(const Task& task, const std::string& error, client::TaskFailure failure = {}) {
-    print_progress(fmt::format("'{}' has failed: {}", key_of(task), error));
+    print_progress(fmt::format("'{}' failed: {}", key_of(task), error));
     failure.error = error;
     consumer_->fail(task, failure, await_confirmation(task));
   }
@@ -295,7 +297,7 @@ class QueueWorker {
 
 int report_queue_error(const client::Error& error) {
   const bool is_none = error.reason == client::reason::kNoQueue;
-  return report_error(error, is_none ? "`conclave queue create` makes one, `conclave queue status` lists them" : "");
+  return report_error(error, is_none ? "`conclave queue create` creates one, `conclave queue status` lists them" : "");
 }
 
 int run_queue_work(const WorkArguments& arguments) {

@@ -21,6 +21,7 @@
 #include "cli/dev/dev_faults.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/outcome.h"
+#include "cli/output/plural.h"
 #include "cli/process/guardian.h"
 #include "cli/process/supervisor.h"
 
@@ -86,8 +87,8 @@ Outcome<std::string> make_directory(const std::string& wanted) {
   if (::mkdtemp(path.data()) == nullptr) {
     return failed(
         kLocalIo,
-        fmt::format("no directory can be made in {}: {}", parent.string(), std::generic_category().message(errno)),
-        "Name another place with --dir or TMPDIR.");
+        fmt::format("cannot create a directory in {}: {}", parent.string(), std::generic_category().message(errno)),
+        "Choose another location with --dir or TMPDIR.");
   }
   remove_after_exit(path);
   return path;
@@ -164,8 +165,8 @@ class DevCommand {
 
   void print_welcome(const std::string& directory) const {
     const std::vector<DevServer>& servers = cluster_.servers();
-    fmt::print("A cluster of {} server{} is running. Ctrl-C ends it{}.\n\n", servers.size(),
-               servers.size() == 1 ? "" : "s", arguments_.directory.empty() ? " and deletes its data" : "");
+    fmt::print("A cluster of {} is running. Ctrl-C ends it{}.\n\n", format_count(servers.size(), "server"),
+               arguments_.directory.empty() ? " and deletes its data" : "");
     for (const DevServer& server : servers) fmt::print("  {:<9}http://{}\n", server.name, server.client.address());
     fmt::print("  console  http://{}/console/\n  files    {}\n\n", servers.front().client.address(),
                escape_controls(directory));
@@ -230,9 +231,10 @@ Outcome<int> run_in(const std::string& directory, const Arguments& arguments) {
 
 int run(const Arguments& arguments) {
   if (!arguments.unexpected_arguments.empty()) {
-    return report({kUsage,
-                   fmt::format("there is no 'dev {}', but kill, pause and resume", arguments.unexpected_arguments[0]),
-                   "A command to run against a new cluster goes after two dashes: conclave dev -- COMMAND ..."});
+    return report(
+        {kUsage,
+         fmt::format("unknown command 'dev {}': choose from kill, pause, resume", arguments.unexpected_arguments[0]),
+         "A command to run against a new cluster goes after two dashes: conclave dev -- COMMAND ..."});
   }
   const Outcome<std::string> directory = make_directory(arguments.directory);
   if (!directory) return report(directory.error());
@@ -247,7 +249,7 @@ int run(const Arguments& arguments) {
 void add_dev(const Command& top, std::vector<std::string> after_dashes) {
   const auto arguments = std::make_shared<Arguments>();
   arguments->command = std::move(after_dashes);
-  const Command dev = top.add_subcommand("dev", "run a throw-away cluster on this machine, to learn and to test");
+  const Command dev = top.add_subcommand("dev", "run a throw-away cluster on this machine, for learning and testing");
   dev.add_number("--nodes", arguments->nodes, {1, kNodesMax}, "the number of servers, from 1 to 7 (default 3)");
   dev.add_string("--dir", "DIR", arguments->directory,
                  "keep data and logs here, and continue with them next time (default: a temporary directory)");

@@ -17,6 +17,7 @@
 
 #include <fmt/format.h>
 
+#include "cli/output/plural.h"
 #include "server/recovery/empty_cluster.h"
 
 namespace conclave::cli {
@@ -69,11 +70,13 @@ Outcome<DevCluster> DevCluster::plan(const DevOptions& options) {
   for (uint16_t port = 0; stored >> port;) saved_peer_ports.push_back(port);
   std::error_code error;
   if (saved_peer_ports.empty() && !std::filesystem::is_empty(options.directory, error)) {
-    return failed(kUsage, fmt::format("{} is not empty, and `conclave dev` did not make it", options.directory));
+    return failed(kUsage, fmt::format("{} is not empty, and was not created by `conclave dev`", options.directory));
   }
   if (!saved_peer_ports.empty() && options.nodes != 0 && options.nodes != saved_peer_ports.size()) {
-    return failed(kUsage, fmt::format("{} holds a cluster of {}", options.directory, saved_peer_ports.size()),
-                  "Leave out --nodes, or choose another --dir.");
+    return failed(
+        kUsage,
+        fmt::format("{} holds a cluster of {}", options.directory, format_count(saved_peer_ports.size(), "server")),
+        "Leave out --nodes, or choose another --dir.");
   }
   const size_t nodes = !saved_peer_ports.empty() ? saved_peer_ports.size()
                        : options.nodes != 0      ? options.nodes
@@ -86,10 +89,10 @@ Outcome<DevCluster> DevCluster::plan(const DevOptions& options) {
       return failed(
           kUnavailable,
           fmt::format("the cluster in {} needs port {}, which is in use", options.directory, saved_peer_ports[i]),
-          "Is that cluster running already?");
+          "Is that cluster already running?");
     }
     auto client = choose_port(preferred, options);
-    if (!peer || !client) return failed(kUnavailable, "no port on 127.0.0.1 can be used");
+    if (!peer || !client) return failed(kUnavailable, "no free port on 127.0.0.1");
     cluster.servers_.push_back(
         {.name = fmt::format("n{}", i + 1), .client = std::move(*client), .peer = std::move(*peer)});
   }

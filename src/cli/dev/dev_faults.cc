@@ -46,7 +46,7 @@ class DevControlClient {
       port_ = endpoint.port;
       if ((endpoint.host == "127.0.0.1" || endpoint.host == "localhost") && send("list")) return {};
     }
-    return failed(kUnavailable, fmt::format("no `conclave dev` of yours runs at {}", endpoint_list(common_)),
+    return failed(kUnavailable, fmt::format("no `conclave dev` of yours is running at {}", endpoint_list(common_)),
                   "Start one, or type the line with CONCLAVE_ENDPOINTS that it printed.");
   }
 
@@ -77,7 +77,7 @@ class DevControlClient {
 
   [[nodiscard]] Outcome<Server> find_leader() const {
     if (!has_majority()) {
-      return failed(kNegativeResult, "there is no leader, because no majority of the servers runs",
+      return failed(kNegativeResult, "there is no leader, because the cluster has no quorum",
                     "`conclave dev resume` brings them back.");
     }
     for (const auto end = std::chrono::steady_clock::now() + common_.timeout; std::chrono::steady_clock::now() < end;) {
@@ -100,7 +100,7 @@ class DevControlClient {
       if (!status || (status->has_header() && (status->leader() != 0 || !has_majority()))) return {};
       std::this_thread::sleep_for(20ms);
     }
-    return failed(kUnavailable, fmt::format("{} is not back after {}", server.name, describe(common_.timeout)));
+    return failed(kUnavailable, fmt::format("{} did not come back within {}", server.name, describe(common_.timeout)));
   }
 
   // Prints a hint if none of the user's endpoints is running. Without --endpoints or CONCLAVE_ENDPOINTS, commands
@@ -145,7 +145,7 @@ Outcome<> stop_server(const Arguments& arguments, const std::string& verb) {
   const bool is_leader = arguments.server == "leader";
   ASSIGN_OR_RETURN(const Server server, is_leader ? control.find_leader() : control.find(arguments.server));
   if (server.state == "down" || (verb == "pause" && !server.is_running())) {
-    return failed(kNegativeResult, fmt::format("{} is {} already", server.name, server.state),
+    return failed(kNegativeResult, fmt::format("{} is already {}", server.name, server.state),
                   fmt::format("`conclave dev resume {}` brings it back.", server.name));
   }
   RETURN_IF_ERROR(control.send(fmt::format("{} {} {}", verb, server.name, is_leader ? "leader" : "")));
@@ -154,7 +154,7 @@ Outcome<> stop_server(const Arguments& arguments, const std::string& verb) {
   if (control.has_majority()) {
     control.warn_if_no_endpoint_runs();
   } else {
-    print_progress("no majority of the servers runs, so the cluster stands still until `conclave dev resume`");
+    print_progress("the cluster has no quorum, and is unavailable until `conclave dev resume`");
   }
   return {};
 }
@@ -171,7 +171,7 @@ Outcome<> resume_servers(const Arguments& arguments) {
   } else if (word) {
     ASSIGN_OR_RETURN(const Server server, control.find(*word));
     chosen = {server};
-    if_none = server.name + " is running already";
+    if_none = server.name + " is already running";
   }
   std::erase_if(chosen, [](const Server& server) { return server.is_running(); });
   if (chosen.empty()) print_progress(if_none);

@@ -30,7 +30,7 @@ std::string flag_or_variable(const std::string& typed, const char* variable) {
 Result<std::string> password_of(const std::string& user, const ConnectionFlags& common) {
   if (!common.password_file.empty()) return read_password_file(common.password_file);
   if (!take_password_variable().empty()) return take_password_variable();
-  if (has_terminal()) return prompt_for_password(fmt::format("Password of {}: ", escape_controls(user)));
+  if (has_terminal()) return prompt_for_password(fmt::format("Password for {}: ", escape_controls(user)));
   return fail(ErrorCode::kIo, "user '{}' needs a password: give --password-file or set CONCLAVE_PASSWORD", user);
 }
 

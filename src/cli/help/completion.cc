@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "cli/help/help_texts.h"
 #include "cli/output/quoting.h"
 
 namespace conclave::cli {
@@ -39,7 +40,7 @@ struct Completion {
 std::vector<Completion> completions_after(const CommandHelp& top, const CommandHelp& command) {
   std::vector<Completion> words;
   for (const CommandHelp& subcommand : (command.name == "help" ? top : command).subcommands) {
-    words.push_back({subcommand.name, first_clause(subcommand.text)});
+    if (is_listed(subcommand)) words.push_back({subcommand.name, first_clause(subcommand.text)});
   }
   for (const OptionHelp& argument : command.arguments) {
     for (const std::string& choice : argument.choices) words.push_back({choice, first_clause(argument.text)});

@@ -44,8 +44,8 @@ int print_help(const CommandHelp& top, const Arguments& arguments) {
       names.reserve(command->subcommands.size());
       for (const CommandHelp& subcommand : command->subcommands) names.push_back(subcommand.name);
       const std::string meant = closest_match(word, names);
-      return report({kUsage, fmt::format("there is no command '{} {}'", command->path, word),
-                     meant.empty() ? fmt::format("`{} --help` shows what there is.", command->path)
+      return report({kUsage, fmt::format("unknown command '{} {}'", command->path, word),
+                     meant.empty() ? fmt::format("`{} --help` lists the commands.", command->path)
                                    : fmt::format("Did you mean `{} {}`?", command->path, meant)});
     }
     command = &*found;
@@ -71,7 +71,7 @@ void add_help(const Command& top) {
   help.forbid_together("--man", "--markdown");
   help.on_run([top, arguments] { return print_help(top.describe(), *arguments); });
 
-  const Command completion = top.add_subcommand("completion", "print the script with which a shell completes commands");
+  const Command completion = top.add_subcommand("completion", "print a shell completion script");
   completion.add_choice("SHELL", arguments->shell, {"bash", "zsh", "fish"}, "bash, zsh or fish");
   completion.require("SHELL");
   completion.on_run([top, arguments] {

@@ -44,7 +44,7 @@ constexpr Example kExamples[] = {
      "conclave elect scheduler --restart -- ./scheduler"},
     {"elect", "Publish the leader's address, and prefer this machine",
      "conclave elect api --value 10.0.0.1:8080 --priority 10 -- ./serve"},
-    {"group join", "Be a member while a server runs", "conclave group join web w1 --value 10.0.0.1:80 -- ./serve"},
+    {"group join", "Stay in a group while a server runs", "conclave group join web w1 --value 10.0.0.1:80 -- ./serve"},
     {"group leave", "Remove a member", "conclave group leave web w1"},
     {"group view", "List the members", "conclave group view web"},
     {"group watch", "Print each change as a line of JSON", "conclave group watch web -o json"},
@@ -61,7 +61,7 @@ constexpr Example kExamples[] = {
     {"pool drain", "Take all items from a worker before maintenance", "conclave pool drain shards w1"},
     {"pool delete", "Delete a pool", "conclave pool delete shards"},
     {"queue put", "Add a task", "conclave queue put emails ada@example.org"},
-    {"queue put", "Add it unless it is there, or was done in the last day",
+    {"queue put", "Add it unless it exists, or was done in the last day",
      "conclave queue put emails ada --task welcome-ada --unique-for 24h"},
     {"queue work", "Process four tasks at a time",
      "conclave queue work emails --capacity 4 -- sh -c './send \"$CONCLAVE_VALUE\"'"},
@@ -69,7 +69,7 @@ constexpr Example kExamples[] = {
      "conclave queue work emails --no-retry 65 --retry-after 75=1h -- ./send"},
     {"queue take", "Take one task for five minutes", "conclave queue take emails --for 5m"},
     {"queue done", "Finish a task that was taken", "conclave queue done \"$ticket\""},
-    {"queue failed", "Have a task tried again later", "conclave queue failed \"$ticket\" --error 'mailbox full'"},
+    {"queue failed", "Retry a task later", "conclave queue failed \"$ticket\" --error 'mailbox full'"},
     {"queue status", "Count the tasks", "conclave queue status emails"},
     {"queue show", "See why a task has failed", "conclave queue show emails welcome-ada"},
     {"queue create", "Run each customer's tasks in order, and try each five times",
@@ -117,11 +117,13 @@ constexpr Example kExamples[] = {
     {"members", "List the cluster's servers", "conclave members"},
 
     {"status", "See whether the cluster is healthy", "conclave status"},
-    {"status", "Keep looking during maintenance", "conclave status --watch"},
+    {"status", "Watch the cluster during maintenance", "conclave status --watch"},
     {"doctor", "Find problems, and the commands that fix them", "conclave doctor"},
     {"top", "Watch servers, contended locks, pools and queues", "conclave top"},
     {"debug bundle", "Collect what a bug report needs", "conclave debug bundle report.tar.gz"},
     {"member ls", "List the members", "conclave member ls"},
+    {"member status", "See which members are up, and which one leads", "conclave member status"},
+    {"member status", "Watch one member", "conclave member status n2 --watch"},
     {"member add", "Add a fourth server", "conclave member add n4=10.0.0.4:2380"},
     {"member add", "Add a standby in another region", "conclave member add far=10.1.0.1:2380 --replica --zone west"},
     {"member update", "Record a server's new address", "conclave member update n2=10.0.1.2:2380"},
@@ -130,20 +132,21 @@ constexpr Example kExamples[] = {
     {"member replace", "Replace a server that is lost", "conclave member replace n3 n4=10.0.0.4:2380"},
     {"leader transfer", "Make n2 the cluster's leader", "conclave leader transfer n2"},
     {"settings", "Show the settings", "conclave settings"},
+    {"setting ls", "Show the settings", "conclave setting ls"},
     {"setting clock-lease-reads", "Serve reads from the leader's lease", "conclave setting clock-lease-reads on"},
     {"setting quota", "Allow 4 GiB of keys and values", "conclave setting quota 4GiB"},
     {"setting election-timeout", "Replace a silent leader sooner", "conclave setting election-timeout 300ms"},
     {"setting feature-level", "Keep a rollback possible during an upgrade", "conclave setting feature-level hold"},
-    {"snapshot save", "Make a backup", "conclave snapshot save backup.snap"},
+    {"snapshot save", "Save a backup", "conclave snapshot save backup.snap"},
     {"snapshot verify", "Check a backup", "conclave snapshot verify backup.snap"},
     {"snapshot restore", "Restore a cluster of one server", "conclave snapshot restore backup.snap --data restored"},
     {"recover plan", "Find the best of the directories that survived", "conclave recover plan n1 n2"},
-    {"recover apply", "Make a new cluster of one server from it",
+    {"recover apply", "Create a new cluster of one server from it",
      "conclave recover apply --from n1 --data new --name n1 --join n1=10.0.0.1:2380"},
     {"inspect wal", "Check the log of a stopped server", "conclave inspect wal conclave-data"},
     {"inspect snapshot", "Check its snapshots", "conclave inspect snapshot conclave-data"},
     {"bench kv", "Measure writes from 256 clients", "conclave bench kv --workload put --clients 256"},
-    {"bench lock", "Measure one contended lock of etcd's kind", "conclave bench lock --workload contended"},
+    {"bench lock", "Measure one contended etcd lock", "conclave bench lock --workload contended"},
     {"bench locks", "Measure native locks", "conclave bench locks --clients 64"},
     {"bench queue", "Measure a queue for 30 seconds", "conclave bench queue --for 30s"},
     {"bench watch", "Measure the delivery to 1,000 watchers", "conclave bench watch --watchers 1000"},
@@ -220,9 +223,11 @@ constexpr Definition kVariables[] = {
 constexpr Definition kHeadings[] = {
     {"Run servers", " dev start config init cert import "},
     {"Coordinate", " lock elect group pool queue kv "},
-    {"See who has what", " locks elections groups pools queues sessions namespaces members "},
+    {"List and inspect", " locks elections groups pools queues sessions namespaces "},
     {"Control access", " auth user role namespace "},
     {"Learn more", " help completion version "},
+    // These are other spellings of `member status` and `setting ls`. CLI11 hides commands without a heading.
+    {"", " members settings "},
 };
 
 }  // namespace
@@ -264,6 +269,10 @@ std::string_view help_heading(std::string_view name) {
   const auto* const found =
       std::ranges::find_if(kHeadings, [&](const Definition& heading) { return heading.meaning.contains(word); });
   return found == std::end(kHeadings) ? "Operate a cluster" : found->term;
+}
+
+bool is_listed(const CommandHelp& command) {
+  return command.path != "conclave " + command.name || !help_heading(command.name).empty();
 }
 
 }  // namespace conclave::cli

@@ -7,6 +7,8 @@
 #include <string_view>
 #include <vector>
 
+#include "cli/help/command_help.h"
+
 namespace conclave::cli {
 
 struct Example {
@@ -29,5 +31,7 @@ struct Definition {
 [[nodiscard]] std::string help_footer(std::string_view path);
 // Returns the heading under which `conclave --help` lists one of its subcommands.
 [[nodiscard]] std::string_view help_heading(std::string_view name);
+// Returns false for a command that works, but that the help, the manual, completion and suggestions leave out.
+[[nodiscard]] bool is_listed(const CommandHelp& command);
 
 }  // namespace conclave::cli

@@ -14,8 +14,8 @@ namespace conclave::cli {
 namespace {
 
 constexpr std::string_view kIntroduction =
-    "One program is both the server and its client. Commands in the singular act, such as `lock`, and commands in the "
-    "plural look, such as `locks`. Data goes to standard output, and messages go to standard error. Durations are "
+    "One program is both the server and its client. Singular commands such as `lock` make changes, and plural commands "
+    "such as `locks` list what exists. Data goes to standard output, and messages go to standard error. Durations are "
     "written like 250ms, 10s or 1m30s. In JSON, 64-bit integers are strings.";
 constexpr std::string_view kConnectionIntroduction = "Every command that talks to a cluster takes these flags.";
 constexpr std::string_view kConnectionFlags[] = {"--endpoints", "--timeout", "--cacert",       "--cert",
@@ -173,7 +173,7 @@ std::string man_page(const CommandHelp& top, std::string_view version) {
   for (const OptionHelp& flag : connection_flags(top)) out += roff_item(label_of(flag), flag.text);
   out += ".SH COMMANDS\n";
   for (const CommandHelp* command : all_commands(top)) {
-    if (command == &top) continue;
+    if (command == &top || !is_listed(*command)) continue;
     out += fmt::format(".SS \"{}\"\n\\fB{}\\fR\n.PP\n{}\n", roff_escape(command->path),
                        roff_escape(synopsis_of(*command)), roff_escape(as_sentence(command->text)));
     for (const OptionHelp& option : own_options(*command)) out += roff_item(label_of(option), meaning_of(option));
@@ -193,6 +193,7 @@ std::string reference_page(const CommandHelp& top) {
       "| command | what it does |\n|---|---|\n",
       kIntroduction);
   for (const CommandHelp& command : top.subcommands) {
+    if (!is_listed(command)) continue;
     out += fmt::format("| [`{0}`](#conclave-{0}) | {1} |\n", command.name, markdown_cell(command.text));
   }
   out += "\n## Exit codes\n" + markdown_definitions("code", exit_codes());
@@ -201,7 +202,7 @@ std::string reference_page(const CommandHelp& top) {
   out += "\n## Environment\n\nA flag overrides its variable.\n";
   out += markdown_definitions("variable", environment_variables());
   for (const CommandHelp* command : all_commands(top)) {
-    if (command != &top) out += markdown_command(*command);
+    if (command != &top && is_listed(*command)) out += markdown_command(*command);
   }
   return out;
 }

@@ -14,6 +14,7 @@
 #include "cli/import/import_comparison.h"
 #include "cli/import/import_leases.h"
 #include "cli/import/import_writer.h"
+#include "cli/output/plural.h"
 #include "cli/output/quoting.h"
 #include "server/recovery/empty_cluster.h"
 #include "server/recovery/rebuild_cluster.h"
@@ -72,7 +73,8 @@ class Import {
       Outcome<> outcome = copy_and_finish();
       if (outcome || outcome.error().code != kLost) return outcome;
       if (++failed_copies_ == kCopyAttemptsMax) {
-        return failed(kUnavailable, fmt::format("{}; that was attempt {}", outcome.error().message, kCopyAttemptsMax),
+        return failed(kUnavailable,
+                      fmt::format("{}; gave up after {} attempts", outcome.error().message, kCopyAttemptsMax),
                       "If the cause is compaction, let the source keep its history for longer.");
       }
       print_progress(outcome.error().message + "; copying everything again");
@@ -116,7 +118,7 @@ Outcome<std::optional<mvccpb::KeyValue>> Import::check_clusters() {
   ASSIGN_OR_RETURN(initial_destination_revision_, destination_.revision());
   if (source_.cluster_id() == destination_.cluster_id()) {
     return failed(kUsage, "the source and the destination are the same cluster",
-                  "--from names the etcd, and --endpoints or CONCLAVE_ENDPOINTS the new cluster.");
+                  "--from names the etcd cluster, and --endpoints or CONCLAVE_ENDPOINTS the new cluster.");
   }
   ASSIGN_OR_RETURN(auto marker, writer_.read_marker());
   if (marker && !arguments_.starts_over) {
@@ -169,7 +171,7 @@ Outcome<> Import::copy_and_finish() {
   RETURN_IF_ERROR(finish(keys, copied_revision_));
   if (revision > copied_revision_) {
     print_progress(
-        fmt::format("the source has gone on to revision {}, and those changes are NOT copied; --follow "
+        fmt::format("the source has advanced to revision {}, and those changes are NOT copied; --follow "
                     "copies a source that is in use",
                     revision));
   }
@@ -242,7 +244,7 @@ Outcome<> Import::catch_up(ImportChanges& changes) {
       last_advance = console_.now();
     }
     if (target - copied_revision_ > 10'000) {
-      console_.show_progress(fmt::format("{} revisions behind the source", target - copied_revision_));
+      console_.show_progress(fmt::format("{} behind the source", format_count(target - copied_revision_, "revision")));
     }
   }
   return leases_.revoke_ended();
@@ -265,7 +267,7 @@ Outcome<> Import::follow() {
     }
     RETURN_IF_ERROR(catch_up(changes));
     if (!console_.is_switch_requested()) {
-      console_.show_progress(fmt::format("in step with the source at revision {}", copied_revision_), 10s);
+      console_.show_progress(fmt::format("in sync with the source at revision {}", copied_revision_), 10s);
       continue;
     }
     // Only puts delay the cutover. Deletes do not, because the leases of the stopped clients keep expiring.
@@ -307,7 +309,7 @@ Outcome<> Import::finish(size_t keys, int64_t compared_revision) {
 
 Outcome<> run(const Arguments& arguments) {
   if (arguments.from.empty())
-    return failed(kUsage, "--from is required", "It names the etcd to copy: --from HOST:PORT");
+    return failed(kUsage, "--from is required", "It names the etcd cluster to copy: --from HOST:PORT");
   auto from = load_endpoints(arguments.from, arguments.from_tls);
   if (!from) return failed(kUsage, "--from: " + from.error().message);
   ASSIGN_OR_RETURN(auto login, load_login("--from", arguments.from_user, arguments.from_password_file, "etcd"));
@@ -350,7 +352,8 @@ void add_import(const Command& top) {
   const Command command =
       top.add_subcommand("import", "copy the keys and leases of a running etcd into an empty cluster");
   add_connection_flags(command, arguments->common);
-  command.add_string("--from", "LIST", arguments->from, "the etcd to copy, HOST:PORT,https://HOST:PORT (required)");
+  command.add_string("--from", "LIST", arguments->from,
+                     "the etcd cluster to copy, HOST:PORT,https://HOST:PORT (required)");
   command.add_switch("--follow", arguments->follows,
                      "keep copying changes until you type `switch` or send SIGUSR1; then compare, and exit");
   command.add_switch("--start-over", arguments->starts_over,

@@ -8,6 +8,7 @@
 #include <fmt/format.h>
 
 #include "cli/import/import_writer.h"
+#include "cli/output/plural.h"
 
 namespace conclave::cli {
 namespace {
@@ -65,8 +66,8 @@ Outcome<size_t> compare_keys(RevisionReader originals, int64_t source_revision, 
     } else if (!takes_original) {
       if (copy->key() != kImportMarkerKey) differences.add(copy->key(), "exists only at the destination");
     } else {
-      if (copy->value() != original->value()) differences.add(copy->key(), "has another value");
-      if (copy->lease() != original->lease()) differences.add(copy->key(), "has another lease");
+      if (copy->value() != original->value()) differences.add(copy->key(), "has a different value");
+      if (copy->lease() != original->lease()) differences.add(copy->key(), "has a different lease");
       if (copy->create_revision() <= source_revision) differences.add(copy->key(), "has a revision that is too low");
       creations.push_back({original->create_revision(), copy->create_revision(), copy->key()});
       if (creations.size() % 1000 == 0) {
@@ -85,7 +86,7 @@ Outcome<size_t> compare_keys(RevisionReader originals, int64_t source_revision, 
   if (differences.count() == 0) return keys;
   return failed(kNegativeResult,
                 fmt::format("NOT EQUAL: {}; do not move any client", format_count(differences.count(), "difference")),
-                "Does a client write to the destination already?");
+                "Is a client already writing to the destination?");
 }
 
 }  // namespace conclave::cli

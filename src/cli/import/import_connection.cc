@@ -48,14 +48,10 @@ Outcome<std::shared_ptr<const net::Credentials>> load_login(std::string_view fla
     return failed(kUsage, fmt::format("{}'s user '{}' needs a password: give {}-password-file", cluster, user, flag));
   }
   auto password = password_file.empty()
-                      ? prompt_for_password(fmt::format("Password of {} in {}: ", escape_controls(user), cluster))
+                      ? prompt_for_password(fmt::format("Password for {} in {}: ", escape_controls(user), cluster))
                       : read_password_file(password_file);
   if (!password) return std::unexpected(usage_failure(password.error()));
   return std::make_shared<const net::Credentials>(net::Credentials{user, std::move(*password)});
-}
-
-std::string format_count(size_t count, std::string_view noun) {
-  return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }
 
 Outcome<> ImportConsole::pause(Duration duration) {
@@ -143,7 +139,7 @@ Outcome<std::vector<Answer>> ImportConnection::call_all(std::string_view path, c
 }
 
 void ImportConnection::record_success() {
-  if (failing_since_) print_progress(fmt::format("{} answers again", name()));
+  if (failing_since_) print_progress(fmt::format("{} is reachable again", name()));
   failing_since_.reset();
   logins_without_success_ = 0;
 }
@@ -190,7 +186,7 @@ Outcome<int64_t> ImportConnection::revision() {
   request.set_count_only(true);
   ASSIGN_OR_RETURN(const auto response, call<etcdserverpb::RangeResponse>(kRangePath, request));
   if (cluster_id_ != 0 && cluster_id_ != response.header().cluster_id()) {
-    return failed(kNegativeResult, fmt::format("{} is now another cluster than at the start", name()));
+    return failed(kNegativeResult, fmt::format("{} is no longer the same cluster", name()));
   }
   cluster_id_ = response.header().cluster_id();
   return response.header().revision();

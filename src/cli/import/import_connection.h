@@ -136,7 +136,4 @@ inline constexpr std::string_view kRangePath = "/etcdserverpb.KV/Range";
                                                                           const std::string& password_file,
                                                                           std::string_view cluster);
 
-// Returns "1 key", "2 keys" and so on.
-[[nodiscard]] std::string format_count(size_t count, std::string_view noun);
-
 }  // namespace conclave::cli

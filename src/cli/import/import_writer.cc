@@ -109,7 +109,7 @@ Outcome<> ImportWriter::restart() {
 Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
   if (kv.key().starts_with(kReservedPrefix) || kv.key() == marker_.key) {
     return failed(kNegativeResult, fmt::format("the source has the key '{}', which Conclave reserves", kv.key()),
-                  "Delete it there. To copy a cluster of Conclave, use `conclave snapshot`.");
+                  "Delete it there. To copy a Conclave cluster, use `conclave snapshot`.");
   }
   etcdserverpb::RequestOp operation;
   etcdserverpb::PutRequest& put = *operation.mutable_request_put();
@@ -123,7 +123,7 @@ Outcome<> ImportWriter::put(mvccpb::KeyValue kv, int64_t source_revision) {
   if (written) return {};
   if (!written.error().message.contains("large")) return std::unexpected(written.error());
   return failed(kNegativeResult,
-                fmt::format("the key '{}' has a value of {} bytes, and Conclave takes 1.5 MiB in a request", put.key(),
+                fmt::format("the key '{}' has a value of {} bytes, and Conclave limits a request to 1.5 MiB", put.key(),
                             put.value().size()),
                 "Shorten or delete it at the source.");
 }

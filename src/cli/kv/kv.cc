@@ -85,7 +85,7 @@ int put(const Arguments& arguments) {
     uint64_t lease = 0;
     const char* const end = arguments.lease.data() + arguments.lease.size();
     const auto [at, error] = std::from_chars(arguments.lease.data(), end, lease, 16);
-    if (error != std::errc() || at != end) return report({kUsage, "--lease is not a number in hexadecimal", ""});
+    if (error != std::errc() || at != end) return report({kUsage, "--lease must be a hexadecimal number", ""});
     request.set_lease(static_cast<int64_t>(lease));
   }
   const auto answer = endpoints->write<etcdserverpb::PutResponse>("/etcdserverpb.KV/Put", request);

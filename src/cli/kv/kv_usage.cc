@@ -86,8 +86,8 @@ void name_largest_prefixes(Endpoints& cluster, v1::StatusResponse& view) {
     for (const v1::PrefixUsage& part : usage->largest()) {
       parts.push_back(fmt::format("{} ({})", name_of(part), describe_size(static_cast<uint64_t>(part.bytes()))));
     }
-    finding.set_text(fmt::format("{}; most is in {}", finding.text(), fmt::join(parts, ", ")));
-    finding.set_what_to_do(finding.what_to_do() + " `conclave kv usage PREFIX` looks closer.");
+    finding.set_text(fmt::format("{}; the largest prefixes are {}", finding.text(), fmt::join(parts, ", ")));
+    finding.set_what_to_do(finding.what_to_do() + " `conclave kv usage PREFIX` shows details.");
   }
 }
 

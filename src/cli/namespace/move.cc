@@ -19,6 +19,7 @@
 #include "cli/namespace/move_copy.h"
 #include "cli/namespace/move_holders.h"
 #include "cli/namespace/survey.h"
+#include "cli/output/plural.h"
 
 namespace conclave::cli {
 namespace {
@@ -190,7 +191,7 @@ Outcome<> Move::run() {
   has_begun_ = true;
   RETURN_IF_ERROR(open_destination());
   RETURN_IF_ERROR(clear_source());
-  fmt::print("the namespace {} has moved to the cluster {:x}, and stays here closed and empty\n", name_,
+  fmt::print("moved namespace {} to cluster {:x}; it remains here, closed and empty\n", name_,
              destination_->cluster_id());
   return {};
 }
@@ -299,7 +300,7 @@ Outcome<> Move::copy_and_commit(ImportWriter& writer) {
   ASSIGN_OR_RETURN(const v1::HolderList holders, list_holders(source_, prefix));
   ASSIGN_OR_RETURN(const bool has_changed, has_changed_since(source_, prefix, copied));
   if (!now || !now->closed() || !holders.holders().empty() || has_changed)
-    return failed(kNegativeResult, "root has opened or changed the namespace at the source meanwhile");
+    return failed(kNegativeResult, "root has opened or changed the namespace at the source in the meantime");
   MoveMarker moved = marker_;
   moved.state = State::kMoved;
   return set_source_marker(moved);
@@ -380,7 +381,7 @@ const char* Move::advice() const {
   if (!has_begun_) return "";
   return marker_.state == State::kMoved
              ? "The namespace belongs to the destination. Run this again to finish."
-             : "The namespace may be closed. Run this again to go on, or add --abort to undo it.";
+             : "The namespace may be closed. Run this again to continue, or add --abort to undo it.";
 }
 
 Outcome<> run(const Arguments& arguments) {

@@ -55,7 +55,7 @@ Outcome<> copy_keys(ImportConnection& source, ImportWriter& writer, const std::s
     ASSIGN_OR_RETURN(auto kv, reader.next());
     if (!kv) break;
     if (kv->lease() != 0)
-      return failed(kNegativeResult, fmt::format("root has put '{}' on a lease meanwhile", kv->key()));
+      return failed(kNegativeResult, fmt::format("root attached a lease to '{}' in the meantime", kv->key()));
     keys.push_back(std::move(*kv));
     if (keys.size() % 1000 == 0)
       source.console().show_progress(fmt::format("read {} of {} keys", keys.size(), reader.total()));
@@ -75,8 +75,8 @@ void count(const v1::Fact& fact, const std::string& prefix, Copied& copied) {
   copied.longest_pool_delay =
       std::max<Duration>(copied.longest_pool_delay, std::chrono::milliseconds(fact.pool().delay_ms()));
   if (fact.has_queue() && fact.name() + '/' == prefix) {
-    print_progress(fmt::format("the dead letters of the queue {0} are in {0}.dead/, outside the namespace, and stay",
-                               fact.name()));
+    print_progress(fmt::format(
+        "the dead letters of the queue {0} are in {0}.dead/, outside the namespace, and are not moved", fact.name()));
   }
 }
 

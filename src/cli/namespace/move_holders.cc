@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "cli/output/listing_format.h"
+#include "cli/output/plural.h"
 
 namespace conclave::cli {
 namespace {
@@ -72,7 +73,7 @@ Outcome<> wait_out_holders(ImportConsole& console, Instant ended_at, Duration wa
   // This clock may run 1 % fast, and a holder's 1 % slow.
   const Duration left = ended_at + wait + wait / 40 - console.now();
   if (left <= Duration::zero()) return {};
-  print_progress(fmt::format("waiting {}, until a holder that is cut off has stopped too",
+  print_progress(fmt::format("waiting {} for disconnected holders to stop",
                              format_short_duration(std::chrono::ceil<std::chrono::seconds>(left) / milliseconds(1))));
   return console.pause(left);
 }

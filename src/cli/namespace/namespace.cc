@@ -78,7 +78,7 @@ Outcome<> set(const Arguments& arguments, Endpoints& cluster) {
   ASSIGN_OR_RETURN(const auto space,
                    cluster.ask<v1::NamespaceDescription>("/conclave.v1.Namespaces/Update", request,
                                                          RetryPolicy::kIdempotent, cluster.timeout()));
-  print_result("changed namespace " + space.name(), space);
+  print_result("updated namespace " + space.name(), space);
   return {};
 }
 
@@ -95,7 +95,7 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   if (marker.state == MoveMarker::State::kMoved) {
     if (!arguments.skips_confirmation) {
       RETURN_IF_ERROR(ask_for_confirmation(
-          fmt::format("The namespace {} {}. A client that still comes here is no longer refused then. Delete it?",
+          fmt::format("The namespace {} {}. Clients that still connect here will no longer be refused. Delete it?",
                       arguments.name, marker.describe())));
     }
     RETURN_IF_ERROR(replace_move_marker(cluster, arguments.name, marker, {}));
@@ -105,7 +105,7 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   v1::DeleteNamespace request;
   request.set_name(arguments.name);
   RETURN_IF_ERROR(cluster.write<v1::NamespaceDeleted>("/conclave.v1.Namespaces/Delete", request));
-  fmt::print("deleted namespace {}; its keys, its role and its users stay, without limits\n", arguments.name);
+  fmt::print("deleted namespace {}; its keys, role and users are kept, without limits\n", arguments.name);
   return {};
 }
 
@@ -132,7 +132,7 @@ void add_namespace(const Command& top) {
     add_connection_flags(added, arguments->common);
     added.add_required("NAME", arguments->name, "the namespace");
     added.on_run([arguments, run] {
-      if (!is_utf8(arguments->name)) return report({kUsage, "a name must be text in UTF-8", ""});
+      if (!is_utf8(arguments->name)) return report({kUsage, "names must be valid UTF-8", ""});
       Outcome<Endpoints> cluster = open_endpoints(arguments->common);
       return cluster ? exit_code_of(run(*arguments, *cluster)) : report(cluster.error());
     });
@@ -145,10 +145,10 @@ void add_namespace(const Command& top) {
   const Command setting = verb("set", "change limits, where 0 or none removes one; or close or open it", set);
   add_limit_flags(setting, arguments->limits);
   setting.add_switch("--close", arguments->closes, "refuse its users and its keys, so that its sessions expire");
-  setting.add_switch("--open", arguments->opens, "serve it again");
+  setting.add_switch("--open", arguments->opens, "reopen a closed namespace");
   setting.forbid_together("--close", "--open");
   add_output_flag(verb("get", "show each limit, and how much of it is used", get), arguments->json);
-  verb("delete", "delete a namespace and its limits; its keys, its role and its users stay", erase)
+  verb("delete", "delete a namespace and its limits; its keys, role and users are kept", erase)
       .add_switch("-y,--yes", arguments->skips_confirmation, "do not ask before deleting one that has moved away");
   add_namespace_move(parent);
 }

@@ -37,7 +37,7 @@ Outcome<std::vector<std::string>> describe_other_access(Endpoints& cluster, cons
     if (is_own ? std::ranges::all_of(role.perm(), is_inside) : std::ranges::none_of(role.perm(), is_inside)) continue;
     warnings.push_back(fmt::format(
         "warning: the role {} {} {}; `conclave role get` shows its permissions, and `role revoke` removes one", name,
-        is_own ? "existed already, and may also use keys outside" : "may also use keys below", space.prefix()));
+        is_own ? "already existed, and may also use keys outside" : "may also use keys below", space.prefix()));
   }
   return warnings;
 }

@@ -119,7 +119,7 @@ class AccessCommands {
     request.set_read(action != "put" && action != "del" && action != "write");
     request.set_write(action != "get" && action != "watch" && action != "read");
     const auto answer = endpoints_.read<v1::AccessExplanation>("/conclave.v1.Auth/Explain", request);
-    if (!answer) return report(answer.error());
+    if (!answer) return report(with_names(answer.error()));
     std::vector<std::string> grants;
     Json permissions = Json::array();
     if (answer->root()) grants.emplace_back("role root, which allows everything");
@@ -178,7 +178,7 @@ class AccessCommands {
     pb::AuthUserGetRequest request;
     request.set_name(arguments_.user);
     const auto answer = endpoints_.read<pb::AuthUserGetResponse>(etcd_path("UserGet"), request);
-    return answer ? print_names("roles", answer->roles()) : report(answer.error());
+    return answer ? print_names("roles", answer->roles()) : report(with_names(answer.error()));
   }
 
   int list_users() {
@@ -234,7 +234,7 @@ class AccessCommands {
     pb::AuthRoleGetRequest request;
     request.set_role(arguments_.role);
     const auto answer = endpoints_.read<pb::AuthRoleGetResponse>(etcd_path("RoleGet"), request);
-    if (!answer) return report(answer.error());
+    if (!answer) return report(with_names(answer.error()));
     Table table({"ACCESS", "KEYS"});
     Json permissions = Json::array();
     for (const authpb::Permission& each : answer->perm()) {
@@ -302,14 +302,33 @@ class AccessCommands {
     } else if (failure.message.ends_with("root user does not exist")) {
       failure.hint = "`conclave auth init` creates root and enables access control.";
     } else if (path.ends_with("/Init") && failure.message.ends_with("already exists")) {
-      failure.hint = "There is a user root already. `conclave auth enable` enables access control.";
+      failure.hint = "`conclave auth enable` enables access control.";
     } else if (path.ends_with("/UserAdd") && !arguments_.role.empty() && failure.message.ends_with("already exists")) {
       failure.hint = escape_controls(
           fmt::format("`conclave user grant {} {}` puts it into the namespace.", arguments_.user, arguments_.role));
     } else if (failure.message.ends_with("invalid auth management") && path.contains("/User")) {
       failure.hint = "The user root and its role root must stay while access control is enabled.";
     }
-    return report(failure);
+    return report(with_names(failure));
+  }
+
+  // etcd's errors do not name the user or the role.
+  [[nodiscard]] Failure with_names(Failure failure) const {
+    const std::string user = arguments_.user.empty() ? "root" : arguments_.user;  // `auth init` takes no name
+    const std::string& role = arguments_.role;
+    const std::pair<std::string_view, std::string> texts[] = {
+        {"user name already exists", fmt::format("user '{}' already exists", user)},
+        {"user name not found", fmt::format("user '{}' not found", user)},
+        {"role name already exists", fmt::format("role '{}' already exists", role)},
+        {"role name not found", fmt::format("role '{}' not found", role)},
+        {"role is not granted to the user", fmt::format("user '{}' does not have role '{}'", user, role)},
+        {"permission is not granted to the role",
+         fmt::format("role '{}' has no permission for exactly these keys", role)},
+    };
+    for (const auto& [on_wire, text] : texts) {
+      if (failure.message.ends_with(on_wire)) failure.message = text;
+    }
+    return failure;
   }
 
   [[nodiscard]] Result<std::string> new_password(const std::string& user) const {
@@ -320,7 +339,7 @@ class AccessCommands {
                   "standard input");
     }
     ASSIGN_OR_RETURN(std::string password,
-                     prompt_for_password(fmt::format("New password of {}: ", escape_controls(user))));
+                     prompt_for_password(fmt::format("New password for {}: ", escape_controls(user))));
     ASSIGN_OR_RETURN(const std::string repeated, prompt_for_password("Repeat it: "));
     if (password != repeated) return fail(ErrorCode::kIo, "the passwords differ; nothing was changed");
     return password;

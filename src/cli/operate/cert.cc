@@ -115,7 +115,7 @@ int issue(const Arguments& arguments) {
     return report({kUsage, fmt::format("'{}' cannot be a certificate's name", arguments.name), ""});
   }
   const auto certificate = read_file(arguments.directory + "/ca.pem");
-  if (!certificate) return report({kLocalIo, certificate.error().message, "conclave cert init makes a CA"});
+  if (!certificate) return report({kLocalIo, certificate.error().message, "`conclave cert init` creates a CA."});
   const auto key = read_file(arguments.directory + "/ca.key");
   if (!key) return report({kLocalIo, key.error().message, ""});
   const auto made = net::issue_certificate(
@@ -145,7 +145,7 @@ void add_cert(const Command& top) {
   const auto authority = std::make_shared<Arguments>();
   authority->name = "conclave-ca";
   authority->days = 3650;
-  const Command make = cert.add_subcommand("init", "make a CA: ca.pem, and ca.key to keep secret");
+  const Command make = cert.add_subcommand("init", "create a CA: ca.pem, and its secret key ca.key");
   make.add_string("--name", "TEXT", authority->name, "the CA's name (default conclave-ca)");
   add_file_options(make, *authority);
   make.on_run([authority] { return init(*authority); });

@@ -196,7 +196,8 @@ Outcome<> run(const Arguments& arguments) {
   }
   fmt::print("{}\n", escape_controls(path));
   std::fflush(stdout);
-  print_progress("it has no values and no passwords, but it names hosts, users, locks and the like");
+  print_progress(
+      "the bundle has no values or passwords, but it has the names of hosts, users, locks and other objects");
   return {};
 }
 
@@ -207,7 +208,8 @@ void add_debug(const Command& top) {
   const Command debug = top.add_subcommand("debug", "collect information for a bug report");
   debug.require_subcommand();
   const Command bundle = debug.add_subcommand(
-      "bundle", "save each server's status, metrics and log, and the lists of locks and the like, without any values");
+      "bundle",
+      "save each server's status, metrics and log, and the lists of locks and other objects, without any values");
   add_connection_flags(bundle, arguments->common);
   bundle.add_optional("FILE", arguments->file, "a new file (default conclave-debug-DATE-TIME.tar.gz)");
   bundle.on_run([arguments] { return exit_code_of(run(*arguments)); });

@@ -52,7 +52,7 @@ int run(const Arguments& arguments) {
   if (arguments.json) {
     print_json(Json::object({{"cluster", json_hex(begun.cluster_id())}, {"already", begun.already()}}));
   } else {
-    fmt::print("cluster {:x} {}\n", begun.cluster_id(), begun.already() ? "had begun already" : "has begun");
+    fmt::print("cluster {:x} {}\n", begun.cluster_id(), begun.already() ? "is already initialized" : "initialized");
   }
   return kOk;
 }

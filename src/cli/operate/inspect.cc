@@ -248,7 +248,7 @@ void add_inspect(const Command& top) {
     verb.add_required("PATH", arguments->path, what);
     add_output_flag(verb, arguments->json);
   };
-  const Command wal = inspect.add_subcommand("wal", "segments, batches, groups and damage of a log");
+  const Command wal = inspect.add_subcommand("wal", "show the segments, batches, groups and damage of a log");
   options(wal, "the data directory");
   wal.on_run([arguments] { return inspect_wal(*arguments); });
   const Command snapshot = inspect.add_subcommand("snapshot", "verify snapshot files and show their contents");

@@ -38,6 +38,36 @@ struct Arguments {
 // The timeout for a linearizable member list, before falling back to one that may be stale.
 constexpr Duration kLinearizableListTimeout = std::chrono::seconds(3);
 
+constexpr const char* kListHint = "`conclave member ls` lists the members.";
+
+// etcd's errors do not name the member. `change` does, as in "add member n4".
+Failure explain_refusal(const std::string& change, Failure failure) {
+  struct Refusal {
+    std::string_view on_wire;
+    const char* cause;
+    const char* hint;
+  };
+  static constexpr Refusal kRefusals[] = {
+      {"member ID already exist", "a member with this name or address already exists", kListHint},
+      {"Peer URLs already exists", "a member with this address already exists", kListHint},
+      {"member not found", "it is no longer a member", kListHint},
+      {"can only promote a learner member", "it is not a learner", kListHint},
+      {"which is in sync with leader", "it has not caught up with the leader",
+       "`conclave status` shows how far behind it is."},
+      {"too many learner members in cluster", "the cluster already has a learner",
+       "Promote or remove that learner first."},
+      {"not enough started members", "it is the only voter", ""},
+      {"TOO_MANY_MEMBERS", "the cluster has the maximum number of members", ""},
+  };
+  // After any other failure, the change may have been applied, or the member is not the cause.
+  if (failure.code != kNegativeResult) return failure;
+  for (const Refusal& refusal : kRefusals) {
+    if (failure.message.ends_with(refusal.on_wire)) failure = {failure.code, refusal.cause, refusal.hint};
+  }
+  failure.message = fmt::format("cannot {}: {}", change, failure.message);
+  return failure;
+}
+
 Json json_of(const Member& member) {
   return Json::object({{"id", json_hex(member.id())},
                        {"name", member.name()},
@@ -65,8 +95,7 @@ std::expected<Member, Failure> find(const MemberListResponse& members, const std
   for (const Member& member : members.members()) {
     if (is_id && member.id() == id) return member;
   }
-  return std::unexpected(Failure{kNegativeResult, fmt::format("no member has the name or the id '{}'", text),
-                                 "conclave member ls shows them."});
+  return std::unexpected(Failure{kNegativeResult, fmt::format("member '{}' not found", text), kListHint});
 }
 
 std::string name_of(const Member& member) {
@@ -156,10 +185,10 @@ std::string start_command_line(const MemberListResponse& members, const server::
 // A server without --join founds a cluster if its directory is empty and none of the others calls in time.
 void advise_founder(const etcdserverpb::MemberListResponse& members, uint64_t added_id) {
   const auto& founder = members.members(members.members(0).id() == added_id ? 1 : 0);
-  print_progress(fmt::format(
-      "from its next start on, {} needs a --join that names the members, unless it has one: without it, it may found a "
-      "second cluster if it loses its disk",
-      name_of(founder)));
+  print_progress(
+      fmt::format("warning: from its next start on, {} needs a --join that lists the members. Without one, it may "
+                  "create a second cluster if it loses its disk",
+                  name_of(founder)));
 }
 
 // Adds a member, optionally in place of `arguments.member`.
@@ -171,7 +200,7 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
   const std::string address = server_entry.address().text();
   const Duration timeout = arguments.common.timeout;
   if (const Status valid = server::check_zone_name(arguments.zone); !valid) return report(usage_failure(valid.error()));
-  if (arguments.learner && arguments.replica) return report({kUsage, "--learner and --replica exclude each other", ""});
+  if (arguments.learner && arguments.replica) return report({kUsage, "--learner and --replica cannot be combined", ""});
   const v1::StatusResponse view = view_of(endpoints);
   uint64_t leaving = 0;
   std::expected<v1::AddMemberResponse, Failure> answer;
@@ -196,7 +225,10 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
     request.set_replica(arguments.replica);
     answer = endpoints.write<v1::AddMemberResponse>("/conclave.v1.Cluster/AddMember", request);
   }
-  if (!answer) return report(answer.error());
+  if (!answer) {
+    const std::string change = replaces ? fmt::format("replace member {} with", gone) : "add member";
+    return report(explain_refusal(fmt::format("{} {}", change, server_entry.name), answer.error()));
+  }
   if (arguments.replica && !answer->is_replica()) {
     return report({kNegativeResult,
                    fmt::format("the server is too old for replicas, and added {} as a learner", server_entry.name),
@@ -215,19 +247,19 @@ int add(Endpoints& endpoints, const Arguments& arguments, bool replaces) {
                              {"members", json_array(members->members(), json_of)}}));
     return kOk;
   }
-  print_progress(replaces
-                     ? fmt::format("{} is out, {} is a member ({:x}) and votes once it has caught up; start it:", gone,
-                                   server_entry.name, answer->id())
-                     : fmt::format("{} is a member ({:x}){}; start it:", server_entry.name, answer->id(),
-                                   arguments.replica   ? " that serves clients and never votes"
-                                   : arguments.learner ? " that does not vote"
-                                                       : " and votes once it has caught up"));
+  print_progress(
+      replaces ? fmt::format("replaced member {} with {} ({:x}), which votes once it has caught up; start it:", gone,
+                             server_entry.name, answer->id())
+               : fmt::format("added member {} ({:x}){}; start it:", server_entry.name, answer->id(),
+                             arguments.replica   ? " as a replica, which serves clients and never votes"
+                             : arguments.learner ? " as a learner, which does not vote"
+                                                 : ", which votes once it has caught up"));
   fmt::print("{}\n", line);
   return kOk;
 }
 
 template <class Request, class Response>
-int change_member(Endpoints& endpoints, const Arguments& arguments, const char* path, const char* what) {
+int change_member(Endpoints& endpoints, const Arguments& arguments, const char* path) {
   const auto members = list(endpoints, arguments.common.timeout);
   if (!members) return report(members.error());
   const auto member = find(*members, arguments.member);
@@ -242,12 +274,15 @@ int change_member(Endpoints& endpoints, const Arguments& arguments, const char* 
                    "Remove it, and add it again without --replica."});
   }
   const auto answer = endpoints.write<Response>(path, request);
-  if (!answer) return report(answer.error());
+  if (!answer) {
+    const std::string change = fmt::format("{} member {}", kPromotes ? "promote" : "remove", name_of(*member));
+    return report(explain_refusal(change, answer.error()));
+  }
   warn_of_zone_loss(view, member->id(), kPromotes ? std::optional(status.zone()) : std::nullopt);
   if (arguments.json) {
     print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
-    fmt::print("{} ({:x}) {}\n", name_of(*member), member->id(), what);
+    fmt::print("{} member {} ({:x})\n", kPromotes ? "promoted" : "removed", name_of(*member), member->id());
   }
   return kOk;
 }
@@ -268,11 +303,12 @@ int update(Endpoints& endpoints, const Arguments& arguments) {
   request.add_peerurls((secure ? "https://" : "http://") + wanted.address().text());
   const auto answer =
       endpoints.write<etcdserverpb::MemberUpdateResponse>("/etcdserverpb.Cluster/MemberUpdate", request);
-  if (!answer) return report(answer.error());
+  if (!answer) return report(explain_refusal("update member " + name_of(*member), answer.error()));
   if (arguments.json) {
     print_json(Json::object({{"id", json_hex(member->id())}, {"members", json_array(answer->members(), json_of)}}));
   } else {
-    fmt::print("{} ({:x}) is looked for at {}\n", name_of(*member), member->id(), wanted.address().text());
+    fmt::print("updated member {} ({:x}): its peer address is {}\n", name_of(*member), member->id(),
+               wanted.address().text());
   }
   return kOk;
 }
@@ -313,7 +349,7 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
     if (arguments.json) {
       print_json(Json::object({{"leader", json_hex(target.id())}, {"name", target.name()}}));
     } else {
-      fmt::print("{} ({:x}) leads\n", name_of(target), target.id());
+      fmt::print("transferred leadership to {} ({:x})\n", name_of(target), target.id());
     }
     return kOk;
   }
@@ -321,7 +357,7 @@ int transfer_to_any(Endpoints& endpoints, size_t endpoint, const std::vector<Mem
   if (answer.status.message.ends_with("request timed out"))
     failure.hint =
         fmt::format("{} did not take over. `conclave status` shows whether it is up.", name_of(targets.back()));
-  return report(failure);
+  return report(explain_refusal("transfer leadership to " + name_of(targets.back()), failure));
 }
 
 int transfer(Endpoints& endpoints, const Arguments& arguments) {
@@ -329,7 +365,7 @@ int transfer(Endpoints& endpoints, const Arguments& arguments) {
   const auto members = list(endpoints, timeout);
   if (!members) return report(members.error());
   const Leader leader = find_leader(endpoints, timeout);
-  if (leader.id == 0) return report({kUnavailable, "none of the endpoints knows a leader", ""});
+  if (leader.id == 0) return report({kUnavailable, "none of the endpoints has a leader", ""});
   std::vector<Member> targets;
   if (!arguments.member.empty()) {
     const auto target = find(*members, arguments.member);
@@ -391,13 +427,13 @@ void add_member(const Command& top) {
       member, "rm", "remove a server, which then shuts down", arguments,
       [](Endpoints& endpoints, const Arguments& given) {
         return change_member<etcdserverpb::MemberRemoveRequest, etcdserverpb::MemberRemoveResponse>(
-            endpoints, given, "/etcdserverpb.Cluster/MemberRemove", "is out");
+            endpoints, given, "/etcdserverpb.Cluster/MemberRemove");
       });
   verb.add_required("MEMBER", arguments->member, "the member's name or id");
   verb = add_member_subcommand(
       member, "promote", "promote a learner to a voter", arguments, [](Endpoints& endpoints, const Arguments& given) {
         return change_member<etcdserverpb::MemberPromoteRequest, etcdserverpb::MemberPromoteResponse>(
-            endpoints, given, "/etcdserverpb.Cluster/MemberPromote", "is a voter");
+            endpoints, given, "/etcdserverpb.Cluster/MemberPromote");
       });
   verb.add_required("MEMBER", arguments->member, "the member's name or id");
   verb =

@@ -11,6 +11,7 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "cli/output/table.h"
 #include "server/recovery/recover.h"
 
@@ -41,14 +42,12 @@ std::string verdict(const server::RecoveryPlan& plan) {
   const server::Survivor& best = plan.survivors.front();
   if (plan.complete) {
     return fmt::format(
-        "{} of {} voters are here, a quorum: nothing that was acknowledged is missing in {}. If these servers can run, "
-        "start them instead: they need no recovery",
-        plan.surviving_voters, plan.members, best.directory);
+        "found {} of {}, a quorum: {} has every acknowledged write. If these servers can run, start them instead: they "
+        "need no recovery",
+        plan.surviving_voters, format_count(plan.members, "voter"), best.directory);
   }
-  return fmt::format(
-      "{} of {} voters are here, no quorum: what the others acknowledged without these, after entry {}, is lost. The "
-      "most advanced is {}",
-      plan.surviving_voters, plan.members, best.last_readable, best.directory);
+  return fmt::format("found {} of {}, no quorum: any writes after entry {} are lost. The most advanced directory is {}",
+                     plan.surviving_voters, format_count(plan.members, "voter"), best.last_readable, best.directory);
 }
 
 void print_table(const server::RecoveryPlan& plan) {
@@ -61,7 +60,7 @@ void print_table(const server::RecoveryPlan& plan) {
   }
   fmt::print("{}\n{}\n", table.text(), verdict(plan));
   fmt::print(
-      "\nto go on, on each server of the new cluster, with a copy of that directory:\n"
+      "\nto continue, copy that directory to each server of the new cluster, and run:\n"
       "  conclave recover apply --from {} --data NEW-DIRECTORY --name NAME --join NAME=HOST:PORT,...\n",
       plan.survivors.front().directory);
 }
@@ -114,16 +113,15 @@ int run_apply(const server::RecoverOptions& options) {
   const auto outcome = server::recover(options);
   if (!outcome) return fail_with(outcome.error());
   fmt::print(
-      "{}: server '{}' of the new cluster {:x}, with the state after entry {}; revisions went up to {} and will go on "
-      "above "
-      "{}, what was before is compacted\n",
+      "{}: server '{}' of the new cluster {:x}, with the state after entry {}; last revision {}, new revisions start "
+      "above {}, older ones are compacted\n",
       options.data, options.name, outcome->cluster.value(), outcome->index, outcome->revision_before,
       outcome->revision);
   std::fflush(stdout);
   print_progress(
       server::parse_join(options.join)->size() == 1
           ? "start it with the same --join"
-          : "make the other servers' directories from the same one, then start them all with the same --join");
+          : "create the other servers' directories from the same source, then start them all with the same --join");
   return kOk;
 }
 
@@ -134,14 +132,14 @@ void add_recover(const Command& top) {
   recover.require_subcommand();
 
   const Command plan =
-      recover.add_subcommand("plan", "say which data directory is the most advanced, and what is lost");
+      recover.add_subcommand("plan", "show which data directory is the most advanced, and what is lost");
   const auto plan_arguments = std::make_shared<PlanArguments>();
   plan.add_string_list("directories", plan_arguments->directories, "data directories that survived");
   plan.require("directories");
   add_output_flag(plan, plan_arguments->json);
   plan.on_run([plan_arguments] { return run_plan(*plan_arguments); });
 
-  const Command apply = recover.add_subcommand("apply", "make the data directory of one server of a new cluster");
+  const Command apply = recover.add_subcommand("apply", "create the data directory of one server of a new cluster");
   const auto options = std::make_shared<server::RecoverOptions>();
   apply.add_required("--from", options->from, "the directory that `recover plan` named; it is not modified");
   apply.add_required("--data", options->data, "the new directory; must not exist, or be empty");
@@ -149,7 +147,7 @@ void add_recover(const Command& top) {
   apply.add_required("--join", options->join,
                      "the new cluster's servers, NAME=HOST:PORT,...: the same for all of them");
   apply.add_number("--above", options->above, {0, server::kBaseRevisionMax},
-                   "the highest revision or token that was ever given; needed only if the clock is not above it");
+                   "the highest revision or token ever issued; needed only if the clock is not above it");
   apply.on_run([options] { return run_apply(*options); });
 }
 

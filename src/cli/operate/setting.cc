@@ -1,4 +1,4 @@
-// Implements `conclave settings` and `conclave setting NAME VALUE`, which show and change the replicated cluster
+// Implements `conclave setting ls` and `conclave setting NAME VALUE`, which show and change the replicated cluster
 // settings.
 #include <memory>
 #include <string>
@@ -39,17 +39,17 @@ void print(const v1::SettingsResponse& answer, bool json) {
   }
   Table table({"SETTING", "VALUE", "MEANING"});
   table.add({"clock-lease-reads", on ? "on" : "off",
-             on ? "reads rest on the leader's clock lease" : "each read is proven by a round of heartbeats"});
+             on ? "reads rely on the leader's clock lease" : "each read is confirmed by a round of heartbeats"});
   table.add({"quota", settings.quota_bytes() == 0 ? "off" : format_size_flag(settings.quota_bytes()),
-             "of what lives; a put beyond it is refused"});
+             "the limit on live keys and values; puts beyond it are refused"});
   table.add(
       {"election-timeout", fmt::format("{}ms", election_timeout_ms), "a leader that is silent this long is replaced"});
   // Older servers do not report a feature level.
   if (answer.feature_level() != 0) {
     table.add({"feature-level",
                fmt::format("{}{}", answer.feature_level(), settings.hold_feature_level() ? ", held" : ""),
-               settings.hold_feature_level() ? "the build before can be started again"
-                                             : "rises once every server's build knows the next"});
+               settings.hold_feature_level() ? "a rollback to the previous build is possible"
+                                             : "rises once every server supports the next level"});
   }
   fmt::print("{}", table.text());
 }
@@ -75,12 +75,15 @@ void add_common_flags(const Command& verb, const std::shared_ptr<Arguments>& arg
 
 void add_setting(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
-  const Command scan_descendants = top.add_subcommand("settings", "show the cluster-wide settings");
-  add_common_flags(scan_descendants, arguments);
-  scan_descendants.on_run(
-      [arguments] { return call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest()); });
-  const Command setting = top.add_subcommand("setting", "change a cluster-wide setting");
+  const Command setting = top.add_subcommand("setting", "show and change the cluster-wide settings");
   setting.require_subcommand();
+  constexpr const char* kListText = "show the cluster-wide settings";
+  for (const Command& list : {setting.add_subcommand("ls", kListText), top.add_subcommand("settings", kListText)}) {
+    add_common_flags(list, arguments);
+    list.on_run([arguments] {
+      return call_and_print(*arguments, "/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest());
+    });
+  }
   const Command verb = setting.add_subcommand(
       "clock-lease-reads",
       "serve reads without contacting the other servers; requires clock rates that are accurate to 1%");
@@ -101,7 +104,8 @@ void add_setting(const Command& top) {
     request.mutable_settings()->set_quota_bytes(arguments->bytes);
     return call_and_print(*arguments, "/conclave.v1.Cluster/ChangeSettings", request);
   });
-  const Command timeout = setting.add_subcommand("election-timeout", "how long a silent leader is waited for");
+  const Command timeout =
+      setting.add_subcommand("election-timeout", "how long to wait for a silent leader before electing another");
   add_common_flags(timeout, arguments);
   add_duration_flag(timeout, "DURATION", arguments->duration, "from 100ms to 10s; doctor recommends a value");
   timeout.require("DURATION");

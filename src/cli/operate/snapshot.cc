@@ -21,6 +21,7 @@
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "etcd/rpc.pb.h"
 #include "server/recovery/restore.h"
 
@@ -134,8 +135,8 @@ int save(const Arguments& arguments) {
     }
   }
   if (!knows_leader(reached)) {
-    print_progress(fmt::format("{} knows no leader: what is saved may not be the newest state",
-                               endpoints->at(reached.endpoint).text()));
+    print_progress(
+        fmt::format("{} has no leader, so the snapshot may be stale", endpoints->at(reached.endpoint).text()));
   }
   // The file holds every key and value: only its owner may read it.
   ::umask(S_IRWXG | S_IRWXO);
@@ -171,7 +172,7 @@ int save(const Arguments& arguments) {
   const uint64_t bytes = error ? 0 : std::filesystem::file_size(part, error);
   if (!error) std::filesystem::rename(part, *place, error);
   if (error) return give_up({kLocalIo, fmt::format("{}: {}", arguments.file, error.message()), ""});
-  fmt::print("{} saved, {} KiB\n", arguments.file, (bytes + 1023) / 1024);
+  fmt::print("saved {} ({} KiB)\n", arguments.file, (bytes + 1023) / 1024);
   return kOk;
 }
 
@@ -184,8 +185,9 @@ int verify(const Arguments& arguments) {
                              {"leases", json_number(saved->leases)},
                              {"sessions", json_number(saved->sessions)}}));
   } else {
-    fmt::print("{} is good: revision {}, {} keys, {} leases, {} sessions\n", arguments.file, saved->revision,
-               saved->keys, saved->leases, saved->sessions);
+    fmt::print("{} is valid: revision {}, {}, {}, {}\n", arguments.file, saved->revision,
+               format_count(saved->keys, "key"), format_count(saved->leases, "lease"),
+               format_count(saved->sessions, "session"));
   }
   return kOk;
 }
@@ -194,14 +196,14 @@ int run_restore(const server::RestoreOptions& options) {
   const auto begun = server::restore(options);
   if (!begun) return fail_with(begun.error());
   fmt::print(
-      "{}: server '{}' of the new cluster {:x}; revisions went up to {} and will go on above {}, what was before is "
+      "{}: server '{}' of the new cluster {:x}; last revision {}, new revisions start above {}, older ones are "
       "compacted\n",
       options.data, options.name, begun->cluster.value(), begun->revision_before, begun->revision);
   std::fflush(stdout);
   print_progress(
       options.join.empty()
           ? fmt::format("start it: conclave start --name {} --data {}", options.name, options.data)
-          : "make the other servers' directories from the same file, then start them all with the same --join");
+          : "create the other servers' directories from the same file, then start them all with the same --join");
   return kOk;
 }
 
@@ -213,7 +215,7 @@ void add_snapshot(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   Command verb = snapshot.add_subcommand("save", "save the state of a running cluster to a file");
   add_connection_flags(verb, arguments->common);
-  verb.add_required("FILE", arguments->file, "where to");
+  verb.add_required("FILE", arguments->file, "the file to write");
   verb.on_run([arguments] { return save(*arguments); });
 
   verb = snapshot.add_subcommand("verify", "verify a snapshot file and summarize its contents");
@@ -231,7 +233,7 @@ void add_snapshot(const Command& top) {
       "--join", "TEXT", options->join,
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   verb.add_number("--above", options->above, {0, server::kBaseRevisionMax},
-                  "the highest revision or token that was ever given; needed only if the clock is not above it");
+                  "the highest revision or token ever issued; needed only if the clock is not above it");
   verb.on_run([options] { return run_restore(*options); });
 }
 

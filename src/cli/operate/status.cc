@@ -14,6 +14,7 @@
 #include "cli/framework/exit_code.h"
 #include "cli/kv/kv_usage.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "cli/output/screen.h"
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
@@ -99,20 +100,22 @@ std::string quorum_line(const Overview& overview) {
   // With access control, a server needs a leader even to say that a user is missing.
   const auto lacks_leader = [](const ServerStatus& server) { return server.failure == "etcdserver: no leader"; };
   if (reachable == 0 && std::ranges::any_of(overview.servers, lacks_leader)) {
-    return "no quorum: a server runs, but has no leader. Give --user to see more";
+    return "no quorum: a server is running, but has no leader. Give --user to see more";
   }
   if (reachable == 0) return "no server can be reached";
   const std::string leader = overview.has_leader() ? "" : "; no leader among the servers asked";
-  if (overview.voters == 0) return fmt::format("{} of {} servers answer{}", reachable, overview.servers.size(), leader);
-  const std::string count = fmt::format("{} of {} members answer", overview.reachable_voters, overview.voters);
+  if (overview.voters == 0)
+    return fmt::format("{} of {} reachable{}", reachable, format_count(overview.servers.size(), "server"), leader);
+  const std::string count =
+      fmt::format("{} of {} reachable", overview.reachable_voters, format_count(overview.voters, "member"));
   if (overview.reachable_voters < overview.quorum()) {
     // Members that are not among the endpoints may still be up.
     const bool all_asked = overview.servers.size() >= overview.voters;
-    return fmt::format("{}, {} are needed: {}{}", count, overview.quorum(),
-                       all_asked ? "no quorum" : "not all were asked", leader);
+    return fmt::format("{}, {} needed: {}{}", count, overview.quorum(), all_asked ? "no quorum" : "not all were asked",
+                       leader);
   }
   const size_t spare = overview.reachable_voters - overview.quorum();
-  return fmt::format("quorum: {}; tolerates {} more failure{}{}", count, spare, spare == 1 ? "" : "s", leader);
+  return fmt::format("quorum: {}; tolerates {}{}", count, format_count(spare, "more failure"), leader);
 }
 
 std::string last_contact_text(const v1::ServerStatus& server) {
@@ -129,7 +132,7 @@ std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now)
     first = std::min(first.value_or(each.ends()), each.ends());
   }
   if (!first) return "-";
-  return *first <= now ? "expired" : fmt::format("{} days", (*first - now) / 86'400);
+  return *first <= now ? "expired" : format_count((*first - now) / 86'400, "day");
 }
 
 std::string view_text(const v1::StatusResponse& view, int64_t now) {
@@ -146,7 +149,7 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
     table.add({server.name(),
                server.is_down()        ? "down"
                : server.is_replica()   ? "replica"
-               : server.role().empty() ? "waits"
+               : server.role().empty() ? "waiting"
                                        : server.role(),
                last_contact_text(server),
                server.has_entries_behind() ? fmt::format("{}", server.entries_behind()) : "-", disk,
@@ -158,11 +161,9 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
     const auto alive = std::ranges::count_if(
         view.servers(), [](const v1::ServerStatus& server) { return server.role() != "learner" && !server.is_down(); });
     text += fmt::format("cluster {}\n", view.cluster_id());
-    text += fmt::format("{}: {} of {} members are there{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive,
-                        view.voters(),
-                        view.has_quorum() ? fmt::format("; tolerates {} more failure{}", view.failures_tolerated(),
-                                                        view.failures_tolerated() == 1 ? "" : "s")
-                                          : "");
+    text += fmt::format(
+        "{}: {} of {} up{}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive, format_count(view.voters(), "member"),
+        view.has_quorum() ? "; tolerates " + format_count(view.failures_tolerated(), "more failure") : "");
   }
   for (const auto& [zone, names] : zones) text += fmt::format("zone {}: {}\n", zone, fmt::join(names, ", "));
   if (view.has_survives_zone_loss() && view.has_quorum()) text += server::zone_loss_text(view) + '\n';
@@ -268,8 +269,7 @@ void add_status(const Command& top) {
   const auto arguments = std::make_shared<Arguments>();
   add_connection_flags(verb, arguments->common);
   add_output_flag(verb, arguments->json);
-  verb.add_switch("-w,--watch", arguments->watches,
-                  "look every second; a terminal is redrawn, and a pipe gets each change");
+  verb.add_switch("-w,--watch", arguments->watches, "refresh every second; in a pipe, print each change");
   verb.on_run([arguments] { return run(*arguments); });
 }
 

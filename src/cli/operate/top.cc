@@ -9,6 +9,7 @@
 #include "cli/calls/cluster_queries.h"
 #include "cli/commands.h"
 #include "cli/namespace/report.h"
+#include "cli/output/plural.h"
 #include "cli/output/screen.h"
 
 namespace conclave::cli {
@@ -76,10 +77,10 @@ class TopScreen {
 
   Outcome<Frame> render_frame() {
     ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
-    std::string text = view.has_quorum() ? fmt::format("quorum; tolerates {} more failure{}", view.failures_tolerated(),
-                                                       view.failures_tolerated() == 1 ? "" : "s")
-                                         : "NO QUORUM";
-    if (view.has_leader_for_ms()) text += "; the same leader for " + format_short_duration(view.leader_for_ms());
+    std::string text = view.has_quorum()
+                           ? "quorum; tolerates " + format_count(view.failures_tolerated(), "more failure")
+                           : "NO QUORUM";
+    if (view.has_leader_for_ms()) text += "; leader unchanged for " + format_short_duration(view.leader_for_ms());
     if (view.has_usage()) text += "\n" + describe_usage(view.usage());
     text += "\n\n" + servers_table(view);
     for (const v1::Finding& finding : view.findings()) {

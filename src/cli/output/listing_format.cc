@@ -9,6 +9,7 @@
 #include "base/bytes.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
+#include "cli/output/plural.h"
 #include "cli/output/table.h"
 
 namespace conclave::cli {
@@ -37,7 +38,7 @@ Json json_of(const Row& row) {
 Field text_field(const std::string& name, std::string_view bytes) {
   auto [key, json] = json_bytes(name, bytes);
   return {.name = std::move(key),
-          .text = is_utf8(bytes) ? std::string(bytes) : fmt::format("({} bytes)", bytes.size()),
+          .text = is_utf8(bytes) ? std::string(bytes) : fmt::format("({})", format_count(bytes.size(), "byte")),
           .json = std::move(json)};
 }
 

@@ -13,6 +13,8 @@
 
 #include <fmt/format.h>
 
+#include "cli/output/plural.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -32,7 +34,7 @@ std::string fit_to_terminal(const std::string& text) {
     while (end > 0 && end < line.size() && (line[end] & 0xc0) == 0x80) --end;  // Do not split a UTF-8 character.
     fitted += line.substr(0, end) + '\n';
   }
-  return count > room ? fmt::format("{}({} more lines)\n", fitted, count - room) : fitted;
+  return count > room ? fmt::format("{}({})\n", fitted, format_count(count - room, "more line")) : fitted;
 }
 
 // Sleeps until the next frame is due. Returns false if the reader has closed standard output; otherwise `--watch | head

@@ -9,29 +9,30 @@ namespace conclave::server {
 Advice advice_for(StartupWait wait, std::string_view server_name) {
   switch (wait) {
     case StartupWait::kInit:
-      return {"not_begun", "waits_for_init", "no cluster has begun: the servers wait for `conclave init`",
+      return {"not_begun", "waits_for_init",
+              "the cluster is not initialized: the servers are waiting for `conclave init`",
               "Start every server that --join names, then run `conclave init` once."};
     case StartupWait::kAddition:
-      return {"not_added", "waits_to_join", fmt::format("{} waits for a leader to reach it", server_name),
-              "Add it with `conclave member add`, if that was not done yet."};
+      return {"not_added", "waits_to_join", fmt::format("{} is waiting for a leader to contact it", server_name),
+              "Add it with `conclave member add`, if you have not done so yet."};
     case StartupWait::kReadmission:
       return {
           "data_lost", "waits_for_readmission",
-          fmt::format("{} lost its data and waits to be re-admitted", server_name),
+          fmt::format("{} lost its data and is waiting to be re-admitted", server_name),
           "The leader re-admits it automatically; with TLS, its --join must name the other members. If it is the only "
           "member, or most have lost their data, use `conclave recover plan` on what is left, or `conclave snapshot "
           "restore`."};
     case StartupWait::kPreparedMajority:
       return {"restore_incomplete", "waits_for_restored_servers",
-              fmt::format("{} is restored, and waits for a majority of the restored servers", server_name),
-              "Make the other servers' directories from the same source, with the same --join and --above, and start "
+              fmt::format("{} was restored, and is waiting for a majority of the restored servers", server_name),
+              "Create the other servers' directories from the same source, with the same --join and --above, and start "
               "them. `conclave init` is not needed."};
     case StartupWait::kAgreeingClocks:
       return {"clocks_apart", "restored_clocks_apart",
-              fmt::format("the clock of {} is over an hour from the other restored servers' clocks, or was when it was "
-                          "restored, and the new cluster's revisions continue at the clock",
+              fmt::format("the clock of {} differs by over an hour from the other restored servers' clocks, or did at "
+                          "the restore. The new cluster's first revision is derived from the clock",
                           server_name),
-              "Set the clock that is wrong. Then make that server's directory again, and start it."};
+              "Correct the wrong clock. Then create that server's directory again, and start it."};
     case StartupWait::kEmptyDirectory:
       return {"other_history", "data_of_another_cluster",
               fmt::format("{} is a member of a running cluster, but its data is from another one, such as the cluster "

@@ -56,7 +56,7 @@ class Diagnosis {
     check_builds();
     if (inputs_.pinned_feature_level) {
       add_finding(kNote, "feature_level_held",
-                  fmt::format("the feature level is held at {}: nothing is written that the build before does not know",
+                  fmt::format("the feature level is held at {}, so a rollback to the previous build is possible",
                               *inputs_.pinned_feature_level),
                   "Once a rollback is no longer needed: `conclave setting feature-level raise`.");
     }
@@ -98,11 +98,11 @@ class Diagnosis {
     view_.set_failures_tolerated(view_.has_quorum() ? alive - majority : 0);
     if (alive < majority) {
       add_finding(kCritical, "no_quorum",
-                  fmt::format("{} of {} members are down: {}. Nothing can be written", down.size(), view_.voters(),
-                              fmt::join(down, ", ")),
+                  fmt::format("{} of {} members {} down: {}. Nothing can be written", down.size(), view_.voters(),
+                              down.size() == 1 ? "is" : "are", fmt::join(down, ", ")),
                   "Start them again. If their data is lost for good: `conclave recover plan`.");
     } else if (!inputs_.has_leader) {
-      add_finding(kCritical, "no_leader", "a majority of the members is there, and none of them leads",
+      add_finding(kCritical, "no_leader", "a majority of the members is up, but there is no leader",
                   "An election takes a second or two. If this lasts, check the members' logs for refused connections.");
     } else if (view_.voters() > 2 && view_.failures_tolerated() == 0) {
       add_finding(kWarning, "no_spare", "one more failure stops the cluster",
@@ -148,12 +148,12 @@ class Diagnosis {
   void report_down_server(const v1::ServerStatus& server) {
     if (const auto remedy = inputs_.remedies.find(server.id()); remedy != inputs_.remedies.end()) {
       return add_finding(kWarning, "server_down",
-                         fmt::format("{} runs, but does not replicate: {}", server.name(), server.why_down()),
+                         fmt::format("{} is running, but not replicating: {}", server.name(), server.why_down()),
                          remedy->second);
     }
     const std::string since = server.has_heard_ms()
-                                  ? fmt::format("has not been heard for {}", format_period(server.heard_ms() / 1000))
-                                  : std::string("was not heard yet");
+                                  ? fmt::format("has not responded for {}", format_period(server.heard_ms() / 1000))
+                                  : std::string("has not responded yet");
     const std::string why = server.why_down().empty() ? "" : ": " + server.why_down();
     add_finding(kWarning, "server_down", fmt::format("{} {}{}", server.name(), since, why),
                 server.is_replica() ? "Start it again, or read its log. If it is lost for good: `conclave member rm`."
@@ -180,10 +180,10 @@ class Diagnosis {
         add_finding(kCritical, "certificate_expired",
                     fmt::format("{}: the certificate in {} has expired", server.name(), certificate.file()), kWhatToDo);
       } else if (left < kCertificateWarningSeconds) {
-        add_finding(
-            kWarning, "certificate_ends",
-            fmt::format("{}: the certificate in {} ends in {}", server.name(), certificate.file(), format_period(left)),
-            kWhatToDo);
+        add_finding(kWarning, "certificate_ends",
+                    fmt::format("{}: the certificate in {} expires in {}", server.name(), certificate.file(),
+                                format_period(left)),
+                    kWhatToDo);
       }
     }
   }
@@ -191,12 +191,13 @@ class Diagnosis {
   void check_alarms() {
     for (const api::Alarm& alarm : inputs_.alarms) {
       if (alarm.kind == api::AlarmKind::kCorrupt) {
-        add_finding(kCritical, "state_differs", "an alarm says that members have different states: nothing is written",
+        add_finding(kCritical, "state_differs",
+                    "a corruption alarm is active: members have different states, and writes are refused",
                     "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
                     "directory, then run `etcdctl alarm disarm`.");
       } else {
-        add_finding(kCritical, "quota_used_up", "the quota is used up: what would need more memory is refused",
-                    "Delete something, or raise it: `conclave setting quota SIZE`.");
+        add_finding(kCritical, "quota_used_up", "the quota is used up: writes that need more memory are refused",
+                    "Delete keys, or raise the quota: `conclave setting quota SIZE`.");
       }
     }
   }

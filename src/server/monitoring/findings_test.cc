@@ -79,7 +79,7 @@ TEST(FindingsTest, AServerThatIsDownLeavesNoSpareOne) {
   view.mutable_servers(2)->set_why_down("nobody listens at 10.0.0.3:2380");
   EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
             "warning no_spare: one more failure stops the cluster\n"
-            "warning server_down: n3 has not been heard for 11 minutes: nobody listens at 10.0.0.3:2380\n");
+            "warning server_down: n3 has not responded for 11 minutes: nobody listens at 10.0.0.3:2380\n");
   EXPECT_TRUE(view.has_quorum());
   EXPECT_EQ(view.failures_tolerated(), 0U);
 }
@@ -97,15 +97,15 @@ TEST(FindingsTest, ALearnerCountsForNothing) {
   view.mutable_servers(2)->set_role("learner");
   view.mutable_servers(2)->set_is_down(true);
   EXPECT_EQ(findings_text(view, {.has_leader = true, .wall_seconds = kNow}),
-            "warning server_down: n3 was not heard yet\n");
+            "warning server_down: n3 has not responded yet\n");
   EXPECT_EQ(view.voters(), 2U);
 }
 
 TEST(FindingsTest, BeforeInitAndDuringAnElection) {
   v1::StatusResponse waits = cluster_of(3, 1);
   EXPECT_EQ(findings_text(waits, {.waits_for = StartupWait::kInit, .wall_seconds = kNow}),
-            "critical not_begun: no cluster has begun: the servers wait for `conclave init`\n"
-            "warning server_down: n3 was not heard yet\n");
+            "critical not_begun: the cluster is not initialized: the servers are waiting for `conclave init`\n"
+            "warning server_down: n3 has not responded yet\n");
   v1::StatusResponse elects = cluster_of(3);
   EXPECT_TRUE(findings_text(elects, {.has_leader = false, .wall_seconds = kNow}).starts_with("critical no_leader: "));
   EXPECT_FALSE(elects.has_quorum());
@@ -116,9 +116,9 @@ TEST(FindingsTest, WhatAServerWithoutAStateWaitsFor) {
   lost.set_seen_by("n1");
   v1::StatusResponse added = lost;
   EXPECT_EQ(findings_text(lost, {.waits_for = StartupWait::kReadmission}),
-            "critical data_lost: n1 lost its data and waits to be re-admitted\n");
+            "critical data_lost: n1 lost its data and is waiting to be re-admitted\n");
   EXPECT_EQ(findings_text(added, {.waits_for = StartupWait::kAddition}),
-            "critical not_added: n1 waits for a leader to reach it\n");
+            "critical not_added: n1 is waiting for a leader to contact it\n");
 }
 
 TEST(FindingsTest, ReportsEachServersHealth) {
@@ -139,7 +139,7 @@ TEST(FindingsTest, ReportsEachServersHealth) {
             "critical certificate_expired: n2: the certificate in f0 has expired\n"
             "warning disk_full: the disk of n2 is full\n"
             "warning disk_slow: the disk of n2 takes 800 ms for a write\n"
-            "warning certificate_ends: n2: the certificate in f9 ends in 9 days\n"
+            "warning certificate_ends: n2: the certificate in f9 expires in 9 days\n"
             "warning behind: n3 is 48201 entries behind the leader\n"
             "note builds_differ: the servers run different builds: 1.0.0 on n1; 1.1.0 on n2\n");
 }
@@ -148,8 +148,7 @@ TEST(FindingsTest, AHeldFeatureLevel) {
   v1::StatusResponse view = cluster_of(3);
   EXPECT_EQ(
       findings_text(view, {.has_leader = true, .wall_seconds = kNow, .pinned_feature_level = 1}),
-      "note feature_level_held: the feature level is held at 1: nothing is written that the build before does not "
-      "know\n");
+      "note feature_level_held: the feature level is held at 1, so a rollback to the previous build is possible\n");
 }
 
 TEST(FindingsTest, Alarms) {

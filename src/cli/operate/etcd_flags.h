@@ -1,0 +1,11 @@
+// Tells people who start Conclave with etcd's flags what to use instead.
+#pragma once
+
+#include <span>
+
+namespace conclave::cli {
+
+// Prints one line to stderr for each of etcd's server flags among `words`, apart from those that Conclave has too.
+void explain_etcd_flags(std::span<const char* const> words);
+
+}  // namespace conclave::cli
