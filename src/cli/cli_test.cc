@@ -9,10 +9,11 @@
 #include "cli/calls/prefix.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/failure.h"
-#include "cli/framework/sizes.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "client/testing/fake_cluster.h"
+#include "text/quoting.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {

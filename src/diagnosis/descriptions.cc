@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "text/plural.h"
+
 namespace conclave::diagnosis {
 
 std::string describe_claim_client(const v1::LockClaim& claim) {
@@ -13,7 +15,7 @@ std::string describe_claim_client(const v1::LockClaim& claim) {
 
 std::string describe_workers_without_permission(const std::string& queue, int64_t workers) {
   return fmt::format("the queue '{}' has {} without the permission to work on it", queue,
-                     workers == 1 ? "1 worker" : fmt::format("{} workers", workers));
+                     format_count(workers, "worker"));
 }
 
 std::string describe_unserved(v1::Unserved why) {

@@ -61,6 +61,7 @@ class Examination {
   // The part is reported as not checked, and makes no further calls. Do not call this for NOT_FOUND, which only means
   // that something was deleted after it was listed.
   void on_failure(CallKind kind, std::string_view message, std::string_view remedy);
+  [[nodiscard]] bool has_failed(CallKind kind) { return part_of(kind).has_failed; }
   [[nodiscard]] Report finish();
 
  private:

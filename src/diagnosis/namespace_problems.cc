@@ -32,12 +32,12 @@ void check_namespace(const Space& space, Problems& problems) {
         fmt::format("Tell its team, or raise the limit: `conclave namespace set {} --{} ...`.", name, refusing->flag)));
   } else if (quota > 0 &&
              static_cast<double>(space.usage().stored_bytes()) >= kNearlyFullShare * static_cast<double>(quota)) {
-    problems.push_back(make_problem(
-        subject, kWarning, "namespace_nearly_full",
-        fmt::format("the namespace '{}' is full or nearly so: {}", name,
-                    describe_size_of(space.usage().stored_bytes(), quota)),
-        fmt::format("`conclave kv usage` shows with what. To raise it: `conclave namespace set {} --quota SIZE`.",
-                    name)));
+    problems.push_back(make_problem(subject, kWarning, "namespace_nearly_full",
+                                    fmt::format("the namespace '{}' is near its quota: {}", name,
+                                                describe_size_of(space.usage().stored_bytes(), quota)),
+                                    fmt::format("`conclave kv usage` shows what uses the space. To raise the quota: "
+                                                "`conclave namespace set {} --quota SIZE`.",
+                                                name)));
   }
 }
 
@@ -58,7 +58,7 @@ void check_share(const NamespaceLimit& limit, const std::vector<Space>& namespac
                   100 * static_cast<double>(used) / static_cast<double>(total), what, limit.describe(used)),
       most.name() == "default"
           ? "Only a namespace of its own can limit a team: `conclave namespace create NAME`."
-          : fmt::format("If that hurts the others: `conclave namespace set {} --{} ...`.", most.name(), flag)));
+          : fmt::format("To protect the other namespaces: `conclave namespace set {} --{} ...`.", most.name(), flag)));
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "diagnosis/descriptions.h"
+#include "text/plural.h"
 #include "text/quoting.h"
 #include "text/short_duration.h"
 
@@ -62,8 +63,8 @@ Problems pool_problems(const v1::PoolDescription& pool) {
     }
     problems.push_back(make_problem(subject, why == v1::DELAYED || why == v1::KEPT ? kNote : kWarning,
                                     "items_without_owner",
-                                    fmt::format("the pool '{}' has {} item{} without an owner: {}", pool.name(),
-                                                count.items(), count.items() == 1 ? "" : "s", describe_unserved(why)),
+                                    fmt::format("the pool '{}' has {} without an owner: {}", pool.name(),
+                                                format_count(count.items(), "item"), describe_unserved(why)),
                                     unserved_remedy(pool.name(), why)));
   }
   return problems;
@@ -75,7 +76,7 @@ Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms)
   if (queue.dead() > 0) {
     problems.push_back(make_problem(
         subject, kWarning, "dead_tasks",
-        fmt::format("the queue '{}' has {} dead task{}", queue.name(), queue.dead(), queue.dead() == 1 ? "" : "s"),
+        fmt::format("the queue '{}' has {}", queue.name(), format_count(queue.dead(), "dead task")),
         fmt::format("`conclave queue status {0}` shows why they failed. Then: `conclave queue retry --all {0}`.",
                     quote_final_argument(queue.name()))));
   }

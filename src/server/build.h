@@ -9,7 +9,7 @@ namespace conclave::server {
 [[nodiscard]] std::string_view build_version();
 // Returns the git commit, followed by "+" if the tree had local changes. It is empty for builds outside a checkout.
 [[nodiscard]] std::string_view build_commit();
-// Returns the version and the commit, as in "0.1.0 (16045f8bc10d)".
+// Returns the version and the commit, as in "0.2.0 (16045f8bc10d)".
 [[nodiscard]] std::string build_description();
 
 }  // namespace conclave::server

@@ -1,11 +1,13 @@
 #!/usr/bin/python3
 """`conclave doctor`, `conclave top`, `conclave status --watch` and `conclave debug bundle` report what is wrong."""
+import concurrent.futures
+import json
 import re
 import stat
 import tarfile
 
 import shell
-from shell import FALSE, LOCAL_IO, LOST, PERMISSION, UNAVAILABLE, Shell, wait_until
+from shell import FALSE, LOCAL_IO, LOST, PERMISSION, UNAVAILABLE, Shell, call, encoded, wait_until
 
 
 class Doctor(Shell):
@@ -64,6 +66,25 @@ class Doctor(Shell):
         waiter.wait_for("my turn")
         self.assertIn("\nold\n", self.follow_advice(findings["dead_tasks"]))
         self.assertNotIn("dead_tasks", self.findings())
+
+    def test_a_deadlock_is_reported_like_in_the_console_and_its_remedy_ends_it(self):
+        endpoint = self.start_cluster().endpoints
+        self.conclave("queue", "put", "emails", "text")
+        for lease, name in (1, "a"), (2, "b"):
+            call(endpoint, "lease/grant", ID=lease, TTL=600)
+            call(endpoint, "lock/lock", name=encoded(name), lease=lease)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            waits = {name: pool.submit(call, endpoint, "lock/lock", name=encoded(name), lease=lease)
+                     for lease, name in ((1, "b"), (2, "a"))}
+            wait_until("the deadlock is found", lambda: "deadlock" in self.findings())
+            findings = self.findings(code=FALSE)
+            problems = json.loads(self.run_command("curl", "-sSd", "", f"{endpoint}/v1/monitoring/diagnose").stdout)["problems"]
+            self.assertEqual([(each["kind"], each["name"]) for each in problems], [("lock", "a"), ("queue", "emails")])
+            self.assertEqual(problems[0]["finding"], findings["deadlock"])
+            self.follow_advice(findings["deadlock"], "--now", "--yes")
+            self.assertIn("key", waits["a"].result())
+            self.assertNotIn("deadlock", self.findings())
+            call(endpoint, "lease/revoke", ID=2)
 
     def unpack(self, name):
         with tarfile.open(self.directory / name) as archive:

@@ -11,8 +11,8 @@
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
 #include "etcd/rpc.pb.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

@@ -10,8 +10,9 @@
 
 #include "cli/calls/with_client.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
+#include "diagnosis/descriptions.h"
 #include "etcd/rpc.pb.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {
@@ -115,7 +116,7 @@ Row claim_row(const v1::LockClaim& claim, bool holds, const RemainingTtls& times
           times.field(claim.lease()),
           id_field("session", claim.lease()),
           text_field("mode", limit),
-          text_field("client", describe_claim_client(claim)),
+          text_field("client", diagnosis::describe_claim_client(claim)),
           text_field("note", claim.note()),
           only_in_json(text_field("key", claim.key()))};
 }
@@ -220,7 +221,7 @@ Row pool_row(const v1::PoolDescription& pool) {
   std::vector<std::string> reasons;
   for (const v1::UnservedCount& count : pool.unserved()) {
     unowned += count.items();
-    reasons.push_back(describe_unserved(count.why()));
+    reasons.push_back(diagnosis::describe_unserved(count.why()));
   }
   if (pool.settings().ends()) reasons.emplace_back("the pool is being deleted");
   return {text_field("name", pool.name()), number_field("size", pool.items()),
@@ -229,7 +230,7 @@ Row pool_row(const v1::PoolDescription& pool) {
 }
 
 Row item_row(const v1::PoolItem& item) {
-  std::string state = item.worker().empty() ? describe_unserved(item.why()) : "owned";
+  std::string state = item.worker().empty() ? diagnosis::describe_unserved(item.why()) : "owned";
   if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
   if (item.late()) state += ", for more than a minute";
   return {text_field("item", item.item()), text_field("worker", item.worker()), token_field(item.token()),
@@ -277,7 +278,8 @@ Row queue_row(const v1::QueueDescription& queue) {
 
 void remark_on_workers(const v1::QueueDescription& queue, Listing& listing) {
   if (queue.workers_without_permission() == 0) return;
-  listing.remarks.push_back(describe_workers_without_permission(queue.name(), queue.workers_without_permission()));
+  listing.remarks.push_back(
+      diagnosis::describe_workers_without_permission(queue.name(), queue.workers_without_permission()));
 }
 
 Row task_row(const v1::TaskDescription& task) {
@@ -440,7 +442,7 @@ Outcome<Listing> query_locks(Endpoints& cluster, const Query& query) {
   const RemainingTtls times(cluster, std::move(leases));
   const auto to_row = [&](const v1::LockDescription& lock) {
     const v1::LockClaim& owner = lock.owner();
-    Field holder = text_field("holder", describe_claim_client(owner));
+    Field holder = text_field("holder", diagnosis::describe_claim_client(owner));
     // The server stops counting a lock's holders at this number when it lists locks.
     constexpr int64_t kCountedHoldersMax = 100;
     if (lock.holding() > 1) {
@@ -550,13 +552,6 @@ Outcome<Listing> query_members(Endpoints& cluster, const Query& query) {
   return listing;
 }
 
-bool has_workers(Endpoints& cluster, const std::string& pool) {
-  v1::DescribePool request;
-  request.set_name(pool);
-  const auto found = cluster.read<v1::PoolDescription>("/conclave.v1.Pools/Describe", request);
-  return found && !std::ranges::all_of(found->workers(), &v1::WorkerDescription::has_left);
-}
-
 void tell_if_names_are_hidden(const ConnectionFlags& common) {
   Outcome<Endpoints> cluster = open_endpoints(common);
   if (!cluster) return;
@@ -587,37 +582,6 @@ Outcome<int64_t> parse_session_id(const std::string& text) {
   if (parsed.ec == std::errc() && parsed.ptr == end && id > 0) return id;
   return failed(kUsage, fmt::format("'{}' is not a session id", text),
                 "Ids are hexadecimal, as `conclave sessions` shows them.");
-}
-
-std::string describe_claim_client(const v1::LockClaim& claim) {
-  if (claim.is_delayed()) return "an expired session, until its lock delay has passed";
-  if (!claim.description().empty()) return claim.description();
-  return fmt::format("{} {:x}", claim.is_session() ? "session" : "an etcd client with lease",
-                     static_cast<uint64_t>(claim.lease()));
-}
-
-std::string describe_workers_without_permission(const std::string& queue, int64_t workers) {
-  return fmt::format("the queue '{}' has {} without the permission to work on it", queue,
-                     workers == 1 ? "1 worker" : fmt::format("{} workers", workers));
-}
-
-std::string describe_unserved(v1::Unserved why) {
-  switch (why) {
-    case v1::NO_WORKERS:
-      return "no worker serves the pool";
-    case v1::NO_ROOM:
-      return "all workers are full";
-    case v1::DELAYED:
-      return "waiting for the pool's delay";
-    case v1::KEPT:
-      return "reserved for a worker that may return";
-    case v1::HELD_BACK:
-      return "held back after three workers were lost";
-    case v1::NOT_SERVABLE:
-      return "invalid name, or too many items";
-    default:
-      return "being assigned";
-  }
 }
 
 }  // namespace conclave::cli

@@ -57,14 +57,5 @@ void tell_if_names_are_hidden(const ConnectionFlags& common);
 
 // Parses a session's id, which is hexadecimal.
 [[nodiscard]] Outcome<int64_t> parse_session_id(const std::string& text);
-// Describes the client behind a lock claim: its session's description, or else its session id or etcd lease id.
-[[nodiscard]] std::string describe_claim_client(const v1::LockClaim& claim);
-// Explains in a few words why a pool item has no owner.
-[[nodiscard]] std::string describe_unserved(v1::Unserved why);
-// The meaning of NO_WORKERS in a pool that has workers.
-inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
-[[nodiscard]] std::string describe_workers_without_permission(const std::string& queue, int64_t workers);
-// Returns whether workers are registered with the pool. It is false if that cannot be found out.
-[[nodiscard]] bool has_workers(Endpoints& cluster, const std::string& pool);
 
 }  // namespace conclave::cli

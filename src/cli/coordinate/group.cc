@@ -18,9 +18,10 @@
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
-#include "cli/output/plural.h"
 #include "cli/output/table.h"
 #include "conclave/client.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

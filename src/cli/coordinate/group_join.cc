@@ -20,6 +20,7 @@
 #include "cli/process/supervisor.h"
 #include "conclave/client.h"
 #include "server/ports/client_urls.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

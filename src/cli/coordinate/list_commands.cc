@@ -13,6 +13,7 @@
 #include "cli/coordinate/list_commands.h"
 #include "cli/namespace/report.h"
 #include "cli/output/screen.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -12,8 +12,10 @@
 #include "cli/coordinate/list_commands.h"
 #include "cli/framework/confirmation.h"
 #include "cli/framework/password.h"
-#include "cli/output/plural.h"
-#include "cli/output/quoting.h"
+#include "diagnosis/descriptions.h"
+#include "text/plural.h"
+#include "text/quoting.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {
@@ -72,7 +74,7 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
   RETURN_IF_ERROR(confirm(arguments, fmt::format("Take '{}' from {} (token {})? It may still be working.", name,
-                                                 describe_claim_client(holder), holder.token())));
+                                                 diagnosis::describe_claim_client(holder), holder.token())));
   Duration grace{};
   bool has_notice = false;
   if (!arguments.skips_grace_period && holder.is_session() && !holder.is_delayed()) {
@@ -101,7 +103,8 @@ Outcome<> break_lock(Endpoints& cluster, const Arguments& arguments) {
 Outcome<> request_release(Endpoints& cluster, const Arguments& arguments) {
   const std::string& name = *arguments.name;
   ASSIGN_OR_RETURN(const v1::LockClaim holder, find_holder(cluster, arguments));
-  RETURN_IF_ERROR(confirm(arguments, fmt::format("Ask {} to release '{}'?", describe_claim_client(holder), name)));
+  RETURN_IF_ERROR(
+      confirm(arguments, fmt::format("Ask {} to release '{}'?", diagnosis::describe_claim_client(holder), name)));
   v1::RequestReleaseOfLock request;
   request.set_name(name);
   request.set_token(holder.token());

@@ -18,8 +18,10 @@
 #include "cli/framework/durations.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
 #include "cli/output/table.h"
+#include "diagnosis/descriptions.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {
@@ -260,7 +262,7 @@ int run_status(const Arguments& arguments) {
     Table table({"ITEM", "WORKER", "WHY"});
     for (const client::PoolItemStanding& item : *items) {
       std::string why = item.worker.empty() ? reason_text(item.reason) : fmt::format("moving to {}", item.next);
-      if (item.reason == "NO_WORKERS" && is_staffed) why = kWorkersLackPermission;
+      if (item.reason == "NO_WORKERS" && is_staffed) why = diagnosis::kWorkersLackPermission;
       if (item.next == "-") why = "recalled";
       if (item.left.count() > 0) why += fmt::format(", for {} more", describe(item.left));
       if (item.is_late) why += ", for more than a minute: the worker has not released it";

@@ -11,8 +11,8 @@
 #include "base/bytes.h"
 #include "cli/calls/with_client.h"
 #include "cli/coordinate/key_reader.h"
-#include "cli/output/plural.h"
 #include "conclave/reasons.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

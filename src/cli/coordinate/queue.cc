@@ -16,6 +16,7 @@
 #include "cli/framework/durations.h"
 #include "cli/framework/files.h"
 #include "cli/output/json.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -10,9 +10,9 @@
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
 #include "cli/framework/durations.h"
-#include "cli/output/plural.h"
-#include "cli/output/quoting.h"
 #include "conclave/reasons.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -10,8 +10,11 @@
 #include "cli/framework/durations.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
-#include "cli/output/plural.h"
 #include "cli/output/table.h"
+#include "diagnosis/descriptions.h"
+#include "text/plural.h"
+#include "text/quoting.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {
@@ -104,8 +107,8 @@ int run_status(const Arguments& arguments, client::Client& client) {
   fmt::print("{} waiting, {} running, {} due later, {} dead; {}\n", queue->waiting, queue->running, queue->later,
              queue->dead, format_count(queue->workers, "worker"));
   if (queue->workers_without_permission > 0) {
-    fmt::print("{}\n",
-               escape_controls(describe_workers_without_permission(queue->name, queue->workers_without_permission)));
+    fmt::print("{}\n", escape_controls(diagnosis::describe_workers_without_permission(
+                           queue->name, queue->workers_without_permission)));
   }
   if (is_paused(*queue)) fmt::print("the queue is paused\n");
   if (const std::string settings = describe_settings(queue->settings); !settings.empty())

@@ -21,9 +21,10 @@
 #include "cli/dev/dev_faults.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/outcome.h"
-#include "cli/output/plural.h"
 #include "cli/process/guardian.h"
 #include "cli/process/supervisor.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

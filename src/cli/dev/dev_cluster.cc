@@ -17,8 +17,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/output/plural.h"
 #include "server/recovery/empty_cluster.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

@@ -5,6 +5,7 @@
 
 #include "cli/framework/durations.h"
 #include "cli/framework/password.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 

@@ -6,6 +6,8 @@
 
 #include <fmt/format.h>
 
+#include "text/quoting.h"
+
 namespace conclave::cli {
 
 bool can_ask_for_confirmation() {

@@ -4,6 +4,8 @@
 
 #include <fmt/format.h>
 
+#include "text/quoting.h"
+
 namespace conclave::cli {
 namespace {
 
@@ -14,19 +16,6 @@ void print_to_stderr(const std::string& text) {
 }
 
 }  // namespace
-
-std::string escape_controls(std::string_view text) {
-  std::string shown;
-  for (const char letter : text) {
-    const auto byte = static_cast<unsigned char>(letter);
-    if (byte >= 0x20 && byte != 0x7f) {
-      shown.push_back(letter);
-    } else {
-      shown += fmt::format("\\x{:02x}", byte);
-    }
-  }
-  return shown;
-}
 
 int report(const Failure& failure) {
   print_progress(failure.message);

@@ -19,8 +19,6 @@ struct Failure {
 int report(const Failure& failure);
 // Returns the failure for an invalid argument.
 [[nodiscard]] Failure usage_failure(const Error& error);
-// Escapes control characters, so that untrusted text cannot control the terminal or forge a line.
-[[nodiscard]] std::string escape_controls(std::string_view text);
 // Prints a progress message to stderr.
 void print_progress(std::string_view text);
 

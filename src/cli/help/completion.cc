@@ -7,7 +7,7 @@
 #include <fmt/ranges.h>
 
 #include "cli/help/help_texts.h"
-#include "cli/output/quoting.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -14,10 +14,10 @@
 #include "cli/import/import_comparison.h"
 #include "cli/import/import_leases.h"
 #include "cli/import/import_writer.h"
-#include "cli/output/plural.h"
-#include "cli/output/quoting.h"
 #include "server/recovery/empty_cluster.h"
 #include "server/recovery/rebuild_cluster.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -8,7 +8,7 @@
 #include <fmt/format.h>
 
 #include "cli/import/import_writer.h"
-#include "cli/output/plural.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

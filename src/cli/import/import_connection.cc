@@ -13,6 +13,7 @@
 
 #include "cli/calls/prefix.h"
 #include "cli/framework/password.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

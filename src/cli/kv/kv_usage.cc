@@ -10,11 +10,11 @@
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
-#include "cli/framework/sizes.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
 #include "cli/output/table.h"
 #include "conclave/v1/keys.pb.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {

@@ -15,11 +15,11 @@
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/confirmation.h"
-#include "cli/framework/sizes.h"
 #include "cli/namespace/move_copy.h"
 #include "cli/namespace/move_holders.h"
 #include "cli/namespace/survey.h"
-#include "cli/output/plural.h"
+#include "text/plural.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {

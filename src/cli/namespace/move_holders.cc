@@ -6,7 +6,8 @@
 #include <fmt/format.h>
 
 #include "cli/output/listing_format.h"
-#include "cli/output/plural.h"
+#include "text/plural.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {

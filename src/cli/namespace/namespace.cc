@@ -9,10 +9,11 @@
 #include "base/bytes.h"
 #include "cli/commands.h"
 #include "cli/framework/confirmation.h"
-#include "cli/namespace/limits.h"
 #include "cli/namespace/move_marker.h"
 #include "cli/namespace/other_access.h"
 #include "cli/namespace/report.h"
+#include "diagnosis/namespace_limits.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {
@@ -30,7 +31,7 @@ struct Arguments {
 
 void print_result(const std::string& what, const v1::NamespaceDescription& space) {
   std::vector<std::string> parts;
-  for (const NamespaceLimit& limit : namespace_limits()) {
+  for (const diagnosis::NamespaceLimit& limit : diagnosis::namespace_limits()) {
     if (const uint64_t value = limit.of(space.limits()); value != 0)
       parts.push_back(fmt::format("{} {}", limit.flag, limit.describe(value)));
   }
@@ -110,9 +111,9 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
 }
 
 void add_limit_flags(const Command& verb, v1::NamespaceLimits& limits) {
-  for (const NamespaceLimit& limit : namespace_limits()) {
+  for (const diagnosis::NamespaceLimit& limit : diagnosis::namespace_limits()) {
     const std::string flag = fmt::format("--{}", limit.flag);
-    verb.add_parsed(flag, limit.unit == NamespaceLimit::Unit::kCount ? "N" : "SIZE", limit.text,
+    verb.add_parsed(flag, limit.unit == diagnosis::NamespaceLimit::Unit::kCount ? "N" : "SIZE", limit.text,
                     [flag, &limit, &limits](const std::string& typed) {
                       const Result<uint64_t> value = limit.parse(typed);
                       if (!value) throw UsageError(flag, value.error().message);

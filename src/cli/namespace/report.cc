@@ -7,29 +7,16 @@
 
 #include <fmt/format.h>
 
-#include "cli/framework/sizes.h"
-#include "cli/namespace/limits.h"
 #include "cli/output/json.h"
+#include "diagnosis/namespace_limits.h"
+#include "diagnosis/namespace_problems.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {
 
 using Space = v1::NamespaceDescription;
-using Unit = NamespaceLimit::Unit;
-
-constexpr double kNearlyFullShare = 0.9;
-
-// Having most of something is worth a word only from this amount on.
-uint64_t notable_amount(const NamespaceLimit& limit) {
-  if (limit.unit == Unit::kCount) return 500;
-  return limit.unit == Unit::kBytes ? uint64_t{64} << 20 : uint64_t{512} << 10;
-}
-
-uint64_t total_use(const NamespaceLimit& limit, const std::vector<Space>& namespaces) {
-  uint64_t total = 0;
-  for (const Space& space : namespaces) total += limit.used_by(space);
-  return total;
-}
+using Unit = diagnosis::NamespaceLimit::Unit;
 
 // A rate that is not zero is never shown as zero.
 Field rate_field(std::string name, double per_second) {
@@ -47,66 +34,7 @@ Field count_field(std::string name, uint64_t count) {
   return number_field(std::move(name), static_cast<int64_t>(count));
 }
 
-class Findings {
- public:
-  std::vector<v1::Finding> take() { return std::move(findings_); }
-
-  void check(const Space& space) {
-    const std::string& name = space.name();
-    const NamespaceLimit* const refusing =
-        space.load().refusals_per_second() > 0 ? limit_with_field(space.load().last_refusal()) : nullptr;
-    const uint64_t quota = space.limits().stored_bytes();
-    if (space.closed()) {
-      add("note", "namespace_closed", fmt::format("the namespace '{}' is closed", name),
-          fmt::format("Unless it has moved to another cluster: `conclave namespace set {} --open`.", name));
-    } else if (refusing != nullptr && name != "default") {
-      add("warning", "namespace_refused",
-          fmt::format("the namespace '{}' is refused {:.0f} times a second, by its limit --{}", name,
-                      std::ceil(space.load().refusals_per_second()), refusing->flag),
-          fmt::format("Tell its team, or raise the limit: `conclave namespace set {} --{} ...`.", name,
-                      refusing->flag));
-    } else if (quota > 0 &&
-               static_cast<double>(space.usage().stored_bytes()) >= kNearlyFullShare * static_cast<double>(quota)) {
-      add("warning", "namespace_nearly_full",
-          fmt::format("the namespace '{}' is full or nearly so: {}", name,
-                      describe_size_of(space.usage().stored_bytes(), quota)),
-          fmt::format("`conclave kv usage` shows with what. To raise it: `conclave namespace set {} --quota SIZE`.",
-                      name));
-    }
-  }
-
-  // Within its limit, a namespace has what the operator gave it.
-  void check_share(const NamespaceLimit& limit, const std::vector<Space>& namespaces) {
-    const Space& most = *std::ranges::max_element(namespaces, {}, limit.used_by);
-    const uint64_t used = limit.used_by(most);
-    const uint64_t total = total_use(limit, namespaces);
-    if (used < notable_amount(limit) || used <= total / 2 || limit.of(most.limits()) != 0) return;
-    const std::string_view flag = limit.flag;
-    const std::string_view what = flag == "quota"        ? "stored bytes"
-                                  : flag == "write-rate" ? "writes"
-                                  : flag == "read-rate"  ? "reads"
-                                                         : flag;
-    add("note", "namespace_uses_most",
-        fmt::format("the namespace '{}' has {:.0f}% of the cluster's {}: {}", most.name(),
-                    100 * static_cast<double>(used) / static_cast<double>(total), what, limit.describe(used)),
-        most.name() == "default"
-            ? "Only a namespace of its own can limit a team: `conclave namespace create NAME`."
-            : fmt::format("If that hurts the others: `conclave namespace set {} --{} ...`.", most.name(), flag));
-  }
-
- private:
-  void add(const char* severity, const char* name, const std::string& text, const std::string& what_to_do) {
-    v1::Finding& finding = findings_.emplace_back();
-    finding.set_severity(severity);
-    finding.set_name(name);
-    finding.set_text(text);
-    finding.set_what_to_do(what_to_do);
-  }
-
-  std::vector<v1::Finding> findings_;
-};
-
-Row limit_row(const NamespaceLimit& limit, const Space& space) {
+Row limit_row(const diagnosis::NamespaceLimit& limit, const Space& space) {
   Field used = count_field("used", limit.used_by(space));
   used.text = limit.describe(limit.used_by(space));
   used.changes_with_time = limit.unit == Unit::kBytesPerSecond;
@@ -120,8 +48,9 @@ Row limit_row(const NamespaceLimit& limit, const Space& space) {
 
 Listing details_of(const Space& space) {
   Section limits{.name = "limits"};
-  for (const NamespaceLimit& limit : namespace_limits()) limits.rows.push_back(limit_row(limit, space));
-  const NamespaceLimit* const refusing = limit_with_field(space.load().last_refusal());
+  for (const diagnosis::NamespaceLimit& limit : diagnosis::namespace_limits())
+    limits.rows.push_back(limit_row(limit, space));
+  const diagnosis::NamespaceLimit* const refusing = diagnosis::limit_with_field(space.load().last_refusal());
   return {
       .summary = {text_field("name", space.name()), text_field("prefix", space.prefix()),
                   text_field("state", space.closed() ? "closed" : "open"), count_field("keys", space.usage().keys()),
@@ -133,19 +62,11 @@ Listing details_of(const Space& space) {
 
 }  // namespace
 
-std::vector<v1::Finding> namespace_findings(const NamespaceSurvey& survey) {
-  Findings findings;
-  for (const Space& space : survey.namespaces) findings.check(space);
-  if (!survey.is_partial() && survey.namespaces.size() > 1) {
-    for (const NamespaceLimit& limit : namespace_limits()) findings.check_share(limit, survey.namespaces);
-  }
-  return findings.take();
-}
-
 void sort_busiest_first(std::vector<Space>& namespaces) {
   std::map<std::string, double> largest_share;
-  for (const NamespaceLimit& limit : namespace_limits()) {
-    const auto total = static_cast<double>(std::max(total_use(limit, namespaces), notable_amount(limit)));
+  for (const diagnosis::NamespaceLimit& limit : diagnosis::namespace_limits()) {
+    const auto total =
+        static_cast<double>(std::max(diagnosis::total_use(limit, namespaces), diagnosis::notable_amount(limit)));
     for (const Space& space : namespaces) {
       double& share = largest_share[space.name()];
       share = std::max(share, static_cast<double>(limit.used_by(space)) / total);
@@ -166,7 +87,7 @@ Row namespace_row(const Space& space) {
   Field sessions = count_field("sessions", usage.sessions());
   if (limits.sessions() != 0) sessions.text += fmt::format(" / {}", limits.sessions());
   Json limits_json = Json::object({});
-  for (const NamespaceLimit& limit : namespace_limits()) {
+  for (const diagnosis::NamespaceLimit& limit : diagnosis::namespace_limits()) {
     if (limit.of(limits) != 0) limits_json.set({limit.field, json_number(limit.of(limits))});
   }
   return {text_field("name", space.name()),
@@ -205,7 +126,8 @@ Outcome<Listing> query_namespaces(Endpoints& cluster, const Query& query) {
     listing = listing_of(std::move(rows), query);
   }
   listing.summary.push_back(only_in_json({.name = "servers_not_counted", .json = json_array(survey.missing_servers)}));
-  for (const v1::Finding& finding : namespace_findings(survey)) listing.remarks.push_back(finding.text());
+  for (const diagnosis::Problem& problem : diagnosis::namespace_problems(survey.namespaces))
+    listing.remarks.push_back(problem.finding().text());
   if (!survey.missing_servers.empty()) listing.remarks.push_back(survey.describe_missing_load());
   return listing;
 }

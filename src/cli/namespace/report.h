@@ -1,4 +1,4 @@
-// Shows namespaces, and finds those that need attention.
+// Shows namespaces.
 #pragma once
 
 #include <vector>
@@ -8,8 +8,6 @@
 
 namespace conclave::cli {
 
-// Reports the namespaces that are refused, nearly full or closed, and those that use most of something.
-[[nodiscard]] std::vector<v1::Finding> namespace_findings(const NamespaceSurvey& survey);
 // Puts those first that are refused, and then those that have the largest share of something.
 void sort_busiest_first(std::vector<v1::NamespaceDescription>& namespaces);
 

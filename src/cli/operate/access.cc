@@ -17,6 +17,7 @@
 #include "cli/output/table.h"
 #include "conclave/v1/auth.pb.h"
 #include "etcd/rpc.pb.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

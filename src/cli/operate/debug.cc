@@ -14,7 +14,9 @@
 #include "cli/operate/archive.h"
 #include "cli/operate/diagnosis.h"
 #include "cli/output/json.h"
+#include "diagnosis/examination.h"
 #include "server/build.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {
@@ -149,7 +151,7 @@ class Bundle {
   }
 
   void collect_diagnosis() {
-    Outcome<Diagnosis> diagnosis = diagnose(cluster_, kDefaultLongWait);
+    Outcome<Diagnosis> diagnosis = diagnose(cluster_, diagnosis::kDefaultLongWait);
     if (!diagnosis) return record_missing("doctor.txt", diagnosis.error().message);
     for (v1::Finding& finding : diagnosis->findings) finding.set_text(strip_command_line(finding.text()));
     add("doctor.txt", as_text(*diagnosis));

@@ -1,7 +1,6 @@
 #include "cli/operate/diagnosis.h"
 
 #include <algorithm>
-#include <iterator>
 #include <map>
 #include <set>
 #include <utility>
@@ -11,10 +10,12 @@
 
 #include "cli/calls/cluster_queries.h"
 #include "cli/kv/kv_usage.h"
-#include "cli/namespace/report.h"
+#include "cli/namespace/survey.h"
 #include "cli/output/json.h"
-#include "cli/output/quoting.h"
+#include "diagnosis/examination.h"
+#include "diagnosis/namespace_problems.h"
 #include "server/build.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {
@@ -22,13 +23,10 @@ namespace {
 constexpr const char* kCritical = "critical";
 constexpr const char* kWarning = "warning";
 constexpr const char* kNote = "note";
-// The maximum number of contended locks that are checked for long waits.
-constexpr int64_t kContendedLocksMax = 200;
 
 class Doctor {
  public:
-  Doctor(Endpoints& cluster, Duration long_wait)
-      : cluster_(cluster), long_wait_ms_(std::chrono::ceil<std::chrono::milliseconds>(long_wait).count()) {}
+  Doctor(Endpoints& cluster, Duration long_wait) : cluster_(cluster), long_wait_(long_wait) {}
 
   Outcome<Diagnosis> run() {
     ASSIGN_OR_RETURN(const bool is_reachable, check_endpoints());
@@ -40,10 +38,9 @@ class Doctor {
       diagnosis_.view = view;
     }
     if (has_one_cluster && diagnosis_.has_quorum) {
-      warn_if_check_failed("namespaces", check_namespaces());
-      warn_if_check_failed("locks", check_locks());
-      warn_if_check_failed("pools", check_pools());
-      warn_if_check_failed("queues", check_queues());
+      if (const Outcome<> checked = check_namespaces(); !checked)
+        add({diagnosis::not_checked("namespaces", checked.error().message, checked.error().hint)});
+      check_locks_and_work();
       diagnosis_.is_partial = may_hide_names(cluster_, diagnosis_.is_partial);
       if (diagnosis_.is_partial) diagnosis_.checked.emplace_back("only what your user may see");
     }
@@ -64,10 +61,8 @@ class Doctor {
     finding.set_text(text);
     finding.set_what_to_do(what_to_do);
   }
-  void warn_if_check_failed(const char* what, const Outcome<>& outcome) {
-    if (outcome) return;
-    add(kWarning, "not_checked", fmt::format("the {} could not be checked: {}", what, outcome.error().message),
-        outcome.error().hint.empty() ? "Try again." : outcome.error().hint);
+  void add(const diagnosis::Problems& problems) {
+    for (const diagnosis::Problem& problem : problems) diagnosis_.findings.push_back(problem.finding());
   }
 
   // Returns whether any endpoint answers.
@@ -134,7 +129,7 @@ class Doctor {
   Outcome<> check_namespaces() {
     ASSIGN_OR_RETURN(const NamespaceSurvey survey, survey_namespaces_if_any(cluster_));
     if (survey.namespaces.empty()) return {};
-    std::ranges::move(namespace_findings(survey), std::back_inserter(diagnosis_.findings));
+    add(diagnosis::namespace_problems(survey.namespaces));
     if (!survey.missing_servers.empty()) {
       add(kNote, "load_incomplete", survey.describe_missing_load(), "Name all servers in --endpoints.");
     }
@@ -142,90 +137,34 @@ class Doctor {
     return {};
   }
 
-  Outcome<> check_locks() {
-    ASSIGN_OR_RETURN(const auto locks, list_locks(cluster_, {.limit = kContendedLocksMax, .only_contended = true}));
-    for (const v1::LockDescription& listed : locks.entries) {
-      ASSIGN_OR_RETURN(const v1::LockDescription lock, describe_lock(cluster_, listed.name()));
-      if (lock.waiters().empty() || lock.waiters(0).age_ms() < long_wait_ms_) continue;
-      add(kWarning, "long_wait",
-          fmt::format("a client has waited {} for the lock '{}', which is held by {}",
-                      format_short_duration(lock.waiters(0).age_ms()), lock.name(),
-                      describe_claim_client(lock.owner())),
-          fmt::format("If it is not a standby, and the holder hangs: `conclave locks break --token {} {}`.",
-                      lock.owner().token(), quote_final_argument(lock.name())));
-    }
-    diagnosis_.checked.push_back(
-        fmt::format("locks with waiters: {}{}", locks.has_more ? "the first " : "", locks.entries.size()));
-    return {};
-  }
-
-  Outcome<> check_pools() {
-    ASSIGN_OR_RETURN(const auto pools, list_pools(cluster_, {.limit = 0}));
-    diagnosis_.is_partial = pools.is_partial;
-    for (const v1::PoolDescription& pool : pools.entries) {
-      const std::string name = quote_final_argument(pool.name());
-      for (const v1::UnservedCount& count : pool.unserved()) {
-        if (pool.settings().ends() || count.why() == v1::BEING_PLACED || count.why() == v1::BEING_LOOKED_AT) continue;
-        if (count.why() == v1::NO_WORKERS && has_workers(cluster_, pool.name())) {
-          add(kWarning, "items_without_owner",
-              fmt::format("the pool '{}' has items without an owner: {}", pool.name(), kWorkersLackPermission),
-              fmt::format("The workers must log in as a user with readwrite on {}.", shell_quote(pool.name() + '/')));
-          continue;
+  void check_locks_and_work() {
+    diagnosis::Examination examination({.long_wait = long_wait_});
+    for (auto calls = examination.next_calls(); !calls.empty(); calls = examination.next_calls()) {
+      for (const diagnosis::Examination::Call& call : calls) {
+        if (examination.has_failed(call.kind)) continue;
+        const Answer answer = cluster_.call(call.path(), call.request, RetryPolicy::kIdempotent, cluster_.timeout());
+        if (answer.status.ok()) {
+          examination.on_answer(call.kind, answer.message);
+        } else if (answer.status.code != net::grpc_code::kNotFound) {
+          const Failure failure = cluster_.failure_from_status(answer);
+          examination.on_failure(call.kind, failure.message, failure.hint);
         }
-        const bool needs_worker = count.why() == v1::NO_WORKERS || count.why() == v1::NO_ROOM;
-        const bool is_temporary = count.why() == v1::DELAYED || count.why() == v1::KEPT;
-        add(is_temporary ? kNote : kWarning, "items_without_owner",
-            fmt::format("the pool '{}' has {} without an owner: {}", pool.name(),
-                        count.items() == 1 ? "1 item" : fmt::format("{} items", count.items()),
-                        describe_unserved(count.why())),
-            needs_worker ? fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_quote(pool.name()))
-            : count.why() == v1::HELD_BACK
-                ? fmt::format(
-                      "`conclave pools {0}` shows which. Once the cause is fixed: `conclave pool retry --all {0}`.",
-                      name)
-                : fmt::format("`conclave pools {}` shows which.", name));
       }
     }
-    diagnosis_.checked.push_back(fmt::format("pools: {}", pools.entries.size()));
-    return {};
+    const diagnosis::Examination::Report report = examination.finish();
+    diagnosis_.is_partial = report.is_partial;
+    add_part("locks with waiters", report.locks);
+    add_part("pools", report.pools);
+    add_part("queues", report.queues);
   }
-
-  Outcome<> check_queues() {
-    ASSIGN_OR_RETURN(const auto queues, list_queues(cluster_, {.limit = 0}));
-    for (const v1::QueueDescription& queue : queues.entries) {
-      if (queue.dead() > 0) {
-        add(kWarning, "dead_tasks",
-            fmt::format("the queue '{}' has {} dead task{}", queue.name(), queue.dead(), queue.dead() == 1 ? "" : "s"),
-            fmt::format("`conclave queue status {}` shows why they failed. Then: `conclave queue retry --all {}`.",
-                        quote_final_argument(queue.name()), quote_final_argument(queue.name())));
-      }
-      if (queue.workers_without_permission() > 0) {
-        add(kWarning, "workers_lack_permission",
-            describe_workers_without_permission(queue.name(), queue.workers_without_permission()),
-            fmt::format("The workers must log in as a user with readwrite on {}.", shell_quote(queue.name() + '/')));
-        if (queue.workers() == 0) continue;
-      }
-      if (queue.waiting() == 0 || queue.settings().paused()) continue;
-      if (queue.workers() > 0 && queue.oldest_ms() < long_wait_ms_) continue;
-      const v1::QueueSettings& settings = queue.settings();
-      const bool may_be_limited =
-          queue.workers() > 0 &&
-          (settings.running_max() > 0 || settings.starts_per_second() > 0 || settings.running_per_key_max() > 0);
-      const std::string cause = queue.workers() == 0 ? "no worker" : "too few workers";
-      add(kWarning, "tasks_wait",
-          fmt::format("a task has waited {} in the queue '{}', which has {}{}",
-                      format_short_duration(queue.oldest_ms()), queue.name(), cause,
-                      may_be_limited ? " or is at one of its limits" : ""),
-          may_be_limited
-              ? fmt::format("`conclave queue status {}` shows the limits.", quote_final_argument(queue.name()))
-              : fmt::format("Start a worker: `conclave queue work {} -- COMMAND`.", shell_quote(queue.name())));
-    }
-    diagnosis_.checked.push_back(fmt::format("queues: {}", queues.entries.size()));
-    return {};
+  void add_part(std::string_view label, const diagnosis::Examination::Part& part) {
+    add(part.problems);
+    if (!part.has_failed)
+      diagnosis_.checked.push_back(fmt::format("{}: {}{}", label, part.has_more ? "the first " : "", part.checked));
   }
 
   Endpoints& cluster_;
-  const int64_t long_wait_ms_;
+  const Duration long_wait_;
   std::map<std::string, std::string> endpoint_of_cluster_;
   Diagnosis diagnosis_;
 };

@@ -16,8 +16,6 @@ struct Diagnosis {
   v1::StatusResponse view;
 };
 
-inline constexpr Duration kDefaultLongWait = std::chrono::minutes(5);
-
 // Runs all checks. A lock waiter or a queued task that has waited `long_wait` or longer is reported as a finding. Fails
 // if access control refuses the user.
 [[nodiscard]] Outcome<Diagnosis> diagnose(Endpoints& cluster, Duration long_wait);

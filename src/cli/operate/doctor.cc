@@ -6,13 +6,14 @@
 
 #include "cli/commands.h"
 #include "cli/operate/diagnosis.h"
+#include "diagnosis/examination.h"
 
 namespace conclave::cli {
 namespace {
 
 struct Arguments {
   ConnectionFlags common;
-  Duration long_wait = kDefaultLongWait;
+  Duration long_wait = diagnosis::kDefaultLongWait;
   bool json = false;
 };
 

@@ -11,9 +11,9 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
 #include "cli/output/table.h"
 #include "server/recovery/recover.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

@@ -8,10 +8,10 @@
 #include "cli/commands.h"
 #include "cli/framework/common.h"
 #include "cli/framework/exit_code.h"
-#include "cli/framework/sizes.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
+#include "text/sizes.h"
 
 namespace conclave::cli {
 namespace {

@@ -20,6 +20,7 @@
 #include "server/monitoring/zones.h"
 #include "server/ports/client_urls.h"
 #include "server/server.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

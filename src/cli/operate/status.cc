@@ -14,12 +14,12 @@
 #include "cli/framework/exit_code.h"
 #include "cli/kv/kv_usage.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
 #include "cli/output/screen.h"
 #include "cli/output/table.h"
 #include "conclave/v1/cluster.pb.h"
 #include "etcd/rpc.pb.h"
 #include "server/monitoring/zones.h"
+#include "text/plural.h"
 
 namespace conclave::cli {
 namespace {

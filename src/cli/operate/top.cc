@@ -9,8 +9,11 @@
 #include "cli/calls/cluster_queries.h"
 #include "cli/commands.h"
 #include "cli/namespace/report.h"
-#include "cli/output/plural.h"
 #include "cli/output/screen.h"
+#include "diagnosis/namespace_problems.h"
+#include "text/plural.h"
+#include "text/quoting.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {
@@ -45,10 +48,10 @@ std::string namespaces_table(Outcome<NamespaceSurvey> survey) {
   if (survey->namespaces.empty()) return "";
   const std::string title =
       fmt::format("Namespaces: {}{}", survey->namespaces.size(), survey->is_partial() ? kVisibleOnly : "");
-  const std::vector<v1::Finding> findings = namespace_findings(*survey);
+  const diagnosis::Problems problems = diagnosis::namespace_problems(survey->namespaces);
   std::string remarks;
-  for (const v1::Finding& finding : findings | std::views::take(kRowsMax)) {
-    remarks += fmt::format("{}: {}\n", finding.severity(), finding.text());
+  for (const diagnosis::Problem& problem : problems | std::views::take(kRowsMax)) {
+    remarks += fmt::format("{}: {}\n", problem.finding().severity(), problem.finding().text());
   }
   if (!survey->missing_servers.empty()) remarks += escape_controls(survey->describe_missing_load()) + '\n';
   sort_busiest_first(survey->namespaces);

@@ -9,8 +9,10 @@
 #include "base/bytes.h"
 #include "cli/framework/failure.h"
 #include "cli/output/json.h"
-#include "cli/output/plural.h"
 #include "cli/output/table.h"
+#include "text/plural.h"
+#include "text/quoting.h"
+#include "text/short_duration.h"
 
 namespace conclave::cli {
 namespace {
@@ -76,14 +78,6 @@ Field value_field(const std::string& name, std::string_view bytes, bool is_hidde
 Field only_in_json(Field field) {
   field.is_in_table = false;
   return field;
-}
-
-std::string format_short_duration(int64_t milliseconds) {
-  const int64_t seconds = milliseconds / 1000;
-  if (seconds < 60) return fmt::format("{}s", seconds);
-  if (seconds < 3600) return fmt::format("{}m{}s", seconds / 60, seconds % 60);
-  if (seconds < 86'400) return fmt::format("{}h{}m", seconds / 3600, seconds / 60 % 60);
-  return fmt::format("{}d{}h", seconds / 86'400, seconds / 3600 % 24);
 }
 
 std::string as_table(const Section& section) {

@@ -37,8 +37,6 @@ using Row = std::vector<Field>;
 // Returns a field for a value that access control may hide, which must not look like an empty one.
 [[nodiscard]] Field value_field(const std::string& name, std::string_view bytes, bool is_hidden);
 [[nodiscard]] Field only_in_json(Field field);
-// Formats a duration for a table, such as "8s", "3m20s" or "2d4h".
-[[nodiscard]] std::string format_short_duration(int64_t milliseconds);
 
 struct Section {
   std::string name;  // the key in JSON

@@ -13,7 +13,8 @@
 
 #include <fmt/format.h>
 
-#include "cli/output/plural.h"
+#include "text/plural.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include "cli/framework/failure.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 

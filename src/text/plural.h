@@ -7,11 +7,11 @@
 
 #include <fmt/format.h>
 
-namespace conclave::cli {
+namespace conclave {
 
 // Returns "1 key", "2 keys" and so on. The noun must form its plural with an s.
 [[nodiscard]] std::string format_count(std::integral auto count, std::string_view noun) {
   return fmt::format("{} {}{}", count, noun, count == 1 ? "" : "s");
 }
 
-}  // namespace conclave::cli
+}  // namespace conclave
