@@ -1,7 +1,7 @@
 // Buttons that change the cluster, the dialog that asks first, and the message that tells what happened.
 import { ApiError, settings } from './api.js';
 import { byId, h, patch } from './dom.js';
-import { refresh } from './poll.js';
+import { refreshAll } from './poll.js';
 import { commands, mark } from './widgets.js';
 
 const OUTCOME_SHOWN_MS = 10000;
@@ -9,7 +9,8 @@ let outcomeTimer = 0;
 
 /** @param {string} label @param {string} subject Tells equal buttons apart for screen readers. @param {() => unknown} onclick */
 export function actionButton(label, subject, onclick) {
-	const attributes = { 'aria-label': `${label.replace('…', '')}: ${subject}`, onclick };
+	// The key keeps a button that has the focus from becoming another one when its neighbour goes.
+	const attributes = { key: label, 'aria-label': `${label.replace('…', '')}: ${subject}`, onclick };
 	return settings.mode === 'full' && h('button', attributes, label);
 }
 
@@ -30,13 +31,13 @@ export function fieldsOf(form) {
 
 /** @param {unknown} error */
 export function messageOf(error) {
-	return error instanceof ApiError ? error.message : `The console has failed: ${error}`;
+	return error instanceof ApiError ? error.message : `Internal error in the console: ${error}`;
 }
 
 /** @param {unknown} error */
 function failureOf(error) {
 	const isUnanswered = error instanceof ApiError && !error.code;
-	return mark('critical', [messageOf(error), isUnanswered && ' The action may have taken effect all the same.']);
+	return mark('critical', [messageOf(error), isUnanswered && ' The action may still have taken effect.']);
 }
 
 /** @param {Content} outcome */
@@ -44,7 +45,7 @@ function announce(outcome) {
 	patch(byId('outcome'), h('p', outcome));
 	clearTimeout(outcomeTimer);
 	outcomeTimer = setTimeout(() => patch(byId('outcome'), null), OUTCOME_SHOWN_MS);
-	refresh();
+	refreshAll();
 }
 
 /** Runs an action that needs no confirmation. @param {() => Promise<string>} run */
@@ -72,8 +73,8 @@ export function ask(question) {
 			commands(question.command(fields)),
 			h('div', { role: 'alert' }, progress),
 			h('footer',
-				h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel'),
-				h(question.mustType ? 'button.danger' : 'button.primary', { disabled: !isTyped }, question.verb)),
+				h('button', { type: 'button', onclick: () => dialog.close() }, question.dismissal ?? 'Cancel'),
+				h(question.mustType || question.destroys ? 'button.danger' : 'button.primary', { disabled: !isTyped }, question.verb)),
 		]);
 	}
 

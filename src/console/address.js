@@ -1,4 +1,4 @@
-// Everything that selects a view is in the address, such as #/locks?prefix=orders/&name=orders/42, so it can be shared.
+// Everything that selects a view is in the address, such as #/locks?sort=-age&name=orders/42, so it can be shared.
 
 /** @returns {{page: string, query: Query}} */
 export function currentAddress() {
@@ -6,10 +6,10 @@ export function currentAddress() {
 	return { page, query: Object.fromEntries(new URLSearchParams(query)) };
 }
 
-/** @param {string} page @param {Query} [query] */
+/** The chosen namespace is passed on from page to page. @param {string} page @param {Query} [query] */
 export function addressOf(page, query = {}) {
 	const parameters = new URLSearchParams();
-	for (const [name, value] of Object.entries(query)) {
+	for (const [name, value] of Object.entries({ ns: currentAddress().query.ns, ...query })) {
 		if (value) parameters.set(name, value);
 	}
 	const text = parameters.toString().replaceAll('%2F', '/');
@@ -20,4 +20,10 @@ export function addressOf(page, query = {}) {
 export function addressWith(changes) {
 	const { page, query } = currentAddress();
 	return addressOf(page, { ...query, ...changes });
+}
+
+/** Returns the address of the current list with another detail, or with none. @param {string} [name] */
+export function addressOfEntry(name) {
+	const { page, query: { prefix, after, waited, text, sort, page: number } } = currentAddress();
+	return addressOf(page, { prefix, after, waited, text, sort, page: number, name });
 }

@@ -1,7 +1,10 @@
 // Calls to the JSON API of the server that served the page. The server omits zero values and sends 64-bit numbers as
 // strings. Ids and tokens stay strings here, because a JavaScript number would round them.
+import { account } from './account.js';
+import { remember } from './cache.js';
 import { capitalize } from './format.js';
 
+export const RARE_READ_MS = 10000;
 const READ_TIMEOUT_MS = 8000;
 const DENIAL_KEPT_MS = 60000;
 const PERMISSION_DENIED = 7;
@@ -10,13 +13,9 @@ const UNAUTHENTICATED = 16;
 // precondition, out of range and unimplemented.
 const REFUSAL_CODES = [3, 5, 7, 9, 11, 12];
 
-/** The token is kept only in this tab's memory, so there is no cookie that another page could use. */
-export const account = { user: '', token: '' };
 /** @type {Settings} */
 export const settings = {};
 
-/** The server logs each denied call, so a refresh does not repeat it. @type {Map<string, ApiError>} */
-const denials = new Map();
 let reads = new AbortController();
 
 export class ApiError extends Error {
@@ -39,7 +38,9 @@ async function send(path, options) {
 		response = await fetch(path, options);
 		text = await response.text();
 	} catch {
-		throw new ApiError('The server does not answer');
+		// A cancelled call says nothing about the server, so it must not be shown or kept as a failure.
+		if (options.signal?.reason?.name === 'AbortError') throw options.signal.reason;
+		throw new ApiError('The server is not responding');
 	}
 	const retryAfterMs = 1000 * Number(response.headers.get('Retry-After')) || 0;
 	let body;
@@ -47,7 +48,7 @@ async function send(path, options) {
 		body = JSON.parse(text);
 	} catch {
 		// A proxy in front of the server may answer with HTML.
-		throw new ApiError(`The answer has the HTTP status ${response.status} and is not JSON`, 0, retryAfterMs);
+		throw new ApiError(`Unexpected response with HTTP status ${response.status}`, 0, retryAfterMs);
 	}
 	if (!response.ok) throw new ApiError(body.message ?? `HTTP status ${response.status}`, body.code, retryAfterMs);
 	return body;
@@ -75,18 +76,30 @@ function readSignal() {
  * @param {Path} path @param {object} [request]
  * @returns {Promise<Answers[Path] | ApiError>}
  */
-export async function read(path, request = {}) {
-	const key = JSON.stringify([account.token, path, request]);
-	try {
-		return denials.get(key) ?? await call(path, request, readSignal());
-	} catch (error) {
-		if (!(error instanceof ApiError) || error.needsLogin || !REFUSAL_CODES.includes(error.code)) throw error;
-		if (error.code === PERMISSION_DENIED) {
-			denials.set(key, error);
-			setTimeout(() => denials.delete(key), DENIAL_KEPT_MS);
-		}
-		return error;
+export function read(path, request = {}) {
+	/** @param {unknown} error */
+	function returnRefusal(error) {
+		if (error instanceof ApiError && !error.needsLogin && REFUSAL_CODES.includes(error.code)) return error;
+		throw error;
 	}
+	// The server logs each denied call, so a refresh does not repeat it.
+	return remember([path, request], () => call(path, request, readSignal()).catch(returnRefusal),
+		(answer) => (answer instanceof ApiError && answer.code === PERMISSION_DENIED ? DENIAL_KEPT_MS : 0));
+}
+
+/** For a part that the page can do without. Overload and the need to log in still fail the refresh. @param {unknown} error */
+export function returnFailure(error) {
+	if (error instanceof ApiError && !error.needsLogin && !error.retryAfterMs) return error;
+	throw error;
+}
+
+/**
+ * Like read(), for an answer that is costly or changes slowly. A failure is returned, and kept like an answer.
+ * @template {keyof Answers} Path
+ * @param {Path} path @param {object} [request]
+ */
+export function readRarely(path, request = {}) {
+	return remember(['rarely', path, request], () => read(path, request).catch(returnFailure), () => RARE_READ_MS);
 }
 
 /** Drops a refusal, for details that a page can do without. @template T @param {T | ApiError} answer */

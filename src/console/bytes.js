@@ -1,5 +1,6 @@
 // Keys and values are bytes. They are kept as strings with one character per byte, which is what atob() returns.
 
+const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** @param {string} character */
@@ -23,10 +24,14 @@ export function escapeBytes(bytes) {
 	return (text ?? bytes).replace(hidden, (character) => `\\x${hexByte(character)}`);
 }
 
+/** @param {string} text */
+export function toBytes(text) {
+	return Array.from(encoder.encode(text), (byte) => String.fromCharCode(byte)).join('');
+}
+
 /** Undoes escapeBytes(). @param {string} text */
 export function unescapeBytes(text) {
-	const bytes = Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('');
-	return bytes.replace(/\\x([0-9a-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
+	return toBytes(text).replace(/\\x([0-9a-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 }
 
 /** Returns the start of a value, for a cell of a table. @param {string} [base64] */

@@ -1,6 +1,8 @@
 // Pages describe their elements with h(), and patch() makes the document match. Elements that stay are reused, so the
 // focus and the selection survive a refresh. Strings only ever become text nodes or attribute values.
 
+const SVG_TAGS = ['svg', 'path', 'rect', 'title'];
+
 export class Tag {
 	/** @param {string} selector @param {Attributes} attributes @param {Content} content */
 	constructor(selector, attributes, content) {
@@ -19,6 +21,12 @@ export class Tag {
 export function h(selector, first, ...rest) {
 	const isContent = !first || typeof first === 'string' || first instanceof Tag || Array.isArray(first);
 	return isContent ? new Tag(selector, {}, [first, rest]) : new Tag(selector, first, rest);
+}
+
+/** @param {Content} content @returns {string} */
+export function textOf(content) {
+	if (Array.isArray(content)) return content.map(textOf).join('');
+	return content instanceof Tag ? textOf(content.content) : content || '';
 }
 
 /** @param {string} id */
@@ -76,7 +84,7 @@ function identify(content) {
 function create(child) {
 	if (typeof child === 'string') return document.createTextNode(child);
 	const [name, ...classes] = child.selector.split('.');
-	const element = document.createElement(name);
+	const element = SVG_TAGS.includes(name) ? document.createElementNS('http://www.w3.org/2000/svg', name) : document.createElement(name);
 	element.classList.add(...classes);
 	return element;
 }
@@ -98,4 +106,8 @@ function update(element, tag) {
 	}
 	appliedAttributes.set(element, tag.attributes);
 	patch(element, tag.content);
+	// A choice can only be made once the options exist.
+	if (element instanceof HTMLSelectElement && 'value' in tag.attributes && element.value !== tag.attributes.value) {
+		element.value = String(tag.attributes.value);
+	}
 }

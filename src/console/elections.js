@@ -1,58 +1,69 @@
 // Elections: who leads each, and who would be next.
+import { mayChange } from './access.js';
 import { actionButton, ask, selectField, textField } from './actions.js';
 import { call, read } from './api.js';
-import { preview } from './bytes.js';
 import { h } from './dom.js';
-import { age, command, count, hex, plural, since } from './format.js';
+import { age, command, count, hex, plural, since, toNumber } from './format.js';
+import { listPanel } from './listing.js';
+import { readNames } from './lists.js';
+import { table } from './table.js';
 import {
-	answered, detailPanel, empty, entryTable, facts, filterField, listAndDetail, mark, muted, PAGE_SIZE, panel, quietZero,
-	remainder, sessionLink, subheading, table,
+	answered, detailPanel, empty, facts, listAndDetail, mark, muted, nameColumn, quietZero, remainder, sessionLink, subheading,
+	valuePreview,
 } from './widgets.js';
 
 /** @param {Query} query */
 export async function electionsPage({ prefix, after, name }) {
-	const [answer, described] = await Promise.all([
-		read('/v1/election/list', { prefix, after, count: PAGE_SIZE }),
+	const [elections, described] = await Promise.all([
+		readNames('elections', { prefix, after }),
 		name && read('/v1/election/describe', { name }),
 	]);
-	const list = panel('Current elections', filterField('Prefix'), answered(answer, ({ elections, more }) =>
-		entryTable('elections with a leader or a candidate', elections, more, [
-			['Leader', leaderOf],
-			['For', (election) => election.leader?.token && age(election), 'number'],
-			['Candidates', (election) => quietZero(election.waiting), 'number'],
-			['Token', ({ leader }) => leader?.token, 'number'],
-		])));
+	const list = listPanel('Current elections', elections, {
+		noun: 'election',
+		key: 'name',
+		prefix: 'prefix',
+		words: (election) => [election.name, election.leader_description],
+		totals: (rows) => [`${count(rows.filter(({ leader }) => !leader?.token).length)} without a leader`],
+		columns: [
+			nameColumn(),
+			['Leader', leaderOf, 'text', (election) => election.leader_description ?? ''],
+			['Age', (election) => election.leader?.token && age(election), 'number', (election) => toNumber(election.age_ms)],
+			['Candidates', (election) => quietZero(election.waiting), 'number', (election) => toNumber(election.waiting)],
+			['Token', ({ leader }) => !name && leader?.token, 'number', ({ leader }) => toNumber(leader?.token)],
+		],
+	});
 	const detail = name && described && detailPanel(name, answered(described, electionDetail));
 	return { command: command('elections', name), content: listAndDetail(list, detail) };
 }
 
 /** @param {Election} election */
-export function leaderOf({ leader, leader_description: description }) {
-	if (!leader?.token) return mark('warning', 'nobody');
+function leaderOf({ leader, leader_description: description }) {
+	if (!leader?.token) return mark('warning', 'none');
 	return description ? sessionLink(leader.lease, description) : `lease ${hex(leader.lease)}`;
 }
 
 /** @param {Election} election */
 function electionDetail(election) {
-	const { name, leader, candidates = [], waiting, claims_waiting: queued } = election;
+	const { name, leader, candidates = [], waiting, claims_waiting: queued, values_hidden: isHidden } = election;
 	if (!leader?.token && !candidates.length) {
-		return empty(mark('warning', 'Nobody leads, and there is no candidate.'), 'Check that its programs are running.');
+		return empty(mark('warning', 'No leader and no candidates.'), 'Check that its programs are running.');
 	}
 	return [
 		facts({
 			Leader: leaderOf(election),
-			For: leader?.token && since(election),
+			Age: leader?.token && since(election),
 			Token: leader?.token,
-			Value: leader?.value && h('code', preview(leader.value)),
+			Value: leader?.token && valuePreview(leader.value, isHidden),
 			Queued: queued && `${plural(queued, 'claim')} behind the leader`,
 		}),
-		h('div.buttons', leader?.token && candidates.length > 0 && actionButton('Hand over…', name, () => handOver(election))),
+		h('div.buttons', mayChange(name) && leader?.token && candidates.length > 0
+			&& actionButton('Hand over…', name, () => handOver(election))),
 		subheading(`Candidates (${count(waiting)})`),
 		table(candidates, 'session', [
-			['Client', ({ session, description }, index) => [muted(`${index + 1}. `), sessionLink(session, description)]],
-			['Value', ({ value }) => value && h('code', preview(value))],
+			['Client', ({ session, description }, index) => [muted(`${index + 1}. `), sessionLink(session, description)], 'wrap'],
+			['Value', ({ value }) => valuePreview(value, isHidden)],
 			['Priority', ({ priority }) => quietZero(priority), 'number'],
-		], empty('There is no other candidate.')),
+		], empty('No other candidates.')),
 		remainder(candidates.length, waiting),
 	];
 }
@@ -72,7 +83,7 @@ function handOver({ name, leader, leader_description: description, candidates = 
 		command: ({ to }) => command(`elections transfer --to ${hex(to)}`, name),
 		async run({ to, reason }, signal) {
 			const { held } = await call('/v1/election/hand_over', { name, token: leader?.token, to, reason }, signal);
-			return held ? `${names.get(to)} now leads ${name}.` : `Nothing was changed: that term of ${name} had already ended.`;
+			return held ? `${names.get(to)} now leads ${name}.` : `Nothing changed: that term of ${name} had already ended.`;
 		},
 	});
 }

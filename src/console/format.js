@@ -1,6 +1,7 @@
 // Turns the API's numbers, times and ids into text.
 
 const numbers = new Intl.NumberFormat('en-US');
+const fractions = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 });
 
 /** @param {Amount} amount */
 export function toNumber(amount) {
@@ -10,6 +11,16 @@ export function toNumber(amount) {
 /** @param {Amount} amount */
 export function count(amount) {
 	return numbers.format(toNumber(amount));
+}
+
+/** Formats a rate or a mean. @param {Amount} amount */
+export function rounded(amount) {
+	return toNumber(amount) < 10 ? fractions.format(toNumber(amount)) : count(Math.round(toNumber(amount)));
+}
+
+/** @template Row @param {Row[]} rows @param {(row: Row) => Amount} amountOf */
+export function sum(rows, amountOf) {
+	return rows.reduce((total, row) => total + toNumber(amountOf(row)), 0);
 }
 
 /** @param {Amount} amount @param {string} noun */
@@ -29,6 +40,13 @@ export function duration(ms) {
 	if (seconds < 2 * 3600) return `${Math.floor(seconds / 60)} min`;
 	if (seconds < 2 * 86400) return `${Math.floor(seconds / 3600)} h`;
 	return `${count(Math.floor(seconds / 86400))} days`;
+}
+
+/** Formats a setting, which must not be rounded. @param {Amount} ms */
+export function exactDuration(ms) {
+	const units = /** @type {const} */ ([[3600000, 'h'], [60000, 'min'], [1000, 's']]);
+	const [length, unit] = units.find(([candidate]) => toNumber(ms) % candidate === 0) ?? [1, 'ms'];
+	return `${count(toNumber(ms) / length)} ${unit}`;
 }
 
 /** A server counts ages only from its own start, so some are lower bounds. @param {Aged} aged */

@@ -1,12 +1,11 @@
 // Groups: their members, and who has joined or left while the page was open.
-import { read, unlessRefused } from './api.js';
+import { ApiError } from './api.js';
 import { preview } from './bytes.js';
-import { h } from './dom.js';
-import { age, command, count, hex, time } from './format.js';
-import {
-	answered, detailPanel, empty, entryTable, facts, filterField, listAndDetail, mark, muted, PAGE_SIZE, pager, panel,
-	sessionLink, subheading, table,
-} from './widgets.js';
+import { age, command, count, hex, plural, sum, time, toNumber } from './format.js';
+import { listPanel, listSection } from './listing.js';
+import { readList, readNames } from './lists.js';
+import { table } from './table.js';
+import { detailPanel, empty, facts, listAndDetail, mark, muted, nameColumn, sessionLink, subheading, valuePreview } from './widgets.js';
 
 const CHANGES_MAX = 20;
 
@@ -15,21 +14,25 @@ let previousMembers;
 /** @type {{time: string, what: string, name: string}[]} */
 let changes = [];
 
-/** @param {Query} query @param {boolean} isFirstLoad */
-export async function groupsPage({ prefix, after, name, from }, isFirstLoad) {
-	const [answer, view] = await Promise.all([
-		read('/v1/group/list', { prefix, after, count: PAGE_SIZE }),
-		name ? read('/v1/group/view', { group: name, after: from, ages: true }) : undefined,
+/** @type {Page} */
+export async function groupsPage({ prefix, after, name, member, members_after: membersAfter }, before) {
+	const [groups, members] = await Promise.all([
+		readNames('groups', { prefix, after }),
+		name ? readList('members', { group: name, ages: true }, { prefix: member, after: membersAfter }) : undefined,
 	]);
-	const members = unlessRefused(view);
-	const isWhole = members && !members.more && !from;
-	if (isFirstLoad || !isWhole) [previousMembers, changes] = [undefined, []];
-	if (isWhole) recordChanges(members.members ?? []);
+	const isWhole = members && !(members instanceof ApiError) && !members.next && !member && !membersAfter;
+	if (before?.page !== 'groups' || before.query.name !== name || !isWhole) [previousMembers, changes] = [undefined, []];
+	if (isWhole) recordChanges(members.rows);
 
-	const list = panel('All groups', filterField('Prefix'), answered(answer, ({ groups, more }) =>
-		entryTable('groups', groups, more, [['Members', (group) => count(group.members), 'number']])));
-	const detail = name && view && detailPanel(name, answered(view, groupDetail), isWhole && changeTable());
-	return { command: command('groups', name), content: listAndDetail(list, detail) };
+	const list = listPanel('All groups', groups, {
+		noun: 'group',
+		key: 'name',
+		prefix: 'prefix',
+		totals: (rows) => [plural(sum(rows, (group) => group.members), 'member')],
+		columns: [nameColumn(), ['Members', (group) => count(group.members), 'number', (group) => toNumber(group.members)]],
+	});
+	const detail = name && members && detailPanel(name, groupDetail(members), isWhole && changeTable());
+	return { command: command('groups', name), content: listAndDetail(list, detail, 'wide-detail') };
 }
 
 /** The console opens no streams, so it finds changes by comparing each view with the one before. @param {Member[]} members */
@@ -44,17 +47,25 @@ function recordChanges(members) {
 	previousMembers = members;
 }
 
-/** @param {GroupView} view */
-function groupDetail({ number, members = [], more }) {
+/** @param {List<Member> | ApiError} members */
+function groupDetail(members) {
+	/** @type {GroupView | undefined} */
+	const view = members instanceof ApiError ? undefined : members.lastPage;
 	return [
-		facts({ Members: `${count(members.length)}${more ? '+' : ''}`, Revision: number }),
-		table(members, 'name', [
-			['Member', (member) => h('strong', member.name)],
-			['Value', ({ value }) => value && h('code', preview(value))],
-			['Session or lease', ({ session }) => sessionLink(session, hex(session))],
-			['For', age, 'number'],
-		], empty('This group has no members.')),
-		pager(more && members.at(-1)?.name, 'from'),
+		view && facts({ Revision: view.number }),
+		listSection('Members', members, {
+			id: 'members',
+			noun: 'member',
+			key: 'name',
+			prefix: 'member',
+			words: ({ name, value }) => [name, preview(value)],
+			columns: [
+				['Member', 'name', 'name'],
+				['Value', ({ value }) => valuePreview(value, view?.values_hidden), 'text', ({ value }) => preview(value)],
+				['Session or lease', ({ session }) => sessionLink(session, hex(session)), 'short', ({ session }) => hex(session)],
+				['Age', age, 'number', (member) => toNumber(member.age_ms)],
+			],
+		}),
 	];
 }
 
@@ -65,6 +76,6 @@ function changeTable() {
 			['Time', (change) => muted(change.time), 'short'],
 			['Change', ({ what }) => mark(what === 'left' ? 'warning' : 'good', what), 'short'],
 			['Member', 'name'],
-		], empty('Nobody has joined or left.')),
+		], empty('No changes.')),
 	];
 }

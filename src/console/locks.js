@@ -1,32 +1,56 @@
 // Locks: who holds each, since when, and who waits.
+import { mayChange } from './access.js';
 import { actionButton, ask, textField } from './actions.js';
-import { call, read, unlessRefused } from './api.js';
+import { call, RARE_READ_MS, read, unlessRefused } from './api.js';
 import { h } from './dom.js';
-import { age, command, count, duration, hex, since, toNumber } from './format.js';
+import { age, command, count, duration, hex, plural, since, sum, toNumber } from './format.js';
+import { listPanel } from './listing.js';
+import { readNames } from './lists.js';
+import { table } from './table.js';
 import {
-	answered, choices, commands, detailPanel, empty, entryTable, facts, filterField, listAndDetail, mark, muted,
-	PAGE_SIZE, panel, quietZero, remainder, sessionLink, subheading, table,
+	answered, choices, commands, detailPanel, empty, facts, listAndDetail, mark, muted, nameColumn, quietZero, remainder,
+	sessionLink, subheading,
 } from './widgets.js';
 
 const SHARED = 4294967295;
 
 /** @type {Column<LockState>[]} */
 export const lockColumns = [
-	['Held by', holderOf],
-	['For', ({ owner }) => owner && age(owner), 'number'],
-	['Waiting', (lock) => quietZero(lock.waiting), 'number'],
+	['Holder', holderOf, 'text', holderName],
+	['Age', ({ owner }) => owner && age(owner), 'number', ({ owner }) => toNumber(owner?.age_ms)],
+	['Waiters', (lock) => quietZero(lock.waiting), 'number', (lock) => toNumber(lock.waiting)],
 ];
+
+/** The server looks at every lock for this, however few it returns. @param {ListOptions} [options] */
+export function readContendedLocks(options) {
+	return readNames('locks', { ...options, keptMsMin: RARE_READ_MS }, { only_waited_for: true });
+}
 
 /** @param {Query} query */
 export async function locksPage({ prefix, after, name, waited }) {
-	const [answer, detail] = await Promise.all([
-		read('/v1/lock/list', { prefix, after, count: PAGE_SIZE, only_waited_for: Boolean(waited) }),
+	const [locks, detail] = await Promise.all([
+		waited ? readContendedLocks({ prefix, after }) : readNames('locks', { prefix, after }),
 		name && lockDetail(name),
 	]);
-	const tools = [filterField('Prefix'), choices('waited', { All: '', 'With waiters': 'yes' }, { after: '' })];
-	const list = panel('Held locks', tools, answered(answer, ({ locks, more }) =>
-		entryTable('locks', locks, more, [...lockColumns, ['Token', ({ owner }) => owner?.token, 'number']])));
+	const list = listPanel('Held locks', locks, {
+		noun: 'lock',
+		key: 'name',
+		prefix: 'prefix',
+		words: (lock) => [lock.name, holderName(lock), lock.owner?.note],
+		totals: (rows) => [plural(sum(rows, (lock) => lock.waiting), 'waiter')],
+		tools: choices('waited', { All: '', 'With waiters': 'yes' }, { after: '', page: '' }),
+		columns: [
+			nameColumn(),
+			...lockColumns,
+			['Token', ({ owner }) => !name && owner?.token, 'number', ({ owner }) => toNumber(owner?.token)],
+		],
+	});
 	return { command: command('locks', name), content: listAndDetail(list, detail) };
+}
+
+/** @param {LockState} lock */
+function holderName({ owner }) {
+	return owner ? clientName(owner) : '';
 }
 
 /** @param {LockClaim} claim */
@@ -36,14 +60,14 @@ function clientName(claim) {
 
 /** @param {LockClaim} claim */
 function client(claim) {
-	if (claim.is_delayed) return mark('warning', 'nobody, in its lock delay');
+	if (claim.is_delayed) return mark('warning', 'none (lock delay)');
 	return claim.is_session ? sessionLink(claim.lease, claim.description) : clientName(claim);
 }
 
 /** @param {LockState} lock */
-export function holderOf({ owner, holding }) {
+function holderOf({ owner, holding }) {
 	const others = toNumber(holding) - 1;
-	return owner ? [client(owner), others > 0 && muted(` and ${count(others)}${others === 99 ? '+' : ''} more`)] : muted('nobody');
+	return owner ? [client(owner), others > 0 && muted(` and ${count(others)}${others === 99 ? '+' : ''} more`)] : muted('none');
 }
 
 /** Says how long the claim lasts if nobody renews it. @param {LockClaim} claim */
@@ -60,18 +84,18 @@ async function lockDetail(name) {
 	const owner = unlessRefused(answer)?.owner;
 	const expiry = owner && await timeLeft(owner);
 	return detailPanel(name, answered(answer, ({ holders = [], holding, waiters = [], waiting }) => {
-		if (!owner) return empty('This lock is free.', 'Nobody holds it, and nobody is waiting for it.');
+		if (!owner) return empty('This lock is free.');
 		return [
 			holders.map((claim, index) => holder(name, claim, index === 0 && expiry)),
 			remainder(holders.length, holding),
-			subheading(`Waiting (${count(waiting)})`),
+			subheading(`Waiters (${count(waiting)})`),
 			table(waiters, 'token', [
-				['Client', (claim, index) => [muted(`${index + 1}. `), client(claim)]],
-				['Note', 'note'],
-				['For', age, 'number'],
-			], empty('Nobody is waiting.')),
+				['Client', (claim, index) => [muted(`${index + 1}. `), client(claim)], 'wrap'],
+				['Note', 'note', 'wrap'],
+				['Waiting', age, 'number'],
+			], empty('No waiters.')),
 			remainder(waiters.length, waiting),
-			commands(owner.is_session && command('locks ask', name), command('locks break', name)),
+			mayChange(name) && commands(owner.is_session && command('locks ask', name), command('locks break', name)),
 		];
 	}));
 }
@@ -81,15 +105,15 @@ function holder(name, claim, expiry) {
 	const { token, at_once: limit, lock_delay_ms: delayMs = 0 } = claim;
 	return h('div.holder', { key: token },
 		facts({
-			'Held by': client(claim),
-			For: since(claim),
+			Holder: client(claim),
+			Age: since(claim),
 			Note: claim.note,
 			Token: token,
 			Shared: limit ? `by ${limit === SHARED ? 'any number of' : `up to ${limit}`} holders` : null,
 			Expires: expiry,
 			'Lock delay': delayMs > 0 && duration(delayMs),
 		}),
-		h('div.buttons',
+		mayChange(name) && h('div.buttons',
 			claim.is_session && !claim.is_delayed && actionButton('Ask to release…', `token ${token}`, () => askToRelease(name, claim)),
 			actionButton('Force release…', `token ${token}`, () => forceRelease(name, claim))));
 }
@@ -106,7 +130,7 @@ function askToRelease(name, claim) {
 		command: () => command(`locks ask --token ${claim.token}`, name),
 		async run({ note }, signal) {
 			await call('/v1/lock/request_release', { name, token: claim.token, note }, signal);
-			return `The holder was asked to release ${name}.`;
+			return `Asked the holder to release ${name}.`;
 		},
 	});
 }
@@ -127,7 +151,7 @@ function forceRelease(name, claim) {
 		command: ({ now }) => command(`locks break --token ${claim.token}${now ? ' --now' : ''}`, name),
 		async run({ reason, now }, signal) {
 			const { held } = await call('/v1/lock/force_release', { name, token: claim.token, reason, now: Boolean(now) }, signal);
-			return held ? `${name} was released.` : `Nothing was changed: token ${claim.token} no longer holds ${name}.`;
+			return held ? `Released ${name}.` : `Nothing changed: token ${claim.token} no longer holds ${name}.`;
 		},
 	});
 }

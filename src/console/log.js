@@ -2,7 +2,8 @@
 import { ApiError, read, settings } from './api.js';
 import { h } from './dom.js';
 import { time, toNumber } from './format.js';
-import { answered, choices, empty, filterField, mark, muted, panel, table } from './widgets.js';
+import { listPanel } from './listing.js';
+import { choices, mark, muted } from './widgets.js';
 
 const LINES_MAX = 1000;
 const SEVERITIES = /** @type {const} */ ({ info: 'note', warning: 'warning', error: 'critical' });
@@ -36,20 +37,21 @@ export function fieldsOfLine({ fields = [] }, only) {
 }
 
 /** @param {Query} query */
-export async function logPage({ text = '', level }) {
+export async function logPage({ level }) {
 	const answer = await readLog();
-	/** @param {LogLine} line */
-	function matches(line) {
-		const words = [line.event, line.text, ...(line.fields ?? []).map(({ name, value = '' }) => `${name}=${value}`)];
-		return (!level || line.level !== 'info') && words.join(' ').toLowerCase().includes(text.toLowerCase());
-	}
-	const tools = [filterField('Contains', 'text'), choices('level', { All: '', Warnings: 'warning' })];
-	const content = panel(`Newest lines of ${settings.server}`, tools, answered(answer, (all) =>
-		table(all.filter(matches).reverse(), 'number', [
-			['Time', (line) => muted(time(line.time_ms)), 'short'],
-			['Level', (line) => mark(SEVERITIES[line.level], line.level), 'short'],
-			['Event', (line) => h('code', line.event), 'short'],
-			['Message', (line) => [line.text, fieldsOfLine(line)]],
-		], empty('No line matches.', 'Each server keeps only its own newest 1,000 lines.'))));
+	const list = answer instanceof ApiError ? answer : { rows: answer.filter((line) => !level || line.level !== 'info') };
+	const content = listPanel(`Recent log of ${settings.server}`, list, {
+		noun: 'line',
+		key: 'number',
+		sort: '-time',
+		words: (line) => [line.event, line.text, ...(line.fields ?? []).map(({ name, value = '' }) => `${name}=${value}`)],
+		tools: choices('level', { All: '', Warnings: 'warning' }, { page: '' }),
+		columns: [
+			['Time', (line) => muted(time(line.time_ms)), 'short', (line) => toNumber(line.number)],
+			['Level', (line) => mark(SEVERITIES[line.level], line.level), 'short', (line) => -Object.keys(SEVERITIES).indexOf(line.level)],
+			['Event', (line) => h('code', line.event), 'short', (line) => line.event],
+			['Message', (line) => [line.text, fieldsOfLine(line)], 'wrap'],
+		],
+	});
 	return { content };
 }

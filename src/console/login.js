@@ -1,13 +1,16 @@
 // The form that is shown instead of a page while the server does not know who is calling.
+import { account, forgetAccount, updateAccount } from './account.js';
 import { fieldsOf, messageOf } from './actions.js';
-import { account, call } from './api.js';
+import { ApiError, call } from './api.js';
 import { byId, h, patch } from './dom.js';
 import { mark } from './widgets.js';
 
+const UNAVAILABLE = 14;
+
 /** @param {() => void} onLoggedIn */
 export function showLogin(onLoggedIn) {
-	const hint = account.user ? 'Your login has ended. Log in again.' : 'Access control is enabled on this cluster.';
-	Object.assign(account, { user: '', token: '' });
+	const hint = account.user ? 'Your login has expired. Log in again.' : 'Access control is enabled on this cluster.';
+	forgetAccount();
 
 	/** @param {Event} event */
 	async function onsubmit(event) {
@@ -15,10 +18,11 @@ export function showLogin(onLoggedIn) {
 		const { name, password } = fieldsOf(/** @type {HTMLFormElement} */ (event.target));
 		try {
 			const { token } = await call('/v3/auth/authenticate', { name, password });
-			Object.assign(account, { user: name, token });
+			updateAccount({ user: name, token });
 			onLoggedIn();
 		} catch (error) {
-			patch(byId('login-failure'), mark('critical', messageOf(error)));
+			const needsQuorum = error instanceof ApiError && error.code === UNAVAILABLE;
+			patch(byId('login-failure'), mark('critical', [messageOf(error), needsQuorum && ' Logging in needs a quorum.']));
 		}
 	}
 

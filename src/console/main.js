@@ -1,7 +1,10 @@
 // The frame around the pages: navigation, the keyboard, and whether the data is live.
+import { access, isRoot, loadAccess, readableRanges } from './access.js';
+import { account, forgetAccount } from './account.js';
 import { messageOf } from './actions.js';
 import { addressOf, currentAddress } from './address.js';
-import { account, ApiError, loadSettings, settings } from './api.js';
+import { ApiError, loadSettings, settings } from './api.js';
+import { forgetAnswers } from './cache.js';
 import { byId, h, patch } from './dom.js';
 import { electionsPage } from './elections.js';
 import { capitalize, duration, time } from './format.js';
@@ -10,10 +13,12 @@ import { keysPage } from './keys.js';
 import { locksPage } from './locks.js';
 import { logPage } from './log.js';
 import { showLogin } from './login.js';
+import { namespacesPage } from './namespaces.js';
 import { overviewPage } from './overview.js';
-import { refresh, startPolling, stopPolling } from './poll.js';
+import { refresh, refreshAll, startPolling, stopPolling } from './poll.js';
 import { poolsPage } from './pools.js';
 import { queuesPage } from './queues.js';
+import { hasNamespaces, scopeName, scopeNamespace, scopeSelector } from './scope.js';
 import { searchPage } from './search.js';
 import { sessionsPage } from './sessions.js';
 import { startTheme } from './theme.js';
@@ -29,12 +34,13 @@ const PAGES = {
 	queues: queuesPage,
 	sessions: sessionsPage,
 	keys: keysPage,
+	namespaces: namespacesPage,
 	log: logPage,
 	search: searchPage,
 };
 
 const searchField = /** @type {HTMLInputElement} */ (byId('search-text'));
-/** The last view that was loaded. @type {{hash: string, page: string, name?: string, view: View, at: Date} | undefined} */
+/** The last view that was loaded. @type {Address & {hash: string, view: View, at: Date} | undefined} */
 let shown;
 
 function currentPage() {
@@ -42,12 +48,26 @@ function currentPage() {
 	return Object.hasOwn(PAGES, page) ? page : 'overview';
 }
 
-function showHeader() {
-	patch(byId('pages'), Object.keys(PAGES).map((page) =>
-		page !== 'search' && h('a', { href: addressOf(page), 'aria-current': page === currentPage() && 'page' }, capitalize(page))));
-	// Reloading forgets the token, and everything that was read with it.
-	const logOut = h('button', { onclick: () => location.reload() }, 'Log out');
-	patch(byId('account'), account.user && [muted(account.user), logOut]);
+/** @param {string} page */
+function mayOpen(page) {
+	if (page === 'log') return isRoot();
+	return page !== 'keys' || readableRanges('').length > 0;
+}
+
+/** Reloading also forgets everything that was read with the token. */
+function logOut() {
+	stopPolling();
+	forgetAccount();
+	location.reload();
+}
+
+/** Until the user is known, it is not known which pages to offer. */
+function showHeader(isUserKnown = true) {
+	const pages = Object.keys(PAGES).filter((page) => page !== 'search' && mayOpen(page) && (page !== 'namespaces' || hasNamespaces()));
+	patch(byId('pages'), isUserKnown && pages.map((page) =>
+		h('a', { key: page, href: addressOf(page), 'aria-current': page === currentPage() && 'page' }, capitalize(page))));
+	patch(byId('scope'), isUserKnown && scopeSelector());
+	patch(byId('account'), account.user && [muted(account.user), h('button', { onclick: logOut }, 'Log out')]);
 }
 
 /** @param {View} view @param {Content} freshness */
@@ -60,7 +80,7 @@ function showPage(view, freshness) {
 			commands(view.command),
 			h('p.source',
 				settings.mode === 'read-only' && h('span.badge', 'read-only'),
-				settings.server && muted(`asked ${settings.server}`),
+				settings.server && muted(`server ${settings.server}`),
 				freshness)),
 		h('div.content', { key: title }, view.content),
 	]);
@@ -71,27 +91,40 @@ function timeTag(at) {
 	return h('time', { datetime: at.toISOString() }, time(at.getTime()));
 }
 
+/** @param {Query} query @returns {Promise<View> | View} */
+function loadView(query) {
+	/** @param {string} text */
+	const notice = (text) => ({ content: h('div.panel', empty(text)) });
+	const isUnknownNamespace = scopeName() && !scopeNamespace();
+	if (mayOpen(currentPage()) && !isUnknownNamespace) return PAGES[currentPage()](query, shown);
+	if (access.failure) throw access.failure;
+	return notice(isUnknownNamespace ? `Namespace ${scopeName()} not found.` : 'Your roles do not allow this page.');
+}
+
 async function load() {
 	if (!settings.mode) await loadSettings();
+	if (!settings.login) forgetAccount();
 	// Over TLS a client certificate may name the user, so there the server decides whether a login is needed.
 	if (settings.login && !account.token && location.protocol === 'http:') return askForLogin;
 	const { hash } = location;
 	const { page, query } = currentAddress();
-	const view = await PAGES[currentPage()](query, shown?.hash !== hash);
+	if (shown?.hash !== hash || access.failure) await loadAccess();
+	const view = await loadView(query);
 	return () => {
 		if (hash !== location.hash) return;
 		const before = shown;
 		const hadFocus = byId('page').contains(document.activeElement);
-		const selectedLink = /** @type {HTMLElement | null} */ (document.querySelector('td > a[aria-current]'));
-		shown = { hash, page, name: query.name, view, at: new Date() };
+		const selectedLink = /** @type {HTMLElement | null} */ (document.querySelector('td:first-child a[aria-current]'));
+		shown = { hash, page, query, view, at: new Date() };
 		patch(byId('failure'), null);
+		showHeader();
 		showPage(view, mark('good', ['live ', timeTag(shown.at)]));
 
 		// The focus follows the user into a detail and back, and is never left on an element that has gone.
 		const detail = document.getElementById('detail-title');
 		const isOtherPage = before && before.page !== page;
 		if (isOtherPage) scrollTo(0, 0);
-		if (before && (isOtherPage || before.name !== query.name) && document.activeElement !== searchField) {
+		if (before && (isOtherPage || before.query.name !== query.name) && document.activeElement !== searchField) {
 			(detail ?? (selectedLink?.isConnected ? selectedLink : byId('title'))).focus();
 		} else if (hadFocus && document.activeElement === document.body) {
 			(detail ?? byId('title')).focus({ preventScroll: true });
@@ -105,9 +138,11 @@ function showFailure(error, pauseMs) {
 	const old = shown?.hash === location.hash ? shown : undefined;
 	patch(byId('failure'), h('div.banner.critical',
 		h('p', mark('critical', h('strong', messageOf(error))), ' ',
-			old && `This is what it said at ${time(old.at.getTime())}. `, `The next try is in ${duration(pauseMs)}.`),
-		h('button', { onclick: refresh }, 'Try now')));
-	const hint = ['The ', link('#/', 'overview'), ' and the log need no quorum. If this server is down, open the console of another.'];
+			old && `Showing data from ${time(old.at.getTime())}. `, `Retrying in ${duration(pauseMs)}.`),
+		h('button', { onclick: refreshAll }, 'Retry now')));
+	showHeader();
+	const hint = ['The ', link(addressOf('overview'), 'overview'), ' works without a quorum. ',
+		'If this server is down, open the console of another.'];
 	showPage(old?.view ?? { content: h('div.panel', empty('This page could not be loaded.', hint)) },
 		mark('warning', old ? ['not live since ', timeTag(old.at)] : 'not live'));
 }
@@ -117,22 +152,24 @@ function askForLogin() {
 	shown = undefined;
 	patch(byId('failure'), null);
 	showLogin(start);
-	showHeader();
+	showHeader(false);
 }
 
 function start() {
 	settings.mode = undefined;
-	showHeader();
+	access.namespaces = [];
+	forgetAnswers();
 	startPolling(load, showFailure);
 }
 
 addEventListener('hashchange', () => {
-	showHeader();
+	if (shown) showHeader();
 	refresh();
 });
 
 addEventListener('keydown', (event) => {
-	const isBusy = event.target instanceof HTMLInputElement || document.querySelector('dialog[open]');
+	const isBusy = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement
+		|| document.querySelector('dialog[open]');
 	if (isBusy || event.ctrlKey || event.metaKey || event.altKey) return;
 	if (event.key === '/') {
 		event.preventDefault();

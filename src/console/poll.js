@@ -1,7 +1,8 @@
 // Decides when the page is refreshed. The pause starts with the answer, so a slow server is asked less often.
 import { ApiError, cancelReads } from './api.js';
+import { forgetAnswers } from './cache.js';
 
-const PAUSE_MS = 2000;
+export const PAUSE_MS = 2000;
 const PAUSE_MAX_MS = 30000;
 
 /** @type {{load: () => Promise<() => void>, fail: (error: unknown, pauseMs: number) => void} | undefined} */
@@ -49,6 +50,12 @@ export async function refresh() {
 		}
 	}
 	if (thisRound === round) timer = setTimeout(refresh, pauseMs);
+}
+
+/** Also reads what would otherwise be kept a little longer. */
+export function refreshAll() {
+	forgetAnswers();
+	refresh();
 }
 
 document.addEventListener('visibilitychange', refresh);

@@ -1,43 +1,54 @@
 // Pools: which worker owns each item, and why an item has no owner.
+import { mayChange } from './access.js';
 import { actionButton, ask, selectField } from './actions.js';
-import { ApiError, call, read } from './api.js';
+import { ApiError, call, read, unlessRefused } from './api.js';
 import { h } from './dom.js';
-import { age, command, count, duration, plural, toNumber } from './format.js';
-import { cellsOf, ITEM_CELLS_MAX, itemsPerCell, legend } from './shard_map.js';
+import { age, command, count, duration, plural, sum, toNumber } from './format.js';
+import { listPanel, listSection } from './listing.js';
+import { readList, readNames } from './lists.js';
+import { cellsOf, itemsPerCell, legend } from './shard_map.js';
+import { table } from './table.js';
 import {
-	answered, detailPanel, empty, entryTable, figures, filterField, listAndDetail, mark, muted, PAGE_SIZE, pager, panel,
-	quietZero, remainder, sessionLink, subheading, table, warnUnlessZero,
+	answered, badges, detailPanel, figures, listAndDetail, mark, muted, nameColumn, quietZero, remainder, sessionLink, subheading,
+	warnUnlessZero,
 } from './widgets.js';
 
 const UNSETTLED_ROWS_MAX = 10;
 
 /** @type {Record<string, string>} */
 const WHY_UNSERVED = {
-	NO_WORKERS: 'nobody serves the pool',
-	NO_ROOM: 'no worker has room',
+	NO_WORKERS: 'the pool has no workers',
+	NO_ROOM: 'all workers are at capacity',
 	BEING_PLACED: 'an owner is being assigned',
-	DELAYED: 'the pool’s delay is running',
+	DELAYED: 'waiting for the pool’s delay',
 	KEPT: 'reserved for its previous worker',
-	HELD_BACK: 'three workers in a row died with it',
-	NOT_SERVABLE: 'an invalid name, or too many items',
+	HELD_BACK: 'held back after three workers in a row died with it',
+	NOT_SERVABLE: 'invalid name, or too many items',
 	BEING_LOOKED_AT: 'this server is still loading the pool',
 };
 
 /** @type {Column<Pool>[]} */
-export const poolColumns = [['State', poolState], ['Items', (pool) => count(pool.items), 'number']];
+export const poolColumns = [
+	['State', poolState, 'text', (pool) => -unowned(pool)],
+	['Items', (pool) => count(pool.items), 'number', (pool) => toNumber(pool.items)],
+];
 
 /** @param {Query} query */
 export async function poolsPage(query) {
 	const { name, after } = query;
-	const [answer, detail] = await Promise.all([read('/v1/pool/list', { after, count: PAGE_SIZE }), name && poolDetail(name, query)]);
-	const list = panel('All pools', null, answered(answer, ({ pools, more }) =>
-		entryTable('pools', pools, more, name ? poolColumns.slice(1) : poolColumns)));
+	const [pools, detail] = await Promise.all([readNames('pools', { after }), name && poolDetail(name, query)]);
+	const list = listPanel('All pools', pools, {
+		noun: 'pool',
+		key: 'name',
+		totals: (rows) => [plural(sum(rows, (pool) => pool.items), 'item'), `${count(sum(rows, unowned))} unassigned`],
+		columns: [nameColumn(), ...(name ? poolColumns.slice(1) : poolColumns)],
+	});
 	return { command: command('pools', name), content: listAndDetail(list, detail, 'wide-detail') };
 }
 
 /** @param {Pool} pool */
-function unowned({ unserved = [] }) {
-	return unserved.reduce((sum, { items }) => sum + toNumber(items), 0);
+export function unowned({ unserved = [] }) {
+	return sum(unserved, ({ items }) => items);
 }
 
 /** @param {Pool} pool */
@@ -45,29 +56,7 @@ function poolState(pool) {
 	if (pool.settings?.ends) return mark('note', 'being deleted');
 	if (!pool.items) return mark('note', 'no items');
 	const moving = pool.asked_back && `, ${count(pool.asked_back)} moving`;
-	return unowned(pool) ? mark('warning', [`${count(unowned(pool))} without an owner`, moving]) : mark('good', ['all served', moving]);
-}
-
-/** Reads every item of a pool that is small enough to have a cell for each. @param {string} pool */
-async function readAllItems(pool) {
-	/** @type {Item[]} */
-	const items = [];
-	while (items.length < ITEM_CELLS_MAX) {
-		const page = await read('/v1/pool/items', { pool, after: items.at(-1)?.item });
-		if (page instanceof ApiError) return undefined;
-		items.push(...(page.items ?? []));
-		if (!page.more) break;
-	}
-	return items;
-}
-
-/** The call takes no prefix, so this starts just before the prefix and cuts off the rest. @param {string} pool @param {Query} query */
-async function readItemPage(pool, { item: prefix = '', from }) {
-	const start = prefix.replace(/.$/su, (last) => `${String.fromCodePoint((last.codePointAt(0) || 1) - 1)}\u{10ffff}`);
-	const page = await read('/v1/pool/items', { pool, after: from ?? start, count: PAGE_SIZE });
-	if (page instanceof ApiError) return page;
-	const items = (page.items ?? []).filter(({ item }) => item.startsWith(prefix));
-	return { items, more: page.more && items.at(-1) === page.items?.at(-1) };
+	return unowned(pool) ? mark('warning', [`${count(unowned(pool))} unassigned`, moving]) : mark('good', ['all assigned', moving]);
 }
 
 /** @param {string} name @param {Query} query */
@@ -75,47 +64,57 @@ async function poolDetail(name, query) {
 	const pool = await read('/v1/pool/describe', { name });
 	if (pool instanceof ApiError) return detailPanel(name, answered(pool, () => null));
 	const unsettledCount = unowned(pool) + toNumber(pool.asked_back);
-	const [all, unsettled, page] = await Promise.all([
-		itemsPerCell(pool) === 1 ? readAllItems(name) : undefined,
+	const [items, unsettled] = await Promise.all([
+		readList('items', { pool: name }, { prefix: query.item, after: query.items_after }),
 		unsettledCount > 0 && read('/v1/pool/items', { pool: name, unsettled: true, count: UNSETTLED_ROWS_MAX }),
-		readItemPage(name, query),
 	]);
+	const isNarrowed = query.item || query.items_after;
+	const all = itemsPerCell(pool) > 1 ? undefined : unlessRefused(isNarrowed ? await readList('items', { pool: name }) : items)?.rows;
 	return detailPanel(name,
 		figures({
 			Items: count(pool.items),
 			Workers: count(pool.workers?.length),
 			Moving: quietZero(pool.asked_back),
-			'Without an owner': warnUnlessZero(unowned(pool)),
+			Unassigned: warnUnlessZero(unowned(pool)),
 		}),
-		subheading('Shard map', legend(pool)),
-		workerTable(pool, all),
-		unsettled && answered(unsettled, ({ items = [] }) => [
-			subheading('Moving or without an owner'), itemTable(pool, items), remainder(items.length, unsettledCount),
+		h('div.map', shardMap(pool, all)),
+		unsettled && answered(unsettled, ({ items: rows = [] }) => [
+			subheading('Moving or unassigned'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
 		]),
-		subheading('Items', filterField('Item prefix', 'item', 'from')),
-		answered(page, ({ items, more }) => [
-			itemTable(pool, items) ?? empty(query.item ? `No items start with “${query.item}”.` : 'This pool has no items.'),
-			pager(more && items.at(-1)?.item, 'from'),
-		]));
+		listSection('Items', items, {
+			id: 'items', noun: 'item', key: 'item', prefix: 'item', words: ({ item, worker }) => [item, worker], columns: itemColumns(pool),
+		}));
 }
 
 /** @param {Pool} pool @param {Item[]} [items] */
-function workerTable(pool, items) {
+function shardMap(pool, items) {
 	/** An extra row, without a name, has the items without an owner. @type {PoolWorker} */
 	const nobody = { name: '', session: '', items: String(unowned(pool)), has_left: true };
-	return h('div.map', table([...(pool.workers ?? []), ...(unowned(pool) ? [nobody] : [])], 'session', [
-		['Worker', (worker) => (worker.name ? workerName(worker) : mark('warning', 'no owner')), 'short'],
-		['Owns', (worker) => [count(worker.items), worker.name && muted(` of ${count(worker.capacity)}`)], 'number'],
-		['Items', (worker) => [cellsOf(pool, worker, items), !worker.name && reasons(pool)]],
-		['Actions', (worker) => !worker.has_left
-			&& actionButton(worker.is_drained ? 'Undo drain…' : 'Drain…', worker.name, () => drain(pool, worker)), 'actions'],
-	], empty('Nobody serves this pool.')));
+	const mayDrain = mayChange(pool.name);
+	return listSection('Shard map', { rows: pool.workers ?? [] }, {
+		id: 'workers',
+		noun: 'worker',
+		key: 'session',
+		words: ({ name }) => [name],
+		tools: legend(pool),
+		lastRow: unowned(pool) ? nobody : undefined,
+		columns: [
+			['Worker', (worker) => (worker.name ? workerName(worker) : mark('warning', 'unassigned')), 'name', ({ name }) => name],
+			['Owns', (worker) => [count(worker.items), worker.name && muted(` of ${count(worker.capacity)}`)], 'number',
+				(worker) => toNumber(worker.items)],
+			['Items', (worker) => [cellsOf(pool, worker, items), !worker.name && reasons(pool)], 'wrap'],
+			['Actions', (worker) => mayDrain && !worker.has_left
+				&& actionButton(worker.is_drained ? 'Undo drain…' : 'Drain…', worker.name, () => drain(pool, worker)), 'actions'],
+		],
+	});
 }
 
 /** @param {PoolWorker} worker */
-function workerName({ name, session, weight = 1, is_drained: isDrained, has_left: hasLeft }) {
-	const remarks = [weight > 1 && `weight ${weight}`, isDrained && 'drained', hasLeft && 'has left'];
-	return [sessionLink(session, name), remarks.map((remark) => remark && h('span.badge', remark))];
+function workerName({ name, session, weight = 1, is_drained: isDrained, has_left: hasLeft, lacks_permission: lacksPermission }) {
+	return [
+		sessionLink(session, name),
+		badges(weight > 1 && `weight ${weight}`, isDrained && 'drained', hasLeft && 'left', lacksPermission && 'no permission'),
+	];
 }
 
 /** @param {Pool} pool */
@@ -125,28 +124,28 @@ function reasons({ unserved = [] }) {
 
 /** @param {Item} item */
 function itemState({ worker, next, late, why = '', for_ms: waitMs }) {
-	if (!worker) return mark('warning', [WHY_UNSERVED[why] ?? why, waitMs && `, next try in ${duration(waitMs)}`]);
-	if (!next) return muted('served');
+	if (!worker) return mark('warning', [WHY_UNSERVED[why] ?? why, waitMs && ` (${duration(waitMs)} left)`]);
+	if (!next) return muted('assigned');
 	const text = next === '-' ? 'being recalled' : `moving to ${next}`;
-	return late ? mark('warning', `${text}, not given back for over a minute`) : mark('note', text);
+	return late ? mark('warning', `${text}, not released for over a minute`) : mark('note', text);
 }
 
-/** @param {Pool} pool @param {Item[]} items */
-function itemTable(pool, items) {
-	const workers = (pool.workers ?? []).filter((worker) => !worker.has_left && !worker.is_drained);
+/** @param {Pool} pool @returns {Column<Item>[]} */
+function itemColumns(pool) {
+	const workers = (mayChange(pool.name) && pool.workers || []).filter((worker) => !worker.has_left && !worker.is_drained);
 	/** @param {Item} item */
 	function moveButton(item) {
 		const targets = workers.filter(({ name }) => name !== item.worker);
 		return item.worker && targets.length > 0 && actionButton('Move…', item.item, () => move(pool, item, targets));
 	}
-	return table(items, 'item', [
-		['Item', 'item'],
+	return [
+		['Item', 'item', 'name'],
 		['Owner', 'worker'],
-		['State', itemState],
-		['For', (item) => item.worker && age(item), 'number'],
+		['State', itemState, 'wrap', ({ why, next }) => why ?? (next ? 'moving' : 'served')],
+		['Age', (item) => item.worker && age(item), 'number', (item) => toNumber(item.age_ms)],
 		['Token', 'token', 'number'],
 		['Actions', moveButton, 'actions'],
-	]);
+	];
 }
 
 /** @param {Pool} pool @param {Item} item @param {PoolWorker[]} targets */
@@ -162,7 +161,7 @@ function move({ name: pool }, { item, worker }, targets) {
 		command: ({ to }) => command('pool move', pool, item, to),
 		async run({ to }, signal) {
 			await call('/v1/pool/move', { pool, item, to }, signal);
-			return `${pool}/${item} is moving to ${to}.`;
+			return `Moving ${pool}/${item} to ${to}.`;
 		},
 	});
 }
@@ -174,12 +173,12 @@ function drain({ name: pool }, { name: worker, items, is_drained: undo }) {
 		content: undo
 			? h('p', `${worker} gets items of ${pool} again. Its share is recalled from the other workers.`)
 			: h('p', 'This recalls ', h('strong', plural(items, 'item')), ` from ${worker} and assigns it no new ones. `,
-				'An item stays without an owner if no other worker has room for it.'),
+				'An item stays unassigned if no other worker has room for it.'),
 		verb: undo ? 'Undo drain' : 'Drain',
 		command: () => command(undo ? 'pool drain --undo' : 'pool drain', pool, worker),
 		async run(_, signal) {
 			await call('/v1/pool/drain', { pool, worker, undo }, signal);
-			return undo ? `${worker} gets items again.` : `${worker} is being drained.`;
+			return undo ? `Stopped draining ${worker}.` : `Draining ${worker}.`;
 		},
 	});
 }

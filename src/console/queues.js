@@ -1,30 +1,41 @@
-// Queues: what waits, what runs, and what has failed.
-import { actionButton, ask } from './actions.js';
-import { ApiError, call, read } from './api.js';
-import { h } from './dom.js';
-import { command, count, duration, plural } from './format.js';
+// Queues: their settings, and which tasks are waiting, running or dead.
+import { mayChange } from './access.js';
+import { actionButton } from './actions.js';
+import { ApiError, read } from './api.js';
+import { command, count, duration, exactDuration, sum, toNumber } from './format.js';
+import { listPanel, listSection } from './listing.js';
+import { readList, readNames } from './lists.js';
+import { cancel, purge, retry, setPaused } from './queue_actions.js';
 import {
-	answered, detailPanel, empty, entryTable, figures, listAndDetail, mark, muted, PAGE_SIZE, pager, panel, quietZero,
-	sessionLink, subheading, table, warnUnlessZero,
+	answered, detailPanel, facts, figures, listAndDetail, mark, muted, nameColumn, quietZero, sessionLink, subheading, warnUnlessZero,
 } from './widgets.js';
 
-const DEAD_PAGE_SIZE = 20;
+const TOTALLED_STATES = /** @type {const} */ (['waiting', 'running', 'dead']);
+const DEFAULT_ATTEMPTS = 10;
+const DEFAULT_BACKOFF_MS = 1000;
+const DEFAULT_BACKOFF_MAX_MS = 600000;
 
-/** @type {Column<Queue>[]} */
+/** Narrow tables show only the first few. @type {Column<Queue>[]} */
 export const queueColumns = [
-	['Waiting', (queue) => quietZero(queue.waiting), 'number'],
-	['Dead', (queue) => warnUnlessZero(queue.dead), 'number'],
-	['Oldest', oldest, 'number'],
-	['Running', (queue) => quietZero(queue.running), 'number'],
-	['Workers', workers, 'number'],
+	['Waiting', (queue) => quietZero(queue.waiting), 'number', (queue) => toNumber(queue.waiting)],
+	['Dead', (queue) => warnUnlessZero(queue.dead), 'number', (queue) => toNumber(queue.dead)],
+	['Workers', workers, 'number', (queue) => toNumber(queue.workers)],
+	['State', ({ settings }) => settings?.paused && mark('warning', 'paused'), 'short', ({ settings }) => (settings?.paused ? 0 : 1)],
+	['Oldest', oldest, 'number', (queue) => toNumber(queue.oldest_ms)],
+	['Running', (queue) => quietZero(queue.running), 'number', (queue) => toNumber(queue.running)],
+	['Delayed', (queue) => quietZero(queue.later), 'number', (queue) => toNumber(queue.later)],
 ];
 
 /** @param {Query} query */
 export async function queuesPage(query) {
 	const { name, after } = query;
-	const [answer, detail] = await Promise.all([read('/v1/queue/list', { after, count: PAGE_SIZE }), name && queueDetail(name, query)]);
-	const columns = name ? queueColumns.slice(0, 2) : queueColumns;
-	const list = panel('All queues', null, answered(answer, ({ queues, more }) => entryTable('queues', queues, more, columns)));
+	const [queues, detail] = await Promise.all([readNames('queues', { after }), name && queueDetail(name, query)]);
+	const list = listPanel('All queues', queues, {
+		noun: 'queue',
+		key: 'name',
+		totals: (rows) => TOTALLED_STATES.map((state) => `${count(sum(rows, (row) => row[state]))} ${state}`),
+		columns: [nameColumn(), ...(name ? queueColumns.slice(0, 2) : queueColumns)],
+	});
 	return { command: command('queues', name), content: listAndDetail(list, detail, 'wide-detail') };
 }
 
@@ -39,26 +50,49 @@ function workers(queue) {
 }
 
 /** @param {string} name @param {Query} query */
-async function queueDetail(name, { from, dead_from: deadFrom }) {
+async function queueDetail(name, query) {
 	const queue = await read('/v1/queue/describe', { name });
 	if (queue instanceof ApiError) return detailPanel(name, answered(queue, () => null));
 	const [live, dead] = await Promise.all([
-		read('/v1/queue/tasks', { queue: name, after: from, count: PAGE_SIZE }),
-		queue.dead && read('/v1/queue/tasks', { queue: `${name}.dead`, after: deadFrom, count: DEAD_PAGE_SIZE }),
+		readList('tasks', { queue: name }, { prefix: query.task, after: query.tasks_after }),
+		queue.dead && readList('tasks', { queue: `${name}.dead` }, { prefix: query.dead, after: query.dead_after }),
 	]);
-	const retryAll = (queue.dead || queue.later) && actionButton('Retry all…', name, () => retry(queue));
+	const isPaused = Boolean(queue.settings?.paused);
 	return detailPanel(name,
 		figures({
 			Waiting: quietZero(queue.waiting),
 			Oldest: oldest(queue),
 			Running: quietZero(queue.running),
-			'Not due yet': quietZero(queue.later),
+			Delayed: quietZero(queue.later),
 			Dead: warnUnlessZero(queue.dead),
 			Workers: workers(queue),
 		}),
-		dead && [subheading('Dead tasks', retryAll), answered(dead, (list) => taskTable(queue, list, true))],
-		subheading('Tasks', !dead && retryAll),
-		answered(live, (list) => taskTable(queue, list, false)));
+		subheading('Settings', mayChange(name) && [
+			actionButton(isPaused ? 'Resume' : 'Pause', name, () => setPaused(name, !isPaused)),
+			(queue.dead || queue.later) && actionButton('Retry all…', name, () => retry(queue)),
+			(queue.waiting || queue.later) && actionButton('Purge…', name, () => purge(queue, false)),
+			queue.dead && actionButton('Purge dead tasks…', name, () => purge(queue, true)),
+		]),
+		settingsOf(queue),
+		dead && listSection('Dead tasks', dead, taskListing(queue, true)),
+		listSection('Tasks', live, taskListing(queue, false)));
+}
+
+/** @param {Queue} queue */
+function settingsOf({ settings = {} }) {
+	const backoffMs = toNumber(settings.backoff_ms ?? DEFAULT_BACKOFF_MS);
+	const backoffMaxMs = settings.backoff_max_ms ?? Math.max(backoffMs, DEFAULT_BACKOFF_MAX_MS);
+	/** @param {number} [most] */
+	const limit = (most) => (most ? count(most) : muted('no limit'));
+	return facts({
+		State: settings.paused ? mark('warning', 'paused') : 'active',
+		Attempts: count(settings.attempts ?? DEFAULT_ATTEMPTS),
+		Backoff: `${exactDuration(backoffMs)} to ${exactDuration(backoffMaxMs)}`,
+		'Unique for': toNumber(settings.unique_for_ms) ? exactDuration(settings.unique_for_ms) : muted('off'),
+		'Max running': limit(settings.running_max),
+		'Max per key': limit(settings.running_per_key_max),
+		'Starts/s': limit(settings.starts_per_second),
+	}, 'dl.facts.settings');
 }
 
 /** @param {Queue} queue @param {Task} task */
@@ -66,38 +100,33 @@ function taskState(queue, task) {
 	if (task.state === 'RUNNING') {
 		return mark('good', ['running on ', sessionLink(task.session, task.worker), ` for ${duration(task.for_ms)}`]);
 	}
-	if (task.state === 'LATER') return task.attempts ? mark('warning', 'failed, will be retried') : mark('note', 'delayed');
-	return queue.workers ? mark('note', 'waiting for a free worker') : mark('warning', 'waiting, the queue has no worker');
+	const due = duration(task.due_in_ms);
+	if (task.state === 'LATER') return task.attempts ? mark('warning', `retrying in ${due}`) : mark('note', `due in ${due}`);
+	if (queue.settings?.paused) return mark('note', 'waiting (paused)');
+	return queue.workers ? mark('note', 'waiting') : mark('warning', 'waiting (no workers)');
 }
 
-/** @param {Queue} queue @param {TaskList} list @param {boolean} areDead */
-function taskTable(queue, { tasks, more }, areDead) {
-	return [
-		table(tasks, 'task', [
-			['Task', 'task'],
-			['State', (task) => !areDead && taskState(queue, task)],
-			['Last error', 'error'],
-			['Failures', (task) => !areDead && quietZero(task.attempts), 'number'],
-			['Actions', (task) => (areDead || (task.state === 'LATER' && Boolean(task.attempts)))
-				&& actionButton('Retry…', task.task, () => retry(queue, task.task)), 'actions'],
-		], empty('There are no tasks.')),
-		pager(more && tasks?.at(-1)?.task, areDead ? 'dead_from' : 'from'),
-	];
-}
-
-/** @param {Queue} queue @param {string} [task] Without one, all dead and failed tasks are retried. */
-function retry({ name, dead, later }, task) {
-	const touched = task ? h('strong', '1 task') : [
-		h('strong', plural(dead, 'dead task')), later && ` and those of the ${count(later)} not yet due that have failed`,
-	];
-	ask({
-		title: task ? `Retry ${name}/${task}` : `Retry all of ${name}`,
-		content: h('p', 'This retries ', touched, '. A retried task is ready at once, and its failures count from zero again.'),
-		verb: 'Retry',
-		command: () => command(task ? 'queue retry' : 'queue retry --all', name, task),
-		async run(_, signal) {
-			const { tasks } = await call('/v1/queue/retry', { queue: name, task }, signal);
-			return `Retrying ${plural(tasks, 'task')} of ${name}.`;
-		},
-	});
+/** @param {Queue} queue @param {boolean} areDead @returns {Listing<Task>} */
+function taskListing(queue, areDead) {
+	const mayAct = mayChange(queue.name);
+	/** @param {Task} task */
+	const buttons = (task) => [
+		(areDead || (task.state === 'LATER' && Boolean(task.attempts))) && actionButton('Retry…', task.task, () => retry(queue, task.task)),
+		actionButton('Cancel…', task.task, () => cancel(queue, task, areDead)),
+	].filter(Boolean);
+	return {
+		id: areDead ? 'dead' : 'tasks',
+		noun: areDead ? 'dead task' : 'task',
+		key: 'task',
+		prefix: areDead ? 'dead' : 'task',
+		words: ({ task, worker, error }) => [task, worker, error],
+		columns: [
+			['Task', 'task', 'name'],
+			['State', (task) => !areDead && taskState(queue, task), 'text', ({ state }) => state ?? 'WAITING'],
+			['Last error', ({ error, values_hidden: isHidden, attempts }) => (isHidden && (areDead || attempts) ? muted('(hidden)') : error),
+				'wrap', ({ error }) => error ?? ''],
+			['Failures', (task) => !areDead && quietZero(task.attempts), 'number', (task) => toNumber(task.attempts)],
+			['Actions', (task) => mayAct && buttons(task).length > 0 && buttons(task), 'actions'],
+		],
+	};
 }

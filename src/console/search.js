@@ -1,44 +1,58 @@
-// Finds things by the start of their name, and sessions by any part of their description.
+// Finds things of every kind by any part of their name, and sessions by any part of their id or description.
+import { maySee, readableRanges } from './access.js';
 import { addressOf } from './address.js';
-import { read, unlessRefused } from './api.js';
+import { unlessRefused } from './api.js';
+import { toBytes } from './bytes.js';
 import { h } from './dom.js';
-import { hex } from './format.js';
-import { empty, link, muted, panel, table } from './widgets.js';
+import { count, hex } from './format.js';
+import { listing } from './listing.js';
+import { readList, readNames, ROWS_MAX } from './lists.js';
+import { breakable } from './table.js';
+import { link, mark, panel } from './widgets.js';
 
-const MATCHES_MAX = 20;
+const KINDS = /** @type {const} */ (['lock', 'election', 'group', 'pool', 'queue']);
 
-/** @param {string} text @returns {Promise<{kind: string, name: string, label?: string}[]>} */
-async function find(text) {
-	const request = { prefix: text, count: MATCHES_MAX };
-	const [locks, elections, groups, pools, queues, sessions] = await Promise.all([
-		read('/v1/lock/list', request).then((list) => unlessRefused(list)?.locks),
-		read('/v1/election/list', request).then((list) => unlessRefused(list)?.elections),
-		read('/v1/group/list', request).then((list) => unlessRefused(list)?.groups),
-		read('/v1/pool/list').then((list) => unlessRefused(list)?.pools),
-		read('/v1/queue/list').then((list) => unlessRefused(list)?.queues),
-		read('/v1/session/list').then((list) => unlessRefused(list)?.sessions),
+/** Returns all that can be found, and the kinds whose lists are cut or refused. */
+async function readEverything() {
+	const [sessions, lists] = await Promise.all([
+		readList('sessions', {}).then(unlessRefused),
+		Promise.all(KINDS.map((kind) => readNames(`${kind}s`).then(unlessRefused))),
 	]);
-	const clients = sessions?.map(({ session, description }) => ({ name: hex(session), label: description }));
-	/** @type {Record<string, {name: string, label?: string}[] | undefined>} */
-	const kinds = { lock: locks, election: elections, group: groups, pool: pools, queue: queues, session: clients };
-	return Object.entries(kinds).flatMap(([kind, all = []]) => all
-		.filter(({ name, label }) => name.startsWith(text) || label?.includes(text))
-		.slice(0, MATCHES_MAX)
-		.map(({ name, label }) => ({ kind, name, label })));
+	/** @type {Match[]} */
+	const rows = [
+		...KINDS.flatMap((kind, index) => (lists[index]?.rows ?? []).map(({ name }) => ({ kind, name }))),
+		...(sessions?.rows ?? []).map(({ session, description }) => ({ kind: 'session', name: hex(session), description })),
+	];
+	const incomplete = [...lists, sessions].flatMap((list, index) => (list && !list.next ? [] : `${KINDS[index] ?? 'session'}s`));
+	return { rows, incomplete };
 }
 
-/** @param {Query} query @param {boolean} isFirstLoad */
-export async function searchPage({ text = '' }, isFirstLoad) {
-	const matches = await find(text);
-	const exact = matches.filter(({ name }) => name === text);
-	if (isFirstLoad && exact.length === 1) location.replace(addressOf(`${exact[0].kind}s`, { name: text }));
-	const content = panel(`Matches for “${text}”`, muted(`up to ${MATCHES_MAX} of each kind`),
-		table(matches, 'name', [
-			['Kind', ({ kind }) => muted(kind), 'short'],
-			['Name', ({ kind, name, label }) => link(addressOf(`${kind}s`, { name }), label || name)],
-		], empty('Nothing matches.', 'A free lock, or an election without candidates, is not listed.')),
-		h('p.footnote', 'Open it as ', link(addressOf('locks', { name: text }), 'a lock'), ', as ',
-			link(addressOf('elections', { name: text }), 'an election'), ' or as ',
-			link(addressOf('keys', { prefix: text }), 'a key prefix'), '.'));
+/** @type {Page} */
+export async function searchPage({ text = '' }, before) {
+	const { rows, incomplete } = await readEverything();
+	const exact = rows.filter(({ name }) => name === text);
+	const isNew = before?.page !== 'search' || before.query.text !== text;
+	if (isNew && exact.length === 1) location.replace(addressOf(`${exact[0].kind}s`, { name: text }));
+	const direct = [
+		...(maySee(`${text}/`)
+			? [link(addressOf('locks', { name: text }), 'a lock'), link(addressOf('elections', { name: text }), 'an election')]
+			: []),
+		...(readableRanges(toBytes(text)).length ? [link(addressOf('keys', { prefix: text }), 'a key prefix')] : []),
+	];
+	const content = panel(`Matches for “${text}”`,
+		incomplete.length > 0 && mark('warning', `Not all ${incomplete.join(' and ')} were searched. The limit is ${count(ROWS_MAX)} of each.`),
+		listing({ rows }, {
+			noun: 'name',
+			key: 'name',
+			sort: 'kind',
+			words: ({ name, description }) => [name, description],
+			columns: [
+				['Name', ({ kind, name }) => link(addressOf(`${kind}s`, { name }), breakable(name)), 'name', ({ name }) => name],
+				['Kind', 'kind', 'short'],
+				['Description', 'description'],
+			],
+		}),
+		direct.length > 0 && h('p.footnote', 'Free locks, elections without candidates and keys are not listed. Open it as ',
+			direct.map((target, index) => [index > 0 && ' or ', target]), '.'));
 	return { content };
 }

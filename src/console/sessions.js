@@ -1,113 +1,131 @@
 // Sessions: the live clients, and everything that ends with each.
+import { mayUseSession, seesAll } from './access.js';
 import { actionButton, ask, textField } from './actions.js';
 import { addressOf } from './address.js';
 import { ApiError, call, read, settings, unlessRefused } from './api.js';
 import { escapeBytes } from './bytes.js';
+import { remember } from './cache.js';
 import { h } from './dom.js';
-import { command, count, duration, hex, parseHex, } from './format.js';
-import {
-	answered, commands, detailPanel, empty, entryLink, facts, link, listAndDetail, muted, PAGE_SIZE, pager, panel,
-	remainder, subheading, table,
-} from './widgets.js';
+import { command, duration, hex, parseHex, toNumber } from './format.js';
+import { countByKind, readHoldings, readPools, readWorkers } from './holdings.js';
+import { listPanel, listSection, select } from './listing.js';
+import { readList } from './lists.js';
+import { scopeName } from './scope.js';
+import { breakable } from './table.js';
+import { answered, commands, detailPanel, empty, entryLink, facts, link, listAndDetail, muted } from './widgets.js';
 
 const NOT_FOUND = 5;
-const OWNED_PREFIX = '/.conclave/owned/';
+const PERMISSION_DENIED = 7;
+/** The holdings cost two calls for each session, so the list reads them rarely, and only for the rows that it shows. */
+const SUMMARY_KEPT_MS = 30000;
+const HOLDINGS_IN_DIALOG_MAX = 100;
+const PARTIAL = 'Your roles do not allow listing the tasks and memberships of this session.';
 
 /** @param {Query} query */
 export async function sessionsPage({ after = '', name }) {
-	const [answer, detail] = await Promise.all([
-		read('/v1/session/list', { after: parseHex(after), count: PAGE_SIZE, details: true }),
-		name && sessionDetail(name),
-	]);
-	const list = panel('Open sessions', null, answered(answer, ({ sessions, more }) => [
-		table(sessions, 'session', [
-			['Client', ({ session, description }) => entryLink(hex(session), description || hex(session))],
-			['Locks and elections', summary],
-			['Address', ({ address }) => !name && address && muted(address)],
-			['TTL', (session) => duration(session.ttl_ms), 'number'],
-			['Left', (session) => duration(session.remaining_ms), 'number'],
-		], empty('No client has a session.')),
-		pager(more && hex(sessions?.at(-1)?.session)),
-	]));
-	return { command: command('sessions', name), content: listAndDetail(list, detail) };
-}
-
-/** @param {Claim} claim */
-function verbOf({ kind, granted }) {
-	if (kind === 'ELECTION') return granted ? 'leads' : 'campaigns for';
-	return granted ? 'holds' : 'waits for';
+	const [answer, detail] = await Promise.all([readList('sessions', {}, { after: parseHex(after) }), name && sessionDetail(name)]);
+	const sessions = answer instanceof ApiError ? answer : { ...answer, next: answer.next && hex(answer.next) };
+	/** @type {Map<string, Content>} */
+	const summaries = new Map();
+	/** @type {Listing<Session>} */
+	const spec = {
+		noun: 'session',
+		key: 'session',
+		words: (session) => [session.description, hex(session.session), userOf(session), session.address],
+		tools: scopeName() && seesAll() && muted('of all namespaces'),
+		totals: () => (name ? [] : [`holdings are up to ${duration(SUMMARY_KEPT_MS)} old`]),
+		columns: [
+			['Client', (session) => entryLink(hex(session.session), clientOf(session)), 'text', clientOf],
+			['User', userOf, 'short', userOf],
+			['Holds', ({ session }) => summaries.get(session)],
+			['Address', ({ address }) => !name && address && muted(address), 'short', ({ address }) => address ?? ''],
+			['TTL', (session) => duration(session.ttl_ms), 'number', (session) => toNumber(session.ttl_ms)],
+		],
+	};
+	if (!name && !(sessions instanceof ApiError)) {
+		const { shown } = select(sessions.rows, spec);
+		const pools = await poolsFor(shown);
+		await Promise.all(shown.map(async ({ session }) => summaries.set(session, await readSummary(session, pools))));
+	}
+	return { command: command('sessions', name), content: listAndDetail(listPanel('Open sessions', sessions, spec), detail) };
 }
 
 /** @param {Session} session */
-function summary({ claims = [] }) {
-	const parts = ['holds', 'leads', 'waits for', 'campaigns for'].flatMap((verb) => {
-		const total = claims.filter((claim) => verbOf(claim) === verb).length;
-		return total ? `${verb} ${count(total)}` : [];
-	});
-	return parts.join(', ') || muted('none');
+function clientOf({ session, description }) {
+	return description || hex(session);
 }
 
-/**
- * Memberships, pool items and tasks are not claims, but they are keys on the session's lease.
- * @param {Session} session @param {string[]} leaseKeys @returns {Holding[]}
- */
-function holdingsOf({ session, claims = [] }, leaseKeys) {
-	const claimKeys = new Set(claims.map(({ name }) => `${name}/${hex(session)}`));
-	const keys = leaseKeys.map((key) => escapeBytes(atob(key))).filter((key) => !claimKeys.has(key));
-	return [
-		...claims.map((claim) =>
-			({ verb: verbOf(claim), name: claim.name, token: claim.token, page: claim.kind === 'ELECTION' ? 'elections' : 'locks' })),
-		...keys.map((key) => (key.startsWith(OWNED_PREFIX)
-			? { verb: 'works on', name: key.slice(OWNED_PREFIX.length), page: 'keys' }
-			: { verb: 'has the key', name: key, page: 'keys' })),
-	];
+/** @param {Session} session */
+function userOf({ user = '' }) {
+	return escapeBytes(atob(user));
+}
+
+/** @param {Session[]} sessions */
+async function poolsFor(sessions) {
+	const pools = await readPools();
+	return sessions.every(mayUseSession) ? pools : readWorkers(pools);
+}
+
+/** @param {string} id @param {Pool[]} pools @returns {Promise<Content>} */
+function readSummary(id, pools) {
+	return remember(['holdings', id], async () => {
+		const session = await read('/v1/session/describe', { session: id });
+		if (session instanceof ApiError) return muted(session.code === NOT_FOUND ? 'ended' : 'unknown');
+		const { rows, isPartial } = await readHoldings(session, pools);
+		return [countByKind(rows).join(', ') || !isPartial && muted('nothing'), isPartial && muted(rows.length ? ', maybe more' : 'no locks')];
+	}, () => SUMMARY_KEPT_MS);
+}
+
+/** @param {string} id @param {ApiError} error */
+async function missingSession(id, error) {
+	if (error.code === PERMISSION_DENIED) return empty('This session belongs to another user.');
+	if (error.code !== NOT_FOUND) return answered(error, () => null);
+	const lease = unlessRefused(await read('/v3/lease/timetolive', { ID: id }));
+	return empty(lease?.grantedTTL ? 'This is the lease of an etcd client, not a session.' : 'This session has ended.');
 }
 
 /** @param {string} name */
 async function sessionDetail(name) {
 	const id = parseHex(name);
-	if (!id) return detailPanel(name, empty('This is not a session id.', 'An id has up to 16 hexadecimal digits.'));
-	const [session, lease] = await Promise.all([
-		read('/v1/session/describe', { session: id }),
-		read('/v3/lease/timetolive', { ID: id, keys: true }),
-	]);
-	if (session instanceof ApiError) {
-		const isLease = unlessRefused(lease)?.grantedTTL;
-		const missing = empty(isLease ? 'This is the lease of an etcd client, not a session.' : 'This session has ended.');
-		return detailPanel(name, session.code === NOT_FOUND ? missing : answered(session, () => null));
-	}
-	const holdings = holdingsOf(session, unlessRefused(lease)?.keys ?? []);
-	const caveat = lease instanceof ApiError && h('p.footnote', 'You may not read its other keys, so they are not listed.');
+	if (!id) return detailPanel(name, empty('Invalid session id.', 'An id has up to 16 hexadecimal digits.'));
+	const session = await read('/v1/session/describe', { session: id });
+	if (session instanceof ApiError) return detailPanel(name, await missingSession(id, session));
+	const { rows, isPartial } = await readHoldings(session, await poolsFor([session]));
+	const mayEnd = mayUseSession(session);
 	return detailPanel(session.description || name,
 		facts({
 			Id: h('code', hex(id)),
+			User: userOf(session),
 			Address: session.address ?? muted(`not attached to ${settings.server}`),
 			TTL: duration(session.ttl_ms),
 			'Time left': duration(session.remaining_ms),
 		}),
-		h('div.buttons', actionButton('End session…', hex(id), () => endSession(session, holdings, caveat))),
-		subheading(`Ends with this session (${count(holdings.length)})`),
-		table(holdings.slice(0, PAGE_SIZE), 'name', [
-			['Name', (holding) => link(addressOf(holding.page, { name: holding.name }), holding.name)],
-			['The session', 'verb', 'short'],
-			['Token', 'token', 'number'],
-		], empty('It holds nothing and waits for nothing.')),
-		remainder(PAGE_SIZE, holdings.length),
-		caveat,
-		commands(command('sessions kill', hex(id))));
+		mayEnd && h('div.buttons', actionButton('End session…', hex(id), () => endSession(session, rows))),
+		listSection('Ends with this session', { rows }, {
+			id: 'holds',
+			noun: 'resource',
+			key: 'name',
+			totals: countByKind,
+			columns: [
+				['Name', (row) => link(addressOf(row.page, { name: row.entry }), breakable(row.name)), 'name', (row) => row.name],
+				['Kind', 'kind', 'short'],
+				['Token', 'token', 'number'],
+			],
+		}),
+		isPartial && h('p.footnote', PARTIAL),
+		mayEnd && commands(command('sessions kill', hex(id))));
 }
 
-/** @param {Session} session @param {Holding[]} holdings @param {Content} caveat */
-function endSession({ session, description = '' }, holdings, caveat) {
+/** @param {Session} session @param {Holding[]} holdings */
+function endSession({ session, description = '' }, holdings) {
 	const client = description || hex(session);
-	const items = holdings.map(({ verb, name }) => h('li', muted(`${verb} `), name));
+	const items = holdings.slice(0, HOLDINGS_IN_DIALOG_MAX).map(({ kind, name }) => h('li', muted(`${kind} `), name));
 	ask({
 		title: 'End this session',
 		content: [
 			h('p.banner.warning', h('span', h('strong', client), ' may still be writing. Only tokens protect what it holds.')),
-			h('p', items.length ? 'All of this ends at once:' : 'It holds nothing.'),
+			h('p', items.length ? `It loses ${countByKind(holdings).join(', ')}:` : 'It holds nothing.'),
 			items.length > 0 && h('ul.holdings', { tabindex: '0', 'aria-label': 'What the session loses' }, items),
-			caveat,
 			textField('reason', 'Reason, for the log'),
 		],
 		// Our clients start their description with the name of their host.
@@ -116,7 +134,7 @@ function endSession({ session, description = '' }, holdings, caveat) {
 		command: () => command('sessions kill', hex(session)),
 		async run({ reason }, signal) {
 			await call('/v1/session/kill', { session, reason }, signal);
-			return `The session of ${client} has ended.`;
+			return `Ended the session of ${client}.`;
 		},
 	});
 }

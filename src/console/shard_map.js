@@ -4,9 +4,9 @@ import { addressOf, currentAddress } from './address.js';
 import { h } from './dom.js';
 import { age, count, plural, toNumber } from './format.js';
 
-export const ITEM_CELLS_MAX = 2000;
+const ITEM_CELLS_MAX = 2000;
 const BLOCKS_MAX = 500;
-const STATE_NAMES = { owned: 'owned', moving: 'moving', unowned: 'without an owner' };
+const STATE_NAMES = { owned: 'assigned', moving: 'moving', unowned: 'unassigned' };
 
 /** @param {Pool} pool */
 export function itemsPerCell(pool) {
@@ -36,7 +36,7 @@ function itemCells(items) {
 	return h('div.cells', items.map((item) => {
 		const state = item.worker ? (item.next ? 'moving' : 'owned') : 'unowned';
 		const title = `${item.item}: ${STATE_NAMES[state]}${item.worker ? `, token ${item.token}, for ${age(item)}` : ''}`;
-		const href = addressOf(page, { ...query, item: item.item, from: '' });
+		const href = addressOf(page, { ...query, item: item.item, items_text: '', items_page: '' });
 		return h(`a.cell.${state}`, { key: item.item, href, title, tabindex: '-1', 'aria-current': item.item === query.item });
 	}));
 }

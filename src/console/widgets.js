@@ -1,10 +1,11 @@
 // The parts that the pages are built from.
-import { addressOf, addressWith, currentAddress } from './address.js';
+import { addressOf, addressOfEntry, addressWith, currentAddress } from './address.js';
 import { ApiError } from './api.js';
+import { preview } from './bytes.js';
 import { h } from './dom.js';
 import { count, hex, toNumber } from './format.js';
+import { breakable } from './table.js';
 
-export const PAGE_SIZE = 100;
 const TYPING_PAUSE_MS = 200;
 let typingTimer = 0;
 
@@ -16,6 +17,16 @@ export function mark(severity, text) {
 /** @param {Content} text */
 export function muted(text) {
 	return h('span.muted', text);
+}
+
+/** @param {(string | false | undefined)[]} texts */
+export function badges(...texts) {
+	return texts.map((text) => text && h('span.badge', text));
+}
+
+/** The server hides values from a monitor. @param {string | undefined} base64 @param {boolean | undefined} isHidden */
+export function valuePreview(base64, isHidden) {
+	return isHidden ? muted('(hidden)') : base64 && h('code', preview(base64));
 }
 
 /** Shows a count, and a zero so that it does not catch the eye. @param {Amount} amount */
@@ -34,26 +45,18 @@ export function link(href, text) {
 }
 
 /** Opens an entry of a list beside it. @param {string} name @param {Content} [text] */
-export function entryLink(name, text = name) {
-	const { page, query } = currentAddress();
-	const href = addressOf(page, { prefix: query.prefix, after: query.after, waited: query.waited, name });
-	return h('a', { href, 'aria-current': query.name === name }, text);
+export function entryLink(name, text = breakable(name)) {
+	return h('a', { href: addressOfEntry(name), 'aria-current': currentAddress().query.name === name }, text);
+}
+
+/** The first column of a page's list. @returns {Column<Named>} */
+export function nameColumn() {
+	return ['Name', ({ name }) => entryLink(name), 'name', ({ name }) => name];
 }
 
 /** @param {string | undefined} id @param {string} [description] */
 export function sessionLink(id, description) {
 	return h('a.quiet', { href: addressOf('sessions', { name: hex(id) }) }, description || `session ${hex(id)}`);
-}
-
-/**
- * The table of a page's entries, each of which opens its detail.
- * @template {Named} Row
- * @param {string} noun @param {Row[] | undefined} rows @param {boolean | undefined} more @param {Column<Row>[]} columns
- */
-export function entryTable(noun, rows, more, columns) {
-	const { prefix, after, waited } = currentAddress().query;
-	const nothing = empty(prefix || after || waited ? `No ${noun} match.` : `There are no ${noun}.`);
-	return [table(rows, 'name', [['Name', (row) => entryLink(row.name)], ...columns], nothing), pager(more && rows?.at(-1)?.name)];
 }
 
 /** @param {string} title @param {Content} tools @param {Content[]} content */
@@ -63,8 +66,8 @@ export function panel(title, tools, ...content) {
 
 /** The panel about the entry that the address names. @param {string} title @param {Content[]} content */
 export function detailPanel(title, ...content) {
-	const close = h('a.button', { id: 'close', href: addressWith({ name: '', item: '', from: '' }) }, 'Close');
-	const heading = h('h2', { id: 'detail-title', tabindex: '-1' }, title);
+	const close = h('a.button', { id: 'close', href: addressOfEntry() }, 'Close');
+	const heading = h('h2', { id: 'detail-title', tabindex: '-1' }, breakable(title));
 	return h('section.panel.detail', { key: title }, h('header', heading, close), content);
 }
 
@@ -88,24 +91,6 @@ export function answered(answer, show) {
 	return answer instanceof ApiError ? empty(mark('warning', answer.message)) : show(answer);
 }
 
-/**
- * A column without any content is left out, such as that of the actions in a read-only console.
- * @template Row
- * @param {Row[] | undefined} rows @param {keyof Row} key @param {Column<Row>[]} columns
- * @param {Content} [otherwise] What to show if there are no rows.
- */
-export function table(rows, key, columns, otherwise) {
-	if (!rows?.length) return otherwise;
-	const filled = columns.map(([title, cell, style = 'text']) => {
-		const cells = rows.map(typeof cell === 'function' ? cell : (row) => String(row[cell] ?? ''));
-		return { title, style, cells };
-	}).filter(({ cells }) => cells.some(Boolean));
-	const head = filled.map(({ title, style }) => h(`th.${style}`, { key: title, scope: 'col' }, h('span', title)));
-	const body = rows.map((row, index) => h('tr', { key: String(row[key]) },
-		filled.map(({ title, style, cells }) => h(`td.${style}`, { key: title, 'data-title': title }, cells[index]))));
-	return h('table', h('thead', h('tr', head)), h('tbody', body));
-}
-
 /** Entries without a value are left out. @param {Record<string, Content>} values */
 export function facts(values, selector = 'dl.facts') {
 	const filled = Object.entries(values).filter(([, value]) => value);
@@ -127,32 +112,19 @@ export function remainder(shown, total) {
 	return toNumber(total) > shown && h('p.footnote', `Showing the first ${count(shown)} of ${count(total)}.`);
 }
 
-/**
- * Lists are paged by name, so there are no page numbers. The browser's Back button returns to the previous page.
- * @param {string | false | undefined} next Where the next page starts, if there is one.
- */
-export function pager(next, parameter = 'after') {
-	/** @param {Event} event */
-	const onclick = (event) => /** @type {Element} */ (event.currentTarget).previousElementSibling?.scrollIntoView();
-	const isLater = Boolean(currentAddress().query[parameter]);
-	return (isLater || next) && h('div.pager', { onclick },
-		isLater && h('a.button', { key: 'first', href: addressWith({ [parameter]: '' }) }, 'First page'),
-		next && h('a.button', { key: 'next', href: addressWith({ [parameter]: next }) }, 'Next page'));
-}
-
-/** A field that filters a list while the user types. @param {string} label */
-export function filterField(label, parameter = 'prefix', pageParameter = 'after') {
+/** A field that filters a list while the user types. @param {string} label @param {string} parameter @param {Query} alsoChange */
+export function filterField(label, parameter, alsoChange) {
 	const { page, query } = currentAddress();
 	/** @param {Event} event */
 	function oninput(event) {
 		const { value } = /** @type {HTMLInputElement} */ (event.target);
 		clearTimeout(typingTimer);
 		typingTimer = setTimeout(() => {
-			if (currentAddress().page === page) location.replace(addressWith({ [parameter]: value, [pageParameter]: '' }));
+			if (currentAddress().page === page) location.replace(addressWith({ ...alsoChange, [parameter]: value }));
 		}, TYPING_PAUSE_MS);
 	}
 	const attributes = { type: 'text', spellcheck: 'false', autocapitalize: 'off', value: query[parameter], oninput };
-	return h('label.filter', label, h('input', attributes));
+	return h('input.filter', { key: parameter, 'aria-label': label, placeholder: label, ...attributes });
 }
 
 /** Links that choose one value of a parameter. @param {string} parameter @param {Record<string, string>} values */

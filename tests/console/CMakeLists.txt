@@ -3,7 +3,7 @@
 if(CONCLAVE_SANITIZE OR CONCLAVE_FUZZ)
   return()
 endif()
-foreach(check types lint size pages actions live access speed)
+foreach(check types lint size pages actions live access teams speed)
   add_test(NAME console.${check}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/run.py ${check} --conclave $<TARGET_FILE:conclave>
             --packages ${CMAKE_CURRENT_BINARY_DIR}/packages)
@@ -11,4 +11,3 @@ foreach(check types lint size pages actions live access speed)
     ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
   conclave_long_tests(console.${check})
 endforeach()
-set_tests_properties(console.speed PROPERTIES RUN_SERIAL TRUE)

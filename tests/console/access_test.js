@@ -4,13 +4,16 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { after, before, test } from 'node:test';
-import { expectAccessible, expectFacts, expectRows, expectText, launchBrowser, open, withTab } from './browser.js';
+import {
+  expectAccessible, expectFacts, expectRows, expectText, launchBrowser, logIn, open, recordCalls, refreshOnce, withTab,
+} from './browser.js';
 import { base64, Cluster, eventually } from './cluster.js';
 import { makeScene, viewsOf } from './scene.js';
 
 const CHANGING_CALLS = [
   '/v1/election/hand_over', '/v1/lock/force_release', '/v1/lock/request_release', '/v1/pool/drain', '/v1/pool/move',
-  '/v1/queue/retry', '/v1/session/kill', '/v3/maintenance/transfer-leadership',
+  '/v1/queue/cancel', '/v1/queue/purge', '/v1/queue/retry', '/v1/queue/update', '/v1/session/kill',
+  '/v3/maintenance/transfer-leadership',
 ];
 
 let browser;
@@ -34,7 +37,7 @@ test('the list of changing calls is complete', () => {
   const folder = new URL('../../src/console/', import.meta.url);
   const code = readdirSync(folder).filter((name) => name.endsWith('.js')).map((name) => readFileSync(new URL(name, folder))).join('');
   const paths = [...code.matchAll(/\bcall\('([^']+)'/g)].map(([, path]) => path);
-  assert.deepEqual(paths.filter((path) => path !== '/v3/auth/authenticate').sort(), CHANGING_CALLS);
+  assert.deepEqual(paths.filter((path) => !['/v3/auth/authenticate', '/v1/queue/task'].includes(path)).sort(), CHANGING_CALLS);
 });
 
 clusterTest('the browser enforces the security policy', [], async (cluster) => {
@@ -82,20 +85,13 @@ clusterTest('a read-only console shows every page without actions, and the serve
     for (const address of Object.values(viewsOf(scene))) {
       await open(page, address);
       await expectText(page.locator('.source'), 'read-only');
-      assert.equal(await page.locator('main button').count(), 0, address);
+      assert.equal(await page.locator('main button:not(.as-of *)').count(), 0, address);
     }
     assert.deepEqual(failed, []);
     for (const path of CHANGING_CALLS) {
       assert.equal(await page.evaluate(async (url) => (await fetch(url, { method: 'POST', body: '{}' })).status, path), 403, path);
     }
   }));
-
-async function logIn(page, user, password) {
-  await page.getByLabel('User').waitFor();
-  await page.keyboard.type(user);
-  await page.keyboard.press('Tab');
-  await page.keyboard.type(`${password}\n`);
-}
 
 clusterTest('with access control, a user logs in and sees what the role allows', [], async (cluster) => {
   const holder = await cluster.openSession('host-a pid 1');
@@ -114,40 +110,65 @@ clusterTest('with access control, a user logs in and sees what the role allows',
   await withTab(browser, cluster.origin(), async (page) => {
     await page.goto('#/locks?name=orders/1');
     await logIn(page, 'ann', 'wrong');
-    await expectText(page.getByRole('alert'), 'Authentication failed');
+    await page.locator('#login-failure .critical').waitFor();
     for (const colorScheme of ['dark', 'light']) {
       await page.emulateMedia({ colorScheme });
       await expectAccessible(page);
     }
     await page.keyboard.press('Control+A');
     await page.keyboard.type('her password\n');
-    await expectFacts(page, { 'Held by': 'host-a pid 1' });
+    await expectFacts(page, { Holder: 'host-a pid 1' });
 
-    // The list has only her locks, and she may not ask for others.
+    // The list has only her locks, and she is offered nothing that changes them.
     await expectRows(page, ['Name'], [['orders/1']]);
-    await page.getByLabel('Prefix').fill('secret');
-    await expectText(page, 'The user does not have the permission');
+    assert.equal(await page.locator('main button').count(), 0);
+    await open(page, '#/locks?prefix=ord');
+    await expectRows(page, ['Name'], [['orders/1']]);
+    await open(page, '#/keys');
+    await expectRows(page, ['Name'], [['orders/']]);
+    await open(page, `#/sessions?name=${holder.hex}`);
+    await expectText(page, 'This session belongs to another user.');
+
     // The server logs each denied call, so a refresh must not repeat it.
-    const paths = [];
-    page.on('request', (request) => paths.push(new URL(request.url()).pathname));
-    await eventually(() => assert.ok(paths.includes('/v1/lock/describe')));
-    assert.ok(!paths.includes('/v1/lock/list'));
-    await page.getByLabel('Prefix').fill('orders/');
-    await expectRows(page, ['Name'], [['orders/1']]);
-    await page.getByRole('button', { name: 'Ask to release' }).click();
-    await page.keyboard.press('Enter');
-    await expectText(page.getByRole('dialog'), 'The user does not have the permission');
-    await page.keyboard.press('Escape');
+    await open(page, '#/locks?name=secret');
+    await page.locator('.detail .empty .warning').waitFor();
+    const calls = recordCalls(page);
+    await refreshOnce(page);
+    assert.deepEqual([...new Set(calls)], ['/v1/lock/list']);
     await open(page, '#/');
-    await expectText(page, 'All is well.');
-
+    await expectText(page, 'No problems found in what you may see.');
     assert.deepEqual(await page.context().storageState(), { cookies: [], origins: [] });
-    assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 
     await cluster.call('/v3/auth/user/changepw', { name: 'ann', password: 'a new password' });
-    await expectText(page, 'Your login has ended.');
+    await expectText(page, 'Your login has expired.');
     await logIn(page, 'ann', 'a new password');
     await page.getByRole('button', { name: 'Log out' }).click();
     await expectText(page, 'Access control is enabled on this cluster.');
+    assert.equal(await page.evaluate(() => sessionStorage.length), 0);
   });
+});
+
+test('a client certificate logs its user in, who is offered what the role allows', async () => {
+  const cluster = await Cluster.startWith('mutual-tls', 1);
+  try {
+    await cluster.createNamespace('shop');
+    await cluster.put('shop/motd');
+    await cluster.call('/v3/auth/user/add', { name: 'tester', options: { no_password: true } });
+    await cluster.call('/v3/auth/user/grant', { user: 'tester', role: 'shop' });
+    await cluster.call('/v1/auth/init', { password: 'root password' });
+    const root = await cluster.logIn('root', 'root password');
+    const { cert, key } = cluster.tlsFiles();
+    await withTab(browser, cluster.origin(), async (page) => {
+      const logLinks = () => page.getByRole('navigation').getByRole('link', { name: 'Log' }).count();
+      await open(page, '#/keys');
+      await expectRows(page, ['Name'], [['motd']]);
+      assert.equal(await logLinks(), 0);
+      await root.call('/v3/auth/user/grant', { user: 'tester', role: 'root' });
+      await page.reload();
+      await expectRows(page, ['Name'], [['shop/']]);
+      assert.equal(await logLinks(), 1);
+    }, { clientCertificates: [{ origin: cluster.origin(), cert, key }] });
+  } finally {
+    await cluster.stop();
+  }
 });

@@ -1,7 +1,7 @@
 // Every action, by keyboard alone, and its effect as the API reports it.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { expectAccessible, expectFacts, expectText, launchBrowser, open, tabTo, withTab } from './browser.js';
+import { expectAccessible, expectFacts, expectText, launchBrowser, open, tableAfter, tabTo, withTab } from './browser.js';
 import { Cluster, eventually, LIMIT_MS } from './cluster.js';
 import { makePool, numbered } from './scene.js';
 
@@ -63,7 +63,7 @@ actionTest('asking to release sends the note to the holder', async (page) => {
   await press(page, `Ask to release: token ${token}`);
   await expectDialog(page, `conclave locks ask --token ${token} asked`);
   await type(page, 'Note', 'please/hurry\n');
-  await expectOutcome(page, 'The holder was asked to release asked.');
+  await expectOutcome(page, 'Asked the holder to release asked.');
   await expectEvent(/release_requested.*please\/hurry/);
   assert.equal(await ownerOf('asked'), token);
 });
@@ -80,9 +80,9 @@ actionTest('a forced release needs the name, and passes the lock on', async (pag
   assert.equal(await page.getByRole('dialog').getByRole('button', { name: 'Force release' }).isDisabled(), true);
   assert.equal(await ownerOf('forced'), token);
   await page.keyboard.type('d\n');
-  await expectOutcome(page, 'forced was released.');
+  await expectOutcome(page, 'Released forced.');
   assert.equal(await ownerOf('forced'), next);
-  await expectFacts(page, { 'Held by': 'host-b pid 3' });
+  await expectFacts(page, { Holder: 'host-b pid 3' });
   assert.match(JSON.stringify(await cluster.call('/v1/cluster/log')), /it hangs/);
 });
 
@@ -113,7 +113,7 @@ actionTest('a forced release spares a holder that came after the dialog was open
   await expectFacts(page, { Token: next });
   await type(page, 'Release it now', ' ');
   await type(page, 'to confirm', 'raced\n');
-  await expectOutcome(page, 'Nothing was changed');
+  await expectOutcome(page, 'Nothing changed');
   assert.equal(await ownerOf('raced'), next);
 });
 
@@ -124,7 +124,7 @@ actionTest('ending a session lists what it holds and needs its host', async (pag
   await open(page, `#/sessions?name=${session.hex}`);
   await press(page, `End session: ${session.hex}`);
   await expectDialog(page, `conclave sessions kill ${session.hex}`);
-  assert.deepEqual(await page.getByRole('dialog').getByRole('listitem').allTextContents(), ['holds ended', 'has the key crew/z']);
+  assert.deepEqual(await page.getByRole('dialog').getByRole('listitem').allTextContents(), ['lock ended', 'membership crew/z']);
   assert.equal(await page.getByRole('dialog').getByRole('button', { name: 'End session' }).isDisabled(), true);
   await type(page, 'to confirm', 'host-z\n');
   await expectText(page, 'This session has ended.');
@@ -154,17 +154,17 @@ actionTest('an item is moved, and a worker is drained and brought back', async (
   await press(page, 'Move: p0');
   await expectDialog(page, 'This moves 1 item.');
   await press(page, 'Move');
-  await expectOutcome(page, `parts/p0 is moving to ${target}.`);
+  await expectOutcome(page, `Moving parts/p0 to ${target}.`);
   assert.equal((await firstItem()).next, target);
 
   await press(page, 'Drain: w1');
   await expectDialog(page, 'This recalls 2 items from w1');
   await press(page, 'Drain');
-  await expectOutcome(page, 'w1 is being drained.');
+  await expectOutcome(page, 'Draining w1.');
   assert.equal((await firstWorker()).is_drained, true);
   await press(page, 'Undo drain: w1');
   await press(page, 'Undo drain');
-  await expectOutcome(page, 'w1 gets items again.');
+  await expectOutcome(page, 'Stopped draining w1.');
   assert.equal((await firstWorker()).is_drained, undefined);
 });
 
@@ -175,7 +175,8 @@ actionTest('one task is retried, then all, and a refusal stays in the dialog', a
   await press(page, 'Retry: a');
   await cluster.call('/v1/queue/retry', { queue: 'jobs', task: 'a' });
   await press(page, 'Retry');
-  await expectDialog(page, 'No task a of jobs has failed.');
+  await expectText(page.getByRole('dialog').locator('.critical'), 'jobs');
+  await expectAccessible(page);
   await page.keyboard.press('Escape');
 
   await press(page, 'Retry: b');
@@ -186,6 +187,47 @@ actionTest('one task is retried, then all, and a refusal stays in the dialog', a
   await expectDialog(page, 'This retries 2 dead tasks.');
   await press(page, 'Retry');
   await expectFacts(page, { Waiting: '4', Dead: '0' });
+});
+
+actionTest('a queue shows its settings, and is paused and resumed', async (page) => {
+  const settings = { attempts: 3, backoff_ms: 1500, starts_per_second: 0.5 };
+  const isPaused = async () => Boolean((await cluster.call('/v1/queue/describe', { name: 'slow' })).settings.paused);
+  await eventually(() => cluster.call('/v1/queue/create', { name: 'slow', settings }));
+  await open(page, '#/queues?name=slow');
+  await press(page, 'Pause: slow');
+  await expectFacts(page, { State: 'paused', Attempts: '3', Backoff: '1,500 ms to 10 min', 'Starts/s': '0.5', 'Max running': 'no limit' });
+  assert.equal(await isPaused(), true);
+  await press(page, 'Resume: slow');
+  await expectFacts(page, { State: 'active', Attempts: '3' });
+  assert.equal(await isPaused(), false);
+});
+
+actionTest('tasks are cancelled and purged, and a dead task is not taken for a live one', async (page) => {
+  const tasksOf = async (queue) => ((await cluster.call('/v1/queue/tasks', { queue })).tasks ?? []).map(({ task }) => task);
+  const worker = await cluster.openSession('host-r');
+  await worker.addDeadTask('mail', 'twin', 'broken');
+  for (const task of ['one', 'other', 'twin']) await worker.enqueue('mail', task);
+  await open(page, '#/queues?name=mail');
+  await press(page, 'Cancel: one');
+  await expectDialog(page, 'conclave queue cancel mail one');
+  await press(page, 'Cancel task');
+  await expectOutcome(page, 'Cancelled mail/one.');
+  await tableAfter(page, 'Dead tasks').getByRole('button', { name: 'Cancel: twin' }).press('Enter');
+  await press(page, 'Cancel task');
+  await expectOutcome(page, 'Nothing changed');
+  assert.deepEqual(await tasksOf('mail'), ['other', 'twin']);
+
+  await expectFacts(page, { Waiting: '2' });
+  await press(page, 'Purge: mail');
+  await expectText(page.getByRole('dialog'), 'This deletes 2 tasks');
+  assert.equal(await page.getByRole('dialog').getByRole('button', { name: 'Purge' }).isDisabled(), true);
+  await type(page, 'to confirm', 'mail\n');
+  await expectOutcome(page, 'Deleted 2 tasks from mail.');
+  assert.deepEqual([await tasksOf('mail'), await tasksOf('mail.dead')], [[], ['twin']]);
+  await press(page, 'Purge dead tasks: mail');
+  await type(page, 'to confirm', 'mail\n');
+  await expectOutcome(page, 'Deleted 1 dead task from mail.');
+  assert.deepEqual(await tasksOf('mail.dead'), []);
 });
 
 test('a follower links to the console of the leader, which passes on its role', async () => {

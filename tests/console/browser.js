@@ -16,7 +16,10 @@ export function launchBrowser() {
  * Such a request is stopped before it leaves the browser.
  */
 export async function withTab(browser, origin, use, options = {}) {
-  const context = await browser.newContext({ baseURL: `${origin}/console/`, viewport: { width: 1400, height: 900 }, ...options });
+  // Each cluster with TLS has a certificate authority of its own, which the browser does not know.
+  const context = await browser.newContext({
+    baseURL: `${origin}/console/`, viewport: { width: 1400, height: 900 }, ignoreHTTPSErrors: true, ...options,
+  });
   context.setDefaultTimeout(LIMIT_MS);
   const problems = [];
   try {
@@ -57,7 +60,7 @@ export function panel(page, title) {
   return page.locator('section.panel').filter({ has: page.getByRole('heading', { level: 2, name: title, exact: true }) });
 }
 
-/** The table that follows a heading inside a detail. */
+/** The table or list that follows a heading inside a detail. */
 export function tableAfter(page, heading) {
   return page.locator('.subheading').filter({ has: page.getByRole('heading', { name: heading, exact: true }) }).locator('+ *');
 }
@@ -86,6 +89,49 @@ export function expectFacts(locator, expected) {
 
 export function expectText(locator, text) {
   return locator.getByText(text).first().waitFor();
+}
+
+export async function logIn(page, user, password) {
+  await page.getByLabel('User').fill(user);
+  await page.keyboard.press('Tab');
+  await page.keyboard.type(`${password}\n`);
+}
+
+/** Returns the findings on the overview, in order, each as its identifier and the address that it links to. */
+export function findingsOf(page) {
+  return page.locator('.findings li').evaluateAll((items) =>
+    items.map((item) => [item.dataset.finding, item.querySelector('a')?.getAttribute('href')]));
+}
+
+/** Returns a growing list of the paths that the page calls. */
+export function recordCalls(page) {
+  const paths = [];
+  page.on('request', (request) => request.method() === 'POST' && paths.push(new URL(request.url()).pathname));
+  return paths;
+}
+
+/** The console refreshes at once when its tab becomes visible. Returns the milliseconds until the new layout is computed. */
+export function refreshOnce(page) {
+  return page.evaluate(() => new Promise((resolve) => {
+    const start = performance.now();
+    const observer = new MutationObserver(() => {
+      observer.disconnect();
+      document.body.getBoundingClientRect();
+      resolve(performance.now() - start);
+    });
+    observer.observe(document.querySelector('.source .good time'), { attributeFilter: ['datetime'] });
+    document.dispatchEvent(new Event('visibilitychange'));
+  }));
+}
+
+export async function expectNoSidewaysScrolling(page) {
+  // A width of 700 pixels is a window of 1400 at 200 % zoom. At 880 and 1100, tables and lists have the least room.
+  for (const width of [390, 700, 880, 1100, 1400]) {
+    await page.setViewportSize({ width, height: 900 });
+    const tooWide = await page.evaluate(() => [document.documentElement, ...document.querySelectorAll('.panel')]
+      .filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.textContent.slice(0, 40)));
+    assert.deepEqual(tooWide, [], `${page.url()} at ${width} pixels: ${tooWide}`);
+  }
 }
 
 /** Presses Tab until the element has the focus. */

@@ -2,7 +2,11 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
 import { createInterface } from 'node:readline';
+import { json } from 'node:stream/consumers';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
@@ -26,31 +30,43 @@ export async function eventually(check) {
 }
 
 export class Cluster {
-  static async start(nodes, ...options) {
+  static start(nodes, ...options) {
+    return Cluster.startWith('plain', nodes, ...options);
+  }
+
+  /** With "mutual-tls" the servers ask for a client's certificate, and the calls of this class show that of the user "tester". */
+  static async startWith(transport, nodes, ...options) {
     const cluster = new Cluster();
     const fromDisk = process.env.CONSOLE_DIR ? ['--console-dir', process.env.CONSOLE_DIR] : [];
     const script = fileURLToPath(new URL('servers.py', import.meta.url));
-    cluster.process = spawn('/usr/bin/python3', ['-B', script, process.env.CONSOLE_CONCLAVE, nodes, ...fromDisk, ...options],
+    cluster.process = spawn('/usr/bin/python3', ['-B', script, process.env.CONSOLE_CONCLAVE, nodes, transport, ...fromDisk, ...options],
       { stdio: ['pipe', 'pipe', 'inherit'] });
     cluster.lines = createInterface({ input: cluster.process.stdout })[Symbol.asyncIterator]();
-    cluster.endpoints = JSON.parse(await cluster.nextLine());
+    await cluster.readReport();
     return cluster;
   }
 
-  async nextLine() {
+  async readReport() {
     const { value, done } = await this.lines.next();
     if (done) throw new Error('servers.py has ended');
-    return value;
+    Object.assign(this, JSON.parse(value));
   }
 
-  async kill(name) {
-    this.process.stdin.write(`kill ${name}\n`);
-    await this.nextLine();
+  order(verb, name) {
+    this.process.stdin.write(`${verb} ${name}\n`);
+    return this.readReport();
   }
 
-  async restart(name) {
-    this.process.stdin.write(`start ${name}\n`);
-    await this.nextLine();
+  kill(name) {
+    return this.order('kill', name);
+  }
+
+  restart(name) {
+    return this.order('start', name);
+  }
+
+  addReplica(name) {
+    return this.order('replica', name);
   }
 
   async stop() {
@@ -59,16 +75,34 @@ export class Cluster {
   }
 
   origin(name = 'n1') {
-    return `http://${this.endpoints[name]}`;
+    return `${this.certificates ? 'https' : 'http'}://${this.endpoints[name]}`;
+  }
+
+  tlsFiles() {
+    const read = (name) => readFileSync(`${this.certificates}/${name}`);
+    return this.certificates && { ca: read('ca.pem'), cert: read('client-tester.pem'), key: read('client-tester.key') };
   }
 
   async call(path, request = {}, server = 'n1') {
     const headers = this.token ? { Authorization: this.token } : {};
-    const options = { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(LIMIT_MS) };
-    const response = await fetch(this.origin(server) + path, options);
-    const body = await response.json();
-    if (!response.ok) throw new Error(`${path}: ${body.message}`);
+    // fetch() cannot be told to trust the cluster's own certificate authority.
+    const options = { method: 'POST', headers, signal: AbortSignal.timeout(LIMIT_MS), ...this.tlsFiles() };
+    const sent = (this.certificates ? https : http).request(this.origin(server) + path, options).end(JSON.stringify(request));
+    const [response] = await once(sent, 'response');
+    const body = await json(response);
+    if (response.statusCode !== 200) throw new Error(`${path}: ${body.message}`);
     return body;
+  }
+
+  /** Returns a client of the same servers that calls as this user. */
+  async logIn(name, password) {
+    const { token } = await this.call('/v3/auth/authenticate', { name, password });
+    return Object.assign(Object.create(this), { token });
+  }
+
+  /** It is refused until a new cluster has reached its feature level. */
+  createNamespace(name, limits) {
+    return eventually(() => this.call('/v1/namespace/create', { name, limits }));
   }
 
   async leader() {

@@ -1,7 +1,9 @@
 // When the console asks, and what it shows when the cluster fails. The tests of timing control the page's clock.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { expectAccessible, expectFacts, expectRows, expectText, launchBrowser, open, panel, waitUntilLive, withTab } from './browser.js';
+import {
+  expectAccessible, expectFacts, expectRows, expectText, findingsOf, launchBrowser, open, panel, recordCalls, waitUntilLive, withTab,
+} from './browser.js';
 import { Cluster, eventually } from './cluster.js';
 
 let browser, cluster, holder;
@@ -75,10 +77,10 @@ timingTest('after failures the pause doubles up to 30 seconds', async (page) => 
   await page.route('**/v1/lock/list', (route) => route.fulfill({ status: 502, body: '<h1>Bad gateway</h1>' }));
   await expectNextCallAfter(page, 2000);
   for (const seconds of [2, 4, 8, 16]) {
-    await expectText(page.getByRole('alert'), `The next try is in ${seconds} s.`);
+    await expectText(page.getByRole('alert'), `Retrying in ${seconds} s.`);
     await expectNextCallAfter(page, 1000 * seconds);
   }
-  await expectText(page.getByRole('alert'), 'The next try is in 30 s.');
+  await expectText(page.getByRole('alert'), 'Retrying in 30 s.');
   await page.unrouteAll();
   await expectNextCallAfter(page, 30_000);
   await waitForDataOfNow(page);
@@ -95,6 +97,35 @@ timingTest('Retry-After is obeyed, even if the tab is shown again', async (page)
   await setHidden(page, false);
   assert.equal(await page.evaluate(() => window.calls), 0);
   await expectNextCallAfter(page, 7000);
+});
+
+timingTest('the overview asks for the diagnosis every ten seconds, and for the status every two', async (page) => {
+  const calls = recordCalls(page);
+  const countOf = (path) => calls.filter((called) => called === path).length;
+  await page.clock.runFor(1);
+  await open(page, '#/');
+  for (let refreshes = 0; refreshes < 5; ++refreshes) {
+    assert.equal(countOf('/v1/monitoring/diagnose'), 1);
+    await page.clock.runFor(2000);
+    await waitForDataOfNow(page);
+  }
+  assert.deepEqual(['/v1/monitoring/diagnose', '/v1/lock/list', '/v1/cluster/status'].map(countOf), [2, 2, 6]);
+});
+
+test('the overview does not call the cluster well if the diagnosis fails, is refused or is incomplete', async () => {
+  for (const [answer, finding] of [
+    [{ status: 502, body: 'Bad gateway' }, 'not_checked'],
+    [{ status: 403, json: { code: 7, message: 'denied' } }, 'not_checked'],
+    [{ json: { more: true } }, 'incomplete'],
+  ]) {
+    await withTab(browser, cluster.origin(), async (page) => {
+      await page.route('**/v1/monitoring/*', (route) => route.fulfill(answer));
+      await open(page, '#/');
+      assert.ok((await findingsOf(page)).some(([name]) => name === finding));
+      assert.equal(await page.locator('.banner.good').count(), 0);
+      await expectFacts(page, { 'Servers up': '3 of 3' });
+    });
+  }
 });
 
 timingTest('the focus and the selection survive a refresh that adds rows', async (page) => {
@@ -114,7 +145,7 @@ test('a lock in its lock delay says when it will be free', () => withTab(browser
   // On a busy machine the session may expire before it has the lock.
   await eventually(async () => (await cluster.openSession('host-b pid 2', 2000)).claim('delayed', { lock_delay_ms: 60_000 }));
   await open(page, '#/locks?name=delayed');
-  await expectFacts(page, { 'Held by': 'nobody, in its lock delay', Expires: /^free in \d+ s$/ });
+  await expectFacts(page, { Holder: 'none (lock delay)', Expires: /^free in \d+ s$/ });
 }));
 
 test('when the leader is killed its console is greyed, and is live again after a restart', async () => {
@@ -123,10 +154,10 @@ test('when the leader is killed its console is greyed, and is live again after a
     const filter = () => page.locator('.content').evaluate((element) => getComputedStyle(element).filter);
     await open(page, '#/locks?name=m');
     await cluster.kill(leader);
-    await expectText(page.getByRole('alert'), /The server does not answer\. This is what it said at .*\d\d:\d\d:\d\d/);
+    await expectText(page.getByRole('alert'), /The server is not responding\. Showing data from .*\d\d:\d\d:\d\d/);
     await expectText(page, /not live since/);
     assert.equal(await filter(), 'grayscale(1)');
-    await expectFacts(page, { 'Held by': 'host-a pid 1' });
+    await expectFacts(page, { Holder: 'host-a pid 1' });
     await expectAccessible(page);
 
     await cluster.restart(leader);
@@ -134,7 +165,7 @@ test('when the leader is killed its console is greyed, and is live again after a
     assert.equal(await filter(), 'none');
     assert.equal(await page.getByRole('alert').textContent(), '');
     // The restarted server cannot know how old the claim is.
-    await expectFacts(page, { For: /^≥ .* or earlier$/ });
+    await expectFacts(page, { Age: /^≥ .* or earlier$/ });
   });
 });
 
@@ -151,12 +182,12 @@ test('the log starts afresh when its server restarts', () => withTab(browser, cl
 test('the overview explains the loss of a server, and then of the quorum', () => withTab(browser, cluster.origin(), async (page) => {
   await open(page, '#/');
   await cluster.kill('n3');
-  await expectText(page, 'Warning: one more failure stops the cluster.');
-  await expectText(page, 'Restart or replace the servers that are down.');
+  await expectText(page.locator('[data-finding="server_down"]'), 'n3');
+  await page.locator('[data-finding="no_spare"]').waitFor();
   await expectFacts(page, { 'Servers up': '2 of 3' });
   await cluster.kill('n2');
-  await expectText(page, /Critical: 2 of 3 members are down/);
-  await expectText(panel(page, 'Pools'), 'This cannot be read without a quorum.');
+  await page.locator('.findings li.critical:first-child[data-finding="no_quorum"]').waitFor();
+  await expectText(panel(page, 'Pools'), 'Unavailable without a quorum.');
   await waitUntilLive(page);
   for (const colorScheme of ['dark', 'light']) {
     await page.emulateMedia({ colorScheme });

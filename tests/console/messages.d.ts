@@ -9,17 +9,38 @@ interface Paged { more?: boolean }
 interface Condition { build?: string; disk_us?: number; disk_full?: boolean; certificates?: { ends: string }[] }
 interface Server {
   id?: string; name?: string; peer_urls?: string[]; client_urls?: string[]; role?: string; is_down?: boolean;
-  heard_ms?: number; entries_behind?: string; condition?: Condition;
+  heard_ms?: number; entries_behind?: string; condition?: Condition; zone?: string; leader_priority?: number;
+  is_replica?: boolean;
 }
+interface Finding { name: string; severity: 'critical' | 'warning' | 'note'; text: string; what_to_do?: string }
 interface ClusterStatus {
   cluster_id?: string; seen_by?: string; is_leaders_view?: boolean; servers?: Server[]; has_quorum?: boolean;
   failures_tolerated?: number; leader_for_ms?: string;
-  findings?: { severity: 'critical' | 'warning' | 'note'; text: string; what_to_do?: string }[];
+  findings?: Finding[]; survives_zone_loss?: boolean;
   usage?: { memory_bytes?: string; quota_bytes?: string; sessions?: string; revision?: string };
 }
 interface LogLine {
   number: string; time_ms: string; level: 'info' | 'warning' | 'error'; event: string; text?: string;
   fields?: { name: string; value?: string }[];
+}
+
+interface Problem { finding: Finding; kind?: string; name?: string }
+interface Diagnosis extends Paged { problems?: Problem[] }
+interface Sample {
+  time_ms: string; requests_per_second?: number; latency_ms?: number; tasks_waiting?: string; leader_changes?: number;
+  no_leader?: boolean;
+}
+interface ServerHistory { interval_ms: number; samples?: Sample[] }
+
+interface Rights {
+  root?: boolean; permissions?: { role?: string; key?: string; range_end?: string; read?: boolean; write?: boolean }[];
+}
+type LimitField = 'stored_bytes' | 'written_bytes_per_second' | 'read_bytes_per_second' | 'sessions' | 'leases' | 'watches'
+  | 'waiters' | 'pools' | 'queues';
+type Amounts = Partial<Record<LimitField, Amount>>;
+interface Namespace extends Named {
+  prefix?: string; closed?: boolean; limits?: Amounts; usage?: Amounts & { keys?: string };
+  load?: Amounts & { writes_per_second?: number; refusals_per_second?: number; last_refusal?: string; writes_waiting?: string };
 }
 
 interface LockClaim extends Aged {
@@ -34,15 +55,16 @@ interface LockList extends Paged { locks?: LockState[] }
 interface Election extends Named, Aged {
   leader?: { token?: string; value?: string; lease?: string }; leader_description?: string;
   candidates?: { session: string; description?: string; priority?: number; value?: string }[];
-  waiting?: string; claims_waiting?: string;
+  waiting?: string; claims_waiting?: string; values_hidden?: boolean;
 }
 
 interface Member extends Named, Aged { value?: string; session: string; changed: string }
-interface GroupView extends Paged { number?: string; members?: Member[] }
+interface GroupView extends Paged { number?: string; members?: Member[]; values_hidden?: boolean }
+interface Group extends Named { members?: string }
 
 interface PoolWorker extends Named {
   session: string; items?: string; asked_back?: string; capacity?: number; weight?: number; is_drained?: boolean;
-  has_left?: boolean;
+  has_left?: boolean; lacks_permission?: boolean;
 }
 interface Pool extends Named {
   settings?: { ends?: boolean }; items?: string; asked_back?: string; unserved?: { why: string; items: string }[];
@@ -54,28 +76,43 @@ interface Item extends Aged {
 }
 
 interface Task {
-  task: string; state?: 'RUNNING' | 'LATER'; worker?: string; session?: string; for_ms?: string; attempts?: number;
-  error?: string;
+  task: string; state?: 'RUNNING' | 'LATER' | 'DEAD' | 'DONE'; worker?: string; session?: string; for_ms?: string; attempts?: number;
+  error?: string; due_in_ms?: string; values_hidden?: boolean;
 }
 interface TaskList extends Paged { tasks?: Task[] }
 interface Queue extends Named {
   waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string;
+  settings?: {
+    attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;
+    running_per_key_max?: number; unique_for_ms?: string; paused?: boolean;
+  };
 }
 interface QueueList extends Paged { queues?: Queue[] }
 
 interface Claim extends Named { kind?: 'ELECTION'; token?: string; granted?: boolean }
 interface Session {
   session: string; description?: string; ttl_ms?: string; remaining_ms?: string; claims?: Claim[]; address?: string;
+  user?: string;
 }
 
 interface KeyValue {
   key: string; value?: string; create_revision: string; mod_revision: string; version: string; lease?: string;
 }
 
+/** The rows of each list, by the field of its answer that has them. */
+interface Rows {
+  locks: LockState; elections: Election; groups: Group; pools: Pool; queues: Queue; sessions: Session; members: Member;
+  items: Item; tasks: Task;
+}
+
 /** Every call that the console makes, with its answer. */
 interface Answers {
   '/v1/cluster/status': ClusterStatus;
   '/v1/cluster/log': { lines?: LogLine[] };
+  '/v1/monitoring/diagnose': Diagnosis;
+  '/v1/monitoring/history': ServerHistory;
+  '/v1/namespace/list': { namespaces?: Namespace[] };
+  '/v1/auth/explain': Rights;
   '/v1/lock/list': LockList;
   '/v1/lock/describe': LockState;
   '/v1/lock/request_release': object;
@@ -83,7 +120,7 @@ interface Answers {
   '/v1/election/list': Paged & { elections?: Election[] };
   '/v1/election/describe': Election;
   '/v1/election/hand_over': { held?: boolean };
-  '/v1/group/list': Paged & { groups?: (Named & { members?: string })[] };
+  '/v1/group/list': Paged & { groups?: Group[] };
   '/v1/group/view': GroupView;
   '/v1/pool/list': PoolList;
   '/v1/pool/describe': Pool;
@@ -93,7 +130,11 @@ interface Answers {
   '/v1/queue/list': QueueList;
   '/v1/queue/describe': Queue;
   '/v1/queue/tasks': TaskList;
-  '/v1/queue/retry': { tasks?: string };
+  '/v1/queue/retry': { tasks?: string; skipped?: string };
+  '/v1/queue/task': Task;
+  '/v1/queue/update': object;
+  '/v1/queue/cancel': object;
+  '/v1/queue/purge': { tasks?: string };
   '/v1/session/list': Paged & { sessions?: Session[] };
   '/v1/session/describe': Session;
   '/v1/session/kill': object;

@@ -16,7 +16,7 @@ ROOT = HERE.parents[1]
 sys.path.insert(0, str(ROOT / "tests/interop"))
 from node_test import SKIPPED, UNREACHABLE  # noqa: E402
 
-BROWSER_TESTS = ["pages", "actions", "live", "access", "speed"]
+BROWSER_TESTS = ["pages", "actions", "live", "access", "teams", "speed"]
 
 
 def install(directory):

@@ -77,6 +77,41 @@ export async function makeScene(cluster) {
   return { report, billing, exporter, scheduler, lockToken, termToken };
 }
 
+export const LONG_DESCRIPTION = 'ip-10-42-17-203.eu-central-1.compute.internal pid 31877: /opt/shop/bin/order-worker --config '
+  + '/etc/shop/order-worker.production.yaml --region eu-central-1 --shard';
+
+/** Each session holds a hundred of the locks. Returns the sessions. */
+export async function holdLocks(cluster, names) {
+  const sessions = [];
+  for (let start = 0; start < names.length; start += 100) {
+    const session = await cluster.openSession(`${LONG_DESCRIPTION} ${sessions.length}`);
+    await session.call('/v1/lock/acquire', { acquire: { names: names.slice(start, start + 100) } });
+    sessions.push(session);
+  }
+  return sessions;
+}
+
+export async function makeDeadlock(cluster, first, second) {
+  const [one, other] = await Promise.all(['host-x pid 4: transfer', 'host-y pid 5: transfer'].map((text) => cluster.openSession(text)));
+  await one.claim(first);
+  await other.claim(second);
+  await one.claim(second);
+  await other.claim(first);
+}
+
+/** Answers the page's calls for the history with a made-up hour, which has a burst and an election in it. */
+export function fakeHistory(page) {
+  const samples = Array.from({ length: 360 }, (_, index) => ({
+    time_ms: String(Date.now() - 10_000 * (359 - index)),
+    requests_per_second: index === 200 ? 0 : 900 + 10 * (index % 30) + (index > 240 && index < 270 ? 1500 : 0),
+    latency_ms: index === 200 ? undefined : (index === 201 ? 48 : 2 + (index % 7) / 10),
+    tasks_waiting: String(Math.max(0, 12 * (index - 250))),
+    leader_changes: index === 201 || index === 90 ? 1 : 0,
+    no_leader: index === 200,
+  }));
+  return page.route('**/v1/monitoring/history', (route) => route.fulfill({ json: { interval_ms: 10_000, samples } }));
+}
+
 /** The address of each page, with a detail open if it has one. */
 export function viewsOf(scene) {
   return {

@@ -1,70 +1,120 @@
-// Writes a picture of each page and state, dark and light, at 1400 and 400 pixels, into the folder that is given.
-// readme.png is the one for docs/console.png.
-import { expectText, launchBrowser, open, withTab } from './browser.js';
-import { Cluster } from './cluster.js';
-import { makeScene, viewsOf } from './scene.js';
+// Writes a picture of each page and state, dark and light, at 1400 and 390 pixels, into the folder that is given. The cluster
+// has 5,000 locks and long names, and fails in the end. The charts are made up, except in readme.png, which is docs/console.png.
+import assert from 'node:assert/strict';
+import { setTimeout as pause } from 'node:timers/promises';
+import { expectText, launchBrowser, logIn, open, waitUntilLive, withTab } from './browser.js';
+import { Cluster, eventually } from './cluster.js';
+import { fakeHistory, holdLocks, LONG_DESCRIPTION, makeDeadlock, makePool, makeScene, numbered, viewsOf } from './scene.js';
 
 const folder = process.argv[2];
+/** The server takes a sample every ten seconds, and a chart needs a few. */
+const README_LOAD_MS = Number(process.env.CONSOLE_LOAD_SECONDS ?? 30) * 1000;
+const LONG_NAME = 'shop/reconciliation/eu-central-1/merchant-settlement-batches/2026-12-27/9007199254740993';
 
 async function shoot(page, name) {
-  for (const width of [400, 1400]) {
+  for (const width of [390, 1400]) {
     await page.setViewportSize({ width, height: 900 });
     for (const colorScheme of ['light', 'dark']) {
       await page.emulateMedia({ colorScheme });
       await expectText(page.locator('#theme'), colorScheme === 'dark' ? 'Light' : 'Dark');
-      const clip = { x: 0, y: 0, width, height: 1600 };
+      const clip = { x: 0, y: 0, width, height: 1800 };
       await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true, clip });
     }
   }
 }
 
-async function shootPages(page, cluster) {
-  await open(page, '#/locks');
-  await shoot(page, 'empty');
-  const scene = await makeScene(cluster);
-  for (const [name, address] of Object.entries({ ...viewsOf(scene), 'lock-list': '#/locks', 'session-list': '#/sessions' })) {
+async function shootAll(page, views) {
+  for (const [name, address] of Object.entries(views)) {
     await open(page, address);
     await shoot(page, name);
   }
-  for (const [name, button] of [['locks', 'Force release'], ['sessions', 'End session']]) {
+}
+
+async function shootReadme(page, cluster, scene) {
+  const start = Date.now();
+  for (let round = 0; Date.now() - start < README_LOAD_MS; ++round) {
+    const writes = Math.round(3 + 2 * Math.sin((Date.now() - start) / 15_000));
+    for (const key of numbered('shop/stock/', writes)) await cluster.put(key, String(round));
+    if (round % 20 === 0) await scene.billing.enqueue('emails', `receipt-${round}`);
+    await pause(100);
+  }
+  await open(page, '#/');
+  await page.screenshot({ path: `${folder}/readme.png`, fullPage: true });
+}
+
+async function addLargeData(cluster) {
+  await holdLocks(cluster, Array.from({ length: 5000 }, (_, index) => `shop/orders/${10_000 + index}`));
+  const [holder, waiter] = [await cluster.openSession(LONG_DESCRIPTION), await cluster.openSession(`${LONG_DESCRIPTION} standby`)];
+  await holder.claim(LONG_NAME, { note: LONG_DESCRIPTION });
+  for (const name of [LONG_NAME, ...numbered('shop/orders/100', 40)]) await waiter.claim(name);
+  await holder.lead(`${LONG_NAME}-leader`);
+  await holder.join(`${LONG_NAME}-nodes`, 'ip-10-42-17-203.eu-central-1.compute.internal', LONG_DESCRIPTION);
+  for (const queue of [`${LONG_NAME}-jobs`, ...numbered('shop/exports-', 4)]) await holder.addDeadTask(queue, 'batch-1', LONG_DESCRIPTION);
+  await makePool(cluster, `${LONG_NAME}-parts`, numbered('part-', 51), [60]);
+  await makeDeadlock(cluster, 'shop/accounts/17', 'shop/accounts/18');
+  await cluster.call('/v1/queue/update', { name: 'shop/exports-0', settings: { paused: true, attempts: 5, starts_per_second: 0.5 } });
+}
+
+async function shootPages(page, scene) {
+  await fakeHistory(page);
+  await shootAll(page, {
+    ...viewsOf(scene),
+    'namespaces': '#/namespaces?name=shop',
+    'long-lock': `#/locks?sort=-waiters&name=${LONG_NAME}`,
+    'long-queue': `#/queues?name=${LONG_NAME}-jobs`,
+    ...Object.fromEntries(['locks', 'pools', 'queues', 'sessions', 'namespaces'].map((name) => [`${name}-list`, `#/${name}`])),
+  });
+  for (const [name, button] of [['locks', 'Force release'], ['sessions', 'End session'], ['queues', 'Purge: emails']]) {
     await open(page, viewsOf(scene)[name]);
     await page.getByRole('button', { name: button }).click();
     await shoot(page, `${name}-dialog`);
     await page.keyboard.press('Escape');
   }
-  await page.setViewportSize({ width: 1400, height: 700 });
-  await open(page, '#/');
-  await page.mouse.move(0, 0);
-  await page.screenshot({ path: `${folder}/readme.png`, fullPage: true });
+}
+
+async function shootTeam(page, cluster) {
+  await cluster.call('/v3/auth/user/add', { name: 'ann', password: 'her password' });
+  await cluster.call('/v3/auth/user/grant', { user: 'ann', role: 'shop' });
+  await cluster.call('/v1/auth/init', { password: 'root password' });
+  await fakeHistory(page);
+  await page.goto('#/');
+  await page.getByLabel('User').waitFor();
+  await shoot(page, 'login');
+  await logIn(page, 'ann', 'her password');
+  await waitUntilLive(page);
+  await shootAll(page, { 'team-overview': '#/overview', 'team-keys': '#/keys' });
 }
 
 async function shootFailures(page, cluster) {
-  await open(page, '#/');
+  await fakeHistory(page);
+  await page.goto('#/');
+  await logIn(page, 'root', 'root password');
+  await waitUntilLive(page);
   await cluster.kill('n3');
-  await expectText(page, 'one more failure stops the cluster');
+  await eventually(async () => assert.equal(await page.locator('[data-title="Role"] .critical').count(), 1));
   await shoot(page, 'server-down');
   await cluster.kill('n2');
-  await expectText(page, 'This cannot be read without a quorum');
+  await expectText(page, 'Unavailable without a quorum');
   await shoot(page, 'no-quorum');
   await cluster.kill('n1');
   await expectText(page, 'not live since');
   await shoot(page, 'not-live');
 }
 
-async function shootLogin(page) {
-  await page.route('**/settings.json', (route) => route.fulfill({ json: { mode: 'full', server: 'n1', login: true } }));
-  await page.goto('#/');
-  await page.getByLabel('User').waitFor();
-  await shoot(page, 'login');
-}
-
-const [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start(3)]);
+const [browser, cluster] = await Promise.all([launchBrowser(), Cluster.start(3, '--zone', 'zone-{name}')]);
+const inTab = (use, options) => withTab(browser, cluster.origin(), use, options);
 try {
-  await withTab(browser, cluster.origin(), shootLogin);
-  await withTab(browser, cluster.origin(), async (page) => {
-    await shootPages(page, cluster);
-    await shootFailures(page, cluster);
-  });
+  await inTab((page) => shootAll(page, { 'empty': '#/locks', 'empty-overview': '#/' }));
+  await cluster.createNamespace('shop', { stored_bytes: 64 << 20, sessions: 200 });
+  await cluster.createNamespace('payments', { written_bytes_per_second: 2 << 20 });
+  const scene = await makeScene(cluster);
+  await inTab((page) => shootReadme(page, cluster, scene), { colorScheme: 'dark' });
+  await cluster.addReplica('far');
+  await addLargeData(cluster);
+  await cluster.call('/v1/namespace/update', { name: 'shop', limits: { stored_bytes: 1 << 20 } });
+  await inTab((page) => shootPages(page, scene));
+  await inTab((page) => shootTeam(page, cluster));
+  await inTab((page) => shootFailures(page, cluster));
 } finally {
   await Promise.all([browser.close(), cluster.stop()]);
 }

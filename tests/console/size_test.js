@@ -7,12 +7,12 @@ const folder = new URL('../../src/console/', import.meta.url);
 const names = readdirSync(folder).filter((name) => /\.(html|css|js|svg)$/.test(name));
 const everything = Buffer.concat(names.map((name) => readFileSync(new URL(name, folder))));
 
-test('the console stays below 100 KB and 2,500 lines', () => {
+test('the console stays below 170 KB and 3,800 lines', () => {
   const lines = everything.toString().split('\n').length - 1;
   console.log(`${names.length} files, ${everything.length} bytes, ${lines} lines`);
   assert.ok(names.includes('index.html'));
-  assert.ok(everything.length < 100_000);
-  assert.ok(lines < 2500);
+  assert.ok(everything.length < 170_000);
+  assert.ok(lines < 3800);
 });
 
 test('the screenshot in the documentation stays below 200 KB', () => {

@@ -1,0 +1,82 @@
+// Small charts of the samples that the server has taken in the last hour.
+import { settings } from './api.js';
+import { h } from './dom.js';
+import { count, rounded, time, toNumber } from './format.js';
+import { answered, empty, muted, panel } from './widgets.js';
+
+const WIDTH = 360;
+const HEIGHT = 44;
+/** Hovering shows the value of one of this many slices of the time. */
+const SLICES = 60;
+
+/** @type {Chart[]} */
+const CHARTS = [
+	{ title: 'Requests', unit: '/s', measure: (sample) => toNumber(sample.requests_per_second) },
+	{ title: 'Mean latency', unit: ' ms', measure: (sample) => sample.latency_ms },
+	{ title: 'Tasks waiting', unit: '', measure: (sample) => toNumber(sample.tasks_waiting) },
+	{ title: 'Leader changes', unit: '', measure: (sample) => toNumber(sample.leader_changes), countsEvents: true },
+];
+
+/** @param {ServerHistory | import('./api.js').ApiError} history */
+export function chartsPanel(history) {
+	return panel('Last hour', muted(`measured by ${settings.server}`), answered(history, ({ samples, interval_ms: intervalMs }) =>
+		(samples ? h('div.charts', CHARTS.map((chart) => figure(chart, samples, intervalMs))) : empty('No samples yet.'))));
+}
+
+/**
+ * A server that started less than an hour ago has fewer samples, which get the whole width.
+ * @param {Chart} chart @param {Sample[]} samples @param {number} intervalMs
+ */
+function figure(chart, samples, intervalMs) {
+	const { title, unit, countsEvents } = chart;
+	const start = toNumber(samples[0].time_ms) - intervalMs;
+	const end = toNumber(samples[samples.length - 1].time_ms);
+	const values = samples.map(chart.measure);
+	const peak = Math.max(0, ...values.map(toNumber));
+	/** @param {number} ms */
+	const x = (ms) => (WIDTH * (ms - start) / (end - start)).toFixed(1);
+	/** @param {number} value */
+	const y = (value) => (HEIGHT - 1 - (HEIGHT - 3) * value / (peak || 1)).toFixed(1);
+
+	// Each sample is a step over its interval. The line has a gap where there is no value.
+	let line = '';
+	let outages = '';
+	samples.forEach((sample, index) => {
+		const [value, to] = [values[index], toNumber(sample.time_ms)];
+		const from = to - intervalMs;
+		const isJoined = values[index - 1] !== undefined && from - toNumber(samples[index - 1].time_ms) < intervalMs;
+		if (sample.no_leader) outages += `M${x(from)} 0H${x(to)}V${HEIGHT}H${x(from)}Z`;
+		if (value === undefined) return;
+		if (countsEvents) line += value ? `M${x(to - intervalMs / 2)} ${HEIGHT}V${y(value)}` : '';
+		else line += `${isJoined ? 'V' : `M${x(from)} `}${y(value)}H${x(to)}`;
+	});
+
+	const latest = values.at(-1);
+	const headline = countsEvents ? count(combine(chart, values)) : (latest === undefined ? '–' : rounded(latest) + unit);
+	const remark = countsEvents ? outages && 'shaded: no leader' : `peak ${rounded(peak)}${unit}`;
+	return h('figure', { key: title },
+		h('figcaption', muted(title), h('strong', headline), h('small.muted', remark)),
+		h('svg', { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${title} since ${time(start)}` },
+			h('path.outage', { d: outages }),
+			h(countsEvents ? 'path.events' : 'path.line', { d: line }),
+			slices(chart, samples, (ms) => Number(x(ms)), intervalMs)),
+		h('p.axis', h('span', time(start).slice(0, -3)), h('span', time(end).slice(0, -3))));
+}
+
+/** Events add up, and of other values the highest counts. @param {Chart} chart @param {(number | undefined)[]} values */
+function combine({ countsEvents }, values) {
+	return values.map(toNumber).reduce((a, b) => (countsEvents ? a + b : Math.max(a, b)), 0);
+}
+
+/** @param {Chart} chart @param {Sample[]} samples @param {(ms: number) => number} x @param {number} intervalMs */
+function slices(chart, samples, x, intervalMs) {
+	const size = Math.ceil(samples.length / SLICES);
+	return Array.from({ length: Math.ceil(samples.length / size) }, (_, index) => {
+		const part = samples.slice(index * size, (index + 1) * size);
+		const values = part.map(chart.measure).filter((value) => value !== undefined);
+		const [from, to] = [toNumber(part[0].time_ms) - intervalMs, toNumber(part[part.length - 1].time_ms)];
+		const text = values.length ? rounded(combine(chart, values)) + chart.unit : 'no data';
+		return h('rect', { x: String(x(from)), width: Math.max(0, x(to) - x(from)).toFixed(1), height: String(HEIGHT) },
+			h('title', `${time(from)} to ${time(to)}: ${text}`));
+	});
+}

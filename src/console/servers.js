@@ -1,0 +1,76 @@
+// The overview's table of the servers.
+import { isRoot } from './access.js';
+import { act, actionButton } from './actions.js';
+import { call, settings } from './api.js';
+import { h } from './dom.js';
+import { command, count, duration, toNumber } from './format.js';
+import { table } from './table.js';
+import { badges, link, mark, muted, panel, quietZero } from './widgets.js';
+
+const CERTIFICATE_WARNING_MS = 30 * 86400 * 1000;
+
+/** @param {ClusterStatus} cluster */
+export function serversPanel(cluster) {
+	const unknown = muted('–');
+	// Only the leader can pass on its role, and a page can only ask its own server.
+	const leader = cluster.servers?.find((server) => server.role === 'leader');
+	const isLeader = leader?.name === settings.server;
+	const leadersConsole = isRoot() && !isLeader && cluster.has_quorum && leader?.client_urls && h('p.footnote',
+		'To transfer leadership, open ', link(`${leader.client_urls[0]}/console/`, `the console of ${leader.name}`),
+		' or run ', h('code', command('leader transfer')), '.');
+	const hasPriorities = cluster.servers?.some((server) => server.leader_priority);
+	return panel('Servers', [zoneSafety(cluster), muted(`reported by ${cluster.seen_by}`)],
+		table(cluster.servers, 'name', [
+			['Server', (server) => h('strong', server.name ?? server.id), 'name'],
+			['Role', (server) => role(server, cluster), 'short'],
+			['Zone', 'zone', 'short'],
+			['Priority', (server) => hasPriorities && (server.is_replica ? unknown : count(server.leader_priority)), 'number'],
+			['Address', (server) => muted((server.client_urls ?? server.peer_urls ?? []).join(' '))],
+			['Last seen', (server) => (server.name === cluster.seen_by ? unknown : lastSeen(server)), 'number'],
+			['Lag', ({ entries_behind: behind }) => (behind === undefined ? unknown : quietZero(behind)), 'number'],
+			['Disk', ({ condition, is_down }) => (condition && !is_down ? disk(condition) : unknown), 'number'],
+			['Version', ({ condition }) => condition?.build ?? unknown],
+			['Certificate', ({ condition }) => condition?.certificates && certificate(condition.certificates), 'number'],
+			['Actions', (server) => isRoot() && isLeader && server.role === 'follower' && !server.is_down
+				&& actionButton('Make leader', server.name ?? '', () => moveLeader(server)), 'actions'],
+		]), leadersConsole);
+}
+
+/** @param {ClusterStatus} cluster */
+function zoneSafety({ survives_zone_loss: survives, has_quorum: hasQuorum }) {
+	if (survives === undefined || !hasQuorum) return null;
+	return survives ? mark('good', 'survives the loss of any zone') : mark('warning', 'losing one zone can stop the cluster');
+}
+
+/** @param {Server} server @param {ClusterStatus} cluster */
+function role(server, { leader_for_ms: ledMs }) {
+	if (server.is_down) return [mark('critical', 'down'), badges(server.is_replica && 'replica')];
+	if (server.role === 'leader') return mark('good', ledMs === undefined ? 'leader' : `leader for ${duration(ledMs)}`);
+	return mark('note', server.is_replica ? 'replica' : server.role ?? 'not initialised');
+}
+
+/** @param {Server} server */
+function lastSeen({ heard_ms: ms, is_down: isDown }) {
+	if (ms === undefined) return 'never';
+	return ms < 2000 && !isDown ? 'now' : `${duration(ms)} ago`;
+}
+
+/** @param {Condition} condition */
+function disk({ disk_full: isFull, disk_us: microseconds = 0 }) {
+	return isFull ? mark('critical', 'full') : `${(microseconds / 1000).toFixed(1)} ms`;
+}
+
+/** @param {{ends: string}[]} certificates */
+function certificate(certificates) {
+	const leftMs = 1000 * Math.min(...certificates.map(({ ends }) => toNumber(ends))) - Date.now();
+	if (leftMs <= 0) return mark('critical', 'expired');
+	return leftMs < CERTIFICATE_WARNING_MS ? mark('warning', duration(leftMs)) : duration(leftMs);
+}
+
+/** @param {Server} server */
+function moveLeader({ id = '', name }) {
+	return act(async () => {
+		await call('/v3/maintenance/transfer-leadership', { targetID: BigInt(`0x${id}`).toString() });
+		return `${name} is now the leader.`;
+	});
+}
