@@ -7,6 +7,7 @@ import { capitalize } from './format.js';
 export const RARE_READ_MS = 10000;
 const READ_TIMEOUT_MS = 8000;
 const DENIAL_KEPT_MS = 60000;
+const TIMED_OUT = 'The request timed out';
 const PERMISSION_DENIED = 7;
 const UNAUTHENTICATED = 16;
 // Repeating a call does not cure these gRPC codes: invalid argument, not found, permission denied, failed
@@ -26,6 +27,7 @@ export class ApiError extends Error {
 		super(`${capitalize(text)}.`);
 		this.code = code;
 		this.retryAfterMs = retryAfterMs;
+		this.isTimeout = message === TIMED_OUT;
 		// etcd's methods report a missing token as an invalid argument.
 		this.needsLogin = code === UNAUTHENTICATED || text === 'user name is empty';
 	}
@@ -40,7 +42,7 @@ async function send(path, options) {
 	} catch {
 		// A cancelled call says nothing about the server, so it must not be shown or kept as a failure.
 		if (options.signal?.reason?.name === 'AbortError') throw options.signal.reason;
-		throw new ApiError('The server is not responding');
+		throw new ApiError(options.signal?.aborted ? TIMED_OUT : 'The server is not responding');
 	}
 	const retryAfterMs = 1000 * Number(response.headers.get('Retry-After')) || 0;
 	let body;

@@ -6,7 +6,7 @@ const entries = new Map();
 /**
  * Returns the kept value, or loads it. Nothing is kept if loading throws.
  * @template T
- * @param {unknown[]} key @param {() => Promise<T>} load @param {(value: T) => number} keptMs
+ * @param {unknown[]} key @param {() => Promise<T>} load @param {(value: T, tookMs: number) => number} keptMs
  * @returns {Promise<T>}
  */
 export async function remember(key, load, keptMs) {
@@ -16,8 +16,9 @@ export async function remember(key, load, keptMs) {
 	const name = JSON.stringify(key);
 	const entry = entries.get(name);
 	if (entry) return /** @type {T} */ (entry.value);
+	const start = Date.now();
 	const value = await load();
-	entries.set(name, { value, until: Date.now() + keptMs(value) });
+	entries.set(name, { value, until: Date.now() + keptMs(value, Date.now() - start) });
 	return value;
 }
 

@@ -4,6 +4,7 @@ import { addressOf } from './address.js';
 import { ApiError } from './api.js';
 import { h } from './dom.js';
 import { capitalize, plural } from './format.js';
+import { limitingNamespace } from './pace.js';
 import { inScope, scopeName } from './scope.js';
 import { mark, muted, panel } from './widgets.js';
 
@@ -29,7 +30,9 @@ export function findingsPanel(cluster, diagnosis) {
 
 /** @param {string} what @param {ApiError} error @returns {Problem} */
 function notChecked(what, error) {
-	return { finding: { name: 'not_checked', severity: 'warning', text: `${what} could not be checked`, what_to_do: error.message } };
+	const limited = error.isTimeout && limitingNamespace();
+	const remedy = `${error.message}${limited ? ` The read rate of namespace ${limited.name} may be too low for this check.` : ''}`;
+	return { finding: { name: 'not_checked', severity: 'warning', text: `${what} could not be checked`, what_to_do: remedy } };
 }
 
 /** @param {Diagnosis} diagnosis @returns {Problem[]} */

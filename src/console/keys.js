@@ -6,7 +6,8 @@ import { decodeUtf8, escapeBytes, hexDump, prefixEnd, unescapeBytes } from './by
 import { h } from './dom.js';
 import { command, count, hex, plural, size, sum, toNumber } from './format.js';
 import { listPanel } from './listing.js';
-import { rememberList, ROWS_MAX } from './lists.js';
+import { rememberList } from './lists.js';
+import { rowsMax } from './pace.js';
 import { keyScope, scopeNamespace } from './scope.js';
 import { breakable } from './table.js';
 import { answered, choices, detailPanel, empty, entryLink, facts, filterField, listAndDetail, sessionLink, subheading } from './widgets.js';
@@ -41,7 +42,7 @@ export async function keysPage(query) {
 		words: (entry) => [label(entry)],
 		totals: (rows) => [`${rows.some(({ hasMore }) => hasMore) ? 'at least ' : ''}${plural(sum(rows, ({ keys }) => keys), 'key')}`],
 		tools: [
-			filterField('Prefix', 'prefix', { after: '', page: '' }),
+			filterField('Prefix', 'prefix', { after: '', page: '' }, top),
 			prefix !== top && h('a.button', { href: addressOf('keys', { prefix: prefix.replace(/[^/]*\/?$/, '') }) }, 'Up'),
 		],
 		columns: [
@@ -71,8 +72,8 @@ async function readFolder(prefix, start) {
 	for (const { begin, end } of readableRanges(prefix)) {
 		if (next < begin) next = begin;
 		while (end === '\0' || next < end) {
-			if (++calls > CALLS_MAX || cost >= ROWS_MAX) return [{ rows, next: escapeBytes(next) }, cost];
-			const limit = rows.at(-1)?.key ? KEYS_PER_CALL : KEYS_PER_CALL_AMONG_FOLDERS;
+			if (++calls > CALLS_MAX || cost >= rowsMax()) return [{ rows, next: escapeBytes(next) }, cost];
+			const limit = Math.min(rowsMax(), rows.at(-1)?.key ? KEYS_PER_CALL : KEYS_PER_CALL_AMONG_FOLDERS);
 			const page = await read('/v3/kv/range', { key: btoa(next), range_end: btoa(end), limit, keys_only: true });
 			if (page instanceof ApiError) return page;
 			for (const key of page.kvs ?? []) addKey(rows, prefix, key);

@@ -1,13 +1,11 @@
-// Reads whole lists, because the server can neither sort them nor search them. The longer a list is, the longer it is
-// kept, so that an open page asks the server for a bounded number of rows a second.
+// Reads whole lists, because the server can neither sort them nor search them.
 import { maySee } from './access.js';
 import { ApiError, read } from './api.js';
 import { remember } from './cache.js';
+import { keptMsFor, rowsMax } from './pace.js';
 import { inScope, scopePrefix } from './scope.js';
 
-export const ROWS_MAX = 10000;
 const ROWS_PER_CALL = 1000;
-const ROWS_PER_SECOND = 250;
 
 /** Each list's call, and the field that it is ordered by. */
 const LISTS = /** @type {const} */ ({
@@ -30,10 +28,11 @@ const LISTS = /** @type {const} */ ({
  */
 export function rememberList(key, load, keptMsMin = 0) {
 	return remember(key, async () => {
+		const start = Date.now();
 		const loaded = await load();
 		if (loaded instanceof ApiError) return loaded;
-		const [list, cost] = loaded;
-		return { ...list, readAt: Date.now(), keptMs: Math.max(keptMsMin, 1000 * cost / ROWS_PER_SECOND) };
+		const [list, rows] = loaded;
+		return { ...list, readAt: Date.now(), keptMs: keptMsFor({ rows, tookMs: Date.now() - start, keptMsMin }) };
 	}, (list) => (list instanceof ApiError ? 0 : list.keptMs));
 }
 
@@ -43,7 +42,7 @@ function justBefore(prefix) {
 }
 
 /**
- * Reads up to ROWS_MAX rows. If the server cannot select by the prefix, this starts just before it and cuts off the rest.
+ * Reads up to rowsMax() rows. If the server cannot select by the prefix, this starts just before it and cuts off the rest.
  * @template {keyof Rows} Kind
  * @param {Kind} kind @param {object} request @param {ListOptions} [options]
  * @returns {Promise<List<Rows[Kind]> | ApiError>}
@@ -56,9 +55,11 @@ export function readList(kind, request, { prefix = '', after, keptMsMin } = {}) 
 	return rememberList([kind, request, prefix, after], async () => {
 		/** @type {List<Rows[Kind]>} */
 		const list = { rows: [], next: after || (!serverPrefix && justBefore(prefix)) || undefined };
+		const most = rowsMax();
 		let cost = 0;
 		do {
-			const page = await read(path, { ...request, prefix: serverPrefix, after: list.next, count: ROWS_PER_CALL });
+			const count = Math.min(ROWS_PER_CALL, most - list.rows.length);
+			const page = await read(path, { ...request, prefix: serverPrefix, after: list.next, count });
 			if (page instanceof ApiError) return page;
 			/** @type {Rows[Kind][]} */
 			const rows = Reflect.get(page, kind) ?? [];
@@ -68,7 +69,7 @@ export function readList(kind, request, { prefix = '', after, keptMsMin } = {}) 
 			list.next = page.more && last && last === wanted.at(-1) ? nameOf(last) : undefined;
 			list.lastPage = page;
 			cost += rows.length;
-		} while (list.next && list.rows.length < ROWS_MAX);
+		} while (list.next && list.rows.length < most);
 		return [list, cost];
 	}, keptMsMin);
 }

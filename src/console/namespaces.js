@@ -44,7 +44,7 @@ export async function namespacesPage({ name }) {
 		tools: !name && muted(`rates and refusals on ${settings.server}`),
 		columns: [
 			nameColumn(),
-			['Prefix', (space) => !name && [h('code', prefixOf(space)), badges(space.closed && 'closed')], 'text', prefixOf],
+			['Prefix', (space) => !name && space.prefix && [h('code', prefixOf(space)), badges(space.closed && 'closed')], 'text', prefixOf],
 			...usage,
 			['Refusals', refusals, 'number', (space) => toNumber(space.load?.refusals_per_second)],
 		],

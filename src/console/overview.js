@@ -2,6 +2,7 @@
 import { isRoot } from './access.js';
 import { addressOf } from './address.js';
 import { ApiError, RARE_READ_MS, read, readRarely, returnFailure, unlessRefused } from './api.js';
+import { remember } from './cache.js';
 import { chartsPanel } from './charts.js';
 import { h } from './dom.js';
 import { findingsPanel } from './findings.js';
@@ -9,9 +10,10 @@ import { command, count, size, sum, time, toNumber } from './format.js';
 import { readNames } from './lists.js';
 import { lockColumns, readContendedLocks } from './locks.js';
 import { fieldsOfLine, readLog } from './log.js';
+import { keptMsFor } from './pace.js';
 import { poolColumns, unowned } from './pools.js';
 import { queueColumns } from './queues.js';
-import { scopePrefix } from './scope.js';
+import { scopeName, scopePrefix } from './scope.js';
 import { serversPanel } from './servers.js';
 import { breakable, table } from './table.js';
 import { answered, empty, figures, link, muted, panel } from './widgets.js';
@@ -26,14 +28,7 @@ export async function overviewPage() {
 	const cluster = unlessRefused(status);
 	// These need a quorum. Without one they would fail the refresh just when the status matters most.
 	const unavailable = status instanceof ApiError ? status : new ApiError('Unavailable without a quorum');
-	const [diagnosis, locks, pools, queues] = cluster?.has_quorum
-		? await Promise.all([
-			readRarely('/v1/monitoring/diagnose', { prefix: scopePrefix() }),
-			readContendedLocks().catch(returnFailure),
-			readNames('pools', { keptMsMin: RARE_READ_MS }).catch(returnFailure),
-			readNames('queues', { keptMsMin: RARE_READ_MS }).catch(returnFailure),
-		])
-		: [unavailable, unavailable, unavailable, unavailable];
+	const [diagnosis, locks, pools, queues] = cluster?.has_quorum ? await readWork() : [unavailable, unavailable, unavailable, unavailable];
 	const content = [
 		findingsPanel(status, diagnosis),
 		cluster && usage(cluster, unlessRefused(locks), unlessRefused(queues)),
@@ -46,6 +41,16 @@ export async function overviewPage() {
 			log && panel('Recent events', link(addressOf('log'), 'View log'), answered(log, recentEvents))),
 	];
 	return { command: command('doctor'), content };
+}
+
+/** The server looks at every lock for this, so it is read rarely, even if it fails. */
+function readWork() {
+	return remember(['overview', scopeName()], () => Promise.all([
+		read('/v1/monitoring/diagnose', { prefix: scopePrefix() }).catch(returnFailure),
+		readContendedLocks().catch(returnFailure),
+		readNames('pools').catch(returnFailure),
+		readNames('queues').catch(returnFailure),
+	]), (_, tookMs) => keptMsFor({ tookMs, keptMsMin: RARE_READ_MS }));
 }
 
 /** @template Row @param {List<Row> | undefined} list @param {(row: Row) => Amount} amountOf */

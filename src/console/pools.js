@@ -69,7 +69,7 @@ async function poolDetail(name, query) {
 		unsettledCount > 0 && read('/v1/pool/items', { pool: name, unsettled: true, count: UNSETTLED_ROWS_MAX }),
 	]);
 	const isNarrowed = query.item || query.items_after;
-	const all = itemsPerCell(pool) > 1 ? undefined : unlessRefused(isNarrowed ? await readList('items', { pool: name }) : items)?.rows;
+	const all = itemsPerCell(pool) > 1 ? undefined : unlessRefused(isNarrowed ? await readList('items', { pool: name }) : items);
 	return detailPanel(name,
 		figures({
 			Items: count(pool.items),
@@ -77,7 +77,7 @@ async function poolDetail(name, query) {
 			Moving: quietZero(pool.asked_back),
 			Unassigned: warnUnlessZero(unowned(pool)),
 		}),
-		h('div.map', shardMap(pool, all)),
+		h('div.map', shardMap(pool, all?.next ? undefined : all?.rows)),
 		unsettled && answered(unsettled, ({ items: rows = [] }) => [
 			subheading('Moving or unassigned'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
 		]),

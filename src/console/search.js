@@ -6,7 +6,8 @@ import { toBytes } from './bytes.js';
 import { h } from './dom.js';
 import { count, hex } from './format.js';
 import { listing } from './listing.js';
-import { readList, readNames, ROWS_MAX } from './lists.js';
+import { readList, readNames } from './lists.js';
+import { rowsMax } from './pace.js';
 import { breakable } from './table.js';
 import { link, mark, panel } from './widgets.js';
 
@@ -40,7 +41,8 @@ export async function searchPage({ text = '' }, before) {
 		...(readableRanges(toBytes(text)).length ? [link(addressOf('keys', { prefix: text }), 'a key prefix')] : []),
 	];
 	const content = panel(`Matches for “${text}”`,
-		incomplete.length > 0 && mark('warning', `Not all ${incomplete.join(' and ')} were searched. The limit is ${count(ROWS_MAX)} of each.`),
+		incomplete.length > 0
+			&& mark('warning', `Not all ${incomplete.join(' and ')} were searched. The limit is ${count(rowsMax())} of each.`),
 		listing({ rows }, {
 			noun: 'name',
 			key: 'name',

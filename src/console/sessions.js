@@ -10,6 +10,7 @@ import { command, duration, hex, parseHex, toNumber } from './format.js';
 import { countByKind, readHoldings, readPools, readWorkers } from './holdings.js';
 import { listPanel, listSection, select } from './listing.js';
 import { readList } from './lists.js';
+import { keptMsFor } from './pace.js';
 import { scopeName } from './scope.js';
 import { breakable } from './table.js';
 import { answered, commands, detailPanel, empty, entryLink, facts, link, listAndDetail, muted } from './widgets.js';
@@ -33,7 +34,7 @@ export async function sessionsPage({ after = '', name }) {
 		key: 'session',
 		words: (session) => [session.description, hex(session.session), userOf(session), session.address],
 		tools: scopeName() && seesAll() && muted('of all namespaces'),
-		totals: () => (name ? [] : [`holdings are up to ${duration(SUMMARY_KEPT_MS)} old`]),
+		totals: () => (name ? [] : [`holdings are read at most every ${duration(SUMMARY_KEPT_MS)}`]),
 		columns: [
 			['Client', (session) => entryLink(hex(session.session), clientOf(session)), 'text', clientOf],
 			['User', userOf, 'short', userOf],
@@ -73,7 +74,7 @@ function readSummary(id, pools) {
 		if (session instanceof ApiError) return muted(session.code === NOT_FOUND ? 'ended' : 'unknown');
 		const { rows, isPartial } = await readHoldings(session, pools);
 		return [countByKind(rows).join(', ') || !isPartial && muted('nothing'), isPartial && muted(rows.length ? ', maybe more' : 'no locks')];
-	}, () => SUMMARY_KEPT_MS);
+	}, (_, tookMs) => keptMsFor({ tookMs, keptMsMin: SUMMARY_KEPT_MS }));
 }
 
 /** @param {string} id @param {ApiError} error */

@@ -113,7 +113,7 @@ export function remainder(shown, total) {
 }
 
 /** A field that filters a list while the user types. @param {string} label @param {string} parameter @param {Query} alsoChange */
-export function filterField(label, parameter, alsoChange) {
+export function filterField(label, parameter, alsoChange, otherwise = '') {
 	const { page, query } = currentAddress();
 	/** @param {Event} event */
 	function oninput(event) {
@@ -123,7 +123,7 @@ export function filterField(label, parameter, alsoChange) {
 			if (currentAddress().page === page) location.replace(addressWith({ ...alsoChange, [parameter]: value }));
 		}, TYPING_PAUSE_MS);
 	}
-	const attributes = { type: 'text', spellcheck: 'false', autocapitalize: 'off', value: query[parameter], oninput };
+	const attributes = { type: 'text', spellcheck: 'false', autocapitalize: 'off', value: query[parameter] ?? otherwise, oninput };
 	return h('input.filter', { key: parameter, 'aria-label': label, placeholder: label, ...attributes });
 }
 

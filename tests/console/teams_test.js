@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import {
   expectAccessible, expectFacts, expectNoSidewaysScrolling, expectRows, expectText, findingsOf, launchBrowser, logIn, open, panel,
-  rowsOf, waitUntilLive, withTab,
+  rowsOf, tableAfter, waitUntilLive, withTab,
 } from './browser.js';
 import { Cluster, eventually } from './cluster.js';
 import { makePool, numbered } from './scene.js';
@@ -141,6 +141,17 @@ userTest('the servers show their zones and priorities, and which is a replica', 
   await expectNoSidewaysScrolling(page);
 });
 
+userTest('under a read rate, a team’s lists are cut sooner and read less often', 'ann', async (page) => {
+  await root.putMany(numbered('shop/mail/', 300));
+  await root.call('/v1/namespace/update', { name: 'shop', limits: { read_bytes_per_second: 500 * 1024 } });
+  await page.reload();
+  await waitUntilLive(page);
+  await open(page, '#/queues?name=shop/mail');
+  await expectText(tableAfter(page, 'Tasks'), /^250 tasks/);
+  await expectText(tableAfter(page, 'Tasks'), 'Next part');
+  await expectText(tableAfter(page, 'Tasks'), 'as of');
+});
+
 userTest('a reload without a quorum keeps the login, and the page recovers by itself', 'root', async (page) => {
   await open(page, '#/overview?ns=shop');
   await cluster.kill('n2');
@@ -149,6 +160,7 @@ userTest('a reload without a quorum keeps the login, and the page recovers by it
   await page.reload();
   await page.locator('[data-finding="no_quorum"]').waitFor();
   assert.ok((await pagesOf(page)).includes('Log'));
+  assert.equal(await panel(page, 'Last hour').locator('.warning').count(), 0);
   await page.getByRole('link', { name: 'Locks', exact: true }).click();
   await expectText(page, 'This page could not be loaded.');
   await cluster.restart('n2');
