@@ -10,7 +10,12 @@ let outcomeTimer = 0;
 /** @param {string} label @param {string} subject Tells equal buttons apart for screen readers. @param {() => unknown} onclick */
 export function actionButton(label, subject, onclick) {
 	// The key keeps a button that has the focus from becoming another one when its neighbour goes.
-	const attributes = { key: label, 'aria-label': `${label.replace('…', '')}: ${subject}`, onclick };
+	const attributes = {
+		key: label,
+		'aria-label': `${label.replace('…', '')}: ${subject}`,
+		// By the second click of a double click, another button may be under the pointer, such as Resume in place of Pause.
+		onclick: (/** @type {Event} */ event) => /** @type {MouseEvent} */ (event).detail < 2 && onclick(),
+	};
 	return settings.mode === 'full' && h('button', attributes, label);
 }
 
@@ -102,3 +107,6 @@ export function ask(question) {
 	dialog.replaceChildren(form);
 	dialog.showModal();
 }
+
+// A question belongs to the page behind it.
+addEventListener('hashchange', () => /** @type {HTMLDialogElement} */ (byId('dialog')).close());

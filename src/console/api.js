@@ -64,7 +64,8 @@ async function send(path, options) {
 export function call(path, request, signal) {
 	const headers = new Headers({ 'Content-Type': 'application/json' });
 	if (account.token) headers.set('Authorization', account.token);
-	return send(path, { method: 'POST', headers, body: JSON.stringify(request), signal });
+	// The address is relative, because a proxy may serve the whole server below a path of its own.
+	return send(`..${path}`, { method: 'POST', headers, body: JSON.stringify(request), signal });
 }
 
 function readSignal() {

@@ -61,7 +61,7 @@ function electionDetail(election) {
 		subheading(`Candidates (${count(waiting)})`),
 		table(candidates, 'session', [
 			['Client', ({ session, description }, index) => [muted(`${index + 1}. `), sessionLink(session, description)], 'wrap'],
-			['Value', ({ value }) => valuePreview(value, isHidden)],
+			['Value', ({ value }) => valuePreview(value, isHidden), 'wrap'],
 			['Priority', ({ priority }) => quietZero(priority), 'number'],
 		], empty('No other candidates.')),
 		remainder(candidates.length, waiting),

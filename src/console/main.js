@@ -147,6 +147,11 @@ function showFailure(error, pauseMs) {
 		mark('warning', old ? ['not live since ', timeTag(old.at)] : 'not live'));
 }
 
+function showDelay() {
+	if (shown?.hash !== location.hash || byId('failure').hasChildNodes()) return;
+	showPage(shown.view, mark('warning', ['waiting for the server, data from ', timeTag(shown.at)]));
+}
+
 function askForLogin() {
 	stopPolling();
 	shown = undefined;
@@ -159,7 +164,7 @@ function start() {
 	settings.mode = undefined;
 	access.namespaces = [];
 	forgetAnswers();
-	startPolling(load, showFailure);
+	startPolling(load, showFailure, showDelay);
 }
 
 addEventListener('hashchange', () => {

@@ -4,8 +4,9 @@ import { forgetAnswers } from './cache.js';
 
 export const PAUSE_MS = 2000;
 const PAUSE_MAX_MS = 30000;
+const LATE_MS = 2000;
 
-/** @type {{load: () => Promise<() => void>, fail: (error: unknown, pauseMs: number) => void} | undefined} */
+/** @type {{load: () => Promise<() => void>, fail: (error: unknown, pauseMs: number) => void, late: () => void} | undefined} */
 let listener;
 let timer = 0;
 let round = 0;
@@ -15,9 +16,10 @@ let notBefore = 0;
 /**
  * @param {() => Promise<() => void>} load Reads the data and returns a function that shows it.
  * @param {(error: unknown, pauseMs: number) => void} fail
+ * @param {() => void} late Called if the answer takes long, well before the call times out.
  */
-export function startPolling(load, fail) {
-	listener = { load, fail };
+export function startPolling(load, fail, late) {
+	listener = { load, fail, late };
 	refresh();
 }
 
@@ -32,9 +34,10 @@ export async function refresh() {
 	clearTimeout(timer);
 	cancelReads();
 	if (!listener || document.hidden) return;
-	const { load, fail } = listener;
+	const { load, fail, late } = listener;
 	let pauseMs = notBefore - performance.now();
 	if (pauseMs <= 0) {
+		timer = setTimeout(late, LATE_MS);
 		try {
 			const show = await load();
 			if (thisRound !== round) return;
@@ -49,7 +52,9 @@ export async function refresh() {
 			fail(error, pauseMs);
 		}
 	}
-	if (thisRound === round) timer = setTimeout(refresh, pauseMs);
+	if (thisRound !== round) return;
+	clearTimeout(timer);
+	timer = setTimeout(refresh, pauseMs);
 }
 
 /** Also reads what would otherwise be kept a little longer. */

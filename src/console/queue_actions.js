@@ -18,7 +18,7 @@ export function retry({ name, dead, later }, task) {
 		h('strong', plural(dead, 'dead task')), later && ` and up to ${plural(later, 'failed task')} not yet due`,
 	];
 	ask({
-		title: task ? `Retry ${name}/${task}` : `Retry all of ${name}`,
+		title: task ? `Retry ${name}/${task}` : `Retry all failed tasks of ${name}`,
 		content: h('p', 'This retries ', touched, '. A retried task is ready at once, and its failures count from zero again.'),
 		verb: 'Retry',
 		command: () => command(task ? 'queue retry' : 'queue retry --all', name, task),
@@ -58,7 +58,7 @@ export function purge({ name, waiting, later, dead }, areDead) {
 	const noun = areDead ? 'dead task' : 'task';
 	const total = areDead ? dead : toNumber(waiting) + toNumber(later);
 	ask({
-		title: areDead ? `Purge the dead tasks of ${name}` : `Purge ${name}`,
+		title: areDead ? `Purge all dead tasks of ${name}` : `Purge ${name}`,
 		content: h('p', 'This deletes ', h('strong', plural(total, noun)), ' and any that arrive before you confirm. It cannot be undone.',
 			!areDead && ' Running and dead tasks are kept.'),
 		mustType: name,

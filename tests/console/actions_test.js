@@ -197,9 +197,23 @@ actionTest('a queue shows its settings, and is paused and resumed', async (page)
   await press(page, 'Pause: slow');
   await expectFacts(page, { State: 'paused', Attempts: '3', Backoff: '1,500 ms to 10 min', 'Starts/s': '0.5', 'Max running': 'no limit' });
   assert.equal(await isPaused(), true);
+  // The second click of a double click.
+  const updates = [];
+  page.on('request', (request) => request.url().endsWith('/queue/update') && updates.push(request.postDataJSON().settings.paused));
+  await page.getByRole('button', { name: 'Resume: slow' }).dispatchEvent('click', { detail: 2 });
   await press(page, 'Resume: slow');
   await expectFacts(page, { State: 'active', Attempts: '3' });
   assert.equal(await isPaused(), false);
+  assert.deepEqual(updates, [false]);
+});
+
+actionTest('a dialog closes when the browser goes back', async (page) => {
+  await (await cluster.openSession('host-b')).enqueue('back', 'task');
+  await open(page, '#/queues?name=back');
+  await press(page, 'Purge: back');
+  await expectDialog(page, 'conclave queue purge back');
+  await page.goBack();
+  await page.getByRole('dialog').waitFor({ state: 'hidden' });
 });
 
 actionTest('tasks are cancelled and purged, and a dead task is not taken for a live one', async (page) => {

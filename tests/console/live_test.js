@@ -128,6 +128,26 @@ test('the overview does not call the cluster well if the diagnosis fails, is ref
   }
 });
 
+timingTest('a page stops saying that it is live while the server hangs', async (page) => {
+  const held = [];
+  await page.route('**/v1/lock/list', (route) => held.push(route));
+  await page.clock.runFor(4500);
+  await expectText(page.locator('.source'), 'waiting for the server');
+  await eventually(() => assert.equal(held.length, 1));
+  await held[0].continue();
+  await waitUntilLive(page);
+});
+
+test('the console works below the path of a proxy', () => withTab(browser, cluster.origin(), async (page) => {
+  await page.route('**/*', async (route) => {
+    const url = route.request().url();
+    await route.fulfill(url.includes('/proxy/') ? { response: await route.fetch({ url: url.replace('/proxy/', '/') }) } : { status: 404 });
+  });
+  await page.goto(`${cluster.origin()}/proxy/console/#/locks`);
+  await page.getByRole('link', { name: 'm', exact: true }).waitFor();
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+}));
+
 timingTest('the focus and the selection survive a refresh that adds rows', async (page) => {
   await page.getByRole('link', { name: 'm', exact: true }).focus();
   await page.getByText('host-a pid 1').evaluate((element) => getSelection().selectAllChildren(element));
