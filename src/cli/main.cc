@@ -130,8 +130,9 @@ int main(int argc, char** argv) {
   // Keep the child's command away from CLI11, which would split arguments that look like a list, such as `[ -d / ]`.
   std::vector<std::string> command;
   const std::string_view first = argc > 1 ? argv[1] : "";
-  if (first == "dev" || first == "lock" || first == "elect" || first == "group" || first == "pool" ||
-      first == "queue") {
+  const std::string verb = fmt::format("{} {}", first, argc > 2 ? argv[2] : "");
+  if (first == "dev" || first == "lock" || first == "elect" || verb == "group join" || verb == "pool serve" ||
+      verb == "queue work") {
     char** const end = argv + argc;
     char** const dashes = std::find(argv, end, std::string_view("--"));
     if (dashes != end) command.assign(dashes + 1, end);
@@ -174,7 +175,7 @@ int main(int argc, char** argv) {
     if (first == "lock" && !has_dashes) {
       conclave::cli::print_progress("put a command that has its own flags after --: conclave lock NAME -- COMMAND ...");
     }
-    if (first == "start" || first == "config")
+    if (first == "start" || first == "config" || first.starts_with('-'))
       conclave::cli::explain_etcd_flags(std::span(argv, static_cast<size_t>(argc)));
     if (argc > 1) suggest_subcommand(top.describe(), std::span(argv + 1, static_cast<size_t>(argc - 1)));
     return conclave::cli::kUsage;

@@ -67,6 +67,15 @@ class Doctor(Shell):
         self.assertIn("\nold\n", self.follow_advice(findings["dead_tasks"]))
         self.assertNotIn("dead_tasks", self.findings())
 
+    def test_a_remedy_works_for_a_name_that_looks_like_a_flag(self):
+        self.start_cluster()
+        self.conclave("queue", "create", "--", "-mail")
+        self.conclave("kv", "put", "--", "-mail.dead/old", "text")
+        self.assertIn("\nold\n", self.follow_advice(self.findings()["dead_tasks"]))
+        self.assertNotIn("dead_tasks", self.findings())
+        self.conclave("pool", "create", "--shards", "2", "--", "-shards")
+        self.assertIn("-shards", self.conclave("pools"))
+
     def test_a_deadlock_is_reported_like_in_the_console_and_its_remedy_ends_it(self):
         endpoint = self.start_cluster().endpoints
         self.conclave("queue", "put", "emails", "text")
