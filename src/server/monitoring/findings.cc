@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -189,7 +190,10 @@ class Diagnosis {
   }
 
   void check_alarms() {
+    // Each member can have an alarm of its own.
+    std::set<api::AlarmKind> reported;
     for (const api::Alarm& alarm : inputs_.alarms) {
+      if (!reported.insert(alarm.kind).second) continue;
       if (alarm.kind == api::AlarmKind::kCorrupt) {
         add_finding(kCritical, "state_differs",
                     "a corruption alarm is active: members have different states, and writes are refused",

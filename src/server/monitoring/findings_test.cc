@@ -153,10 +153,11 @@ TEST(FindingsTest, AHeldFeatureLevel) {
 
 TEST(FindingsTest, Alarms) {
   v1::StatusResponse view = cluster_of(1);
-  const std::array alarms = {api::Alarm{.kind = api::AlarmKind::kNoSpace},
+  const std::array alarms = {api::Alarm{.kind = api::AlarmKind::kNoSpace}, api::Alarm{.kind = api::AlarmKind::kNoSpace},
                              api::Alarm{.kind = api::AlarmKind::kCorrupt}};
   const std::string lines = findings_text(view, {.has_leader = true, .wall_seconds = kNow, .alarms = alarms});
   EXPECT_NE(lines.find("critical quota_used_up: "), std::string::npos);
+  EXPECT_EQ(lines.find("quota_used_up"), lines.rfind("quota_used_up"));
   EXPECT_NE(lines.find("critical state_differs: "), std::string::npos);
 }
 
