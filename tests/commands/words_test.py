@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """What the command line says: singulars, the names in etcd's errors, both spellings of a command, and the answers to etcd's flags."""
 import re
+import unittest.mock
 
 import shell
 from shell import FALSE, ROOT, USAGE, Shell, cluster
@@ -118,7 +119,15 @@ class EtcdFlags(Shell):
         answer = [("--data-dir", "Use `--data`.")]
         self.assertEqual(self.answers("start", "--name", "n1", "-data-dir=d"), answer)
         self.assertEqual(self.answers("config", "show", "--data-dir", "d"), answer)
+        self.assertEqual(self.answers("--data-dir", "d"), answer)
         self.assertEqual(self.answers("status", "--data-dir", "d"), [])
+
+    def test_variables_get_a_warning_without_their_values(self) -> None:
+        # Kubernetes sets the last one for a service called etcd.
+        with unittest.mock.patch.dict("os.environ", ETCD_DATA_DIR="private", ETCD_SERVICE_HOST="127.0.0.1"):
+            log = self.start_cluster().servers[0].log.read_text()
+        self.assertEqual(re.findall(r"(ETCD_\w+) is an etcd variable, and is ignored. Use `(.*?)`", log), [("ETCD_DATA_DIR", "--data")])
+        self.assertNotIn("private", log)
 
 
 if __name__ == "__main__":

@@ -111,7 +111,7 @@ class Reload(Operated):
         self.file.write_text("log_level = 'warning'\n")
         self.start_with("--config", str(self.file))
         for text, why in (("log_level = 'error'\nhistory_mib = 'much'\n", "conclave.toml:2: "),
-                          ("log_level = 'error'\nlog_levle = 'info'\n", "there is no 'log_levle'; did you mean 'log_level'?"),
+                          ("log_level = 'error'\nlog_levle = 'info'\n", "unknown setting 'log_levle'; did you mean 'log_level'?"),
                           ("log_level = 'error'\nclient_advertise = 'nowhere'\n", "'nowhere' is not http://HOST:PORT"),
                           ("log_level = 'loud'\n", "conclave.toml:1: "),
                           ("log_level = \n", "line 1: ")):

@@ -59,8 +59,9 @@ void refuse_unknown_keys(const ConfigFile& file, const std::vector<FlagState>& f
   for (const auto& [key, value] : file) {
     if (std::ranges::find(known, key) != known.end()) continue;
     const std::string meant = closest_match(key, known);
-    throw UsageError(fmt::format("{}:{}", path, value.line),
-                     fmt::format("there is no '{}'{}", key, meant.empty() ? "" : "; did you mean '" + meant + "'?"));
+    throw UsageError(
+        fmt::format("{}:{}", path, value.line),
+        fmt::format("unknown setting '{}'{}", key, meant.empty() ? "" : "; did you mean '" + meant + "'?"));
   }
 }
 

@@ -82,8 +82,9 @@ TEST_F(ConfigTest, AFlagMayBeSwitchedOffInTheEnvironment) {
 }
 
 TEST_F(ConfigTest, ErrorsNameTheirLine) {
-  EXPECT_EQ(parse("\nclient_lisen = 'a:1'"), path_ + ":2: there is no 'client_lisen'; did you mean 'client_listen'?");
-  EXPECT_EQ(parse("something_else = 1"), path_ + ":1: there is no 'something_else'");
+  EXPECT_EQ(parse("\nclient_lisen = 'a:1'"),
+            path_ + ":2: unknown setting 'client_lisen'; did you mean 'client_listen'?");
+  EXPECT_EQ(parse("something_else = 1"), path_ + ":1: unknown setting 'something_else'");
   EXPECT_NE(parse("snapshot_log_mib = 5000").find(path_ + ":1: "), std::string::npos);
   EXPECT_EQ(mib_, 64U);
   EXPECT_NE(parse("snapshot_log_mib = ").find("line 1: "), std::string::npos);

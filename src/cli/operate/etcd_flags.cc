@@ -1,6 +1,9 @@
 #include "cli/operate/etcd_flags.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cctype>
 #include <ranges>
 #include <string>
 #include <string_view>
@@ -71,6 +74,8 @@ constexpr EtcdFlags kEtcdFlags[] = {
      "No equivalent: the checks for corruption are always on."},
     {"--max-snapshots --max-wals", "No equivalent: old snapshots and log files are removed automatically."},
     {"--backend-*", "No equivalent: there is no database file to tune."},
+    {"--compaction-* --warning-* --socket-reuse-* --initial-election-tick-advance --snapshot-catchup-entries",
+     "No equivalent: Conclave has no such setting, so leave it out."},
     {"--unsafe-no-fsync", "No equivalent: writes are always synced to disk."},
     {"--auth-token --auth-token-ttl --bcrypt-cost", "No equivalent: tokens and password hashes have fixed settings."},
     {"--enable-pprof", "No equivalent: pprof profiles only Go programs. `conclave debug bundle` collects diagnostics."},
@@ -85,6 +90,12 @@ bool has_flag(const EtcdFlags& row, std::string_view flag) {
   });
 }
 
+// Returns an empty string for a flag that is not in the table.
+std::string_view answer_for(std::string_view flag) {
+  const auto* const row = std::ranges::find_if(kEtcdFlags, [&](const EtcdFlags& each) { return has_flag(each, flag); });
+  return row == std::end(kEtcdFlags) ? "" : row->answer;
+}
+
 }  // namespace
 
 void explain_etcd_flags(std::span<const char* const> words) {
@@ -92,10 +103,25 @@ void explain_etcd_flags(std::span<const char* const> words) {
     if (!word.starts_with('-')) continue;
     // etcd also accepts its flags with a single dash.
     const std::string flag = fmt::format("{}{}", word.starts_with("--") ? "" : "-", word.substr(0, word.find('=')));
-    const auto* const row =
-        std::ranges::find_if(kEtcdFlags, [&](const EtcdFlags& each) { return has_flag(each, flag); });
-    if (row != std::end(kEtcdFlags)) print_progress(fmt::format("{} is an etcd flag. {}", flag, row->answer));
+    if (const std::string_view answer = answer_for(flag); !answer.empty())
+      print_progress(fmt::format("{} is an etcd flag. {}", flag, answer));
   }
+}
+
+std::vector<std::string> explain_etcd_variables() {
+  constexpr std::string_view kPrefix = "ETCD_";
+  std::vector<std::string> lines;
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    const std::string_view variable = *entry;
+    const std::string_view name = variable.substr(0, variable.find('='));
+    if (!name.starts_with(kPrefix)) continue;
+    std::string flag = "--";
+    for (const char letter : name.substr(kPrefix.size()))
+      flag += letter == '_' ? '-' : static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
+    if (const std::string_view answer = answer_for(flag); !answer.empty())
+      lines.push_back(fmt::format("{} is an etcd variable, and is ignored. {}", name, answer));
+  }
+  return lines;
 }
 
 }  // namespace conclave::cli

@@ -12,6 +12,7 @@
 #include "cli/framework/config.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/exit_code.h"
+#include "cli/operate/etcd_flags.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "net/http/origin_guard.h"
@@ -173,6 +174,8 @@ int run(const StartOptions& options, const ConfigReloader& configuration, const 
   server::configure_log(options.log_format == "json" ? server::LogFormat::kJson : server::LogFormat::kText,
                         log_level_of(options));
   for (const std::string& line : warnings)
+    server::log_notice(server::LogLevel::kWarning, "unknown_variable", escape_controls(line));
+  for (const std::string& line : explain_etcd_variables())
     server::log_notice(server::LogLevel::kWarning, "unknown_variable", escape_controls(line));
   const auto wanted = server_options(options);
   if (!wanted) return report(wanted.error());
