@@ -34,6 +34,7 @@ build:
 	cmake --build build/release -j $(JOBS)
 
 ## make package   a static binary as a tarball, a .deb and an OCI image, in build/release/dist/; with ARCH=arm64 in build/arm64/dist/
+##                PROFILED=1 builds twice, for a faster server, into build/profiled/dist/
 package: ARCH =
 package:
 	@tools/build_packages.sh $(ARCH)

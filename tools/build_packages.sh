@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What `make package [ARCH=amd64|arm64]` runs. The packages for this machine's architecture go to build/release/dist/, and
-# those for another one to build/ARCH/dist/.
+# those for another one to build/ARCH/dist/. With PROFILED=1 they have profile-guided optimisation, and go to build/profiled/dist/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 architecture=${1:-}
@@ -10,9 +10,17 @@ case $architecture in
   arm64) processor=aarch64 ;;
   *) echo "package: ARCH must be amd64 or arm64, not '$architecture'" >&2; exit 2 ;;
 esac
+profiled=${PROFILED:-0}
+if [ "$profiled" != 0 ] && [ "$processor" != "$(uname -m)" ]; then
+  echo "package: PROFILED=1 runs the server to record its profile, so it needs a machine with $architecture" >&2
+  exit 2
+fi
 tools/setup.sh package "$architecture"
 
-if [ "$processor" = "$(uname -m)" ]; then
+if [ "$profiled" != 0 ]; then
+  build=build/profiled
+  /usr/bin/python3 -B tools/build_profiled.py
+elif [ "$processor" = "$(uname -m)" ]; then
   build=build/release
   # Keep an existing build configuration, which may include the tests.
   [ -f $build/build.ninja ] || tools/configure.sh release -DCONCLAVE_TESTS=OFF

@@ -9,7 +9,7 @@ jobs:
     strategy:
       matrix:
         architecture: [amd64, arm64]
-    timeout-minutes: 60
+    timeout-minutes: 90
     runs-on: ubuntu-24.04
     container: buildpack-deps:bookworm-scm
     steps:
@@ -18,10 +18,12 @@ jobs:
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       - run: tools/build_packages.sh ${{ matrix.architecture }}
+        env:
+          PROFILED: ${{ matrix.architecture == 'amd64' && '1' || '0' }}
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.architecture }}
-          path: build/${{ matrix.architecture == 'amd64' && 'release' || matrix.architecture }}/dist/
+          path: build/${{ matrix.architecture == 'amd64' && 'profiled' || matrix.architecture }}/dist/
           if-no-files-found: error
   # The only job that may write runs none of the repository's code. A person publishes the draft.
   draft:
