@@ -161,7 +161,7 @@ class Pods(harness.Case):
             pod.start()
             if pod is not self.job:
                 pod.wait_for("startupProbe")
-        self.assertIn("begun", self.finish_job())
+        self.assertIn("initialized", self.finish_job())
         for pod in self.servers:
             pod.wait_for("readinessProbe")
 
