@@ -214,12 +214,14 @@ def check_shortage(options, kind):
         server = servers.servers[0]
         for number in range(limit):
             put = servers.run("kv", "put", f"big/{number}", "-", "--timeout", "2s", text="v" * VALUE_BYTES, check=False)
-            if "short of memory" in put.stderr:
+            # The first shortage can end by itself, with the snapshot that caused it.
+            status = servers.run("status", check=False).stdout if "short of memory" in put.stderr else ""
+            if "near its memory limit" in status:
                 break
         peak = memory_mib(server, "VmHWM")
         require("short of memory" in put.stderr and peak < limit, f"no put was refused before {peak} MiB")
         require("event=quota_exceeds_memory" in server.log.read_text(), "the quota was accepted in silence")
-        require("near its memory limit" in servers.run("status", check=False).stdout, "the status does not show the shortage")
+        require("near its memory limit" in status, "the status does not show the shortage")
         servers.run("lock", "job", "--try")
         servers.run("kv", "del", "big/", "--prefix")
         servers.run("lock", "job", "--try")  # a compaction frees only what was deleted before its revision
