@@ -15,13 +15,16 @@ conclave_long_tests(hostile.short PROGRAMS hostile)
 add_test(NAME hostile.memory
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/loads.py --conclave $<TARGET_FILE:conclave>
           --kinds sizing,shortage --quota-mib 64 --seconds 5)
-# A sanitizer keeps what was freed.
 set_tests_properties(hostile.memory PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
-  DISABLED $<BOOL:${CONCLAVE_SANITIZE}> ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(hostile.memory)
 add_test(NAME hostile.teams
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/teams.py --conclave $<TARGET_FILE:conclave>
           --kinds quota,sessions,writers --limited-only --seconds 2 --rounds 1)
 set_tests_properties(hostile.teams PROPERTIES LABELS hostile PROCESSORS 2 TIMEOUT 300
-  DISABLED $<BOOL:${CONCLAVE_SANITIZE}> ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+  ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(hostile.teams)
+if(CONCLAVE_SANITIZE)
+  # A sanitizer keeps what was freed.
+  set_tests_properties(hostile.memory hostile.teams PROPERTIES DISABLED TRUE)
+endif()
