@@ -12,7 +12,8 @@ const PASSWORD = 'a long password';
 
 let browser, cluster, root, ann;
 before(async () => {
-  [browser, cluster] = await Promise.all([launchBrowser(), Cluster.startWith('tls', 3, '--zone', 'zone-{name}', '--leader-priority', '2')]);
+  const options = ['--zone', 'australia-southeast-{name}', '--leader-priority', '2'];
+  [browser, cluster] = await Promise.all([launchBrowser(), Cluster.startWith('tls', 3, ...options)]);
   await cluster.createNamespace('shop', { sessions: 2, stored_bytes: 1 << 20 });
   await cluster.createNamespace('bank');
   await cluster.addReplica('far');
@@ -135,7 +136,7 @@ userTest('namespaces show their usage against their limits, and what was refused
 
 userTest('the servers show their zones and priorities, and which is a replica', 'root', async (page) => {
   await expectRows(panel(page, 'Servers'), ['Server', 'Zone', 'Priority'],
-    [['far', 'zone-far', '–'], ...['n1', 'n2', 'n3'].map((name) => [name, `zone-${name}`, '2'])]);
+    [['far', 'australia-southeast-far', '–'], ...['n1', 'n2', 'n3'].map((name) => [name, `australia-southeast-${name}`, '2'])]);
   await eventually(async () => assert.deepEqual((await rowsOf(panel(page, 'Servers'), 'Role'))[0], ['replica']));
   await expectText(panel(page, 'Servers'), 'survives the loss of any zone');
   await expectNoSidewaysScrolling(page);
