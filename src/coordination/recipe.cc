@@ -61,7 +61,8 @@ std::string claim_prefix(ByteView name) {
 }
 
 std::string claim_key(ByteView name, LeaseId lease) {
-  return fmt::format(FMT_COMPILE("{}/{:x}"), name, lease.value());
+  // fmt 9 passes the null pointer of an empty view to memcpy, which is undefined.
+  return fmt::format(FMT_COMPILE("{}/{:x}"), name.empty() ? ByteView("") : name, lease.value());
 }
 
 std::string claim_prefix_end(ByteView prefix) {
