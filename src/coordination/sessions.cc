@@ -37,7 +37,8 @@ ProposalOutcome outcome_of(const RequestResult& answer) {
 }  // namespace
 
 // Owns the primitives and what they share, and routes requests, applied entries and timers to them.
-struct Sessions::Impl {
+class Sessions::Impl {
+ public:
   Impl(const SessionsOptions& limits, SessionsBackend& server) : options(limits), backend(server) {}
 
   void request(Instant now, StreamId id, const v1::SessionRequest& request);

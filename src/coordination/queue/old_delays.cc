@@ -62,8 +62,7 @@ void OldDelays::ask_leader() {
   const auto [lease, ends_by] = *leases_to_ask_about_.begin();
   leases_to_ask_about_.erase(leases_to_ask_about_.begin());
   ++questions_in_flight_;
-  const auto on_answer = [this, lease = lease, ends_by = ends_by](Instant now, BackendRequestId,
-                                                                  const RequestResult& answer) {
+  const auto on_answer = [this, lease, ends_by](Instant now, BackendRequestId, const RequestResult& answer) {
     --questions_in_flight_;
     if (!backend_.view().lease(lease)) return;
     if (answer.kind != RequestResult::Kind::kReady) {
