@@ -390,12 +390,13 @@ class Failures(conclave_cli.Cli):
     def test_command_ends_before_the_lease_without_servers(self):
         """No server left to renew: the command is gone before the lease could end, counted from the last renewal."""
         lock = self.start("lock", self.prefix, "--ttl", "4s", "--", "sh", "-c",
-                          f"trap '' TERM; echo $$ > {self.file('pid')}; while :; do sleep 0.01; done")
+                          f"trap '' TERM; echo $$ > {self.file('pid')}; while :; do echo > {self.file('ran')}; sleep 0.01; done")
         pid = int(self.wait_file("pid"))
-        killed = time.monotonic()
+        killed = time.time()
         self.kill(*self.cluster.servers)
         cluster.wait_until("the command is gone", lambda: not alive(pid), LIMIT)
-        self.assertLess(time.monotonic() - killed, 4.0)
+        # The command records when it last ran, because on a busy machine this test notices its end late.
+        self.assertLess(os.path.getmtime(self.file("ran")) - killed, 4.0)
         self.assertEqual(lock.wait(timeout=LIMIT), LOST)
 
 
