@@ -274,6 +274,28 @@ TEST_F(SessionCoreTest, AnUnknownOutcomeIsRetriedAfterReattaching) {
   EXPECT_EQ(sent_[2].attach().incarnation(), 2U);
 }
 
+// The server confirms only the memberships that the attach request listed.
+TEST_F(SessionCoreTest, AMembershipGrantedDuringAnAttachIsKept) {
+  open(one_);
+  (void)one_.core.join(backend_.now, "web", "w1", "", false);
+  deliver(one_);
+  backend_.settle();
+  const auto joined = std::exchange(backend_.sent[one_.stream], {});
+  (void)acquire(one_, "orders");
+  deliver(one_);
+  backend_.delay_write();
+  backend_.settle();
+  hear(one_);
+  backend_.sent[one_.stream] = joined;
+  hear(one_);
+  EXPECT_TRUE(told().starts_with("1 done"));
+  sent_.clear();
+  settle();
+  ASSERT_TRUE(sent_.at(0).has_attach());
+  EXPECT_EQ(sent_[0].attach().members_size(), 0);
+  EXPECT_EQ(told(), "2 done orders@3");
+}
+
 TEST_F(SessionCoreTest, TransientErrorsAreRetried) {
   open(one_);
   backend_.refuses_writes = true;
