@@ -33,6 +33,8 @@ Status SegmentMaker::write_zeros() {
   RETURN_IF_ERROR(file_->write(bytes_written_, ByteView(kZeros.data(), part)));
   bytes_written_ += part;
   RETURN_IF_ERROR(write_back_.on_written(*file_, bytes_written_));
+  // The next step can then reuse these pages. Fresh ones cost far more CPU time, above all in a virtual machine.
+  file_->drop_cache(bytes_written_ - part, part);
   return bytes_written_ < segment_bytes_ ? Status() : file_->sync();
 }
 

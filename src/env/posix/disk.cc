@@ -110,6 +110,10 @@ class PosixFile final : public File {
     return fail_sync("sync_file_range", path_, errno);
   }
 
+  void drop_cache(uint64_t offset, uint64_t bytes) override {
+    (void)posix_fadvise(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(bytes), POSIX_FADV_DONTNEED);
+  }
+
   Result<uint64_t> size() override {
     struct stat status{};
     if (fstat(descriptor_, &status) != 0) return fail_errno("fstat", path_, errno);
