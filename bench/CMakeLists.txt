@@ -45,7 +45,7 @@ endif()
 # Three processes that replicate and sync, and nothing else.
 if(TARGET conclave_net AND TARGET conclave_proto)
   conclave_binary(bench_floor SOURCES bench_floor.cc
-    DEPENDS conclave_net conclave_env conclave_proto conclave_allocator CLI11::CLI11)
+    DEPENDS conclave_net conclave_env conclave_wal conclave_proto conclave_allocator CLI11::CLI11)
 endif()
 
 # The memory that idle connections use in a real server.

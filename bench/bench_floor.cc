@@ -24,6 +24,7 @@
 #include "env/posix/disk.h"
 #include "etcd/rpc.pb.h"
 #include "net/peer/peer_links.h"
+#include "wal/write_path.h"
 
 namespace conclave::bench {
 namespace {
@@ -80,25 +81,14 @@ class DiskThread {
   }
 
  private:
-  // Chooses direct or buffered I/O, whichever is faster on this disk, as the real log does.
+  // Chooses direct or buffered I/O as the real log does.
   std::unique_ptr<env::File> fastest() {
     env::PosixClock clock;
-    std::unique_ptr<env::File> best;
-    Duration least = Duration::max();
-    buffer_.reserve(kBlockBytes);
-    std::memset(buffer_.data(), 0, kBlockBytes);
-    for (const bool direct : {true, false}) {
-      auto file = disk_->open("file", {.mode = env::OpenMode::kWrite, .direct = direct});
-      if (!file) continue;
-      const Instant from = clock.now();
-      for (uint64_t block = 0; block < 20; ++block) {
-        ASSERT((*file)->write_durable(block * kBlockBytes, {buffer_.data(), kBlockBytes}).has_value());
-      }
-      if (clock.now() - from >= least) continue;
-      least = clock.now() - from;
-      best = std::move(*file);
-    }
-    return best;
+    wal::WritePath path = wal::WritePath::kProbe;
+    std::string explanation;
+    (void)disk_->create_directory("wal");
+    ASSERT(wal::choose_write_path(*disk_, &clock, path, explanation).has_value());
+    return disk_->open("file", {.mode = env::OpenMode::kWrite, .direct = path == wal::WritePath::kDirect}).value();
   }
 
   [[noreturn]] void run() {

@@ -7,5 +7,5 @@ conclave_library(conclave_wal
 target_include_directories(conclave_wal SYSTEM PRIVATE ${ZSTD_INCLUDE})
 target_link_libraries(conclave_wal PRIVATE ${ZSTD_LIBRARY})
 conclave_test(wal_test
-  SOURCES format_test.cc log_test.cc snapshot_test.cc
+  SOURCES format_test.cc log_test.cc snapshot_test.cc write_path_test.cc
   DEPENDS conclave_wal)

@@ -1,8 +1,8 @@
 #include "wal/write_path.h"
 
 #include <algorithm>
+#include <array>
 #include <cstring>
-#include <limits>
 #include <utility>
 
 #include "base/mark.h"
@@ -12,6 +12,31 @@ namespace conclave::wal {
 namespace {
 
 constexpr std::string_view kProbePath = "wal/probe";
+constexpr uint64_t kProbeBytes = uint64_t{256} << 10;
+constexpr size_t kRounds = 16;
+
+struct WriteTimes {
+  Duration direct;
+  Duration buffered;
+};
+
+// Returns the medians. The two paths take turns, so that other work on the disk slows both alike. Each has its own half
+// of the file, because a direct write evicts the cached pages that it covers.
+Result<WriteTimes> time_writes(env::Clock& clock, env::File& direct, env::File& buffered, ByteView block) {
+  std::array<Duration, kRounds> direct_times{};
+  std::array<Duration, kRounds> buffered_times{};
+  for (size_t round = 0; round < kRounds; ++round) {
+    const Instant before = clock.now();
+    RETURN_IF_ERROR(direct.write_durable(round * block.size(), block));
+    const Instant between = clock.now();
+    RETURN_IF_ERROR(buffered.write_durable(kProbeBytes / 2 + round * block.size(), block));
+    direct_times[round] = between - before;
+    buffered_times[round] = clock.now() - between;
+  }
+  std::ranges::sort(direct_times);
+  std::ranges::sort(buffered_times);
+  return WriteTimes{.direct = direct_times[kRounds / 2], .buffered = buffered_times[kRounds / 2]};
+}
 
 }  // namespace
 
@@ -33,8 +58,6 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
     return {};
   }
   // Probe with a separate file of zeros, which recovery cannot mistake for log data.
-  constexpr uint64_t kProbeBytes = uint64_t{256} << 10;
-  constexpr int kRounds = 16;
   env::AlignedBuffer zeros(kProbeBytes);
   std::memset(zeros.data(), 0, kProbeBytes);
   Status removed = disk.remove(kProbePath);
@@ -51,16 +74,6 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
     }
     RETURN_IF_ERROR(written);
   }
-  const auto measure = [&](env::File& file) -> Result<int64_t> {
-    int64_t best = std::numeric_limits<int64_t>::max();
-    for (int round = 0; round < kRounds; ++round) {
-      const Instant before = clock->now();
-      RETURN_IF_ERROR(
-          file.write_durable(static_cast<uint64_t>(round) * kBlockBytes, ByteView(zeros.data(), kBlockBytes)));
-      best = std::min(best, static_cast<int64_t>((clock->now() - before).count()));
-    }
-    return best;
-  };
   auto direct = disk.open(kProbePath, {.mode = env::OpenMode::kWrite, .direct = true});
   if (!direct) {
     if (direct.error().code != ErrorCode::kInvalidArgument) return std::unexpected(std::move(direct).error());
@@ -73,11 +86,11 @@ Status choose_write_path(env::Disk& disk, env::Clock* clock, WritePath& path, st
     explanation = "direct writes: supported by the file system";
   } else {
     ASSIGN_OR_RETURN(const auto buffered, disk.open(kProbePath, {.mode = env::OpenMode::kWrite}));
-    ASSIGN_OR_RETURN(const int64_t buffered_time, measure(*buffered));
-    ASSIGN_OR_RETURN(const int64_t direct_time, measure(**direct));
-    path = direct_time <= buffered_time ? WritePath::kDirect : WritePath::kBuffered;
-    explanation = fmt::format("{} writes: the fastest of {} 4 KiB writes took {} us direct and {} us with fdatasync",
-                              to_string(path), kRounds, direct_time / 1000, buffered_time / 1000);
+    ASSIGN_OR_RETURN(const WriteTimes times, time_writes(*clock, **direct, *buffered, {zeros.data(), kBlockBytes}));
+    // Under load, direct writes need less CPU and stall less, which a few writes on an idle disk cannot show.
+    path = times.direct <= times.buffered * 3 / 2 ? WritePath::kDirect : WritePath::kBuffered;
+    explanation = fmt::format("{} writes: the median of {} 4 KiB writes took {} us direct and {} us with fdatasync",
+                              to_string(path), kRounds, times.direct.count() / 1000, times.buffered.count() / 1000);
   }
   return disk.remove(kProbePath);
 }

@@ -12,7 +12,7 @@
 namespace conclave::wal {
 
 enum class WritePath : uint8_t {
-  kProbe,     // measure both and take the faster; needs a clock
+  kProbe,     // measure both and take kDirect unless it is much slower; needs a clock
   kDirect,    // O_DIRECT | O_DSYNC on a recycled segment
   kBuffered,  // write and fdatasync on a recycled segment
 };
