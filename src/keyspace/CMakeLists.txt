@@ -16,7 +16,7 @@ conclave_test(keyspace_model_test CPU_BOUND
   TIMEOUT 600)
 
 conclave_test(keyspace_test
-  SOURCES interface_test.cc key_set_test.cc key_tree_test.cc keyspace_test.cc requests_test.cc watch_test.cc
+  SOURCES interface_test.cc key_set_test.cc key_tree_test.cc keyspace_test.cc range_cost_test.cc requests_test.cc watch_test.cc
   DEPENDS conclave_keyspace_model)
 
 # Prints one number that every compiler and optimisation level must agree on.

@@ -74,7 +74,7 @@ bool ConditionEvaluator::compare(const Compare& compare, uint32_t& units, bool& 
   if (!has_resume_key_) compare_found_key_ = false;
   KeyTree::Position at = store_.tree().lower_bound(has_resume_key_ ? ByteView(resume_key_) : range.begin);
   holds = true;
-  for (; holds && !at.is_end(); KeyTree::advance(at)) {
+  for (; holds && !at.is_end(); store_.tree().advance_to_live(at)) {
     const Key* key = KeyTree::key_at(at);
     if (range.is_before(key->bytes())) break;
     if (units == 0) {

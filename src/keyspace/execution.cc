@@ -578,7 +578,7 @@ bool Execution::delete_range(const KeyRange& range, bool prev_kv, uint32_t& unit
       ++deleted_count_;
     }
     if (range.is_point()) break;
-    more = store_.tree().advance(path);
+    more = store_.tree().advance_to_live(path);
   }
   has_resume_key_ = false;
   return true;

@@ -52,7 +52,8 @@ std::optional<std::string> KeyspaceView::scan(const KeyRange& range, size_t keys
                                               const std::function<bool(const KeyValue&)>& visit) const {
   ASSERT(keyspace_.store().is_published());
   size_t looked_at = 0;
-  for (KeyTree::Position at = keyspace_.store().tree().lower_bound(range.begin); !at.is_end(); KeyTree::advance(at)) {
+  const KeyTree& tree = keyspace_.store().tree();
+  for (KeyTree::Position at = tree.lower_bound(range.begin); !at.is_end(); tree.advance_to_live(at)) {
     const Key* key = KeyTree::key_at(at);
     if (range.is_before(key->bytes())) return std::nullopt;
     if (looked_at++ == keys_max) return std::string(key->bytes());

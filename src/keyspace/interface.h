@@ -42,8 +42,8 @@ class View {
   [[nodiscard]] virtual std::optional<KeyValue> oldest(const KeyRange& range) const = 0;
   // Returns up to `count` keys in order of create revision. For the claims on a lock, this is fencing token order.
   [[nodiscard]] virtual std::vector<KeyValue> oldest_keys(const KeyRange& range, size_t count) const = 0;
-  // Visits live keys in order until `visit` returns false or `keys_max` keys, including deleted ones, have been
-  // examined. Returns the key to resume from, or nullopt at the end of the range.
+  // Visits live keys in order until `visit` returns false or `keys_max` keys have been examined, of which only the
+  // first can be a deleted one. Returns the key to resume from, or nullopt at the end of the range.
   virtual std::optional<std::string> scan(const KeyRange& range, size_t keys_max,
                                           const std::function<bool(const KeyValue&)>& visit) const = 0;
   // system_record() looks up one record. scan_records() visits up to `count` records under `prefix` in order, starting

@@ -47,6 +47,20 @@ void close_gap(T* array, uint32_t count, uint32_t at) {
   std::copy(array + at + 1, array + count, array + at);
 }
 
+// Returns the first entry from `at` on, in the direction of `step`, that is a live key or has one below it.
+template <class Node>
+std::optional<uint32_t> find_live_entry(const Node& node, int64_t at, int step) {
+  for (; at >= 0 && at < node.count; at += step) {
+    if (node.is_live(static_cast<uint32_t>(at))) return static_cast<uint32_t>(at);
+  }
+  return std::nullopt;
+}
+
+template <class Node>
+uint32_t outermost_live_entry(const Node& node, int step) {
+  return find_live_entry(node, step > 0 ? 0 : node.count - 1, step).value();
+}
+
 }  // namespace
 
 void KeyTree::SubtreeTotals::add(const SubtreeTotals& other) {
@@ -199,6 +213,36 @@ void KeyTree::retreat(Position& position) {
   position = leaf == nullptr ? Position{} : Position{leaf, leaf->count - 1};
 }
 
+void KeyTree::advance_to_live(Position& position) const {
+  advance(position);
+  position = nearest_live(position, 1);
+}
+
+void KeyTree::retreat_to_live(Position& position) const {
+  retreat(position);
+  position = nearest_live(position, -1);
+}
+
+KeyTree::Position KeyTree::nearest_live(Position from, int step) const {
+  if (from.is_end()) return from;
+  if (const auto at = find_live_entry(*from.leaf, from.at, step)) return {from.leaf, *at};
+  Path path;
+  find(key_at(from)->bytes(), path);
+  for (uint32_t level = path.depth_; level > 0; --level) {
+    const auto& [ancestor, child] = path.steps_[level - 1];
+    const auto sibling = find_live_entry(*ancestor, int64_t{child} + step, step);
+    if (!sibling) continue;
+    void* node = ancestor->children[*sibling];
+    for (; level < path.depth_; ++level) {
+      const Inner* inner = static_cast<Inner*>(node);
+      node = inner->children[outermost_live_entry(*inner, step)];
+    }
+    Leaf* leaf = static_cast<Leaf*>(node);
+    return {leaf, outermost_live_entry(*leaf, step)};
+  }
+  return {};
+}
+
 bool KeyTree::seek(ByteView key, Path& path) const {
   find(key, path);
   if (path.index_in_leaf_ < path.leaf_->count) {
@@ -228,6 +272,14 @@ bool KeyTree::advance(Path& path) const {
   }
   path.leaf_ = static_cast<Leaf*>(node);
   path.index_in_leaf_ = 0;
+  return true;
+}
+
+bool KeyTree::advance_to_live(Path& path) const {
+  if (!advance(path)) return false;
+  const Position live = nearest_live({path.leaf_, path.index_in_leaf_}, 1);
+  if (live.leaf != path.leaf_) return !live.is_end() && seek(key_at(live)->bytes(), path);
+  path.index_in_leaf_ = live.at;
   return true;
 }
 

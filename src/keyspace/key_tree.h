@@ -62,6 +62,9 @@ class KeyTree {
   // Returns the last key < `key`, or the last key of all if `key` is nullopt.
   [[nodiscard]] Position last_before(std::optional<ByteView> key) const;
   static void retreat(Position& position);
+  // These move like advance() and retreat(), but pass any number of deleted keys in logarithmic time.
+  void advance_to_live(Position& position) const;
+  void retreat_to_live(Position& position) const;
 
   // The route from the root to a key, kept for a following update. Valid until the next insert or erase.
   class Path {
@@ -90,6 +93,7 @@ class KeyTree {
   void erase(Path& path);
   // Moves `path`, which must point at a key, to the next key. Returns false at the end.
   [[nodiscard]] bool advance(Path& path) const;
+  [[nodiscard]] bool advance_to_live(Path& path) const;
   // Positions `path` at the first key >= `key`; false if there is none.
   [[nodiscard]] bool seek(ByteView key, Path& path) const;
 
@@ -114,6 +118,7 @@ class KeyTree {
 
  private:
   static void prefetch_ahead(const Leaf& leaf, uint32_t at);
+  [[nodiscard]] Position nearest_live(Position from, int step) const;
   struct Separator;
   struct CreateRevisionList;
   struct Candidate;

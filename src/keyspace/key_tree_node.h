@@ -37,6 +37,7 @@ struct KeyTree::Leaf {
   Key* keys[kFanout];
   int64_t create_revisions[kFanout];
   [[nodiscard]] ByteView bytes(uint32_t at) const { return keys[at]->bytes(); }
+  [[nodiscard]] bool is_live(uint32_t at) const { return create_revisions[at] != 0; }
 };
 
 struct KeyTree::Inner {
@@ -49,6 +50,7 @@ struct KeyTree::Inner {
   void* children[kFanout];
   SubtreeTotals totals[kFanout];
   [[nodiscard]] ByteView bytes(uint32_t at) const { return separators[at]->bytes(); }
+  [[nodiscard]] bool is_live(uint32_t at) const { return totals[at].live_keys > 0; }
 };
 
 static inline uint64_t key_head_of(ByteView bytes, uint32_t prefix_length) {

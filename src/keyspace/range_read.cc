@@ -69,6 +69,32 @@ void RangeRead::start(Store& store, const RangeRequest& request, int64_t revisio
                    request.limit <= kCreateRevisionSearchLimitMax && request.min_mod_revision == 0 &&
                    request.max_mod_revision == 0 && !limit_before_sort_;
   if (count_known_ && by_create && !request.count_only) stage_ = Stage::kGatherByCreateRevision;
+  if (!heads && !range_.is_point() && (request.count_only || (request.limit > 0 && in_key_order_))) plan_past_count();
+}
+
+// Every page of a list at a fixed revision counts all the keys that remain. If fewer events than that have happened
+// since, it is cheaper to take the current count and undo them.
+void RangeRead::plan_past_count() {
+  const int64_t live_keys = store_->tree().totals(range_).live_keys;
+  next_later_event_ = store_->first_event_at_or_after(revision_ + 1);
+  later_events_end_ = store_->events_end();
+  if (later_events_end_ - next_later_event_ > static_cast<uint64_t>(live_keys)) return;
+  count_ = live_keys;
+  count_known_ = true;
+  stage_ = Stage::kUndoLaterEvents;
+}
+
+// Returns false if `units` ran out.
+bool RangeRead::undo_later_events(uint32_t& units) {
+  for (; next_later_event_ < later_events_end_; ++next_later_event_) {
+    if (units == 0) return false;
+    --units;
+    const Version* event = store_->event(next_later_event_);
+    if (!range_.contains(event->key->bytes())) continue;
+    if (!event->is_tombstone()) --count_;
+    if (event->previous != nullptr && !event->previous->is_tombstone()) ++count_;
+  }
+  return true;
 }
 
 // Fetches the first limit + 1 keys by create revision from the tree. Returns false if `units` ran out.
@@ -94,6 +120,10 @@ bool RangeRead::step(uint32_t& units, std::string& out) {
   while (stage_ != Stage::kDone) {
     if (units == 0) return false;
     switch (stage_) {
+      case Stage::kUndoLaterEvents:
+        if (!undo_later_events(units)) return false;
+        stage_ = Stage::kScanKeys;
+        break;
       case Stage::kGatherByCreateRevision:
         if (!gather_by_create_revision(units)) return false;
         break;
@@ -144,6 +174,8 @@ bool RangeRead::scan_keys(uint32_t& units, std::string& out) {
   // Only the count was requested, and it is already known.
   if (count_known_ && request_.count_only) return true;
   bool backwards = in_key_order_ && descending_ && !range_.is_point();
+  // A key that is deleted now may be live at an earlier revision.
+  const bool skips_deleted = store_->is_newest(revision_) && !range_.is_point();
   KeyTree::Position at;
   if (!backwards) {
     at = store_->tree().lower_bound(has_resume_key_ ? ByteView(resume_key_) : range_.begin);
@@ -179,9 +211,9 @@ bool RangeRead::scan_keys(uint32_t& units, std::string& out) {
     spend_work_units(units, 1);
     if (version != nullptr && !version->is_tombstone() && !visit(version, units, out)) return true;
     if (backwards) {
-      KeyTree::retreat(at);
+      skips_deleted ? store_->tree().retreat_to_live(at) : KeyTree::retreat(at);
     } else {
-      KeyTree::advance(at);
+      skips_deleted ? store_->tree().advance_to_live(at) : KeyTree::advance(at);
     }
   }
   return true;

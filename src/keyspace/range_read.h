@@ -31,9 +31,11 @@ class RangeRead {
   [[nodiscard]] int64_t count() const { return count_; }
 
  private:
-  enum class Stage : uint8_t { kGatherByCreateRevision, kScanKeys, kSort, kEmit, kDone };
+  enum class Stage : uint8_t { kUndoLaterEvents, kGatherByCreateRevision, kScanKeys, kSort, kEmit, kDone };
   void start(Store& store, const RangeRequest& request, int64_t revision, bool heads);
   void unpin_revision();
+  void plan_past_count();
+  bool undo_later_events(uint32_t& units);
   bool scan_keys(uint32_t& units, std::string& out);
   bool visit(const Version* version, uint32_t& units, std::string& out);
   void add_candidate(const Version* version);
@@ -55,6 +57,9 @@ class RangeRead {
   bool limit_before_sort_ = false;
   Stage stage_ = Stage::kDone;
   int64_t count_ = 0;
+  // count_ still includes the effects of the events in [next_later_event_, later_events_end_).
+  uint64_t next_later_event_ = 0;
+  uint64_t later_events_end_ = 0;
   int64_t match_count_ = 0;  // matches returned or held, at most limit + 1
   // If has_resume_key_ is set, the scan continues at resume_key_, and at resume_version_ of that key if it is not null.
   bool has_resume_key_ = false;

@@ -54,6 +54,9 @@ class Store {
   [[nodiscard]] const KeyTree& tree() const { return tree_; }
   [[nodiscard]] KeyTree& tree() { return tree_; }
 
+  // Returns whether a reader at this revision sees the newest version of every key, as the tree's totals do.
+  [[nodiscard]] bool is_newest(int64_t revision) const { return revision >= written_revision_; }
+
   // Events are numbered consecutively, oldest first. The retained ones are [events_begin(), events_end()).
   [[nodiscard]] uint64_t events_begin() const { return first_event_ordinal_; }
   [[nodiscard]] uint64_t events_end() const { return first_event_ordinal_ + events_.size(); }

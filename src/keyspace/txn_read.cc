@@ -83,7 +83,8 @@ bool TxnRead::choose_branches(uint32_t& units) {
 bool TxnRead::compare(const Compare& compare, uint32_t& units) {
   const KeyRange range = KeyRange::of(compare.key, compare.range_end);
   KeyTree::Position at = store_.tree().lower_bound(resume_key_.empty() ? range.begin : ByteView(resume_key_));
-  for (; compares_succeeded_ && !at.is_end(); KeyTree::advance(at)) {
+  const auto advance = [&] { store_.is_newest(revision_) ? store_.tree().advance_to_live(at) : KeyTree::advance(at); };
+  for (; compares_succeeded_ && !at.is_end(); advance()) {
     const Key* key = KeyTree::key_at(at);
     if (range.is_before(key->bytes())) break;
     if (units == 0) {
