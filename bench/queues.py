@@ -38,7 +38,7 @@ def longest_queue(leader: cluster.Server) -> tuple[int, str]:
 def run_round(servers: cluster.Cluster, order: list[str], seconds: int, waiting: int) -> dict[str, float]:
     figures = {name: rate(servers, seconds, *LOADS[name]) for name in order}
     figures["tasks_to_puts"] = figures["tasks"] / figures["puts"]
-    figures["long_to_short"] = rate(servers, seconds, *LOADS["tasks"], "--waiting", str(waiting)) / figures["tasks"]
+    figures["long_to_short"] = rate(servers, seconds, *LOADS["tasks"], "--waiting", str(waiting), "--keep") / figures["tasks"]
     leader = servers.leader()
     figures["waiting_at_kill"], queue = longest_queue(leader)
     begin = time.monotonic()

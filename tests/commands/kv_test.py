@@ -48,10 +48,25 @@ class Keys(shell.Shell):
 
     def test_the_benchmark_of_an_idle_queue_has_one_task_at_a_time(self):
         server, = self.start_cluster().servers
-        figures = json.loads(self.conclave("bench", "queue", "--workload", "idle", "--for", "2s", "--json").splitlines()[-1])
+        figures = json.loads(self.conclave("bench", "queue", "--workload", "idle", "--keep", "--for", "2s", "--json").splitlines()[-1])
         self.assertGreater(figures["operations"], 0)
         counted = call(server.endpoint, "kv/range", key=encoded("bench/"), range_end=encoded("bench0"), count_only=True)
         self.assertLessEqual(int(counted.get("count", 0)), 1)
+
+    def test_the_benchmark_of_a_queue_takes_the_largest_tasks_and_leaves_nothing(self):
+        server, = self.start_cluster().servers
+        self.conclave("bench", "queue", "--value-bytes", "65536", "--clients", "2", "--capacity", "2", "--waiting", "100", "--for", "2s")
+        counted = call(server.endpoint, "kv/range", key=encoded("bench/"), range_end=encoded("bench0"), count_only=True)
+        self.assertNotIn("count", counted)
+        self.assertNotIn("bench", self.conclave("queues"))
+        self.assertNotIn("bench", self.conclave("sessions"))
+
+    def test_a_benchmark_reports_an_outage_that_lasts_to_its_end(self):
+        server, = self.start_cluster().servers
+        bench = self.start("bench", "failover", "--for", "8s")
+        wait_until("it writes", lambda: "kvs" in call(server.endpoint, "kv/range", key=encoded("bench/failover")))
+        server.kill()
+        bench.wait_for("no operation completed in the last")
 
 
 if __name__ == "__main__":

@@ -22,6 +22,8 @@ using namespace std::chrono_literals;
 // This pause keeps clients from flooding a server that is down.
 constexpr Duration kPauseAfterFailure = 10ms;
 constexpr Duration kCallTimeout = 30s;
+// A run that ends with this long a silence has an error.
+constexpr Duration kOutageMin = 1s;
 constexpr size_t kPrepareConcurrency = 256;
 
 // The run is aborted if setting up the load takes longer than this.
@@ -64,6 +66,8 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   const std::unique_ptr<BenchLoad> load = make(context);
   net::Loop& loop = context.loop();
   bool prepared = false;
+  Instant last_progress_at;
+  uint64_t operations_seen = 0;
   const net::TimerId too_long = loop.call_at(loop.now() + prepare_timeout(options), [&] { loop.stop(); });
   loop.post([&] {
     load->prepare([&] {
@@ -71,6 +75,7 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       loop.cancel(too_long);
       load->begin();
       const Instant from = loop.now() + warm_up_duration(options);
+      last_progress_at = from;
       loop.call_at(from, [&] { context.meter().is_measuring = true; });
       loop.call_at(from + options.run_duration, [&] {
         context.meter().is_measuring = false;
@@ -78,7 +83,8 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
       });
     });
   });
-  loop.add_turn_end_callback([&](Instant) {
+  loop.add_turn_end_callback([&](Instant now) {
+    if (std::exchange(operations_seen, context.meter().operations) < context.meter().operations) last_progress_at = now;
     if (context.meter().refusal) loop.stop();
   });
   loop.run();
@@ -86,7 +92,9 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   if (!prepared) {
     return report({kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error), ""});
   }
+  context.meter().record_final_silence(loop.now() - last_progress_at);
   print(options, context.meter(), json);
+  load->clean_up();
   return context.meter().operations == 0 ? kUnavailable : kOk;
 }
 
@@ -126,6 +134,15 @@ void BenchMeter::record_failure(const net::GrpcStatus& status) {
   // The session loads rewrite the error message, so check the status code too.
   if (!refusal && (client::is_access_refusal(status) || status.code == net::grpc_code::kPermissionDenied))
     refusal = access_failure(client::reason_of(status), status.message);
+}
+
+// The clients have waited at least this long, and an outage that lasts to the end would otherwise leave no trace.
+void BenchMeter::record_final_silence(Duration silence) {
+  if (silence <= latency.max()) return;
+  latency.add(silence);
+  if (silence < kOutageMin || errors > 0) return;
+  errors = 1;
+  first_error = fmt::format("no operation completed in the last {:.0f} ms", milliseconds(silence));
 }
 
 BenchContext::BenchContext(const BenchOptions& options) : options_(options) {
@@ -181,7 +198,7 @@ void add_bench(const Command& top) {
     added.add_bounded("--connections", options.connections, {1, 10'000},
                       "connections, spread over the endpoints (default 16)");
     added.add_string("--prefix", "PREFIX", options.prefix, "where its keys, locks and queues go (default bench/)");
-    added.add_switch("--json", arguments->json, "print the results as one line of JSON");
+    added.add_switch("--json", arguments->json, "also print the results as a last line of JSON");
     added.on_run([arguments, make, name] {
       auto parsed = load_endpoints(arguments->common);
       if (!parsed) {
@@ -209,7 +226,7 @@ void add_bench(const Command& top) {
   clients(kv);
   kv.add_choice("--workload", options.workload, {"put", "get", "lease"}, "put, get or lease");
   kv.add_bounded("--keys", options.keys, {1, 100'000'000}, "how many keys are used (default 100000)");
-  kv.add_switch("--fill", options.fills_keys, "create all the keys first");
+  kv.add_switch("--fill", options.fills_keys, "create all the keys first; without it, get creates at most 10000");
   kv.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 20}, "the value size in bytes (default 64)");
   const Command lock =
       verb("lock", "locks through etcd's lock service: one per client, or one contended lock", make_lock_load);
@@ -227,6 +244,7 @@ void add_bench(const Command& top) {
   queue.add_bounded("--waiting", options.backlog_tasks, {0, 10'000'000},
                     "the number of tasks kept waiting (default 1000)");
   queue.add_bounded("--value-bytes", options.value_bytes, {0, 1 << 16}, "the task size in bytes (default 64)");
+  queue.add_switch("--keep", options.keeps_queue, "do not delete the queue and its tasks after the run");
   const Command watch = verb("watch", "one key, many watchers: from the put to the last delivery", make_watch_load);
   watch.add_bounded("--watchers", options.watchers, {1, 100'000},
                     "the number of watchers, each with its own stream (default 1000)");

@@ -2,6 +2,7 @@
 // responses are only counted, so that the generator is not the bottleneck.
 #pragma once
 
+#include <algorithm>
 #include <functional>
 #include <memory>
 #include <string>
@@ -29,7 +30,13 @@ struct BenchOptions {
   size_t watchers = 1000;
   size_t backlog_tasks = 1000;  // the number of tasks kept waiting in the queue
   size_t worker_capacity = 64;
+  bool keeps_queue = false;
   uint64_t seed = 1;
+
+  // The number of puts in each transaction that prepares a load.
+  [[nodiscard]] size_t puts_per_batch() const {
+    return std::clamp<size_t>((size_t{16} << 10) / (value_bytes + 1), 1, 100);
+  }
 };
 
 // Collects the results of a run. It counts only while `is_measuring` is set.
@@ -47,6 +54,8 @@ struct BenchMeter {
     latency.add(took);
   }
   void record_failure(const net::GrpcStatus& status);
+  // Accounts for the time from the last completed operation to the end of the run.
+  void record_final_silence(Duration silence);
 };
 
 // The loop, channels and meter that the clients of a run share. It is not thread-safe.
@@ -81,6 +90,8 @@ class BenchLoad {
   // NOLINTNEXTLINE(performance-unnecessary-value-param): others keep it
   virtual void prepare(std::function<void()> ready) { ready(); }
   virtual void begin() = 0;
+  // Removes what must not outlive the run. It may run the loop, which has stopped.
+  virtual void clean_up() {}
 };
 
 [[nodiscard]] std::unique_ptr<BenchLoad> make_kv_load(BenchContext& context);

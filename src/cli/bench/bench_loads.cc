@@ -103,7 +103,7 @@ class KvLoad final : public BenchLoad {
  private:
   void fill(std::function<void()> ready) {
     const BenchOptions& options = context_.options();
-    const size_t per_batch = std::clamp<size_t>((size_t{16} << 10) / (options.value_bytes + 1), 1, 100);
+    const size_t per_batch = options.puts_per_batch();
     context_.for_each((options.keys + per_batch - 1) / per_batch,
                       [this, &options, per_batch](size_t batch, std::function<void()> done) {
                         etcdserverpb::TxnRequest request;

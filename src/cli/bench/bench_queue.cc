@@ -10,6 +10,7 @@
 
 #include "base/random.h"
 #include "cli/bench/bench.h"
+#include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -21,10 +22,12 @@ using namespace std::chrono_literals;
 constexpr std::string_view kSessionPath = "/conclave.v1.Sessions/Session";
 constexpr std::string_view kTxnPath = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
-constexpr size_t kPutBatchSize = 100;
+constexpr std::string_view kDeleteRangePath = "/etcdserverpb.KV/DeleteRange";
+constexpr std::string_view kDeleteQueuePath = "/conclave.v1.Queues/Delete";
+constexpr Duration kCleanUpTimeout = 20s;
 
 // An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
-// sessions outlast the run without renewal, and then expire. In the "idle" workload there is one task at a time, and an
+// sessions outlast the run without renewal. In the "idle" workload there is one task at a time, and an
 // operation lasts from its put to its assignment.
 class QueueLoad final : public BenchLoad {
  public:
@@ -55,14 +58,31 @@ class QueueLoad final : public BenchLoad {
     }
     const size_t backlog_tasks =
         context_.options().backlog_tasks + context_.options().worker_capacity * workers_.size();
-    context_.for_each((backlog_tasks + kPutBatchSize - 1) / kPutBatchSize,
-                      [this](size_t index, std::function<void()> done) { put_task_batch(index, std::move(done)); },
+    const size_t per_batch = context_.options().puts_per_batch();
+    context_.for_each((backlog_tasks + per_batch - 1) / per_batch,
+                      [this, backlog_tasks, per_batch](size_t index, std::function<void()> done) {
+                        put_task_batch(index, std::min(per_batch, backlog_tasks - index * per_batch), std::move(done));
+                      },
                       [this, ready = std::move(ready)]() mutable {
                         on_ready_ = std::move(ready);
                         open_sessions([this] { consume(); });
                       });
   }
   void begin() override {}
+
+  // Tasks that wait in a queue without workers would set off alerts.
+  void clean_up() override {
+    if (context_.options().keeps_queue) return;
+    is_cleaning_up_ = true;
+    net::Loop& loop = context_.loop();
+    loop.call_at(loop.now() + kCleanUpTimeout, [&loop] { loop.stop(); });
+    loop.post([this] { close_sessions(); });
+    loop.run();
+    if (is_deleted_) return;
+    fmt::print(stderr,
+               "conclave: could not delete the queue '{}'; use `conclave queue purge` and `conclave queue delete`\n",
+               queue_);
+  }
 
  private:
   struct Worker {
@@ -73,9 +93,9 @@ class QueueLoad final : public BenchLoad {
   };
 
   [[nodiscard]] std::string next_task() { return fmt::format("{}/{:010}", queue_, ++task_count_); }
-  void put_task_batch(size_t client, std::function<void()> done) {
+  void put_task_batch(size_t client, size_t count, std::function<void()> done) {
     etcdserverpb::TxnRequest request;
-    for (size_t i = 0; i < kPutBatchSize; ++i) {
+    for (size_t i = 0; i < count; ++i) {
       etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put();
       put.set_key(next_task());
       put.set_value(std::string(context_.options().value_bytes, 'v'));
@@ -118,6 +138,7 @@ class QueueLoad final : public BenchLoad {
   }
 
   void on_message(ByteView message) {
+    if (is_cleaning_up_) return;
     v1::SessionResponse response;
     if (!response.ParseFromArray(message.data(), static_cast<int>(message.size()))) return;
     const auto found = worker_index_by_session_.find(response.session());
@@ -151,8 +172,39 @@ class QueueLoad final : public BenchLoad {
     etcdserverpb::PutRequest request;
     request.set_key(next_task());
     request.set_value(std::string(context_.options().value_bytes, 'v'));
+    ++puts_in_flight_;
     context_.call(client, kPutPath, request.SerializeAsString(), [this, client](bool ok, ByteView) {
+      --puts_in_flight_;
+      if (is_cleaning_up_) return delete_tasks();
       if (!ok) put(client);
+    });
+  }
+
+  void close_sessions() {
+    for (size_t i = 0; i < workers_.size(); ++i) {
+      v1::SessionRequest request;
+      request.set_session(workers_[i].session);
+      request.mutable_close();
+      send(i, request);
+    }
+    delete_tasks();
+  }
+  void delete_tasks() {
+    if (puts_in_flight_ > 0) return;
+    etcdserverpb::DeleteRangeRequest request;
+    request.set_key(queue_ + '/');
+    request.set_range_end(queue_ + '0');
+    context_.call(0, kDeleteRangePath, request.SerializeAsString(),
+                  [this](bool ok, ByteView) { ok ? delete_queue() : delete_tasks(); });
+  }
+  // The server refuses this until all sessions have closed.
+  void delete_queue() {
+    v1::DeleteQueue request;
+    request.set_name(queue_);
+    context_.call(0, kDeleteQueuePath, request.SerializeAsString(), [this](bool ok, ByteView) {
+      if (!ok) return delete_queue();
+      is_deleted_ = true;
+      context_.loop().stop();
     });
   }
 
@@ -161,6 +213,9 @@ class QueueLoad final : public BenchLoad {
   Instant last_put_at_;
   std::string queue_;
   uint64_t task_count_ = 0;
+  size_t puts_in_flight_ = 0;
+  bool is_cleaning_up_ = false;
+  bool is_deleted_ = false;
   std::function<void()> on_ready_;
   std::vector<std::unique_ptr<net::ClientCall>> streams_;
   std::vector<Worker> workers_;
