@@ -74,7 +74,7 @@ def list_suites(simulator: str) -> list[str]:
 
 def simulate(command: list[str], timeout: float) -> tuple[int, str]:
     """Returns the exit code and the output. The simulator's worker processes end with it on a timeout or an interruption."""
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True) as process:
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0) as process:
         try:
             output, _ = process.communicate(timeout=timeout)
         finally:
