@@ -25,6 +25,7 @@ struct Queues::Command {
   CommandBuilder builder;
   size_t events_left = 0;               // the number of events that still fit
   std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
+  std::set<std::string> dead_letters;   // the keys that the command writes in dead-letter queues
 };
 
 void Queues::set_leader_term(Term term) {
@@ -167,6 +168,16 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
   const uint32_t runs_among_max = queue.waiting.runs_among_max_of(task);
   const std::string key = ownership_key(name, task.name);
   const std::string task_key = item_key(name, task.name);
+  // A task that is overwritten at the revision of its assignment would run twice. So a dead letter and the assignment
+  // of the older one that it replaces go into separate commands, whichever comes first.
+  const auto is_its_dead_letter = [&](const InFlightChange& change) {
+    return change.task == task.name && change.queue == dead_letter_queue_name(choice.queue->first);
+  };
+  if (out.dead_letters.contains(task_key) ||
+      (queue.losses.contains(task.name) && std::ranges::any_of(in_flight_changes_, is_its_dead_letter))) {
+    out.events_left = 0;
+    return;
+  }
   const std::optional<keyspace::KeyValue> found = out.view.get(task_key);
   // Require that the task is unchanged, because a client may have written it again with a delay in the meantime.
   out.builder.if_create_revision(key, Revision()).if_mod_revision(task_key, found ? found->mod : task.created);
@@ -181,6 +192,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     if (company == 1 && record.attempts >= attempts_max_of(queue.settings) &&
         add_dead_letter(out.view, out.feature_level, name, *found, record.error, out.builder)) {
       REACHED(queue_task_buried);
+      out.dead_letters.insert(item_key(dead_letter_queue_name(name), task.name));
       in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
       queue.waiting.remove(task);
       out.events_left -= std::min(out.events_left, kDeadLetterEventCost);

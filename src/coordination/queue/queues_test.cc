@@ -93,6 +93,28 @@ TEST_F(QueuesTest, WhatALostSessionHadIsHandedOutAgain) {
   EXPECT_EQ(record_of("q", "a").attempts, 0U) << "it did not run alone";
 }
 
+class DeadLetterRaceTest : public QueuesTest, public testing::WithParamInterface<std::vector<std::string>> {};
+
+TEST_P(DeadLetterRaceTest, ADeadLetterIsNotWrittenAndAssignedAtOneRevision) {
+  set(R"({"attempts":1})");
+  (void)consume(1, 1);
+  put("q/a", "new");
+  (void)consume(3, 1, {"q.dead"});
+  (void)consume(3, 0, {"q.dead"});
+  put("q.dead/a", "old");
+  expire(1);
+  (void)consume(2, 2, GetParam());
+  const auto letter = backend_.view().get("q.dead/a");
+  const auto owner = backend_.view().get(ownership_key("q.dead", "a"));
+  ASSERT_TRUE(letter && owner);
+  EXPECT_EQ(letter->value, "new");
+  EXPECT_NE(letter->mod, owner->create);
+}
+
+INSTANTIATE_TEST_SUITE_P(EitherQueueFirst, DeadLetterRaceTest,
+                         testing::Values(std::vector<std::string>{"q", "q.dead"},
+                                         std::vector<std::string>{"q.dead", "q"}));
+
 TEST_F(QueuesTest, WhatIsGivenBackWasNotTried) {
   (void)consume(1, 1);
   put("q/a");
