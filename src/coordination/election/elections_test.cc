@@ -185,6 +185,28 @@ TEST_F(SessionElectionsTest, ACancelOfWhatLooksAgainIsAnswered) {
   EXPECT_EQ(create_revision_of("boss/1"), 0);
 }
 
+TEST_F(SessionElectionsTest, ACancelThatCrossesItsElectionLeavesNoRecord) {
+  open(1);
+  send_request(campaign_of(1, 1, "boss", 0));
+  ASSERT_TRUE(backend_.step());
+  ASSERT_EQ(backend_.writes_waiting(), 1U) << "the leader's command that elects it";
+  send_request(cancel_of(1, 2, 1, "boss"));
+  (void)run_until_idle();
+  EXPECT_EQ(create_revision_of("boss/1"), 0);
+  EXPECT_EQ(backend_.record_keys(), "");
+}
+
+TEST_F(SessionElectionsTest, ALockInheritsNoRecordThatItsServerHadNotSeen) {
+  open(1);
+  send_request(acquire_of(1, 1, "boss"));
+  CommandBuilder earlier;
+  earlier.put_record(claim_record_key("boss/1"), encode(ClaimRecord{.kind = ClaimKind::kElection}), LeaseId(1));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, earlier.build());
+  (void)run_until_idle();
+  EXPECT_NE(create_revision_of("boss/1"), 0);
+  EXPECT_EQ(backend_.record_keys(), "");
+}
+
 // The successor withdraws after the transfer was planned but before it is applied.
 TEST_F(SessionElectionsTest, NoTransferToWhoLeftTheLine) {
   for (const int64_t session : {1, 2}) open(session);

@@ -146,6 +146,9 @@ Plan AcquireOperation::plan(const OperationContext& context) {
                          lease);
     } else if (view.system_record(record) != nullptr) {
       command.erase_record(record);
+    } else {
+      // This server may lag, and the claim must not inherit the record of an earlier one that was deleted without it.
+      command.if_record_written_at(record, LogIndex());
     }
   }
   return command;

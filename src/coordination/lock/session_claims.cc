@@ -148,6 +148,7 @@ void SessionClaims::erase(SessionId session, const v1::Cancel& cancel, CommandBu
     erase_claim(command, backend_.view(), session, name);
     // The leader can convert between a candidate record and a claim while this command is in flight, so delete both.
     command.erase_record(candidate_record_key(name, session));
+    command.erase_record(claim_record_key(claim_key(name, lease_of(session))));
   }
 }
 
