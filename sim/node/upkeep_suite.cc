@@ -68,6 +68,8 @@ class UpkeepScenario {
     knobs.is_spare.assign(nodes, false);
     // Use small segments, because a full disk is noticed only when a new segment is allocated.
     knobs.storage.segment_bytes = wal::kSegmentBytesMin;
+    // Every batch must fit into one segment, or a server that catches up would crash on it.
+    knobs.replica.batch_bytes_max = knobs.replica.raft.bytes_per_message_max = knobs.storage.segment_bytes / 4;
     knobs.value_bytes = 200;
     knobs.clients = 16;
     // The clients' timeout is long, so that an unanswered request shows up as a high latency.
