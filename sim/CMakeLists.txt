@@ -106,6 +106,7 @@ simulated_range(node node "${few_seeds}" "${node_range}")
 simulated_range(node.damage node-damage "${few_seeds}" "${damage_range}")
 # Writes must continue with a full disk, during member removal and during shutdown.
 simulation(node.upkeep node-upkeep)
+simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
 # Without faults, leases must expire on time as seen by their holders.
 simulation(node.calm node --seeds 1-2 --seconds 60 --set calm=1)
 simulation(node.twice node --seeds 1-6 --seconds 30 --twice)
@@ -126,6 +127,7 @@ simulation(namespaces.restart namespaces --seed 130 --seconds 15)
 simulation(namespaces.twice namespaces --seeds 1-2 --seconds 15 --twice)
 # Founding, wiping and restoring, by an operator who makes mistakes.
 simulated_range(formation formation "--seeds;1-10;--seconds;120" "--seeds;1-300;--seconds;120;--coverage")
+simulation(formation.interrupted_readmission formation --seed 1000722 --seconds 120)
 simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
 
 # The seeds that once found a bug.

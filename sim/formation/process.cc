@@ -213,8 +213,10 @@ void FormationProcess::update_links() {
   }
   if (raft_ == nullptr || !raft_->membership().contains(raft_->leader()) ||
       !raft_->membership().contains(directory_->node)) {
+    const bool accepts_unlisted =
+        has_adopted_ids_ || (raft_ != nullptr && !raft_->status().voter && command_.join.size() <= 1);
     for (size_t machine = 0; machine < kFormationMachines; ++machine) {
-      if (!has_adopted_ids_ && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
+      if (!accepts_unlisted && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
       wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
     }
   }

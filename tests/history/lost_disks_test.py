@@ -2,6 +2,7 @@
 """An empty server finds its cluster again and founds no second one, a clone shuts nobody out, and `status` tells the truth."""
 import shutil
 import signal
+import time
 
 from history_tools import HELD, LOCAL_IO, UNAVAILABLE, Historian, cluster, main
 
@@ -28,6 +29,16 @@ class AFounderWithoutJoin(Historian):
         self.wait_whole()
         self.conclave("lock", "job", "--try", "--", "true", at=self.founder, code=HELD)
         self.assertEqual(self.founder.log.read_text().count("event=cluster_begun"), 1)
+
+    def test_it_is_readmitted_although_it_is_killed_before_it_knows_the_members(self):
+        self.wipe(self.founder)
+        self.founder.start()
+        cluster.wait_until("it asks for readmission", lambda: "event=disk_lost" in self.founder.log.read_text(), pause=0.002)
+        # Its new identity is now being written, and the first entries come only with the leader's next heartbeat.
+        time.sleep(0.02)
+        self.kill(self.founder)
+        self.start(self.founder)
+        self.wait_whole()
 
     def test_it_stops_when_its_cluster_reaches_it_late(self):
         self.kill(*self.others)

@@ -107,6 +107,8 @@ bool PeerDirectory::is_known(NodeId id) const {
   }
   if (is_member_with_leader()) return false;
   if (expects_unlisted_members_) return true;
+  // A server that was restarted during its readmission may know its peers neither from its log nor from --join.
+  if (replica_ != nullptr && !replica_->raft().status().voter && join_list_.size() <= 1) return true;
   return std::ranges::find(announced_members_, id, &net::PeerAddress::id) != announced_members_.end() ||
          std::ranges::any_of(join_list_, [id](const JoinEntry& entry) {
            return node_id_of(entry.name) == id || node_id_from_address(entry) == id;
