@@ -277,6 +277,10 @@ TEST_F(SessionCoreTest, AnUnknownOutcomeIsRetriedAfterReattaching) {
 // The server confirms only the memberships that the attach request listed.
 TEST_F(SessionCoreTest, AMembershipGrantedDuringAnAttachIsKept) {
   open(one_);
+  // The server reports memberships only if the Attach lists one.
+  (void)one_.core.join(backend_.now, "db", "w1", "", false);
+  settle();
+  (void)told();
   (void)one_.core.join(backend_.now, "web", "w1", "", false);
   deliver(one_);
   backend_.settle();
@@ -288,12 +292,12 @@ TEST_F(SessionCoreTest, AMembershipGrantedDuringAnAttachIsKept) {
   hear(one_);
   backend_.sent[one_.stream] = joined;
   hear(one_);
-  EXPECT_TRUE(told().starts_with("1 done"));
+  EXPECT_TRUE(told().starts_with("2 done"));
   sent_.clear();
   settle();
   ASSERT_TRUE(sent_.at(0).has_attach());
-  EXPECT_EQ(sent_[0].attach().members_size(), 0);
-  EXPECT_EQ(told(), "2 done orders@3");
+  EXPECT_EQ(sent_[0].attach().members_size(), 1);
+  EXPECT_EQ(told(), "3 done orders@4");
 }
 
 TEST_F(SessionCoreTest, TransientErrorsAreRetried) {
