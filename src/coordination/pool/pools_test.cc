@@ -185,6 +185,17 @@ TEST_F(PoolsTest, NoTwoDecisionsAreMadeOnOneState) {
   EXPECT_EQ(owner_of("a"), "none") << "it takes one";
 }
 
+TEST_F(PoolsTest, ALateGrantTakesNoItemFromItsOwner) {
+  make("a");
+  stream_.send_request(serve_of(1, 1, "w1"));
+  EXPECT_TRUE(backend_.step());
+  ASSERT_EQ(backend_.writes_waiting(), 1U);
+  backend_.delay_write();
+  apply(CommandBuilder().put(ownership_key("p", "a"), encode_owner("w2", {}), LeaseId(2)));
+  backend_.apply_delayed_writes();
+  EXPECT_TRUE(owner_of("a").ends_with(" on 2")) << owner_of("a");
+}
+
 TEST_F(PoolsTest, AnIndexIsReadFromTheState) {
   for (int i = 0; i < 50; ++i) make(fmt::format("i{}", i));
   backend_.put("p/claim", LeaseId(3));
