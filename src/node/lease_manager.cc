@@ -116,7 +116,11 @@ int64_t LeaseManager::renew_or_query(Instant now, LeaseId lease, bool is_renewal
 }
 
 void LeaseManager::expire_due_leases(Instant now) {
-  if (!is_active() || std::max(lease_clock_.next_deadline(), expiry_not_before_) > now) return;
+  if (!is_active() || std::max(lease_clock_.next_deadline(), expiry_not_before_) > now) {
+    // The lease that was due may have been revoked in its extra turn.
+    expires_next_turn_ = false;
+    return;
+  }
   if (!expires_next_turn_) {
     // Before expiring, handle one more turn of input, which may hold a keep-alive (docs/internals/safety.md, rule 2).
     expires_next_turn_ = true;

@@ -177,6 +177,19 @@ TEST(ReplicaTest, ALeaderThatHandsOverTriesToEndLeasesNowAndThen) {
   EXPECT_FALSE(group.member(leader).keyspace().lease(LeaseId(5)).has_value()) << "at once when it goes on";
 }
 
+TEST(ReplicaTest, ALeaderSleepsAfterALeaseIsRevokedAsItFallsDue) {
+  Group group(1);
+  const uint64_t leader = group.elect();
+  group.grant(leader, 5, 2'000);
+  group.advance(milliseconds(1'900));
+  group.now += milliseconds(200);
+  // The body is a LeaseRevokeRequest for lease 5.
+  group.write(leader, {.kind = keyspace::CommandKind::kLeaseRevoke}, "\x08\x05");
+  group.settle();
+  ASSERT_FALSE(group.member(leader).keyspace().lease(LeaseId(5)).has_value());
+  EXPECT_GT(group.replica(leader).next_deadline(), group.now);
+}
+
 TEST(ReplicaTest, ADeposedLeaderAcknowledgesNoKeepAlive) {
   Group group(3);
   const uint64_t leader = group.elect();
