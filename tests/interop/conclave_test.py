@@ -220,7 +220,7 @@ class Locks(conclave_cli.Cli):
         # LeakSanitizer hangs if the process is stopped during its check at exit.
         lock = self.start("lock", self.prefix, "--ttl", "3s", "--", "sh", "-c",
                           f"trap '' TERM; echo $$ > {self.file('pid')}; while :; do sleep 0.01; done",
-                          ASAN_OPTIONS="detect_leaks=0")
+                          ASAN_OPTIONS=os.environ.get("ASAN_OPTIONS", "") + ":detect_leaks=0")
         pid = int(self.wait_file("pid"))
         # Stopping only the guardian does not block the wrapper.
         lock.send_signal(signal.SIGSTOP)
