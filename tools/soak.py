@@ -21,6 +21,8 @@ TABLE = ROOT / "docs" / "internals" / "soak.md"
 MUST_FAIL = "canary"
 # Longer turns waste less time on waiting for their slowest seed; shorter ones lose less when they are interrupted.
 TURN_SECONDS = 30
+# A turn that takes this long has a seed that never ends. The slowest seeds take less time than they simulate.
+HUNG_SECONDS = 600
 
 
 def seconds(text: str) -> int:
@@ -83,14 +85,18 @@ def simulate(command: list[str], timeout: float) -> tuple[int, str]:
     return process.returncode, output
 
 
-def take_turn(arguments: argparse.Namespace, suite: str, total: Sum, seeds: int, timeout: float) -> bool:
+def take_turn(arguments: argparse.Namespace, suite: str, total: Sum, seeds: int) -> bool:
     """Runs the suite's next seeds, adds them to its sum, and returns whether all passed."""
     first, last = total.last_seed + 1, total.last_seed + seeds
     command = [arguments.simulator, suite, "--seeds", f"{first}-{last}", "--seconds", str(arguments.seconds),
                "--jobs", str(arguments.jobs), "--json"]
     print(f"{suite}: seeds {first}-{last}", flush=True)
     before = os.times()
-    code, output = simulate(command, timeout)
+    try:
+        code, output = simulate(command, HUNG_SECONDS + arguments.seconds)
+    except subprocess.TimeoutExpired as expired:
+        print(f"FAILED: `{' '.join(command)}` did not end within {expired.timeout:.0f} s", flush=True)
+        return False
     after = os.times()
     try:
         summary = json.loads(output.splitlines()[-1])
@@ -121,11 +127,7 @@ def soak(arguments: argparse.Namespace, suites: list[str]) -> list[str]:
         rounds = share.rounds_within(min(TURN_SECONDS, left / len(shares)))
         total = sums.get(suite, Sum(arguments.first, arguments.first - 1))
         begin = time.monotonic()
-        try:
-            passed = take_turn(arguments, suite, total, rounds * arguments.jobs, left)
-        except subprocess.TimeoutExpired:
-            print(f"The time is up. That turn was stopped after {left:.0f} s; the next soak repeats its seeds.")
-            break
+        passed = take_turn(arguments, suite, total, rounds * arguments.jobs)
         share.seconds += time.monotonic() - begin
         share.rounds += rounds
         if total.last_seed >= total.first_seed:
