@@ -22,8 +22,7 @@ std::string check_real_time_order(const std::vector<Operation>& operations, cons
     if (each.outcome == Outcome::kDone && (!each.is_read || options.checks_read_freshness)) by_call.push_back(&each);
   }
   std::vector<const Operation*> by_return = by_call;
-  // Break ties by address, which is the order in `operations`. stable_sort is avoided because it uses a deprecated
-  // buffer.
+  // Break ties by address, which is the order in `operations`.
   std::ranges::sort(by_call, {}, [](const Operation* each) { return std::pair(each->called_at, each); });
   std::ranges::sort(by_return, {}, [](const Operation* each) { return std::pair(each->returned_at, each); });
   size_t over = 0;
