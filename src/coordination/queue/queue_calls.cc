@@ -187,7 +187,7 @@ class DeleteQueueCall final : public QueueCall<v1::DeleteQueue> {
     }
     if (summary->workers > 0 || summary->running > 0) {
       fail(native_error(GrpcCode::kFailedPrecondition, "IN_USE",
-                        fmt::format("{} sessions take tasks from {}, and {} tasks run", summary->workers, queue(),
+                        fmt::format("queue '{}' is in use (workers: {}, running tasks: {})", queue(), summary->workers,
                                     summary->running)));
     } else {
       write_command(encode_delete_queue(view(), queue()));
