@@ -128,6 +128,7 @@ simulation(namespaces.twice namespaces --seeds 1-2 --seconds 15 --twice)
 # Founding, wiping and restoring, by an operator who makes mistakes.
 simulated_range(formation formation "--seeds;1-10;--seconds;120" "--seeds;1-300;--seconds;120;--coverage")
 simulation(formation.interrupted_readmission formation --seed 1000722 --seconds 120)
+simulation(formation.old_disk_after_init formation --seed 1001776 --seconds 120)
 simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
 
 # The seeds that once found a bug.

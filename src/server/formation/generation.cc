@@ -25,13 +25,20 @@ uint64_t Generation::number_of(NodeId peer) const {
   return announcement == announcements_.end() ? 0 : announcement->second.number;
 }
 
+// A founder votes with an empty log. That is safe only in a generation in which its id has never voted, so this process
+// must have known the generation before the peer's first election. Any other may come from an old disk.
+bool Generation::may_found_with(NodeId peer) const {
+  const auto founded = numbers_before_election_.find(peer);
+  return founded != numbers_before_election_.end() && founded->second == number_of(peer) && !has_no_data(peer);
+}
+
 void Generation::begin(NodeId coordinator, uint64_t random) {
   record_ = {};
   if (coordinator.is_set()) return set_number(number_of(coordinator));
   // If an earlier init was interrupted, reuse the number of the servers that it initialized.
   uint64_t number = 0;
   for (const auto& [peer, announcement] : announcements_) {
-    if (announcement.state != BootstrapState::kEmpty) number = std::max(number, announcement.number);
+    if (may_found_with(peer)) number = std::max(number, announcement.number);
   }
   set_number(number == 0 ? random | 1 : number);
 }
@@ -69,7 +76,7 @@ void Generation::resolve_conflict() {
         announcement.number == record_.number)
       continue;
     const bool is_stronger =
-        own == BootstrapState::kInitialized &&
+        own == BootstrapState::kInitialized && may_found_with(peer) &&
         (announcement.state == BootstrapState::kElectionSeen || announcement.number > record_.number);
     if (record_.number == 0 || is_stronger) set_number(announcement.number);
   }
@@ -83,6 +90,7 @@ bool Generation::on_frame(NodeId from, ByteView frame) {
   if (!reader.finished() || state > static_cast<uint8_t>(BootstrapState::kElectionSeen)) return false;
   const bool was_other = is_other_generation(from);
   announcements_[from] = {.number = number, .state = static_cast<BootstrapState>(state)};
+  if (announcements_[from].state == BootstrapState::kInitialized) numbers_before_election_[from] = number;
   resolve_conflict();
   return is_other_generation(from) && !was_other;
 }

@@ -72,11 +72,14 @@ class Generation {
   };
   void announce_to(NodeId peer);
   void set_number(uint64_t number);
+  [[nodiscard]] bool may_found_with(NodeId peer) const;
   void resolve_conflict();
 
   GenerationRecord record_;
   Callbacks callbacks_;
   std::map<NodeId, Announcement> announcements_;  // the last announcement of each peer
+  // The last number that each peer announced between its init and its first election. It outlasts the peer's link.
+  std::map<NodeId, uint64_t> numbers_before_election_;
   BootstrapState announced_state_ = BootstrapState::kEmpty;
 };
 

@@ -103,6 +103,27 @@ TEST(GenerationTest, AnOldDiskIsOfAnotherGeneration) {
   EXPECT_EQ(servers.number(3), 71U);
 }
 
+TEST(GenerationTest, FoundersDoNotTakeTheNumberOfAnOldDisk) {
+  for (const uint64_t old_number : {41, 91}) {
+    Servers servers(3);
+    servers.begin(1, 71, {2, 3});
+    servers.start(3, {.number = old_number, .has_data = true}, BootstrapState::kElectionSeen);
+    servers.connect_to_all(3);
+    for (const uint64_t id : {1, 2}) {
+      EXPECT_EQ(servers.number(id), 71U);
+      EXPECT_TRUE(servers.at(3).is_other_generation(NodeId(id)));
+    }
+  }
+}
+
+TEST(GenerationTest, AnInitDoesNotTakeTheNumberOfAnOldDiskThatReturnsAfterItsQuery) {
+  Servers servers(3);
+  servers.start(3, {.number = 91, .has_data = true}, BootstrapState::kElectionSeen);
+  servers.connect_to_all(3);
+  servers.begin(1, 71, {2});
+  for (const uint64_t id : {1, 2}) EXPECT_EQ(servers.number(id), 71U);
+}
+
 TEST(GenerationTest, ConcurrentInitsAgree) {
   for (const bool is_elected_first : {false, true}) {
     Servers servers(3);
@@ -110,6 +131,7 @@ TEST(GenerationTest, ConcurrentInitsAgree) {
     servers.at(2).begin(NodeId(), 81);
     servers.deliver_all();
     servers.at(3).begin(NodeId(1), 0);
+    for (const uint64_t id : {1, 3}) servers.set_state(id, BootstrapState::kInitialized);
     // Two of the three servers may elect a leader before the remaining server hears of it.
     servers.set_state(1, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
     servers.set_state(3, is_elected_first ? BootstrapState::kElectionSeen : BootstrapState::kInitialized);
