@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """`conclave kv` in a terminal, a watch that outlives its server, and what `conclave bench` leaves behind."""
 import json
+import signal
 import time
 
 import shell
@@ -60,6 +61,31 @@ class Keys(shell.Shell):
         self.assertNotIn("count", counted)
         self.assertNotIn("bench", self.conclave("queues"))
         self.assertNotIn("bench", self.conclave("sessions"))
+
+    def test_an_interrupted_benchmark_of_a_queue_leaves_nothing(self):
+        server, = self.start_cluster().servers
+
+        def has_tasks():
+            return "count" in call(server.endpoint, "kv/range", key=encoded("bench/"), range_end=encoded("bench0"), count_only=True)
+
+        # The second run is still filling its queue.
+        for waiting, is_running in ("10", lambda: "bench" in self.conclave("sessions")), ("10000000", has_tasks):
+            bench = self.start("bench", "queue", "--clients", "2", "--waiting", waiting, "--for", "10m")
+            wait_until("it runs", is_running)
+            bench.process.terminate()
+            self.assertEqual(bench.wait(), -signal.SIGTERM)
+            self.assertEqual(bench.output(), "")
+            self.assertFalse(has_tasks())
+            self.assertNotIn("bench", self.conclave("queues"))
+            self.assertNotIn("bench", self.conclave("sessions"))
+
+    def test_a_benchmark_names_the_queue_that_it_could_not_delete(self):
+        server, = self.start_cluster().servers
+        bench = self.start("bench", "queue", "--clients", "2", "--for", "10m")
+        wait_until("it runs", lambda: "bench" in self.conclave("sessions"))
+        server.kill()
+        bench.process.terminate()
+        bench.wait_for("could not delete the queue 'bench/queue")
 
     def test_a_benchmark_reports_an_outage_that_lasts_to_its_end(self):
         server, = self.start_cluster().servers

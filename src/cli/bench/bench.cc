@@ -3,12 +3,15 @@
 
 #include <algorithm>
 #include <cmath>
+#include <csignal>
+#include <cstdio>
 #include <utility>
 
 #include <fmt/format.h>
 
 #include "cli/commands.h"
 #include "cli/framework/common.h"
+#include "cli/framework/event_waiter.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "etcd/rpc.pb.h"
@@ -24,6 +27,7 @@ constexpr Duration kPauseAfterFailure = 10ms;
 constexpr Duration kCallTimeout = 30s;
 // A run that ends with this long a silence has an error.
 constexpr Duration kOutageMin = 1s;
+constexpr Duration kSignalPollInterval = 100ms;
 constexpr size_t kPrepareConcurrency = 256;
 
 // The run is aborted if setting up the load takes longer than this.
@@ -61,6 +65,29 @@ void print(const BenchOptions& options, const BenchMeter& meter, bool json) {
                            {"errors", meter.errors}}));
 }
 
+// Runs the loop until it stops or a signal asks the process to end. Returns that signal, or 0. Afterwards signals
+// have their usual effect again, so a second Ctrl-C does not wait for the clean-up.
+int run_until_signal(net::Loop& loop) {
+  sigset_t usual_mask;
+  pthread_sigmask(SIG_BLOCK, nullptr, &usual_mask);
+  const EventWaiter waiter;
+  int signal = 0;
+  net::TimerId timer{};
+  const std::function<void()> poll = [&] {
+    const int received = waiter.wait(Instant()).signal;
+    if (is_termination_signal(received)) {
+      signal = received;
+      loop.stop();
+    }
+    timer = loop.call_at(loop.now() + kSignalPollInterval, poll);
+  };
+  timer = loop.call_at(loop.now(), poll);
+  loop.run();
+  loop.cancel(timer);
+  pthread_sigmask(SIG_SETMASK, &usual_mask, nullptr);
+  return signal;
+}
+
 int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*make)(BenchContext&)) {
   BenchContext context(options);
   const std::unique_ptr<BenchLoad> load = make(context);
@@ -68,16 +95,16 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
   bool prepared = false;
   Instant last_progress_at;
   uint64_t operations_seen = 0;
-  const net::TimerId too_long = loop.call_at(loop.now() + prepare_timeout(options), [&] { loop.stop(); });
+  net::TimerId end = loop.call_at(loop.now() + prepare_timeout(options), [&] { loop.stop(); });
   loop.post([&] {
     load->prepare([&] {
       prepared = true;
-      loop.cancel(too_long);
+      loop.cancel(end);
       load->begin();
       const Instant from = loop.now() + warm_up_duration(options);
       last_progress_at = from;
       loop.call_at(from, [&] { context.meter().is_measuring = true; });
-      loop.call_at(from + options.run_duration, [&] {
+      end = loop.call_at(from + options.run_duration, [&] {
         context.meter().is_measuring = false;
         loop.stop();
       });
@@ -87,13 +114,21 @@ int run(const BenchOptions& options, bool json, std::unique_ptr<BenchLoad> (*mak
     if (std::exchange(operations_seen, context.meter().operations) < context.meter().operations) last_progress_at = now;
     if (context.meter().refusal) loop.stop();
   });
-  loop.run();
+  const int signal = run_until_signal(loop);
+  loop.cancel(end);
   if (const auto& refusal = context.meter().refusal) return report(*refusal);
+  if (signal != 0) {
+    load->clean_up();
+    std::raise(signal);
+    return 128 + signal;  // A container's first process does not die of its own signal.
+  }
   if (!prepared) {
+    load->clean_up();
     return report({kUnavailable, fmt::format("the load could not be prepared: {}", context.meter().first_error), ""});
   }
   context.meter().record_final_silence(loop.now() - last_progress_at);
   print(options, context.meter(), json);
+  std::fflush(stdout);
   load->clean_up();
   return context.meter().operations == 0 ? kUnavailable : kOk;
 }

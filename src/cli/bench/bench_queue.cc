@@ -25,6 +25,7 @@ constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr std::string_view kDeleteRangePath = "/etcdserverpb.KV/DeleteRange";
 constexpr std::string_view kDeleteQueuePath = "/conclave.v1.Queues/Delete";
 constexpr Duration kCleanUpTimeout = 20s;
+constexpr Duration kDeleteRetryPause = 10ms;
 
 // An operation lasts from a task's assignment to its completion. Each completed task is replaced by a new one. The
 // sessions outlast the run without renewal. In the "idle" workload there is one task at a time, and an
@@ -100,7 +101,11 @@ class QueueLoad final : public BenchLoad {
       put.set_key(next_task());
       put.set_value(std::string(context_.options().value_bytes, 'v'));
     }
-    context_.call(client, kTxnPath, request.SerializeAsString(), [done = std::move(done)](bool, ByteView) { done(); });
+    ++puts_in_flight_;
+    context_.call(client, kTxnPath, request.SerializeAsString(), [this, done = std::move(done)](bool, ByteView) {
+      --puts_in_flight_;
+      is_cleaning_up_ ? delete_tasks() : done();
+    });
   }
   void open_sessions(std::function<void()> ready) {
     context_.for_each(
@@ -201,11 +206,13 @@ class QueueLoad final : public BenchLoad {
   void delete_queue() {
     v1::DeleteQueue request;
     request.set_name(queue_);
-    context_.call(0, kDeleteQueuePath, request.SerializeAsString(), [this](bool ok, ByteView) {
-      if (!ok) return delete_queue();
-      is_deleted_ = true;
-      context_.loop().stop();
-    });
+    const auto on_answer = [this](const net::GrpcStatus& status, ByteView) {
+      // The queue does not exist until its first worker starts.
+      is_deleted_ = status.ok() || client::reason_of(status) == "NO_QUEUE";
+      if (is_deleted_) return context_.loop().stop();
+      context_.loop().call_at(context_.now() + kDeleteRetryPause, [this] { delete_queue(); });
+    };
+    context_.channel(0).call(kDeleteQueuePath, request.SerializeAsString(), kCleanUpTimeout, on_answer);
   }
 
   BenchContext& context_;
