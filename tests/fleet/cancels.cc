@@ -169,6 +169,11 @@ class Client {
   void act() {
     if (closing_) return;
     client::AcquireOptions options{.names = {fmt::format("{}lock{}", kPrefix, random_.below(kNames))}};
+    // Slow servers grant no lock within the limits below, so the clients wait until one has been held.
+    if (counts_.held == 0) {
+      acquire_ = core_->acquire(loop_.now(), options);
+      return flush();
+    }
     const uint64_t way = random_.below(10);
     if (way < 4) options.timeout = random_.between(microseconds(100), Duration(milliseconds(30)));
     acquire_ = core_->acquire(loop_.now(), options);

@@ -40,6 +40,7 @@ class Directories(Historian):
                 (server.data / "lost+found").mkdir(parents=True)
                 self.offline(*command, "--name", server.name, "--data", server.data)
                 self.start(server)
+                self.cluster.leader()
                 self.conclave("kv", "put", "key", "value")
                 server.stop()
                 self.assertIn("not empty", self.offline(*command, "--name", server.name, "--data", server.data, code=USAGE))
@@ -65,6 +66,7 @@ class Directories(Historian):
             self.assertEqual(server.process.wait(timeout=30), LOCAL_IO)
             self.assertIn("has not finished: run it again", server.last_words())
         self.start(server)
+        self.cluster.leader()
         self.assertEqual(self.get("key"), "saved")
 
 

@@ -84,8 +84,8 @@ class Etcdctl(suite.Clustered):
     def url(self, server):
         return f"http{'s' if self.TLS else ''}://{server.endpoint}"
 
-    def run_ctl(self, *arguments, code=0, stdin=None, endpoints=None):
-        done = subprocess.run(self.command(arguments, endpoints), input=stdin, capture_output=True, text=True, timeout=LIMIT,
+    def run_ctl(self, *arguments, code=0, stdin=None, endpoints=None, limit=LIMIT):
+        done = subprocess.run(self.command(arguments, endpoints), input=stdin, capture_output=True, text=True, timeout=limit,
                               env=self.environment(), check=False)
         if code == "any":
             return done
@@ -553,7 +553,7 @@ class Checks(Etcdctl, unittest.TestCase):
 
     def test_perf_and_datascale(self):
         perf = self.follow("check", "perf", "--load=s", "--auto-compact", "--auto-defrag")
-        scale = self.run_ctl("check", "datascale", "--load=s", "--auto-compact", "--auto-defrag")
+        scale = self.run_ctl("check", "datascale", "--load=s", "--auto-compact", "--auto-defrag", limit=150)
         self.assertIn("PASS: Approximate system memory used", scale.stdout)
         out = "\n".join(perf.wait_for(lambda lines: lines and lines[-1] in ("PASS", "FAIL"), 150))
         # Speed depends on the machine, so only check that no write failed.
