@@ -276,7 +276,9 @@ class Locks(conclave_cli.Cli):
 
     def test_a_watch_that_is_ended_has_not_seen_what_it_counts(self):
         watch = self.start("kv", "watch", self.prefix, "--count", "1")
-        time.sleep(0.5)
+        status = pathlib.Path(f"/proc/{watch.pid}/status")
+        cluster.wait_until("it handles SIGTERM",
+                           lambda: int(re.search(r"SigBlk:\s(\w+)", status.read_text())[1], 16) & 1 << (signal.SIGTERM - 1), LIMIT)
         watch.send_signal(signal.SIGTERM)
         self.assertEqual(watch.wait(timeout=LIMIT), 128 + signal.SIGTERM)
 
