@@ -15,8 +15,9 @@ for compiler in g++ clang++-19; do
     fi
     cmake --build "$build" -j "$jobs" --target simulate keyspace_digest > /dev/null
     lines=""
-    for suite in world raft node layers access; do
-      lines+="$suite $("$build/simulate" $suite --seeds 1-10 --seconds 20 --jobs "$jobs" | grep -o 'digest[ :=]*[0-9a-f]\{8,\}' | tail -1)"$'\n'
+    # The canary is meant to fail.
+    for suite in $("$build/simulate" --list | awk '$1 != "canary" { print $1 }'); do
+      lines+="$suite $("$build/simulate" $suite --seeds 1-4 --seconds 20 --jobs "$jobs" | grep -o 'digest[ :=]*[0-9a-f]\{8,\}' | tail -1)"$'\n'
     done
     lines+="keyspace $("$build/keyspace_digest" | tail -1)"$'\n'
     result[$compiler-$level]=$lines

@@ -236,7 +236,9 @@ void Teams::run_quiet() {
     after(milliseconds(100), [this] { run_quiet(); });
   };
   if (random_.chance(1, 4)) return call(node, "quiet", kGrantPath, grant_request(cluster_.next_lease()), done);
-  call(node, "quiet", kPutPath, put_request(fmt::format("quiet/{}", random_.below(20)), random_.below(100)), done);
+  // Drawn first, because compilers evaluate a call's arguments in different orders.
+  const uint64_t size = random_.below(100);
+  call(node, "quiet", kPutPath, put_request(fmt::format("quiet/{}", random_.below(20)), size), done);
 }
 
 void Teams::begin_liveness_phase() {
