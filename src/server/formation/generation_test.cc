@@ -140,6 +140,20 @@ TEST(GenerationTest, ConcurrentInitsAgree) {
   }
 }
 
+// It cannot tell the winners from old disks, so it must not vote with them.
+TEST(GenerationTest, AServerThatMissedTheWinningInitStaysApart) {
+  Servers servers(3);
+  servers.begin(1, 71, {2});
+  for (const uint64_t id : {1, 2}) servers.set_state(id, BootstrapState::kElectionSeen);
+  servers.start(3, {.number = 41}, BootstrapState::kInitialized);
+  servers.connect_to_all(3);
+  EXPECT_EQ(servers.number(3), 41U);
+  for (const uint64_t id : {1, 2}) {
+    EXPECT_TRUE(servers.at(id).is_other_generation(NodeId(3)));
+    EXPECT_TRUE(servers.at(3).is_other_generation(NodeId(id)));
+  }
+}
+
 TEST(GenerationTest, ABeginningCutShortIsFinishedWithItsNumber) {
   Servers servers(3);
   servers.begin(1, 71, {});
