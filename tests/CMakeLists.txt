@@ -45,7 +45,8 @@ add_test(NAME house.lint COMMAND ${CMAKE_SOURCE_DIR}/tools/lint.sh)
 add_test(NAME house.lint_cpp_check COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint_cpp_test.py)
 set_tests_properties(house.lint house.lint_cpp_check PROPERTIES SKIP_RETURN_CODE 77)
 conclave_long_tests(house.lint house.lint_cpp_check)
-# These run none of our C++, so a sanitizer has nothing to find in them.
 if(CONCLAVE_SANITIZE)
+  add_test(NAME house.sanitized COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/sanitized_test.py ${CMAKE_CXX_COMPILER} ${CONCLAVE_SANITIZE})
+  # These run none of our C++, so a sanitizer has nothing to find in them.
   set_tests_properties(house.lint house.lint_cpp_check PROPERTIES DISABLED TRUE)
 endif()
