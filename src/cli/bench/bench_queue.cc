@@ -10,6 +10,7 @@
 
 #include "base/random.h"
 #include "cli/bench/bench.h"
+#include "conclave/reasons.h"
 #include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "etcd/rpc.pb.h"
@@ -208,7 +209,7 @@ class QueueLoad final : public BenchLoad {
     request.set_name(queue_);
     const auto on_answer = [this](const net::GrpcStatus& status, ByteView) {
       // The queue does not exist until its first worker starts.
-      is_deleted_ = status.ok() || client::reason_of(status) == "NO_QUEUE";
+      is_deleted_ = status.ok() || client::reason_of(status) == client::reason::kNoQueue;
       if (is_deleted_) return context_.loop().stop();
       context_.loop().call_at(context_.now() + kDeleteRetryPause, [this] { delete_queue(); });
     };
