@@ -17,7 +17,7 @@ for compiler in g++ clang++-19; do
     lines=""
     # The canary is meant to fail.
     for suite in $("$build/simulate" --list | awk '$1 != "canary" { print $1 }'); do
-      lines+="$suite $("$build/simulate" $suite --seeds 1-4 --seconds 20 --jobs "$jobs" | grep -o 'digest[ :=]*[0-9a-f]\{8,\}' | tail -1)"$'\n'
+      lines+="$suite $("$build/simulate" "$suite" --seeds 1-4 --seconds 20 --jobs "$jobs" | grep -o 'digest[ :=]*[0-9a-f]\{8,\}' | tail -1)"$'\n'
     done
     lines+="keyspace $("$build/keyspace_digest" | tail -1)"$'\n'
     result[$compiler-$level]=$lines

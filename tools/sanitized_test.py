@@ -33,7 +33,8 @@ class Reports(unittest.TestCase):
     def setUpClass(cls):
         compiler, cls.sanitizers = sys.argv[1:]
         cls.program = f"{cls.enterClassContext(tempfile.TemporaryDirectory())}/program"
-        subprocess.run([compiler, f"-fsanitize={cls.sanitizers}", "-x", "c++", "-", "-o", cls.program], input=PROGRAM, text=True, check=True)
+        subprocess.run([compiler, f"-fsanitize={cls.sanitizers}", "-x", "c++", "-", "-o", cls.program],
+                       input=PROGRAM, text=True, check=True)
 
     def run_with(self, fault, code=0):
         return subprocess.run([SANITIZED, "sh", "-c", f'"$0" "$1" > /dev/null 2>&1; exit {code}', self.program, fault],
