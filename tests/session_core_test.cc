@@ -495,6 +495,23 @@ TEST_F(SessionCoreTest, ACloseIsSentAfterReconnecting) {
   EXPECT_FALSE(backend_.view().lease(LeaseId(1)));
 }
 
+TEST_F(SessionCoreTest, ARefusedCloseStillFreesTheLock) {
+  open(one_);
+  (void)acquire(one_, "orders");
+  settle();
+  one_.core.close(backend_.now);
+  ASSERT_EQ(one_.core.take_requests().size(), 1U);
+  v1::SessionResponse refusal;
+  refusal.set_session(1);
+  refusal.mutable_error()->set_reason("OVERLOADED");
+  one_.core.on_response(backend_.now, refusal);
+  EXPECT_EQ(create_of("orders/1"), 2);
+  pass(seconds(1), {&one_});
+  settle();
+  EXPECT_FALSE(one_.core.wants_stream());
+  EXPECT_EQ(create_of("orders/1"), 0);
+}
+
 TEST_F(SessionCoreTest, AMovedSessionIsAttachedAgain) {
   open(one_);
   (void)acquire(one_, "orders");

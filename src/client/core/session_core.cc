@@ -200,6 +200,8 @@ void SessionCore::Impl::on_response(Instant now, const v1::SessionResponse& resp
       request.mutable_close();
       outbox_.requests.push_back(std::move(request));
     } else if (response.has_error() && response.sequence() == 0) {
+      // The close is sent again after the next attach. Otherwise the claims would stay until the session expires.
+      status_.attached = false;
       attach_retry_at_ = now + kSessionRetryDelay;
     }
     return;
