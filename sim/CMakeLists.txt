@@ -116,6 +116,7 @@ simulated_range(layers layers "${few_seeds}" "${layers_range}")
 foreach(suite locks groups pools queues)
   simulated_range(${suite} ${suite} "${few_seeds}" "${focus_range}")
 endforeach()
+simulation(queues.rate_and_reloads queues --seed 1000066 --seconds 120)
 simulation(layers.calm layers --seeds 1-2 --seconds 60 --set calm=1)
 simulation(layers.twice layers --seeds 1-4 --seconds 30 --twice)
 # Access control: the whole API against an oracle, while the rules change.
