@@ -85,6 +85,14 @@ class Dev(Shell):
         self.assert_nothing_is_left(pids)
         self.assertIn("no `conclave dev`", self.refusal("dev", "kill", "n1", code=UNAVAILABLE))
 
+    def test_resume_says_that_a_server_cannot_start(self):
+        job = self.start_dev("--dir", "kept")
+        self.conclave("dev", "kill", "n2")
+        shutil.rmtree(self.directory / "kept/n2")
+        (self.directory / "kept/n2").touch()
+        self.assertIn("n2 exited while it was starting", self.refusal("dev", "resume", code=UNAVAILABLE))
+        job.wait_for("n2 exited with code")
+
     def test_kill_9_leaves_nothing(self):
         for victim in "guardian", "wrapper":
             with self.subTest(victim):

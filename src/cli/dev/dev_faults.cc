@@ -93,11 +93,16 @@ class DevControlClient {
 
   // Waits until the server responds. If a majority of the servers is running, it also waits until the server knows the
   // leader.
-  [[nodiscard]] Outcome<> wait_until_ready(const Server& server) const {
+  [[nodiscard]] Outcome<> wait_until_ready(const Server& server) {
     for (const auto end = std::chrono::steady_clock::now() + common_.timeout; std::chrono::steady_clock::now() < end;) {
       const auto status = status_of(server);
       // status_of() fails if access control refuses the call, which also shows that the server is up.
       if (!status || (status->has_header() && (status->leader() != 0 || !has_majority()))) return {};
+      RETURN_IF_ERROR(send("list"));
+      ASSIGN_OR_RETURN(const Server latest, find(server.name));
+      if (latest.state == "down") {
+        return failed(kUnavailable, server.name + " exited while it was starting", "`conclave dev` has printed why.");
+      }
       std::this_thread::sleep_for(20ms);
     }
     return failed(kUnavailable, fmt::format("{} did not come back within {}", server.name, describe(common_.timeout)));
