@@ -93,7 +93,9 @@ void Sessions::Impl::request(Instant now, StreamId id, const v1::SessionRequest&
   const RequestKind what = request.what_case();
   if ((what == RequestKind::kOpen || what == RequestKind::kAttach || what == RequestKind::kObserve) &&
       stream->requests_in_flight >= kRequestsInFlightMax) {
-    registry.refuse(id, session, request.sequence(), {kResourceExhausted, "OVERLOADED", "too many requests in flight"});
+    const Refusal refusal{kResourceExhausted, "OVERLOADED", "too many requests in flight"};
+    if (request.has_observe()) return elections.observers().refuse(id, session, request.observe().name(), refusal);
+    registry.refuse(id, session, request.sequence(), refusal);
     return;
   }
   // Observing an election does not require a session.

@@ -576,6 +576,16 @@ TEST_F(AdministrationOnAServerTest, SeveralLocksWhileOthersAreHeldOnlyWhereThatI
   EXPECT_FALSE(described(name + "/c").owner);
 }
 
+TEST_F(AdministrationOnAServerTest, AnObserverOfAnInvalidNameGetsTheError) {
+  Recorder<std::string> heard;
+  Session session = open("observes");
+  const Observation observation =
+      session.observe(std::string(100'000, 'x'), [&](const Leader&) { heard.add("a leader"); },
+                      {.on_error = [&](const Error& error) { heard.add(error.reason); }});
+  EXPECT_TRUE(heard.wait_for("INVALID_NAME"));
+  EXPECT_EQ(session.state(), State::kSafe);
+}
+
 // Only an observer that requested the candidates receives them, even within one session.
 TEST_F(AdministrationOnAServerTest, CandidatesAreObservedOnRequest) {
   Session session = open("leads");

@@ -226,6 +226,20 @@ TEST_F(OperatorsTest, AnObservedElectionWithoutALeaderIsCounted) {
   EXPECT_EQ(gauge("conclave_elections_without_leader"), 0);
 }
 
+TEST_F(OperatorsTest, ARefusedObservationIsNamedAndNotCounted) {
+  SessionStream observer(cluster_);
+  v1::SessionRequest observe;
+  for (int i = 0; i < 1024; ++i) {
+    observe.mutable_observe()->set_name(std::to_string(i));
+    ASSERT_FALSE(observer.ask(observe).has_error());
+  }
+  observe.mutable_observe()->set_name("one too many");
+  const v1::SessionResponse response = observer.ask(observe);
+  EXPECT_EQ(response.error().reason(), "OVERLOADED");
+  EXPECT_EQ(response.leadership().name(), "one too many");
+  EXPECT_EQ(gauge("conclave_elections_without_leader"), 1024);
+}
+
 TEST_F(OperatorsTest, ATermIsHandedToTheChosenCandidate) {
   SessionStream stream(cluster_);
   campaign(stream, 1, "chief");

@@ -113,6 +113,7 @@ void SessionStreams::abandon_operations(Stream& stream, int64_t session) {
 
 // Matches a response with its request. Notifications match no request and are ignored.
 void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& response) {
+  if (response.has_leadership()) return;  // A refused Observe must not pass for the answer to an attach or a close.
   if (response.has_ended()) abandon_operations(stream, response.session());
   if (response.sequence() == 0 && !response.has_error() && !response.has_opened() && !response.has_attached() &&
       !response.has_closed()) {
@@ -126,6 +127,7 @@ void SessionStreams::track_response(Stream& stream, const v1::SessionResponse& r
 }
 
 void SessionStreams::track_attachment(StreamId id, Stream& stream, const v1::SessionResponse& response) {
+  if (response.has_error()) return;
   if (response.has_opened() || response.has_attached()) {
     add_session(id, response.session());
   } else if (response.has_ended() || response.has_closed()) {

@@ -68,9 +68,9 @@ struct SessionManager::ManagedSession {
   HeldClaims held;
   ElectionObservers observers;
   OpenCallback opened;
-  std::string open_refusal_message;  // the message to report if opening is refused
+  std::string open_refusal_message;   // the message to report if opening is refused
   std::optional<Error> open_failure;  // the last temporary refusal, which explains a timeout
-  bool was_opened = false;           // The session has been safe at least once.
+  bool was_opened = false;            // The session has been safe at least once.
   std::move_only_function<void(bool)> closed;
   net::TimerId timer = 0;  // the timeout for opening or closing
   bool is_processing_output = false;
@@ -356,8 +356,9 @@ void SessionManager::refuse_observers(ManagedSession& managed, const std::string
   if (observers.empty()) return;
   managed.core.stop_observing(loop_.now(), name);
   process_output(managed);
+  const ErrorKind kind = is_transient(error.reason()) ? ErrorKind::kNotApplied : ErrorKind::kRejected;
   for (const auto& each : observers) {
-    if (const auto observer = each.lock()) observer->refuse({ErrorKind::kRejected, error.reason(), error.message()});
+    if (const auto observer = each.lock()) observer->refuse({kind, error.reason(), error.message()});
   }
 }
 
@@ -448,8 +449,10 @@ void SessionManager::on_disconnected(Instant now) {
 void SessionManager::on_response(Instant now, const v1::SessionResponse& response) {
   ManagedSession* const managed = find_by_server_id(response.session());
   if (managed == nullptr) return;
+  if (response.has_error() && response.has_leadership()) {
+    return refuse_observers(*managed, response.leadership().name(), response.error());
+  }
   if (response.sequence() == 0 && is_access_refusal(response.error().reason())) {
-    if (response.has_leadership()) return refuse_observers(*managed, response.leadership().name(), response.error());
     managed->open_refusal_message = response.error().message();
   }
   if (response.sequence() == 0 && response.error().reason() == reason::kCorrupt) {

@@ -21,13 +21,14 @@ constexpr Duration kCandidatesRetryDelay = std::chrono::milliseconds(1);
 
 void ElectionObservers::observe(StreamId stream, SessionId session, const v1::ObserveElection& request) {
   if (const auto why = validate_name(request.name())) {
-    registry_.refuse(stream, session, 0, {kInvalidArgument, "INVALID_NAME", *why});
+    refuse(stream, session, request.name(), {kInvalidArgument, "INVALID_NAME", *why});
     return;
   }
   const auto observed = observations_by_stream_.find(stream);
   if (observed != observations_by_stream_.end() && observed->second.size() >= per_stream_max_ &&
       !observed->second.contains({session, request.name()})) {
-    registry_.refuse(stream, session, 0, {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
+    refuse(stream, session, request.name(),
+           {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
     return;
   }
   ++registry_.find(stream)->requests_in_flight;
@@ -36,6 +37,13 @@ void ElectionObservers::observe(StreamId stream, SessionId session, const v1::Ob
                     .name = request.name(),
                     .last_seen_leader = {request.token(), request.mod_revision()},
                     .wants_candidates = request.candidates()});
+}
+
+void ElectionObservers::refuse(StreamId stream, SessionId session, const std::string& name, const Refusal& refusal) {
+  v1::SessionResponse response = registry_.response(session, 0);
+  set_error(response, refusal);
+  response.mutable_leadership()->set_name(name);
+  registry_.send(stream, std::move(response));
 }
 
 // An observer's first response must be linearizable, so it waits for a read round.
@@ -60,10 +68,7 @@ void ElectionObservers::start_observing(const Request& request) {
   --stream->requests_in_flight;
   const auto requirements = [&request](access::Check& check) { check.require_read_below(request.name); };
   if (const std::optional<Refusal> denial = backend_.check_access(request.stream, SessionId(), requirements, true)) {
-    v1::SessionResponse refused = registry_.response(request.session, 0);
-    set_error(refused, *denial);
-    refused.mutable_leadership()->set_name(request.name);
-    registry_.send(request.stream, std::move(refused));
+    refuse(request.stream, request.session, request.name, *denial);
     return;
   }
   const auto [observed, is_new] = observed_elections_.try_emplace(request.name);

@@ -31,6 +31,8 @@ class ElectionObservers {
   // `session` may be zero for an observer without a session. The request counts toward the stream's limit of pending
   // requests until it is answered.
   void observe(StreamId stream, SessionId session, const v1::ObserveElection& request);
+  // The response names the election, because an Observe has no sequence number by which the client could match it.
+  void refuse(StreamId stream, SessionId session, const std::string& name, const Refusal& refusal);
   void stop(StreamId stream, SessionId session, const std::string& name);
   void stop(StreamId stream, SessionId session);  // stops all of the session's observations on this stream
   void stop(StreamId stream);
