@@ -135,15 +135,14 @@ void QueueOperator::restore_quota() {
 
 void QueueOperator::lift_limits() {
   if (is_quota_tight()) restore_quota();
-  // With a tiny limit, servers load their index again after almost every entry, and then wait out the rate's window.
-  const bool reloads_often =
-      context_.knobs.sessions.pool_events_per_entry_max < coordination::SessionsOptions().pool_events_per_entry_max;
+  // A server waits out the rate's window after each reload.
+  const bool reloads = reloads_often(context_.knobs);
   for (const auto& [queue, settings] : context_.queues.history.all_settings()) {
     const double rate = settings.get("starts_per_second");
-    if (rate == 0 || (rate >= kLivenessStartsPerSecondMin && !reloads_often)) continue;
+    if (rate == 0 || (rate >= kLivenessStartsPerSecondMin && !reloads)) continue;
     v1::UpdateQueue request;
     request.set_name(queue);
-    request.mutable_settings()->set_starts_per_second(reloads_often ? 0 : 2 * kLivenessStartsPerSecondMin);
+    request.mutable_settings()->set_starts_per_second(reloads ? 0 : 2 * kLivenessStartsPerSecondMin);
     context_.cluster.call(context_.cluster.pick_server(), "/conclave.v1.Queues/Update", request);
   }
 }

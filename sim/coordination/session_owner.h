@@ -27,6 +27,11 @@ namespace conclave::sim {
 class NodeCluster;
 class SessionOwner;
 
+// Returns whether the servers load their pools and queues again after almost every entry, instead of only a huge one.
+[[nodiscard]] inline bool reloads_often(const NodeKnobs& knobs) {
+  return knobs.sessions.pool_events_per_entry_max < coordination::SessionsOptions().pool_events_per_entry_max;
+}
+
 // The state shared by all session clients of a run.
 struct SessionContext {
   World& world;

@@ -24,13 +24,10 @@ namespace conclave::sim {
 
 class PoolCheck final : public NodeCheck::Observer {
  public:
-  struct Options {
-    bool unbounded_clock_drift = false;
-  };
+  using Options = PoolDelayCheck::Options;
 
   // Registers itself as an observer of `check`, which must outlive the run.
-  PoolCheck(NodeCheck& check, const Options& options)
-      : check_(check), options_(options), delay_check_(check, options.unbounded_clock_drift) {
+  PoolCheck(NodeCheck& check, const Options& options) : check_(check), options_(options), delay_check_(check, options) {
     check.add_observer(*this);
   }
 

@@ -60,7 +60,7 @@ std::pair<Duration, Duration> PoolDelayCheck::setting_range(const Name& item, co
 
 void PoolDelayCheck::on_granted(Instant now, const Name& item, const std::string& worker) {
   const auto found = waits_.extract(item);
-  if (!found || unbounded_clock_drift_) return;
+  if (!found || options_.unbounded_clock_drift) return;
   const Wait& wait = found.mapped();
   const bool was_lost = wait.keep == Duration();
   Duration least = was_lost ? setting_range(item, wait, "delay_ms").first : Duration();
@@ -83,7 +83,10 @@ void PoolDelayCheck::check_delays_end(Instant now, const ServiceTime& service,
     if (wait.grantable_since == kNever || !service.is_overdue(wait.grantable_since, {})) continue;
     const Duration most = std::max(
         {wait.keep, setting_range(item, wait, "delay_ms").second, setting_range(item, wait, "rejoin_ms").second});
-    if (!service.is_overdue(wait.began, most)) continue;
+    // A leader that reloads forgets when it saw the loss. Like a new leader, it counts from the item's timer, which a
+    // stall may have held up.
+    const Duration excused = options_.reloads_pools ? service.stalled_since(wait.began) : Duration();
+    if (!service.is_overdue(wait.began, most + excused)) continue;
     check_.report_violation(fmt::format("{} of {} had to wait at most {} ms after entry {}, and is overdue",
                                         item.second, item.first, to_milliseconds(most), wait.began_at));
   }

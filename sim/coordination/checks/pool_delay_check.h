@@ -16,8 +16,11 @@ namespace conclave::sim {
 class PoolDelayCheck {
  public:
   using Name = OwnershipBeliefs::Name;
-  PoolDelayCheck(NodeCheck& check, bool unbounded_clock_drift)
-      : check_(check), unbounded_clock_drift_(unbounded_clock_drift) {}
+  struct Options {
+    bool unbounded_clock_drift = false;
+    bool reloads_pools = false;  // ordinary entries make the servers load their pools again
+  };
+  PoolDelayCheck(NodeCheck& check, const Options& options) : check_(check), options_(options) {}
 
   void on_settings(LogIndex index, const std::string& pool, const std::string& json);
   // `keep` is zero if the worker was lost. `has_heir` says that a worker of the same name serves the pool.
@@ -49,7 +52,7 @@ class PoolDelayCheck {
   [[nodiscard]] std::pair<Duration, Duration> setting_range(const Name& item, const Wait& wait, std::string_view field);
 
   NodeCheck& check_;
-  const bool unbounded_clock_drift_;
+  const Options options_;
   std::map<std::string, SettingsHistory> settings_;
   std::map<Name, Wait> waits_;
 };

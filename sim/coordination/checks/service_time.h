@@ -30,6 +30,8 @@ class ServiceTime {
 
   // Returns whether a delay that began then must have ended by now.
   [[nodiscard]] bool is_overdue(Instant began, Duration delay) const;
+  // Returns how much of the time that has counted since then was spent in stalls, which the leader outlasted.
+  [[nodiscard]] Duration stalled_since(Instant began) const;
   // Returns whether any time before `at` has counted.
   [[nodiscard]] bool began_before(Instant at) const { return !terms_.empty() && terms_.front().from < at; }
 
@@ -43,6 +45,7 @@ class ServiceTime {
   std::deque<Leader> recent_samples_;  // of one term, oldest first
   Instant prompt_since_ = kNever;
   std::vector<Span> terms_;
+  std::vector<Span> stalls_;  // the parts of terms_ in which the leader was not prompt
 };
 
 }  // namespace conclave::sim

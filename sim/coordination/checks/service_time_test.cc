@@ -59,5 +59,22 @@ TEST_F(ServiceTimeTest, NothingIsOverdueUntilTheLeaderCommitsAgain) {
   }
 }
 
+TEST_F(ServiceTimeTest, OnlyAGapWithinATermIsAStall) {
+  run(seconds(1), Leader::kPrompt);
+  const Instant began = now;
+  run(seconds(5), Leader::kPrompt);
+  EXPECT_EQ(service.stalled_since(began), Duration());
+  run(seconds(3), Leader::kNone);
+  run(seconds(5), Leader::kPrompt);
+  // It takes four samples to show that the leader is prompt again.
+  EXPECT_EQ(service.stalled_since(began), milliseconds(3200));
+  EXPECT_EQ(service.stalled_since(began + seconds(7)), milliseconds(1200));
+  EXPECT_EQ(service.stalled_since(now - seconds(1)), Duration());
+  run(seconds(100), Leader::kNone);
+  leader.term = Term(2);
+  run(seconds(5), Leader::kPrompt);
+  EXPECT_EQ(service.stalled_since(began), milliseconds(3200));
+}
+
 }  // namespace
 }  // namespace conclave::sim
