@@ -226,18 +226,65 @@ TEST_F(OperatorsTest, AnObservedElectionWithoutALeaderIsCounted) {
   EXPECT_EQ(gauge("conclave_elections_without_leader"), 0);
 }
 
+// All requests arrive before the first one is answered, as they do after a reconnect.
 TEST_F(OperatorsTest, ARefusedObservationIsNamedAndNotCounted) {
+  constexpr size_t kLimit = 16'384;
   SessionStream observer(cluster_);
   v1::SessionRequest observe;
-  for (int i = 0; i < 1024; ++i) {
+  for (size_t i = 0; i < kLimit; ++i) {
     observe.mutable_observe()->set_name(std::to_string(i));
-    ASSERT_FALSE(observer.ask(observe).has_error());
+    observer.send_request(observe);
   }
   observe.mutable_observe()->set_name("one too many");
-  const v1::SessionResponse response = observer.ask(observe);
-  EXPECT_EQ(response.error().reason(), "OVERLOADED");
-  EXPECT_EQ(response.leadership().name(), "one too many");
-  EXPECT_EQ(gauge("conclave_elections_without_leader"), 1024);
+  observer.send_request(observe);
+  std::vector<v1::SessionResponse> responses = observer.take_responses();
+  EXPECT_EQ(responses.size(), kLimit + 1);
+  std::erase_if(responses, [](const v1::SessionResponse& response) { return !response.has_error(); });
+  ASSERT_EQ(responses.size(), 1U);
+  EXPECT_EQ(responses[0].error().reason(), "OVERLOADED");
+  EXPECT_EQ(responses[0].leadership().name(), "one too many");
+  EXPECT_EQ(gauge("conclave_elections_without_leader"), kLimit);
+
+  v1::SessionRequest stop;
+  stop.mutable_stop_observing()->set_name("0");
+  observer.send_request(stop);
+  EXPECT_FALSE(observer.ask(observe).has_error());
+}
+
+TEST_F(OperatorsTest, AnObservationThatEndsBeforeItsAnswerLeavesNothing) {
+  SessionStream observer(cluster_);
+  observer.ask(SessionStream::open_request(1, kLongTtlMs));
+  v1::SessionRequest observe;
+  observe.set_session(1);
+  observe.mutable_observe()->set_name("chief");
+  v1::SessionRequest stop = observe;
+  stop.mutable_stop_observing()->set_name("chief");
+  v1::SessionRequest detach = observe;
+  detach.mutable_detach();
+  for (const v1::SessionRequest& end : {stop, detach}) {
+    observer.send_request(observe);
+    observer.send_request(end);
+    EXPECT_TRUE(observer.take_responses().empty());
+    EXPECT_EQ(gauge("conclave_elections_without_leader"), 0);
+  }
+  SessionStream candidate(cluster_);
+  campaign(candidate, 2, "chief");
+  EXPECT_TRUE(observer.take_responses().empty());
+}
+
+TEST_F(OperatorsTest, AnObservationThatIsStoppedAndRequestedAgainAtOnceGoesOn) {
+  SessionStream observer(cluster_);
+  v1::SessionRequest observe;
+  observe.mutable_observe()->set_name("chief");
+  v1::SessionRequest stop;
+  stop.mutable_stop_observing()->set_name("chief");
+  for (const v1::SessionRequest& request : {observe, stop, observe}) observer.send_request(request);
+  const std::vector<v1::SessionResponse> responses = observer.take_responses();
+  ASSERT_FALSE(responses.empty());
+  EXPECT_TRUE(responses.back().leadership().first());
+  SessionStream candidate(cluster_);
+  campaign(candidate, 2, "chief");
+  EXPECT_NE(observer.answer().leadership().token(), 0);
 }
 
 TEST_F(OperatorsTest, ATermIsHandedToTheChosenCandidate) {

@@ -11,6 +11,8 @@ namespace {
 
 using enum keyspace::GrpcCode;
 
+// This allows one for each session of a full stream.
+constexpr size_t kObservationsPerStreamMax = 16'384;
 // A failed read round is retried after this delay.
 constexpr Duration kRetryDelay = std::chrono::milliseconds(100);
 constexpr Duration kCandidatesUpdateInterval = std::chrono::milliseconds(100);
@@ -24,13 +26,13 @@ void ElectionObservers::observe(StreamId stream, SessionId session, const v1::Ob
     refuse(stream, session, request.name(), {kInvalidArgument, "INVALID_NAME", *why});
     return;
   }
-  const auto observed = observations_by_stream_.find(stream);
-  if (observed != observations_by_stream_.end() && observed->second.size() >= per_stream_max_ &&
-      !observed->second.contains({session, request.name()})) {
+  auto& observations = observations_by_stream_[stream];
+  if (observations.size() >= kObservationsPerStreamMax && !observations.contains({session, request.name()})) {
     refuse(stream, session, request.name(),
            {kResourceExhausted, "OVERLOADED", "the stream observes too many elections"});
     return;
   }
+  observations.emplace(session, request.name());
   ++registry_.find(stream)->requests_in_flight;
   start_read_round({.stream = stream,
                     .session = session,
@@ -66,14 +68,16 @@ void ElectionObservers::start_observing(const Request& request) {
   StreamRegistry::Stream* const stream = registry_.find(request.stream);
   if (stream == nullptr) return;
   --stream->requests_in_flight;
+  const auto wanted = observations_by_stream_.find(request.stream);
+  if (wanted == observations_by_stream_.end() || !wanted->second.contains({request.session, request.name})) return;
   const auto requirements = [&request](access::Check& check) { check.require_read_below(request.name); };
   if (const std::optional<Refusal> denial = backend_.check_access(request.stream, SessionId(), requirements, true)) {
+    stop(request.stream, request.session, request.name);
     refuse(request.stream, request.session, request.name, *denial);
     return;
   }
   const auto [observed, is_new] = observed_elections_.try_emplace(request.name);
   if (is_new) watch_.watch(request.name);
-  observations_by_stream_[request.stream].insert({request.session, request.name});
   observed->second.last = leadership_of(backend_.view(), request.name);
   observed->second.observers[{request.stream, request.session}] = request.wants_candidates;
   const v1::Leadership& last = observed->second.last;
@@ -99,6 +103,7 @@ void ElectionObservers::stop(StreamId stream, SessionId session, const std::stri
   if (of_stream == observations_by_stream_.end() || of_stream->second.erase({session, name}) == 0) return;
   if (of_stream->second.empty()) observations_by_stream_.erase(of_stream);
   const auto observed = observed_elections_.find(name);
+  if (observed == observed_elections_.end()) return;
   observed->second.observers.erase({stream, session});
   if (!observed->second.observers.empty()) return;
   watch_.unwatch(name);

@@ -19,14 +19,9 @@ namespace conclave::coordination {
 
 class ElectionObservers {
  public:
-  ElectionObservers(size_t per_stream_max, SessionsBackend& backend, PendingRequests& pending, StreamRegistry& registry,
+  ElectionObservers(SessionsBackend& backend, PendingRequests& pending, StreamRegistry& registry,
                     const Elections& elections, NameWatch& watch)
-      : per_stream_max_(per_stream_max),
-        backend_(backend),
-        pending_(pending),
-        registry_(registry),
-        elections_(elections),
-        watch_(watch) {}
+      : backend_(backend), pending_(pending), registry_(registry), elections_(elections), watch_(watch) {}
 
   // `session` may be zero for an observer without a session. The request counts toward the stream's limit of pending
   // requests until it is answered.
@@ -68,13 +63,13 @@ class ElectionObservers {
   void notify_if_changed(const std::string& name, ObservedElection& observed, bool skipped);
   void send_candidates(Instant now);
 
-  const size_t per_stream_max_;
   SessionsBackend& backend_;
   PendingRequests& pending_;
   StreamRegistry& registry_;
   const Elections& elections_;
   NameWatch& watch_;
   std::map<std::string, ObservedElection> observed_elections_;
+  // This includes the unanswered observations, so that they count toward the limit and can be stopped.
   std::map<StreamId, std::set<std::pair<SessionId, std::string>>> observations_by_stream_;
   std::deque<Request> deferred_requests_;
   std::deque<std::pair<Instant, Request>> retries_;

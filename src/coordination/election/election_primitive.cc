@@ -20,7 +20,7 @@ ElectionPrimitive::ElectionPrimitive(const SessionParts& parts, SessionClaims& c
     : options_(parts.options),
       backend_(parts.backend),
       claims_(claims),
-      observers_(options_.claims_per_session_max, backend_, parts.pending, parts.registry, elections_, watch_) {
+      observers_(backend_, parts.pending, parts.registry, elections_, watch_) {
   parts.operations.add(v1::SessionRequest::kCampaign, std::make_unique<CampaignOperation>(parts.backend, claims));
   parts.operations.add(v1::SessionRequest::kProclaim, std::make_unique<ProclaimOperation>(parts.backend));
   parts.operations.add(v1::SessionRequest::kResign,
