@@ -106,6 +106,9 @@ class Import(Shell):
         self.assertEqual(job.wait(), OK, job.output())
         self.assertIn("equal: ", job.output())
 
+    def findings(self):
+        return {each["name"]: each["text"] for each in self.json("doctor", code=None)["findings"]}
+
     def wait_until_copied(self, key):
         put(self.source, key)
         wait_until(f"{key} is copied", lambda: has_key(self.destination, key))
@@ -229,12 +232,29 @@ class Import(Shell):
         put(self.source, b"\xff\xff")
         put(self.source, "too large", "x" * 2_000_000)
         self.assertIn("the key 'too large' has a value of 2000000 bytes", self.refusal("import", "--from", self.source, code=FALSE))
+        self.assertIn("import_unfinished", self.findings())
         call(self.source, "kv/deleterange", key=encoded("too large"))
         self.assertIn("--start-over", self.refusal("import", "--from", self.source, code=FALSE))
         self.assertIn("equal: 9 keys and 0 leases", self.conclave("import", "--from", self.source, "--start-over"))
         self.assert_equal_clusters()
+        self.assertNotIn("import_unfinished", self.findings())
         # A finished import may be in production, so not even --start-over touches it.
         self.assertIn("not empty: it has 9 keys", self.refusal("import", "--from", self.source, "--start-over", code=FALSE))
+
+    def test_a_copy_that_leaves_little_room_warns(self):
+        self.start_etcd()
+        self.start_destination()
+        for i in range(4):
+            put(self.source, f"large/{i}", "x" * 1_000_000)
+        self.conclave("setting", "quota", "4MiB")
+        warning = "warning: in the destination, the data takes 95% of the quota"
+        job = self.follow()
+        self.assertIn(warning, job.output())
+        self.switch(job)
+        self.assertIn(warning, job.output().split("equal: ")[1])
+        self.assertIn("the largest prefixes are large/", self.findings()["quota_nearly_used"])
+        self.conclave("setting", "quota", "3MiB")
+        self.assertIn("quota_used_up", self.findings())
 
     def test_a_difference_is_reported(self):
         self.start_etcd()
@@ -333,6 +353,7 @@ class Import(Shell):
         self.assertNotIn("secret", self.refusal("import", "--from", "127.0.0.1:1", "--from-user", "root:secret", code=USAGE))
         self.assertIn("needs a password", self.refusal("import", "--from", "127.0.0.1:1", "--from-user", "root", code=USAGE))
         (self.directory / "file").touch()
+        self.assertIn("Restore a snapshot file", self.refusal("import", "--from", "file", code=USAGE))
         self.assertIn("not empty", self.refusal("import", "prepare", "--data", ".", code=USAGE))
         self.assertIn("does not name", self.refusal("import", "prepare", "--data", "d", "--join", "n1=127.0.0.1:1", code=USAGE))
 

@@ -14,6 +14,7 @@
 #include "cli/import/import_comparison.h"
 #include "cli/import/import_leases.h"
 #include "cli/import/import_writer.h"
+#include "cli/kv/kv_usage.h"
 #include "server/recovery/empty_cluster.h"
 #include "server/recovery/rebuild_cluster.h"
 #include "text/plural.h"
@@ -89,6 +90,7 @@ class Import {
   Outcome<int64_t> source_revision();
   Outcome<> copy_and_finish();
   Outcome<> copy_keys();
+  void warn_if_quota_is_tight();
   Outcome<> follow();
   Outcome<> apply_changes(ImportChanges& changes);
   Outcome<> catch_up(ImportChanges& changes);
@@ -206,6 +208,17 @@ Outcome<> Import::copy_keys() {
   return {};
 }
 
+// Writes that are in flight together can pass the quota, so a copy may succeed and leave the clients no room. This is
+// no failure, because raising the quota is enough.
+void Import::warn_if_quota_is_tight() {
+  const std::optional<v1::StatusResponse> view = destination_.endpoints().view(destination_.timeout());
+  if (!view) return;
+  for (const v1::Finding& finding : view->findings()) {
+    if (is_about_quota(finding))
+      print_progress(fmt::format("warning: in the destination, {}. {}", finding.text(), finding.what_to_do()));
+  }
+}
+
 Outcome<> Import::apply_changes(ImportChanges& changes) {
   RETURN_IF_ERROR(leases_.check_none_expired());
   ASSIGN_OR_RETURN(std::vector<mvccpb::Event> events, changes.take());
@@ -255,6 +268,7 @@ Outcome<> Import::follow() {
   last_put_at_ = console_.now();
   RETURN_IF_ERROR(catch_up(changes));
   failed_copies_ = 0;
+  warn_if_quota_is_tight();
   print_progress(fmt::format("following the source. To switch, stop its clients, then {}run: kill -USR1 {}",
                              ::tcgetpgrp(STDIN_FILENO) == ::getpgrp() ? "type `switch` here, or " : "", ::getpid()));
   while (true) {
@@ -302,6 +316,7 @@ Outcome<> Import::finish(size_t keys, int64_t compared_revision) {
   }
   fmt::print("all revisions in the destination are above {}\n", initial_destination_revision_);
   std::fflush(stdout);
+  warn_if_quota_is_tight();
   if (leases_.count() > 0)
     print_progress("move the clients now: each lease expires unless it is renewed within its TTL");
   return {};
@@ -311,7 +326,11 @@ Outcome<> run(const Arguments& arguments) {
   if (arguments.from.empty())
     return failed(kUsage, "--from is required", "It names the etcd cluster to copy: --from HOST:PORT");
   auto from = load_endpoints(arguments.from, arguments.from_tls);
-  if (!from) return failed(kUsage, "--from: " + from.error().message);
+  if (!from) {
+    const bool is_file = ::access(arguments.from.c_str(), F_OK) == 0;
+    return failed(kUsage, "--from: " + from.error().message,
+                  is_file ? "An import reads a running etcd. Restore a snapshot file into a temporary one first." : "");
+  }
   ASSIGN_OR_RETURN(auto login, load_login("--from", arguments.from_user, arguments.from_password_file, "etcd"));
   auto to = load_endpoints(arguments.common);
   if (!to) return std::unexpected(usage_failure(to.error()));

@@ -64,7 +64,7 @@ Outcome<size_t> compare_keys(RevisionReader originals, int64_t source_revision, 
     if (!takes_copy) {
       differences.add(original->key(), "is missing at the destination");
     } else if (!takes_original) {
-      if (copy->key() != kImportMarkerKey) differences.add(copy->key(), "exists only at the destination");
+      if (copy->key() != server::kImportMarkerKey) differences.add(copy->key(), "exists only at the destination");
     } else {
       if (copy->value() != original->value()) differences.add(copy->key(), "has a different value");
       if (copy->lease() != original->lease()) differences.add(copy->key(), "has a different lease");

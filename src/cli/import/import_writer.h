@@ -10,10 +10,9 @@
 #include <utility>
 
 #include "cli/import/import_connection.h"
+#include "server/recovery/empty_cluster.h"
 
 namespace conclave::cli {
-
-inline constexpr std::string_view kImportMarkerKey = "/conclave-import/unfinished";
 
 class ImportWriter {
  public:
@@ -21,7 +20,7 @@ class ImportWriter {
     std::string key;
     std::string label;  // begins its value
   };
-  explicit ImportWriter(ImportConnection& destination, Marker marker = {std::string(kImportMarkerKey), {}})
+  explicit ImportWriter(ImportConnection& destination, Marker marker = {std::string(server::kImportMarkerKey), {}})
       : destination_(destination), marker_(std::move(marker)) {}
 
   // Returns the marker key, if the destination has one.

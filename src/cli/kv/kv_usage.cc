@@ -77,9 +77,13 @@ Outcome<> run(const Arguments& arguments) {
 
 }  // namespace
 
+bool is_about_quota(const v1::Finding& finding) {
+  return finding.name() == "quota_used_up" || finding.name() == "quota_nearly_used";
+}
+
 void name_largest_prefixes(Endpoints& cluster, v1::StatusResponse& view) {
   for (v1::Finding& finding : *view.mutable_findings()) {
-    if (finding.name() != "quota_used_up" || !view.has_quorum()) continue;
+    if (!is_about_quota(finding) || !view.has_quorum()) continue;
     const Outcome<v1::KeyUsage> usage = read_usage(cluster, "", kPrefixesInFinding);
     if (!usage || usage->largest().empty()) continue;
     std::vector<std::string> parts;

@@ -5,7 +5,9 @@
 
 namespace conclave::cli {
 
-// Adds the largest prefixes to the finding about a quota that is used up, if the view has it and the user may see them.
+// Returns whether the finding says that the quota is used up, or nearly so.
+[[nodiscard]] bool is_about_quota(const v1::Finding& finding);
+// Adds the largest prefixes to such a finding, if the view has one and the user may see them.
 // The server reads all keys for that, so this is not for screens that redraw.
 void name_largest_prefixes(Endpoints& cluster, v1::StatusResponse& view);
 

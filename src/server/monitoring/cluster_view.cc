@@ -9,6 +9,7 @@
 #include "api/cluster/members.h"
 #include "server/monitoring/findings.h"
 #include "server/peers/unreachable_peers.h"
+#include "server/recovery/empty_cluster.h"
 
 namespace conclave::server {
 namespace {
@@ -34,18 +35,20 @@ class ViewBuilder {
       add_join_list_servers();
     }
     std::ranges::sort(*view_.mutable_servers(), {}, [](const v1::ServerStatus& server) { return server.name(); });
-    std::optional<uint64_t> held_level;
-    if (inputs_.replica != nullptr && node::is_feature_level_held(inputs_.replica->keyspace())) {
-      held_level = inputs_.replica->feature_level();
+    DiagnosisInputs known{.waits_for = inputs_.waits_for,
+                          .has_leader = leader.is_set(),
+                          .wall_seconds = inputs_.wall_seconds,
+                          .alarms = inputs_.alarms,
+                          .remedies = remedies_,
+                          .memory = inputs_.memory};
+    if (inputs_.replica != nullptr) {
+      const keyspace::Keyspace& keyspace = inputs_.replica->keyspace();
+      if (node::is_feature_level_held(keyspace)) known.pinned_feature_level = inputs_.replica->feature_level();
+      known.live_bytes = api::live_bytes(keyspace);
+      known.quota_bytes = api::quota_bytes(keyspace);
+      known.has_unfinished_import = keyspace.store().live_version(kImportMarkerKey) != nullptr;
     }
-    diagnose({.waits_for = inputs_.waits_for,
-              .has_leader = leader.is_set(),
-              .wall_seconds = inputs_.wall_seconds,
-              .alarms = inputs_.alarms,
-              .pinned_feature_level = held_level,
-              .remedies = remedies_,
-              .memory = inputs_.memory},
-             view_);
+    diagnose(known, view_);
     return std::move(view_);
   }
 

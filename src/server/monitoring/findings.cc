@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <map>
-#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -24,6 +23,7 @@ constexpr uint32_t kDefaultElectionTimeoutMs = 1000;
 // Busy machines pause a process for tens of milliseconds, which no measurement of a quiet moment shows.
 constexpr uint64_t kRecommendedTimeoutMsMin = 200;
 constexpr uint64_t kRecommendedTimeoutMsMax = 10'000;
+constexpr uint64_t kNearlyFullPercent = 90;
 
 // Formats a duration in the largest unit that suits it.
 std::string format_period(int64_t seconds) {
@@ -52,7 +52,9 @@ class Diagnosis {
     }
     check_zones();
     check_election_timeout();
-    check_alarms();
+    check_corruption();
+    check_quota();
+    check_import();
     check_memory();
     check_builds();
     if (inputs_.pinned_feature_level) {
@@ -189,21 +191,35 @@ class Diagnosis {
     }
   }
 
-  void check_alarms() {
-    // Each member can have an alarm of its own.
-    std::set<api::AlarmKind> reported;
-    for (const api::Alarm& alarm : inputs_.alarms) {
-      if (!reported.insert(alarm.kind).second) continue;
-      if (alarm.kind == api::AlarmKind::kCorrupt) {
-        add_finding(kCritical, "state_differs",
-                    "a corruption alarm is active: members have different states, and writes are refused",
-                    "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
-                    "directory, then run `etcdctl alarm disarm`.");
-      } else {
-        add_finding(kCritical, "quota_used_up", "the quota is used up: writes that need more memory are refused",
-                    "Delete keys, or raise the quota: `conclave setting quota SIZE`.");
-      }
+  [[nodiscard]] bool has_alarm(api::AlarmKind kind) const {
+    return std::ranges::find(inputs_.alarms, kind, &api::Alarm::kind) != inputs_.alarms.end();
+  }
+
+  void check_corruption() {
+    if (!has_alarm(api::AlarmKind::kCorrupt)) return;
+    add_finding(kCritical, "state_differs",
+                "a corruption alarm is active: members have different states, and writes are refused",
+                "`etcdctl endpoint hashkv --cluster` compares them. Restart the server that differs with an empty "
+                "directory, then run `etcdctl alarm disarm`.");
+  }
+
+  // Only a refused write raises the alarm, so the data can be above the quota without one.
+  void check_quota() {
+    constexpr const char* kWhatToDo = "Delete keys, or raise the quota: `conclave setting quota SIZE`.";
+    const uint64_t percent = inputs_.quota_bytes == 0 ? 0 : inputs_.live_bytes * 100 / inputs_.quota_bytes;
+    if (percent >= 100 || has_alarm(api::AlarmKind::kNoSpace)) {
+      add_finding(kCritical, "quota_used_up", "the quota is used up: writes that need more memory are refused",
+                  kWhatToDo);
+    } else if (percent >= kNearlyFullPercent) {
+      add_finding(kWarning, "quota_nearly_used", fmt::format("the data takes {}% of the quota", percent), kWhatToDo);
     }
+  }
+
+  void check_import() {
+    if (!inputs_.has_unfinished_import) return;
+    add_finding(kWarning, "import_unfinished", "an import is running or has failed, so keys may be missing",
+                "Move no client here before the import prints that the clusters are equal. If it has ended, run "
+                "`conclave import` again with --start-over.");
   }
 
   void check_memory() {

@@ -38,6 +38,9 @@ struct DiagnosisInputs {
   // By server id, what to do about each server that counts as down although it runs.
   std::map<std::string, std::string> remedies;
   MemoryCondition memory{};
+  uint64_t live_bytes = 0;
+  uint64_t quota_bytes = 0;  // zero means no limit
+  bool has_unfinished_import = false;
 };
 
 // Computes the quorum summary and the findings of `view` from view.servers.

@@ -161,5 +161,21 @@ TEST(FindingsTest, Alarms) {
   EXPECT_NE(lines.find("critical state_differs: "), std::string::npos);
 }
 
+TEST(FindingsTest, TheQuotaIsJudgedBeforeAWriteIsRefused) {
+  const auto findings = [](uint64_t live_bytes, uint64_t quota_bytes, std::span<const api::Alarm> alarms = {}) {
+    v1::StatusResponse view = cluster_of(3);
+    return findings_text(view,
+                         {.has_leader = true, .alarms = alarms, .live_bytes = live_bytes, .quota_bytes = quota_bytes});
+  };
+  const std::string used_up =
+      "critical quota_used_up: the quota is used up: writes that need more memory are refused\n";
+  EXPECT_EQ(findings(899, 1000), "");
+  EXPECT_EQ(findings(900, 1000), "warning quota_nearly_used: the data takes 90% of the quota\n");
+  EXPECT_EQ(findings(999, 1000), "warning quota_nearly_used: the data takes 99% of the quota\n");
+  EXPECT_EQ(findings(1000, 1000), used_up);
+  EXPECT_EQ(findings(950, 1000, std::array{api::Alarm{.kind = api::AlarmKind::kNoSpace}}), used_up);
+  EXPECT_EQ(findings(1000, 0), "");
+}
+
 }  // namespace
 }  // namespace conclave::server

@@ -4,10 +4,14 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "base/error.h"
 
 namespace conclave::server {
+
+// An import writes this key first and deletes it last.
+inline constexpr std::string_view kImportMarkerKey = "/conclave-import/unfinished";
 
 struct EmptyClusterOptions {
   std::string data;  // the new directory; must not exist, or be empty

@@ -45,7 +45,10 @@ Result<std::string> read_file(const std::string& path, const std::function<Statu
     const bool is_last = left == api::kSnapshotBlockBytes;
     RETURN_IF_ERROR(read(is_last ? left : std::min<uint64_t>(kReadBytes, left - api::kSnapshotBlockBytes)));
     if (std::exchange(is_first, false) && ByteView(piece).substr(kEtcdMagicOffset).starts_with(kEtcdMagic)) {
-      return fail(ErrorCode::kMalformed, "{} is a snapshot of etcd's own format, which only etcd can restore", path);
+      return fail(ErrorCode::kMalformed,
+                  "{} is a snapshot of etcd's own format, which only etcd can restore. Restore it into a temporary "
+                  "etcd, and copy that with `conclave import`",
+                  path);
     }
     left -= piece.size();
     hash.add(piece);
