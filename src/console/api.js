@@ -7,6 +7,7 @@ import { capitalize } from './format.js';
 export const RARE_READ_MS = 10000;
 const READ_TIMEOUT_MS = 8000;
 const DENIAL_KEPT_MS = 60000;
+const CAUSE_LENGTH_MAX = 500;
 const TIMED_OUT = 'The request timed out';
 const PERMISSION_DENIED = 7;
 const UNAUTHENTICATED = 16;
@@ -49,8 +50,11 @@ async function send(path, options) {
 	try {
 		body = JSON.parse(text);
 	} catch {
-		// A proxy in front of the server may answer with HTML.
-		throw new ApiError(`Unexpected response with HTTP status ${response.status}`, 0, retryAfterMs);
+		// The server explains some refusals in plain text. A proxy in front of it may answer with HTML.
+		const isPlain = response.headers.get('Content-Type')?.startsWith('text/plain');
+		const cause = isPlain ? text.trim().slice(0, CAUSE_LENGTH_MAX) : '';
+		throw new ApiError(cause ? `HTTP status ${response.status}: ${cause}` : `Unexpected response with HTTP status ${response.status}`,
+			0, retryAfterMs);
 	}
 	if (!response.ok) throw new ApiError(body.message ?? `HTTP status ${response.status}`, body.code, retryAfterMs);
 	return body;
@@ -63,7 +67,8 @@ async function send(path, options) {
  */
 export function call(path, request, signal) {
 	const headers = new Headers({ 'Content-Type': 'application/json' });
-	if (account.token) headers.set('Authorization', account.token);
+	// A proxy with a password of its own needs the Authorization header for that.
+	if (account.token) headers.set('Grpc-Metadata-Token', account.token);
 	// The address is relative, because a proxy may serve the whole server below a path of its own.
 	return send(`..${path}`, { method: 'POST', headers, body: JSON.stringify(request), signal });
 }

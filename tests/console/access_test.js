@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { createServer, request } from 'node:http';
 import { after, before, test } from 'node:test';
 import {
   expectAccessible, expectFacts, expectRows, expectText, launchBrowser, logIn, open, recordCalls, refreshOnce, withTab,
@@ -32,6 +32,43 @@ function clusterTest(name, options, use) {
     }
   });
 }
+
+/** Runs `use` with the origin of a proxy, which passes on the headers that `forward` returns, or else asks for a password. */
+async function withProxy(cluster, forward, use) {
+  const proxy = createServer((incoming, response) => {
+    const headers = forward(incoming.headers);
+    if (!headers) return response.writeHead(401, { 'WWW-Authenticate': 'Basic realm="proxy"' }).end();
+    const sent = request(cluster.origin() + incoming.url, { method: incoming.method, headers },
+      (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)));
+    return incoming.pipe(sent.on('error', () => response.destroy()));
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  try {
+    await use(`http://127.0.0.1:${proxy.address().port}`);
+  } finally {
+    proxy.closeAllConnections();
+    proxy.close();
+  }
+}
+
+clusterTest('a user logs in behind a proxy that has a password of its own', [], async (cluster) => {
+  await eventually(() => cluster.call('/v3/auth/user/add', { name: 'root', password: 'root password' }));
+  await cluster.call('/v3/auth/role/add', { name: 'root' });
+  await cluster.call('/v3/auth/user/grant', { user: 'root', role: 'root' });
+  await cluster.call('/v3/auth/enable');
+  const forward = ({ authorization, ...others }) => authorization === `Basic ${base64('gate:secret')}` && others;
+  await withProxy(cluster, forward, (origin) => withTab(browser, origin, async (page) => {
+    await page.goto('#/');
+    await logIn(page, 'root', 'root password');
+    await expectText(page, 'No problems found.');
+  }, { httpCredentials: { username: 'gate', password: 'secret' } }));
+});
+
+clusterTest('behind a proxy that changes the Host header, the page names that cause', [], (cluster) =>
+  withProxy(cluster, (headers) => ({ ...headers, host: '127.0.0.1' }), (origin) => withTab(browser, origin, async (page) => {
+    await page.goto('#/');
+    await expectText(page, 'a proxy in front must pass on the header Host');
+  })));
 
 test('the list of changing calls is complete', () => {
   const folder = new URL('../../src/console/', import.meta.url);

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import tempfile
 import unittest
+import urllib.parse
 
 from served import Served, cluster, suite
 
@@ -41,7 +42,9 @@ class OnLoopback(Asking, unittest.TestCase):
     def test_a_browser_is_led_to_the_console_and_a_program_is_not(self):
         for path in ("/", "/console"):
             status, headers, _ = self.get(path, Accept="text/html,*/*")
-            self.assertEqual((status, headers["Location"]), (302, "/console/"))
+            self.assertEqual(status, 302)
+            for proxy in ("", "/below/a/proxy"):
+                self.assertEqual(urllib.parse.urljoin(proxy + path, headers["Location"]), proxy + "/console/")
         self.assertEqual(self.get("/")[0], 404)
 
     def test_the_page_comes_with_its_policy_over_both_protocols(self):

@@ -90,7 +90,8 @@ std::optional<net::HttpResponse> serve_console(const ServerOptions& options, con
   if (request.method != "GET" && request.method != "HEAD") {
     return net::HttpResponse{.status = 405, .body = "only GET\n", .allow = "GET, HEAD"};
   }
-  if (leads_to_console) return net::HttpResponse{.status = 302, .fields = {{"location", std::string(kFolder)}}};
+  // The address is relative, because a proxy may serve the whole server below a path of its own.
+  if (leads_to_console) return net::HttpResponse{.status = 302, .fields = {{"location", "console/"}}};
   const std::string_view name = path == kFolder ? "index.html" : path.substr(kFolder.size());
   if (name == "settings.json")
     return file_response("application/json", settings_json(options, is_access_control_enabled));
