@@ -67,13 +67,13 @@ std::string guess_subcommand(const CommandHelp& command, const std::string& writ
   return conclave::cli::closest_match(written, verbs);
 }
 
-// Prints a suggestion for the first word that should be a subcommand but is not.
-void suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
+// Prints a suggestion for the first word that should be a subcommand but is not. Returns whether there is such a word.
+bool suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
   const CommandHelp* command = &top;
   std::string before;
   for (const std::string written : words) {
     const std::vector<std::string> verbs = subcommand_names(*command);
-    if (verbs.empty() || written.starts_with('-')) return;
+    if (verbs.empty() || written.starts_with('-')) return false;
     if (const auto found = std::ranges::find(command->subcommands, written, &CommandHelp::name);
         found != command->subcommands.end()) {
       command = &*found;
@@ -82,13 +82,14 @@ void suggest_subcommand(const CommandHelp& top, std::span<char*> words) {
     }
     // If the command does not require a subcommand, the word is an argument and not a typo, as in `conclave locks
     // backup`.
-    if (!command->needs_subcommand) return;
+    if (!command->needs_subcommand) return false;
     const std::string meant = guess_subcommand(*command, written);
     conclave::cli::print_progress(
         meant.empty() ? fmt::format("unknown command '{}{}': choose from {}", before, written, fmt::join(verbs, ", "))
                       : fmt::format("unknown command '{}{}': did you mean '{}{}'?", before, written, before, meant));
-    return;
+    return true;
   }
+  return false;
 }
 
 // The connection flags belong to each subcommand, but etcdctl users often type them before it.
@@ -171,13 +172,14 @@ int main(int argc, char** argv) {
   try {
     return flush_output(command_line.run(std::span(argv, static_cast<size_t>(argc))));
   } catch (const conclave::cli::UsageError& error) {
+    if (argc > 1 && suggest_subcommand(top.describe(), std::span(argv + 1, static_cast<size_t>(argc - 1))))
+      return conclave::cli::kUsage;
     std::fputs(fmt::format("{}\nRun with --help for more information.\n", error.what()).c_str(), stderr);
     if (first == "lock" && !has_dashes) {
       conclave::cli::print_progress("put a command that has its own flags after --: conclave lock NAME -- COMMAND ...");
     }
     if (first == "start" || first == "config" || first.starts_with('-'))
       conclave::cli::explain_etcd_flags(std::span(argv, static_cast<size_t>(argc)));
-    if (argc > 1) suggest_subcommand(top.describe(), std::span(argv + 1, static_cast<size_t>(argc - 1)));
     return conclave::cli::kUsage;
   } catch (const std::system_error& error) {
     return conclave::cli::report({conclave::cli::kLocalIo, error.what(), ""});

@@ -77,6 +77,7 @@ suggests "a flag of the command was read as" lock l --endpoints 127.0.0.1:1 echo
 suggests "must not be negative" kv get k --limit -1
 suggests "did you mean 'kv get'?" get k
 suggests "unknown command 'member list': did you mean 'member ls'?" member list
+[ "$("$conclave" member list 2>&1 | wc -l)" = 1 ] || { echo "usage_test: an unknown command gets more than its suggestion" >&2; exit 1; }
 suggests "did you mean 'member rm'?" member remove n1
 suggests "unknown command 'leader xyz': choose from transfer" leader xyz
 expect 64 bench

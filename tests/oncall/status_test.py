@@ -203,6 +203,21 @@ class Certificates(Operator):
         # Nothing else is served there.
         self.assertEqual(self.http(url + "/v3/kv/range", {"key": "YQ=="})[0], 404)
         self.assertEqual(self.http(url + "/v1/cluster/status", {})[0], 404)
+        refusal = self.refusal_of_get("--endpoints", url)
+        self.assertIn("this is the port of --ops-listen", refusal)
+        self.assertIn("--client-listen", refusal)
+
+    def refusal_of_get(self, *flags):
+        done = subprocess.run([self.OPTIONS.conclave, "kv", "get", "a", "--timeout", "2s", *flags], capture_output=True, text=True,
+                              timeout=30, check=False)
+        self.assertEqual(done.returncode, UNAVAILABLE, done.stderr)
+        return done.stderr
+
+    def test_a_name_that_the_certificate_lacks(self):
+        self.cluster.start()
+        refusal = self.refusal_of_get("--endpoints", f"https://localhost:{self.servers[0].client_port}",
+                                      *self.cluster.tls.client_arguments())
+        self.assertIn("certificate does not list this name", refusal)
 
     def test_plain_text_and_strangers(self):
         self.cluster.start()
@@ -212,10 +227,7 @@ class Certificates(Operator):
             self.assertIn(b"use https", plain.recv(4096))
         self.wait_log(server, "tls_refused", "port=client", "does not speak TLS", "from=127.0.0.1:")
         # Whoever shows no certificate is refused, and the log says why.
-        done = subprocess.run([self.OPTIONS.conclave, "kv", "get", "a", "--endpoints", f"https://{server.endpoint}", "--cacert",
-                               self.cluster.tls.path("ca.pem"), "--timeout", "2s"], capture_output=True, text=True, timeout=30,
-                              check=False)
-        self.assertEqual(done.returncode, UNAVAILABLE)
+        self.refusal_of_get("--endpoints", f"https://{server.endpoint}", "--cacert", self.cluster.tls.path("ca.pem"))
         self.wait_log(server, "tls_refused", "certificate")
 
     def test_an_expired_certificate(self):

@@ -24,6 +24,10 @@ constexpr Duration kDiagnosisTimeout = 1s;
 constexpr Duration kElectionPause = 200ms;
 constexpr size_t kConcurrentCallsMax = 256;
 
+bool is_from_ops_port(const Answer& answer) {
+  return answer.status.code == net::grpc_code::kUnimplemented && answer.status.message.contains("--ops-listen");
+}
+
 Failure unknown_outcome_failure(const std::string& why) {
   return {kOutcomeUnknown, fmt::format("the outcome is unknown: {}", why),
           "The request may have been applied, or may still be. Check before you retry it."};
@@ -188,7 +192,7 @@ std::optional<v1::StatusResponse> Endpoints::view(Duration timeout) {
 }
 
 Failure Endpoints::failure_of_call(std::string_view path, const Answer& answer) {
-  if (answer.status.code != net::grpc_code::kUnimplemented) return failure_of(answer);
+  if (answer.status.code != net::grpc_code::kUnimplemented || is_from_ops_port(answer)) return failure_of(answer);
   return {kUnavailable, fmt::format("{} does not support the call {}", at(answer.endpoint).text(), path.substr(1)),
           "It runs an older version of Conclave, or etcd. `conclave status` shows the versions."};
 }
@@ -240,6 +244,12 @@ Failure Endpoints::failure_from_status(const Answer& answer) const {
   }
   if (answer.status.message.find("speaks TLS only") != std::string::npos) {
     return {kUnavailable, text, "Add https:// to the endpoint; --cacert names the CA to trust."};
+  }
+  if (is_from_ops_port(answer)) return {kUnavailable, text, "Use the port of the server's --client-listen."};
+  if (answer.status.message.starts_with("TLS:") && answer.status.message.ends_with(" mismatch")) {
+    return {kUnavailable, text,
+            "The server's certificate does not list this name or address. Use one that it lists, or issue another "
+            "with `conclave cert issue NAME --host LIST`."};
   }
   if (answer.status.message.starts_with("TLS:")) {
     return {kUnavailable, text,
