@@ -219,7 +219,7 @@ class Diagnosis {
     if (!inputs_.has_unfinished_import) return;
     add_finding(kWarning, "import_unfinished", "an import is running or has failed, so keys may be missing",
                 "Move no client here before the import prints that the clusters are equal. If it has ended, run "
-                "`conclave import` again with --start-over.");
+                "`conclave import` again with --start-over, which deletes all keys and leases here first.");
   }
 
   void check_memory() {

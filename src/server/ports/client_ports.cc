@@ -5,7 +5,6 @@
 #include "api/cluster/members.h"
 #include "server/log/log.h"
 #include "server/ports/client_urls.h"
-#include "server/ports/decided_call.h"
 #include "server/ports/descriptors.h"
 
 namespace conclave::server {
@@ -19,9 +18,9 @@ class OpsService final : public net::Service {
  public:
   explicit OpsService(net::Service& delegate) : delegate_(delegate) {}
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override {
-    return std::make_unique<DecidedCall>(
-        call, net::GrpcStatus{.code = net::grpc_code::kUnimplemented,
-                              .message = "this is the port of --ops-listen, which serves only health and metrics"});
+    call.finish({.code = net::grpc_code::kUnimplemented,
+                 .message = "this is the port of --ops-listen, which serves only health and metrics"});
+    return nullptr;
   }
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override {
     delegate_.on_http(request, std::move(answer));
