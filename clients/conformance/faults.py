@@ -4,18 +4,11 @@ import signal
 import time
 
 from proxy import Proxy
-from scenario import SHORT_TTL, Scenario, wait_until
+from scenario import SHORT_TTL, Scenario, cluster, wait_until
 
 
 class Faults(Scenario):
     NODES = 3
-
-    def line_up(self, holder, waiter):
-        holder.lock()
-        holder.expect("granted")
-        waiter.lock(times=1)
-        self.wait_for_claims(2)
-        return holder, waiter
 
     @staticmethod
     def pause(driver, seconds, meanwhile):
@@ -54,6 +47,32 @@ class Faults(Scenario):
         proxy.heal()
         holder.lock(times=1)
         self.assertEqual(holder.expect("ended", 2)["reason"], "")
+
+    def test_a_client_comes_back_soon_after_its_session_has_expired(self):
+        proxy = self.enterContext(Proxy(self.cluster.servers[:1]))
+        driver = self.driver(ttl=SHORT_TTL, endpoints=proxy.endpoint)
+        driver.answer_to("lock", times=1)
+        proxy.refuse()
+        wait_until("the session expires", lambda: not self.ask("session/list"))
+        proxy.heal()
+        # Only the refusal of its stream tells the client. Without that it would give the session up after 45 seconds.
+        cluster.wait_until("it takes a lock again", lambda: driver.answer_to("lock", times=1, wait_ms=1000)["event"] == "ended", limit=25)
+
+    def test_calls_with_short_deadlines_leave_a_frozen_follower(self):
+        leader = self.cluster.leader()
+        ways = {server: self.enterContext(Proxy([server])) for server in self.cluster.servers if server is not leader}
+        # The library's own limit for one attempt is longer than the deadline of the calls.
+        driver = self.driver(endpoints=",".join(proxy.endpoint for proxy in ways.values()), timeout=9)
+        for _ in range(20):
+            self.assertEqual(driver.answer_to("put")["event"], "stored")
+        in_use = max(ways, key=lambda server: ways[server].steps)
+        in_use.process.send_signal(signal.SIGSTOP)
+        try:
+            answers = (driver.answer_to("put", timeout_ms=1000)["event"] for _ in range(6))
+            self.assertIn("stored", answers, driver.lines[-10:])
+        finally:
+            in_use.process.send_signal(signal.SIGCONT)
+        self.cluster.wait_healthy()
 
     def test_holder_and_waiter_survive_the_death_of_each_server(self):
         holder, waiter = self.line_up(self.driver(), self.driver())

@@ -1,29 +1,20 @@
 """What operators do to a whole cluster while its clients run."""
 import shutil
 
-from scenario import PASSWORD, IsolatedScenario, wait_until
+from proxy import Proxy
+from scenario import PASSWORD, IsolatedScenario, cluster, suite, wait_until
 
 
 class Operators(IsolatedScenario):
     def setUp(self):
         super().setUp()
         self.own_cluster()
-        self.ask("pool/create", name="pool")
-        self.put("pool/1")
-
-    def start_everything(self, driver):
-        driver.lock()
-        driver.do("elect", name="election")
-        driver.do("join", name="group", member="m")
-        driver.do("serve", name="pool", worker="w")
-        driver.do("work", name="queue")
-        driver.expect("joined")
-        wait_until("it holds everything", lambda: driver.holding() == {self.name, "election", "pool/1"})
-        wait_until("it works on the queue", lambda: self.ask("queue/describe", name="queue").get("workers"))
 
     def test_the_same_client_works_on_after_a_restore(self):
         (server,) = self.cluster.servers
         snapshot = self.cluster.directory / "snapshot"
+        self.ask("pool/create", name="pool")
+        self.put("pool/1")
         self.conclave("snapshot", "save", snapshot, "--endpoints", server.endpoint)
         driver = self.driver()
         self.start_everything(driver)
@@ -57,3 +48,51 @@ class Operators(IsolatedScenario):
         self.assertIn("m", self.members("group"))
         driver.unlock()
         wait_until("the task is done", lambda: not self.tasks("queue"))
+
+    def test_streams_log_in_again_after_a_sign_out(self):
+        self.enable_access_control()
+        proxy = self.enterContext(Proxy(self.cluster.servers))
+        # With this TTL no renewal comes first, so it is a stream that presents the revoked token.
+        driver = self.driver(ttl=600, endpoints=proxy.endpoint, password=PASSWORD)
+        self.start_everything(driver)
+        driver.do("watch", name="watched")
+        driver.expect("view")
+        self.ask("auth/sign_out", name="app")
+        proxy.cut()
+        self.put("queue/t", "hold")
+        wait_until("it gets the task, or gives up", lambda: "queue/t" in driver.holding() or driver.events("ended"))
+        self.assertEqual(driver.events("ended") + driver.events("failed"), [])
+        self.assertEqual(driver.answer_to("join", name="watched", member="m")["event"], "joined")
+        wait_until("the watch goes on", lambda: driver.events("view")[-1]["members"])
+        driver.unlock()
+
+
+class Upgrade(IsolatedScenario):
+    def test_holders_and_workers_lose_nothing_in_a_rolling_upgrade(self):
+        self.cluster = self.enterContext(cluster.Cluster("conclave", 3, suite.OPTIONS.old_conclave or suite.OPTIONS.conclave))
+        self.wait_for_features()
+        holder, busy = self.driver(), self.driver()
+        self.start_everything(holder)
+        self.put("queue/t", "hold")
+        holder.expect("granted", name="queue/t")
+        member = self.members("group")["m"]
+        busy.do("work", name="flow", at_once=4)
+
+        self.cluster.binary = suite.OPTIONS.conclave
+        for turn, server in enumerate(self.cluster.servers, 1):
+            busy.lock(name="turns", times=30)
+            busy.do("enqueue", name="flow", task=f"{server.name}-", value="done", many=30)
+            self.assertEqual(server.stop(), 0)
+            server.start()
+            self.cluster.wait_healthy()
+            busy.expect("ended", 30 * turn, "turns")
+            self.assertEqual(busy.expect("many", turn)["granted"], 30)
+
+        wait_until("all tasks are done", lambda: not self.tasks("flow"))
+        runs = [run["name"] for run in busy.events("granted") if run["name"].startswith("flow/")]
+        self.assertEqual((len(runs), len(set(runs))), (90, 90))
+        self.assertEqual({hold["reason"] for hold in busy.events("ended")}, {""})
+        self.assertEqual(holder.events("ended") + holder.events("failed") + busy.events("failed"), [])
+        self.assertEqual(self.members("group")["m"], member)
+        holder.unlock()
+        wait_until("the held task is done", lambda: not self.tasks("queue"))

@@ -26,6 +26,7 @@ class Proxy:
         self._addresses = itertools.cycle([("127.0.0.1", server.client_port) for server in servers])
         self._mutex = threading.Lock()
         self._is_silent = False
+        self._is_refusing = False
         self._lost_request = b""
         self._connections = []
         self._listener = socket.create_server(("127.0.0.1", 0))
@@ -52,8 +53,13 @@ class Proxy:
         """Drops all data without closing anything, like a partition."""
         self._is_silent = True
 
+    def refuse(self):
+        """Closes every connection at once, so that the client fails quickly and often."""
+        self._is_refusing = True
+        self.cut()
+
     def heal(self):
-        self._is_silent = False
+        self._is_silent = self._is_refusing = False
         self.cut()
 
     def deliver_lost_request(self):
@@ -74,6 +80,9 @@ class Proxy:
                 client = self._listener.accept()[0]
             except OSError:
                 return
+            if self._is_refusing:
+                client.close()
+                continue
             try:
                 server = socket.create_connection(next(self._addresses))
             except OSError:
@@ -86,7 +95,7 @@ class Proxy:
     def _forward(self, source, target):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(65536):
+            while (data := source.recv(65536)) and not self._is_refusing:
                 with self._mutex:
                     self.steps += 1
                     if self.loses_response_to and self.loses_response_to in data:

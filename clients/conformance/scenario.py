@@ -4,6 +4,7 @@ import collections
 import itertools
 import json
 import pathlib
+import re
 import shlex
 import subprocess
 import sys
@@ -19,6 +20,16 @@ from programs import cluster  # noqa: E402
 # The TTL of sessions that a test lets expire, in seconds.
 SHORT_TTL = 5
 PASSWORD = "pässword of app"
+# The first pattern that matches the end of the driver's command names its language.
+LANGUAGES = {r"driver\.py threads": "Python threads", r"driver\.py asyncio": "Python asyncio", r"\bDriver": "Java",
+             r"conformance_driver": "C++", r"driver[^/ ]*": "Go"}
+
+
+def language():
+    for pattern, name in LANGUAGES.items():
+        if re.search(f"{pattern}$", " ".join(shlex.split(suite.OPTIONS.driver))):
+            return name
+    raise ValueError(f"the language of the driver {suite.OPTIONS.driver!r} is unknown; add it to LANGUAGES in scenario.py")
 
 
 def wait_until(what, condition):
@@ -54,9 +65,9 @@ class Judge(unittest.TestCase):
 
 
 class Driver(programs.Program):
-    def __init__(self, test, endpoints, ttl, timeout, password):
-        login = ["env", "CONCLAVE_USER=app", f"CONCLAVE_PASSWORD={password}"] if password else []
-        super().__init__(test, *login, *shlex.split(suite.OPTIONS.driver), endpoints, ttl * 1000, timeout * 1000)
+    def __init__(self, test, endpoints, ttl, timeout, settings):
+        variables = [f"CONCLAVE_{name.upper()}={value}" for name, value in settings.items()]
+        super().__init__(test, "env", *variables, *shlex.split(suite.OPTIONS.driver), endpoints, round(ttl * 1000), timeout * 1000)
         self._default_name = test.name
         self._lines_read = 0
         self._events = collections.defaultdict(list)
@@ -80,7 +91,7 @@ class Driver(programs.Program):
             if line.startswith("{"):
                 event = json.loads(line)
                 self._events[event["event"]].append(event)
-        return [event for event in self._events[kind] if name in (None, event["name"])]
+        return [event for event in self._events[kind] if name in (None, event.get("name"))]
 
     def holding(self):
         """Returns the names that it holds now."""
@@ -95,13 +106,29 @@ class Driver(programs.Program):
 
     def answer_to(self, command, **fields):
         """Returns the first event that ends a command, while no other is running."""
-        kinds = ("ended", "enqueued", "failed", "leader", "not_acquired", "stored")
+        kinds = ("ended", "enqueued", "failed", "joined", "leader", "not_acquired", "stored")
         before = {kind: len(self.events(kind)) for kind in kinds}
         self.do(command, **fields)
         return wait_until(f"an answer to {command}", lambda: [event for kind in kinds for event in self.events(kind)[before[kind]:]])[0]
 
 
-class Scenario(suite.Clustered, unittest.TestCase):
+def make_cluster(nodes, tls=False):
+    servers = cluster.make(suite.OPTIONS, nodes, tls=tls)
+    if nodes == 1:
+        servers.servers[0].peer_port = 0  # On a known port, a new server would first listen for an earlier cluster.
+    return servers
+
+
+class Scenario(unittest.TestCase):
+    """The tests of a class share one cluster."""
+
+    NODES = 1
+    TLS = False
+
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(make_cluster(cls.NODES, cls.TLS))
+
     def setUp(self):
         self.name = self.id().rpartition(".")[2]
         self.drivers = []
@@ -124,16 +151,35 @@ class Scenario(suite.Clustered, unittest.TestCase):
         driver.process.stdin.close()
         self.assertEqual(driver.end(), 0, driver.lines[-10:])
 
-    def driver(self, ttl=30, endpoints=None, timeout=30, password=None):
-        self.drivers.append(Driver(self, endpoints or self.cluster.endpoints, ttl, timeout, password))
+    def driver(self, ttl=30, endpoints=None, timeout=30, password=None, **settings):
+        """Each setting becomes a variable, such as CONCLAVE_CERT for `cert`."""
+        login = {"user": "app", "password": password} if password else {}
+        self.drivers.append(Driver(self, endpoints or self.cluster.endpoints, ttl, timeout, login | settings))
         return self.drivers[-1]
+
+    def line_up(self, holder, waiter):
+        holder.lock()
+        holder.expect("granted")
+        waiter.lock(times=1)
+        self.wait_for_claims(2)
+        return holder, waiter
+
+    def start_everything(self, driver):
+        """The driver then holds a lock, a term and an item, is a member of "group", and works on "queue"."""
+        self.ask("pool/create", name="pool")
+        self.put("pool/1")
+        driver.lock()
+        driver.do("elect", name="election")
+        driver.do("join", name="group", member="m")
+        driver.do("serve", name="pool", worker="w")
+        driver.do("work", name="queue")
+        driver.expect("joined")
+        wait_until("it holds everything", lambda: driver.holding() == {self.name, "election", "pool/1"})
+        wait_until("it works on the queue", lambda: self.ask("queue/describe", name="queue").get("workers"))
 
     def own_cluster(self, nodes=1):
         """Replaces the class's cluster for one test."""
-        servers = cluster.make(suite.OPTIONS, nodes)
-        if nodes == 1:
-            servers.servers[0].peer_port = 0  # On a known port, a new server would first listen for an earlier cluster.
-        self.cluster = self.enterContext(servers)
+        self.cluster = self.enterContext(make_cluster(nodes))
         self.wait_for_features()
 
     def wait_for_features(self):
@@ -142,10 +188,11 @@ class Scenario(suite.Clustered, unittest.TestCase):
 
     def ask(self, path, **request):
         server = next(server for server in self.cluster.servers if server.running())
-        url = f"http://{server.endpoint}{path if path.startswith('/') else '/v1/' + path}"
+        tls = self.cluster.tls
+        url = f"{'https' if tls else 'http'}://{server.endpoint}{path if path.startswith('/') else '/v1/' + path}"
         try:
             with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), self.headers),
-                                        timeout=programs.LIMIT) as response:
+                                        timeout=programs.LIMIT, context=tls.context() if tls else None) as response:
                 return json.load(response)
         except urllib.error.HTTPError as error:
             with error:
@@ -197,8 +244,4 @@ class IsolatedScenario(Scenario):
 
     @classmethod
     def setUpClass(cls):
-        pass
-
-    @classmethod
-    def tearDownClass(cls):
         pass

@@ -3,9 +3,11 @@
 The commands are coroutines for both interfaces. With threads they never suspend, and each runs to its end on its own thread.
 """
 import asyncio
+import collections
 import contextlib
 import inspect
 import json
+import logging
 import os
 import sys
 import threading
@@ -19,6 +21,10 @@ FAILURES = {b"fail": lambda: ValueError("as told"), b"later": lambda: conclave.R
 
 
 class Resigned(Exception):
+    pass
+
+
+class Worst(BaseException):
     pass
 
 
@@ -49,6 +55,20 @@ async def pause():
     await result_of((time.sleep if USES_THREADS else asyncio.sleep)(0.001))
 
 
+def start(coroutine):
+    """Runs a coroutine beside the caller, and returns a function that says whether it has ended."""
+    if not USES_THREADS:
+        return asyncio.create_task(coroutine).done
+    thread = threading.Thread(target=run_to_end, args=[coroutine])
+    thread.start()
+    return lambda: not thread.is_alive()
+
+
+async def until(condition):
+    while not condition():
+        await result_of((time.sleep if USES_THREADS else asyncio.sleep)(0.02))
+
+
 @contextlib.contextmanager
 def reporting_errors(name):
     try:
@@ -62,7 +82,7 @@ def reporting_errors(name):
 async def hold(name, held, is_over, **fields):
     granted_at = believed_until = time.monotonic()
     tell("granted", name, token=held.token, **fields)
-    reason = ""
+    reason, told, sleeper = "", False, None
     try:
         while True:
             asked_at = time.monotonic()
@@ -70,29 +90,154 @@ async def hold(name, held, is_over, **fields):
             believed_until = asked_at
             if is_over():
                 return
+            if USES_THREADS and not sleeper:
+                # It stands for work that sleeps, and so makes no checks.
+                sleeper = threading.Thread(target=held.wait, daemon=True)
+                sleeper.start()
             await pause()
-    except (conclave.Lost, asyncio.CancelledError):
+    except conclave.Lost as error:
+        reason = error.reason
+        if sleeper:
+            sleeper.join(2)
+            told = not sleeper.is_alive()
+        elif not USES_THREADS and reason != "WANTED":  # Work that is only wanted is cancelled much later.
+            told = True
+            await asyncio.sleep(2)
+            told = False
+        raise
+    except asyncio.CancelledError:
+        told = True
         try:
             held.check()
         except conclave.Lost as error:
             reason = error.reason
         raise
     finally:
-        tell("ended", name, token=held.token, reason=reason, granted_at=granted_at, believed_until=believed_until)
+        tell("ended", name, token=held.token, reason=reason, told=told, granted_at=granted_at, believed_until=believed_until)
+
+
+def tell_many(name, reasons):
+    errors = collections.Counter(reasons)
+    tell("many", name, granted=errors.pop("", 0), errors=errors)
+
+
+class Sickness(logging.Handler):
+    """This is the application's log handler too."""
+
+    def __init__(self, how):
+        super().__init__()
+        self._how = how
+        self._is_healed = threading.Event()
+        self.has_struck = threading.Event()
+
+    def strike(self):
+        self.has_struck.set()
+        if self._how != "throwing":
+            self._is_healed.wait()
+        elif not self._is_healed.is_set():
+            raise Worst
+
+    def emit(self, _):
+        self.strike()
+
+    def heal(self):
+        logging.root.removeHandler(self)
+        self._is_healed.set()
+
+    def infect_log(self):
+        logging.root.addHandler(self)
+        logging.root.setLevel(logging.DEBUG)
+
+    def infect_callbacks(self, client, queue):
+        """The library calls only a task's function, and the methods of what that raises. For asyncio they get a second event loop."""
+        class Unspeakable(conclave.DoNotRetry):
+            def __str__(_):
+                self.strike()
+                return "healed"
+
+        async def fail(_):
+            raise Unspeakable
+
+        async def work():
+            await result_of(client.enqueue(queue, ""))
+            await result_of(client.work(queue, as_function(fail)))
+
+        threading.Thread(target=run_to_end if USES_THREADS else asyncio.run, args=[work()], daemon=True).start()
 
 
 class Commands:
     def __init__(self, client):
         self.client = client
         self.unlocks = 0
+        self.is_closing = False
+        self.sicknesses = []
+        self.handlers = set()
 
     def until_unlock(self):
         before = self.unlocks
         return lambda: self.unlocks > before
 
-    async def run(self, is_unlocked, do, name, **fields):
+    async def run(self, is_unlocked, do, name="", **fields):
         with reporting_errors(name):
-            await getattr(self, do)(name, is_unlocked, **fields)
+            await getattr(self, f"{do}_many" if "many" in fields else do)(name, is_unlocked, **fields)
+
+    async def sicken(self, name, _, how, ms=0):
+        if how == "heap" or (how == "executor" and USES_THREADS):
+            tell("not_applicable", name)
+            return
+        sickness = Sickness(how)
+        self.sicknesses.append(sickness)
+        if how in ("callback", "throwing"):
+            sickness.infect_callbacks(self.client, name or f"sick-{os.getpid()}")
+            await until(sickness.has_struck.is_set)
+        if how in ("log", "throwing"):
+            sickness.infect_log()
+        if how == "executor":
+            for handler in self.handlers:
+                handler.cancel()
+        tell("sick", name)
+
+    def heal(self):
+        while self.sicknesses:
+            self.sicknesses.pop().heal()
+
+    def as_handler(self, work):
+        async def run_in_known_task(held):
+            self.handlers.add(asyncio.current_task())
+            asyncio.current_task().add_done_callback(self.handlers.discard)
+            await work(held)
+
+        return as_function(work) if USES_THREADS else run_in_known_task
+
+    async def lock_many(self, name, is_unlocked, many):
+        reasons, waiting = {}, {}
+        may_release = (threading if USES_THREADS else asyncio).Event()
+
+        async def take(number):
+            if not USES_THREADS:
+                waiting[number] = asyncio.current_task()
+            while number not in reasons:
+                try:
+                    # A thread's wait cannot be cancelled, so it is limited.
+                    async with entered(self.client.lock(f"{name}/{number}", 30 if USES_THREADS else None)):
+                        reasons[number] = ""
+                        await result_of(may_release.wait())
+                except conclave.Error as error:
+                    if error.reason != "TIMED_OUT" or is_unlocked():
+                        reasons.setdefault(number, error.reason)
+                except asyncio.CancelledError:
+                    reasons.setdefault(number, "CANCELLED")
+
+        takers = [start(take(number)) for number in range(many)]
+        await until(lambda: len(reasons) == many or (is_unlocked() and (USES_THREADS or len(waiting) == many)))
+        for number in waiting.keys() - reasons.keys():
+            waiting[number].cancel()
+        await until(lambda: len(reasons) == many)
+        tell_many(name, reasons.values())
+        await until(lambda: is_unlocked() or self.is_closing)
+        may_release.set()
+        await until(lambda: all(has_ended() for has_ended in takers))
+        tell("released", name)
 
     async def lock(self, name, is_unlocked, times=0, wait_ms=None, then_put=None, **options):
         for _ in range(times or 1):
@@ -133,42 +278,80 @@ class Commands:
         async def keep(item):
             await hold(item.key, item, lambda: False)
 
-        await result_of(self.client.serve(name, as_function(keep), name=worker))
+        await result_of(self.client.serve(name, self.as_handler(keep), name=worker))
         tell("returned", name)
 
     async def work(self, name, _, at_once=1):
         async def run(task):
+            if task.value == b"swallow":
+                with contextlib.suppress(conclave.Lost, asyncio.CancelledError):
+                    await hold(task.key, task, lambda: False, attempt=task.attempt)
+                return
             await hold(task.key, task, self.until_unlock() if task.value == b"hold" else lambda: True, attempt=task.attempt)
             if task.value in FAILURES:
                 raise FAILURES[task.value]()
+            if task.value == b"exit":
+                # On any thread but the main one, sys.exit() ends only that thread.
+                (os._exit if USES_THREADS else sys.exit)(0)
             if task.value == b"commit":
                 await result_of(self.client.txn(delete=task.key, put={f"{name}.results/{task.name}": ""}, guard=task))
 
-        await result_of(self.client.work(name, as_function(run), at_once=at_once))
+        await result_of(self.client.work(name, self.as_handler(run), at_once=at_once))
         tell("returned", name)
 
     async def enqueue(self, name, _, task, value="", if_absent=False):
         tell("enqueued", name, result=(await result_of(self.client.enqueue(name, value, name=task, if_absent=if_absent))).result)
 
-    async def put(self, name, _, value="", guard=None):
-        await result_of(self.client.put(name, value, guard=guard))
+    async def enqueue_many(self, name, _, many, task, value=""):
+        reasons = []
+
+        async def add(number):
+            try:
+                await result_of(self.client.enqueue(name, value, name=f"{task}{number}"))
+                reasons.append("")
+            except conclave.Error as error:
+                reasons.append(error.reason)
+
+        calls = [start(add(number)) for number in range(many)]
+        await until(lambda: all(has_ended() for has_ended in calls))
+        tell_many(name, reasons)
+
+    async def put(self, name, _, value="", guard=None, timeout_ms=None):
+        call = self.client.put(name, value, guard=guard)
+        try:
+            await result_of(call if USES_THREADS or timeout_ms is None else asyncio.wait_for(call, timeout_ms / 1000))
+        except TimeoutError:
+            raise conclave.Unknown("TIMED_OUT", "the call's deadline has passed") from None
         tell("stored", name)
+
+
+def read_lines(loop, lines):
+    """An executor's thread would keep the process from exiting, and so would the lock of sys.stdin."""
+    for line in open(0, closefd=False, encoding="utf-8"):  # noqa: SIM115
+        loop.call_soon_threadsafe(lines.put_nowait, line)
+    loop.call_soon_threadsafe(lines.put_nowait, "")
 
 
 async def main(endpoints, ttl_ms, timeout_ms):
     client = (conclave if USES_THREADS else conclave.aio).connect(endpoints, ttl=int(ttl_ms) / 1000, timeout=int(timeout_ms) / 1000)
-    commands = Commands(client)
+    commands, lines = Commands(client), asyncio.Queue()
+    threading.Thread(target=read_lines, args=[asyncio.get_running_loop(), lines], daemon=True).start()
     async with asyncio.TaskGroup() as tasks:
-        while line := await asyncio.to_thread(sys.stdin.readline):
+        while line := await lines.get():
             command = json.loads(line)
             if command["do"] == "unlock":
                 commands.unlocks += 1
             elif command["do"] == "drain":
                 client.drain()
+            elif command["do"] == "heal":
+                commands.heal()
+                tell("healed", command.get("name", ""))
             elif USES_THREADS:
-                threading.Thread(target=run_to_end, args=[commands.run(commands.until_unlock(), **command)]).start()
+                start(commands.run(commands.until_unlock(), **command))
             else:
                 tasks.create_task(commands.run(commands.until_unlock(), **command))
+        commands.heal()
+        commands.is_closing = True
         await result_of(client.close())
 
 

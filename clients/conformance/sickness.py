@@ -1,0 +1,147 @@
+"""A library keeps its promise although the application around it is unwell."""
+import time
+
+from proxy import Proxy
+from scenario import SHORT_TTL, Scenario, language, wait_until
+
+# The languages that can have each sickness. README.md has the same table.
+CAN_HAVE = {
+    "log": {"Python threads", "Python asyncio", "Go", "Java"},
+    "callback": {"C++", "Python threads", "Python asyncio", "Go", "Java"},
+    "throwing": {"C++", "Python threads", "Python asyncio", "Go", "Java"},
+    "heap": {"Java"},
+    "executor": {"Python asyncio", "Go", "Java"},
+}
+
+
+class Sickness(Scenario):
+    def setUp(self):
+        super().setUp()
+        self.wait_for_features()
+
+    def needs(self, how):
+        if language() not in CAN_HAVE[how]:
+            self.skipTest(f"{language()} cannot have the sickness {how!r}")
+
+    def sicken(self, driver, how, **fields):
+        driver.do("sicken", name=f"{self.name}.sick{self.drivers.index(driver)}", how=how, **fields)
+        wait_until(f"the sickness {how!r} begins", lambda: driver.events("sick") or driver.events("not_applicable"))
+        self.assertEqual(driver.events("not_applicable"), [], f"{language()} can have the sickness {how!r}")
+
+    def heal_and_lock_again(self, driver):
+        driver.do("heal")
+        driver.expect("healed")
+        wait_until("it takes a lock again", lambda: driver.answer_to("lock", name=f"{self.name}.again", times=1).get("reason") == "")
+
+    # ---- Holders ----
+
+    def check_that_a_holder_is_told_in_time(self, how):
+        proxy = self.enterContext(Proxy(self.cluster.servers))
+        holder, waiter = self.line_up(self.driver(ttl=SHORT_TTL, endpoints=proxy.endpoint), self.driver())
+        self.sicken(holder, how)
+        # Unlike silence, this gives the library something to log long before the deadline.
+        proxy.refuse()
+        lost = holder.expect("ended", name=self.name)
+        reported_at = time.monotonic()
+        self.assertEqual((lost["reason"], lost["told"]), ("IN_JEOPARDY", True))
+        self.assertLess(reported_at, waiter.expect("ended")["granted_at"])
+        proxy.heal()
+        self.heal_and_lock_again(holder)
+
+    def start_a_sick_holder(self, how):
+        """Its worker has a task that fails, and the library logs that."""
+        name = f"{self.name}.kept"
+        holder = self.driver(ttl=SHORT_TTL)
+        holder.lock(name=name)
+        holder.expect("granted", name=name)
+        self.sicken(holder, how)
+        self.put(f"{self.name}.queue/t", "never")
+        holder.do("work", name=f"{self.name}.queue")
+        holder.expect("ended", name=f"{self.name}.queue/t")
+        return holder, time.monotonic()
+
+    def check_that_it_keeps_its_lock(self, holder, sick_since):
+        name = f"{self.name}.kept"
+        wait_until("more than a TTL has passed", lambda: time.monotonic() > sick_since + SHORT_TTL + 1)
+        self.assertEqual(holder.events("ended", name), [])
+        self.assertIn("owner", self.ask("lock/describe", name=name))
+        wait_until("the task's failure is reported", lambda: self.tasks(f"{self.name}.queue.dead"))
+        holder.unlock()
+        self.assertEqual(holder.expect("ended", name=name)["reason"], "")
+        wait_until("the lock is released", lambda: "owner" not in self.ask("lock/describe", name=name))
+        self.heal_and_lock_again(holder)
+
+    def check_both_holders(self, how):
+        """One holder is cut off and one is not. They wait out the same TTL."""
+        self.needs(how)
+        in_reach = self.start_a_sick_holder(how)
+        self.check_that_a_holder_is_told_in_time(how)
+        self.check_that_it_keeps_its_lock(*in_reach)
+
+    def test_a_holder_whose_log_blocks_is_told_in_time(self):
+        self.needs("log")
+        self.check_that_a_holder_is_told_in_time("log")
+
+    def test_the_blocked_log_line_of_a_worker_costs_no_lock(self):
+        self.needs("log")
+        self.check_that_it_keeps_its_lock(*self.start_a_sick_holder("log"))
+
+    def test_callbacks_that_block_do_not_stop_the_clock(self):
+        self.check_both_holders("callback")
+
+    def test_errors_on_the_librarys_threads_do_not_stop_the_clock(self):
+        self.check_both_holders("throwing")
+
+    def test_a_holder_is_told_after_the_heap_was_full(self):
+        self.needs("heap")
+        proxy = self.enterContext(Proxy(self.cluster.servers))
+        holder, waiter = self.line_up(self.driver(ttl=SHORT_TTL, endpoints=proxy.endpoint), self.driver())
+        self.sicken(holder, "heap", ms=(SHORT_TTL + 1) * 1000)
+        # If the session was renewed all the same, this shows whether the clock still runs.
+        proxy.refuse()
+        self.assertTrue(holder.expect("ended", name=self.name)["told"])
+        waiter.expect("ended")
+        proxy.heal()
+        self.heal_and_lock_again(holder)
+
+    # ---- Handlers ----
+
+    def start_task(self, value, **options):
+        self.put(f"{self.name}/t", value)
+        worker = self.driver(**options)
+        worker.do("work")
+        return worker, worker.expect("granted")["token"]
+
+    def check_that_another_worker_gets_the_task(self, token):
+        self.assertIn("t", self.tasks(self.name), "the unfinished task was deleted")
+        successor = self.driver(ttl=SHORT_TTL)
+        successor.do("work")
+        self.assertGreater(successor.expect("granted")["token"], token)
+        return successor
+
+    def check_swallowed_task(self, token):
+        if language() == "Go":
+            # Its manual says that a function that returns nil has finished, even after its context has ended.
+            self.assertEqual(self.tasks(self.name), {})
+        else:
+            self.check_that_another_worker_gets_the_task(token)
+
+    def test_a_handler_swallows_the_end_of_its_executor(self):
+        self.needs("executor")
+        worker, token = self.start_task("swallow")
+        self.sicken(worker, "executor")
+        worker.expect("ended")
+        wait_until("the worker lets go of the task", lambda: int(self.tasks(self.name).get("t", {}).get("token", 0)) != token)
+        self.finish(worker)
+        self.check_swallowed_task(token)
+
+    def test_a_handler_swallows_the_close_of_its_client(self):
+        worker, token = self.start_task("swallow")
+        self.finish(worker)
+        self.check_swallowed_task(token)
+
+    def test_a_handler_exits_the_process(self):
+        worker, token = self.start_task("exit", ttl=SHORT_TTL)
+        self.assertEqual(worker.end(), 0, worker.lines[-10:])
+        successor = self.check_that_another_worker_gets_the_task(token)
+        self.assertEqual(successor.end(), 0, successor.lines[-10:])
