@@ -16,18 +16,24 @@ import (
 	"sync"
 	"time"
 
+	"conclave.example/conclave/internal/logbuffer"
 	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
 
-// A session that was opened for a further holder of a lock is closed when it has been unused for this long.
-const spareSessionTimeout = 10 * time.Second
+const (
+	// A session that was opened for a further holder of a lock is closed when it has been unused for this long.
+	spareSessionTimeout = 10 * time.Second
+	// Close waits this long for the application's handler to take the last lines of the log.
+	logFlushTimeout = time.Second
+)
 
 // A Client is safe for concurrent use, and works on after outages and restores. One is enough for a process.
 type Client struct {
 	Store
 	cluster *transport.Cluster
 	caller  caller
+	log     *logbuffer.Buffer
 
 	closing       context.Context // ends when Close begins
 	startClosing  context.CancelFunc
@@ -56,7 +62,10 @@ func Connect(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{cluster: transport.NewCluster(options), closed: make(chan struct{}), lines: map[string]*line{}, slots: map[int]*slot{0: {}}}
+	log := logbuffer.New(options.Logger.Handler())
+	options.Logger = log.Logger()
+	c := &Client{cluster: transport.NewCluster(options), log: log, closed: make(chan struct{}), lines: map[string]*line{},
+		slots: map[int]*slot{0: {}}}
 	c.Store = Store{client: c}
 	c.caller = caller{cluster: c.cluster, failover: c.cluster.NewFailover(), slots: make(chan struct{}, concurrentCallsMax)}
 	c.closing, c.startClosing = context.WithCancel(context.Background())
@@ -76,6 +85,7 @@ func (c *Client) Close() error {
 	if isFirst {
 		go c.shutDown()
 	}
+	defer c.log.Flush(logFlushTimeout)
 	select {
 	case <-c.closed:
 		return nil
@@ -142,6 +152,21 @@ func (c *Client) begin() error {
 // untilClosed returns a context that also ends when the client is closed.
 func (c *Client) untilClosed(ctx context.Context) (context.Context, func()) {
 	return alsoUntil(ctx, c.closing)
+}
+
+// whyStopped returns an error once work under ctx must stop because of ctx or Close. The work's own context ends a moment
+// later. By then the work may have seen one of these, or a socket that had the same deadline, and returned unfinished.
+func (c *Client) whyStopped(ctx context.Context) error {
+	deadline, hasDeadline := ctx.Deadline()
+	switch {
+	case ctx.Err() != nil:
+		return interruption(ctx, ErrLost)
+	case hasDeadline && ctx.Done() != nil && !time.Now().Before(deadline):
+		return &Error{Kind: ErrLost, Reason: "TIMED_OUT", Message: context.DeadlineExceeded.Error(), cause: context.DeadlineExceeded}
+	case c.closing.Err() != nil:
+		return newError(ErrLost, "CLIENT_CLOSED", "the client is closed")
+	}
+	return nil
 }
 
 func alsoUntil(ctx, other context.Context) (context.Context, func()) {

@@ -32,7 +32,8 @@ type Config struct {
 	TTL time.Duration
 	// Timeout limits each call that waits for no other client, whatever its context. The default is ten seconds.
 	Timeout time.Duration
-	// Logger gets outages and the failures of workers' functions. The default is [slog.Default].
+	// Logger gets outages and the failures of workers' functions. The default is [slog.Default]. Its handler is called on
+	// another goroutine, and may block or panic without harm to the client. Beyond 1,000 waiting lines, new ones are dropped.
 	Logger *slog.Logger
 	// IgnoreEnvironment leaves empty fields empty.
 	IgnoreEnvironment bool

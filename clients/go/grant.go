@@ -30,8 +30,17 @@ type Grant struct {
 	// The session's mutex guards the rest.
 	loss, request *Error
 	isGone        bool
-	isCompleting  bool // The application is completing the task by deleting its key.
+	completion    completion
 }
+
+// A completion says how far the application is with completing a task by deleting its key.
+type completion int
+
+const (
+	notCompleting completion = iota
+	completing
+	completed
+)
 
 // newGrant needs the session's mutex.
 func newGrant(ctx context.Context, s *session, name string, token int64, key string, ridesOut bool) *Grant {
@@ -54,9 +63,13 @@ func (g *Grant) Context() context.Context { return grantContext{g.ctx, g} }
 // after a pause of the process, and cheap enough for every step.
 func (g *Grant) Err() error {
 	g.session.mu.Lock()
-	defer g.session.mu.Unlock()
-	if ending := g.refresh(); ending != nil {
+	ending := g.refresh()
+	g.session.mu.Unlock()
+	switch {
+	case ending != nil:
 		return ending
+	case g.ctx.Err() != nil:
+		return interruption(g.ctx, ErrLost) // The cause is the application's code, which must not run under the mutex.
 	}
 	return nil
 }
@@ -119,22 +132,22 @@ func (g *Grant) explains(err error) bool {
 
 // ---- These need the session's mutex ----
 
-// refresh ends the context if the work must stop, and returns why. That never changes back.
+// refresh ends the context if the library has a reason to stop the work, and returns that. It never changes back.
 func (g *Grant) refresh() *Error {
 	session := g.session.core
 	if session.HasEnded() {
 		g.setGone(session.EndReason, session.EndMessage)
 	}
-	if g.loss == nil && !g.ridesOut && clock.Now() >= session.WorkUntil() {
+	isLate := !g.ridesOut && clock.Now() >= session.WorkUntil()
+	if g.loss == nil && isLate {
 		g.loss = g.lost("IN_JEOPARDY", "no server has renewed the session in time, so it may expire")
 	}
-	// A task that completes itself is lost by that, which is no reason to interrupt its function.
-	if ending := cmp.Or(g.loss, g.request); ending != nil && !g.isCompleting {
+	// A task that completes itself is lost by that, which is no reason to interrupt its function. Until the cluster has
+	// confirmed it, however, the task can still go to another worker with the session.
+	isExcused := g.completion == completed || g.completion == completing && !isLate && !session.HasEnded()
+	if ending := cmp.Or(g.loss, g.request); ending != nil && !isExcused {
 		g.cancel(ending)
 		return ending
-	}
-	if g.ctx.Err() != nil {
-		return interruption(g.ctx, ErrLost)
 	}
 	return nil
 }

@@ -34,13 +34,13 @@ func (c *Client) OncePer(ctx context.Context, name string, period time.Duration,
 	if isDone, err := record.isDone(ctx); isDone || err != nil {
 		return false, err
 	}
-	isSettled := false
+	isSettled, callers := false, ctx
 	err = c.WithLock(ctx, name, func(ctx context.Context, held *Held) (err error) {
 		if isSettled, err = record.isDoneBeforeRun(ctx); isSettled || err != nil {
 			return err
 		}
 		wasCalled = true
-		if err := firstError(function(ctx, held), held.Err()); err != nil {
+		if err := firstError(function(ctx, held), held.Err(), c.whyStopped(callers)); err != nil {
 			return err
 		}
 		err = record.writeSuccess(context.WithoutCancel(ctx), held)

@@ -17,7 +17,7 @@ import (
 )
 
 // Timers may stand still while the machine is suspended, so the clock is read at least this often.
-const timerIntervalMax = time.Second
+const timerIntervalMax = 500 * time.Millisecond
 
 // session runs a core.Session: it gives it the time, and passes its events on. session_calls.go sends its requests.
 type session struct {
@@ -252,17 +252,19 @@ func (s *session) advance() {
 		s.send(request)
 	}
 	hasEnded := s.core.HasEnded()
-	s.hasEnded.Store(hasEnded)
+	hadEnded := s.hasEnded.Swap(hasEnded)
 	for _, event := range s.core.TakeEvents() {
 		s.dispatch(event)
 	}
 
 	mayWork := !hasEnded && now < s.core.WorkUntil()
-	if mayWork != s.couldWork || hasEnded {
-		s.couldWork = mayWork
+	hasChanged := mayWork != s.couldWork || hasEnded != hadEnded
+	if s.couldWork = mayWork; hasChanged {
 		for _, grant := range s.grants {
 			grant.refresh()
 		}
+	}
+	if hasChanged || hasEnded {
 		s.wake()
 	}
 	if !s.core.NeedsServer() {

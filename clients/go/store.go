@@ -88,8 +88,14 @@ func (s Store) Txn(ctx context.Context, txn Txn) (result TxnResult, err error) {
 	}
 	if g != nil && g.taskKey != "" && slices.Contains(txn.Delete, g.taskKey) {
 		// The server takes the task away when its key is deleted, and may say so before it answers.
-		wasCompleted := g.setCompleting(true)
-		defer func() { g.setCompleting(wasCompleted || result.Succeeded) }()
+		g.setCompletion(completing)
+		defer func() {
+			if result.Succeeded {
+				g.setCompletion(completed)
+			} else {
+				g.setCompletion(notCompleting)
+			}
+		}()
 	}
 	var answer txnAnswer
 	if err := s.client.call(ctx, txnPath, kind, request, &answer); err != nil {
@@ -167,12 +173,14 @@ func (g *Grant) compares() []wire.Fields {
 	return compares
 }
 
-func (g *Grant) setCompleting(isCompleting bool) (previous bool) {
+// setCompletion leaves a completed task so, whatever becomes of a further transaction.
+func (g *Grant) setCompletion(now completion) {
 	g.session.mu.Lock()
 	defer g.session.mu.Unlock()
-	previous, g.isCompleting = g.isCompleting, isCompleting
+	if g.completion != completed {
+		g.completion = now
+	}
 	g.refresh()
-	return previous
 }
 
 // refusal records that the guard has failed, and returns the error of the call that it guarded.

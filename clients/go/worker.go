@@ -45,6 +45,7 @@ type worker struct {
 	// The cluster stops counting work that was lost, but its function may still be running.
 	slots chan struct{}
 
+	given     context.Context // by the application
 	working   context.Context // ends when the functions must stop
 	stop      context.CancelFunc
 	accepting context.Context // ends when no further function may start
@@ -83,6 +84,7 @@ func (w *worker) run(ctx context.Context, capacity int) error {
 	defer c.activities.Done()
 	w.slots, w.latestRuns = make(chan struct{}, capacity), map[string]chan struct{}{}
 	var stopAccepting func()
+	w.given = ctx
 	w.working, w.stop = c.untilClosed(ctx)
 	defer w.stop()
 	w.accepting, stopAccepting = alsoUntil(w.working, c.draining)
@@ -225,13 +227,14 @@ func (w *worker) workOn(j *job) outcome {
 		return outcome{wasInterrupted: true}
 	}
 	ranTooLong, failure := w.await(j, call)
+	wasToldToStop := j.grant.Err() != nil || w.client.whyStopped(w.given) != nil
 
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	wasToldToStop := j.grant.refresh() != nil && !j.grant.isCompleting
+	wasToldToStop = wasToldToStop && j.grant.completion != completed
 	delete(s.grants, j)
-	j.grant.isCompleting = false
+	j.grant.completion = notCompleting
 	j.grant.lose("RELEASED", "its function has ended")
+	s.mu.Unlock()
 	if ranTooLong {
 		return outcome{failure: errors.New("it ran longer than RunMax")}
 	}
@@ -262,7 +265,7 @@ func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure erro
 	case <-limit.C:
 	}
 	j.shift.mu.Lock()
-	j.grant.isCompleting = false
+	j.grant.completion = notCompleting
 	j.grant.stop("TIMED_OUT", "it has run longer than RunMax")
 	j.shift.mu.Unlock()
 	select {
