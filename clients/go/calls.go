@@ -58,7 +58,7 @@ func (c *caller) call(ctx context.Context, path string, kind effect, request, an
 		} else if kind == writing {
 			attempt.Timeout = max(attempt.Timeout, deadline-clock.Now())
 		}
-		server := c.failover.Server()
+		server, askedAt := c.failover.Server(), time.Now()
 		err := c.cluster.Post(ctx, server, attempt, into)
 		if err == nil {
 			c.trustedUntil.Store(int64(clock.Now() + probeAfter))
@@ -67,6 +67,10 @@ func (c *caller) call(ctx context.Context, path string, kind effect, request, an
 			}
 			c.failover.OnSuccess()
 			return nil
+		}
+		if ctx.Err() != nil && transport.AsRefusal(err) == nil {
+			c.trustedUntil.Store(0)
+			c.failover.OnGivenUp(server, askedAt)
 		}
 		if err := c.recoverFrom(ctx, server, err, kind == writing && !isProbe); err != nil {
 			return err

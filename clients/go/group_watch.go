@@ -39,7 +39,7 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 		var err error
 		c.cluster.Go(func() {
 			defer close(w.newest)
-			err = w.follow(following)
+			err = w.follow(following, c.caller.failover)
 		})
 		for view := range w.newest {
 			if !yield(view, nil) {
@@ -71,14 +71,20 @@ type groupChange struct {
 	}
 }
 
-// follow returns nil when ctx ends.
-func (w *groupWatch) follow(ctx context.Context) error {
-	failover := w.cluster.NewFailover()
+// follow returns nil when ctx ends. It begins at the server of the client's calls, and a vain wait for the first view
+// counts against that server like a call, so that the next watch begins elsewhere.
+func (w *groupWatch) follow(ctx context.Context, ofCalls *transport.Failover) error {
+	first, askedAt := ofCalls.Server(), time.Now()
+	failover := w.cluster.NewFailoverAt(first)
 	defer failover.Close()
 	for ctx.Err() == nil {
 		server := failover.Server()
 		wasQuiet, err := w.readChanges(ctx, server, failover.OnSuccess)
-		switch refusal := transport.AsRefusal(err); {
+		refusal := transport.AsRefusal(err)
+		if w.last == nil && refusal == nil {
+			ofCalls.OnGivenUp(first, askedAt)
+		}
+		switch {
 		case ctx.Err() != nil:
 		case refusal != nil && !refusal.IsServerTrouble():
 			return newError(ErrRejected, refusal.Reason, "%v", err)

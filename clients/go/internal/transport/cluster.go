@@ -143,6 +143,9 @@ func (c *Cluster) postAs(ctx context.Context, server *Server, call Call, token s
 	stopWatching := c.watchSilence(call, server.Endpoint, connection)
 	status, body, isUsable, err := connection.post(ctx, request{call.Path, call.Body, token, cluster, !call.WaitsForLeader})
 	stopWatching()
+	if err == nil {
+		server.onHeard()
+	}
 	if err == nil && status != 200 {
 		err = c.refusal(call.Path, status, body)
 		// Behind a load balancer, a new connection may reach the server that has the session.

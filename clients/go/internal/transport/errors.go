@@ -93,8 +93,9 @@ func errorOf(path string, status int, body []byte) error {
 		words := strings.Fields(strings.ToValidUTF8(string(body[:min(len(body), 300)]), ""))
 		response.Message = fmt.Sprintf("HTTP %d: %s", status, strings.Join(words, " "))
 	}
-	if len(response.Error) > 0 && response.Error[0] == '{' && status == 200 {
-		return errorOf(path, 500, response.Error)
+	// A stream wraps its error, whether it fails at once or after the status 200.
+	if len(response.Error) > 0 && response.Error[0] == '{' {
+		return errorOf(path, status, response.Error)
 	}
 	status = cmp.Or(response.HTTPCode, status)
 	text := strings.TrimPrefix(response.Message, "etcdserver: ")

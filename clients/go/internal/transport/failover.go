@@ -11,6 +11,9 @@ import (
 	"conclave.example/conclave/internal/core"
 )
 
+// Calls that give up sooner than this say little about a server, and a busy client would keep changing servers for them.
+const evidentSilence = 50 * time.Millisecond
+
 // A Failover goes through the endpoints until one works, and warns once per outage.
 type Failover struct {
 	options *Options
@@ -24,9 +27,17 @@ type Failover struct {
 }
 
 func (c *Cluster) NewFailover() *Failover {
-	f := &Failover{options: &c.Options, index: rand.IntN(len(c.Endpoints)), causes: map[string]error{}}
-	f.server = &Server{Endpoint: c.Endpoints[f.index], options: f.options}
-	return f
+	return newFailover(&c.Options, rand.IntN(len(c.Endpoints)))
+}
+
+// NewFailoverAt begins at the endpoint of the server, but shares no connections with it.
+func (c *Cluster) NewFailoverAt(server *Server) *Failover {
+	return newFailover(&c.Options, slices.Index(c.Endpoints, server.Endpoint))
+}
+
+func newFailover(options *Options, index int) *Failover {
+	return &Failover{options: options, index: index, server: &Server{Endpoint: options.Endpoints[index], options: options},
+		causes: map[string]error{}}
 }
 
 // Server returns the server to use now.
@@ -81,6 +92,14 @@ func (f *Failover) OnFailure(server *Server, err error) time.Duration {
 		return 0
 	}
 	return min(core.RetryDelay, f.options.TTL/10)
+}
+
+// OnGivenUp is for an attempt whose caller has stopped waiting before the attempt's own timeout. It moves on if the server
+// has answered no other call either. Otherwise calls with short deadlines would stay with a silent server for ever.
+func (f *Failover) OnGivenUp(server *Server, askedAt time.Time) {
+	if server.noteSilence(askedAt) >= evidentSilence {
+		f.OnFailure(server, &NoAnswer{Message: "no answer in time"})
+	}
 }
 
 // Trouble explains the current outage.

@@ -19,6 +19,27 @@ type Server struct {
 	idle     []*connection
 	isClosed bool
 	address  string // A name may stand for several servers, so the pool stays with the first address that works.
+	// heardAt is the time of the last response. silentSince is the earliest time after it at which a call waited in vain.
+	heardAt, silentSince time.Time
+}
+
+func (s *Server) onHeard() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.heardAt, s.silentSince = time.Now(), time.Time{}
+}
+
+// noteSilence records that a call has waited in vain since the given time, and returns how long the server has been silent.
+func (s *Server) noteSilence(since time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if since.Before(s.heardAt) {
+		since = s.heardAt
+	}
+	if s.silentSince.IsZero() || since.Before(s.silentSince) {
+		s.silentSince = since
+	}
+	return time.Since(s.silentSince)
 }
 
 func (s *Server) take(ctx context.Context) (*connection, error) {

@@ -102,6 +102,22 @@ func TestADenialWithoutATokenLeadsToALogin(t *testing.T) {
 	}
 }
 
+func TestCallsThatGiveUpMoveOnUnlessTheServerAnswersOthers(t *testing.T) {
+	c := clusterOf(t, "x", "y")
+	f := c.NewFailover()
+	busy := f.Server()
+	busy.heardAt = time.Now().Add(time.Hour) // However slowly this test runs, the answer is recent.
+	if f.OnGivenUp(busy, time.Now().Add(-time.Hour)); f.Server() != busy {
+		t.Error("it has left a server that answers")
+	}
+	busy.onHeard()
+	f.OnGivenUp(busy, time.Now())
+	time.Sleep(evidentSilence)
+	if f.OnGivenUp(busy, time.Now()); f.Server().Endpoint == busy.Endpoint {
+		t.Error("the silence of the shortest calls does not add up")
+	}
+}
+
 func TestErrorsAreClassified(t *testing.T) {
 	for _, c := range []struct {
 		path       string
@@ -111,6 +127,10 @@ func TestErrorsAreClassified(t *testing.T) {
 		{"/", 404, `{"error":"A: b","code":5,"message":"A: b","details":[{"reason":"A"}]}`, "A"},
 		{"/", 200, `{"error":{"http_code":403,"message":"etcdserver: permission denied"}}`, "PERMISSION_DENIED"},
 		{"/", 200, `{"error":{"http_code":400,"message":"what"}}`, "HTTP_400"},
+		{"/", 200, `{"error":{"message":"without a status"}}`, ""},
+		{"/", 404, `{"error":{"http_code":404,"code":5,"message":"A: b","details":[{"reason":"A"}]}}`, "A"},
+		{"/", 401, `{"error":{"http_code":401,"code":16,"message":"etcdserver: invalid auth token"}}`, "UNAUTHENTICATED"},
+		{"/", 503, `{"error":{"http_code":503,"code":14,"message":"etcdserver: no leader"}}`, "NO_QUORUM"},
 		{"/", 400, `{"code":3,"message":"bad"}`, "GRPC_3"},
 		{"/v1/queue/create", 404, "not found", "NOT_YET"},
 		{"/", 404, "not found", ""},
