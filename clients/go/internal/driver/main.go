@@ -5,10 +5,13 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
+	"log/slog"
 	"maps"
 	"os"
 	"sync"
@@ -18,25 +21,30 @@ import (
 	"unsafe"
 
 	"conclave.example/conclave"
+	"conclave.example/conclave/internal/sickness"
 )
 
 type command struct {
-	Do, Name, Value, Member, Worker, Task string
-	Times                                 int
-	Shared                                bool
-	Priority                              int32
-	WaitMs                                *int   `json:"wait_ms"`
-	AtOnce                                int    `json:"at_once"`
-	ThenPut                               string `json:"then_put"`
-	IfAbsent                              bool   `json:"if_absent"`
-	isUnlocked                            func() bool
+	Do, Name, Value, Member, Worker, Task, How string
+	Times, Many                                int
+	Shared                                     bool
+	Priority                                   int32
+	WaitMs                                     *int   `json:"wait_ms"`
+	TimeoutMs                                  int    `json:"timeout_ms"`
+	AtOnce                                     int    `json:"at_once"`
+	ThenPut                                    string `json:"then_put"`
+	IfAbsent                                   bool   `json:"if_absent"`
+	isUnlocked                                 func() bool
+	executor                                   context.Context
 }
 
 type fields = map[string]any
 
 var (
 	client      *conclave.Client
+	patient     = sickness.NewPatient()
 	unlocks     atomic.Int64
+	isEnding    atomic.Bool
 	errResigned = errors.New("resigned")
 	kinds       = map[error]string{conclave.ErrRejected: "rejected", conclave.ErrNotApplied: "not_applied",
 		conclave.ErrUnknown: "unknown", conclave.ErrLost: "lost"}
@@ -52,17 +60,26 @@ func must[T any](value T, err error) T {
 }
 
 func main() {
-	client = must(conclave.Connect(conclave.Config{Endpoints: os.Args[1:2],
+	client = must(conclave.Connect(conclave.Config{Endpoints: os.Args[1:2], Logger: slog.New(patient.LogHandler()),
 		TTL: must(time.ParseDuration(os.Args[2] + "ms")), Timeout: must(time.ParseDuration(os.Args[3] + "ms"))}))
 	var running sync.WaitGroup
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		c := command{isUnlocked: untilUnlock()}
+		c := command{isUnlocked: untilUnlock(), executor: patient.Executor()}
 		must(0, json.Unmarshal(lines.Bytes(), &c))
 		switch c.Do {
 		case "unlock":
 			unlocks.Add(1)
 		case "drain":
 			client.Drain()
+		case "sicken":
+			if patient.Sicken(client, c.How) {
+				tell("sick", c.Name, nil)
+			} else {
+				tell("not_applicable", c.Name, nil)
+			}
+		case "heal":
+			patient.Heal()
+			tell("healed", c.Name, nil)
 		default:
 			running.Add(1)
 			go func() {
@@ -71,6 +88,8 @@ func main() {
 			}()
 		}
 	}
+	patient.Heal()
+	isEnding.Store(true)
 	must(0, client.Close())
 	running.Wait()
 }
@@ -104,22 +123,74 @@ func report(name string, err error) {
 	}
 }
 
-// hold checks only the context, as most programs do.
+// hold uses only the context, as most programs do.
 func hold(ctx context.Context, name string, grant fields, isOver func() bool) error {
 	now := monotonicSeconds()
 	grant["granted_at"], grant["believed_until"] = now, now
 	tell("granted", name, grant)
 	defer tell("ended", name, grant)
-	for ; ; time.Sleep(time.Millisecond) {
+	defer context.AfterFunc(ctx, patient.Callback)()
+	for grant["told"] = false; ; endsWithin(ctx, time.Millisecond) {
 		askedAt := monotonicSeconds()
 		if err := ctx.Err(); err != nil {
-			grant["reason"] = conclave.Reason(context.Cause(ctx))
+			grant["reason"], grant["told"] = cmp.Or(conclave.Reason(context.Cause(ctx)), "CANCELLED"), endsWithin(ctx, 2*time.Second)
 			return err
 		}
 		if grant["believed_until"], grant["reason"] = askedAt, ""; isOver() {
 			return nil
 		}
 	}
+}
+
+func endsWithin(ctx context.Context, limit time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return true
+	case <-time.After(limit):
+		return false
+	}
+}
+
+// many makes all calls at once, and reports how they have ended.
+func many(c command, call func(number int) error) {
+	results := make(chan error)
+	for number := range c.Many {
+		go func() { results <- call(number) }()
+	}
+	granted, reasons := 0, map[string]int{}
+	for range c.Many {
+		if err := <-results; err == nil {
+			granted++
+		} else {
+			reasons[conclave.Reason(err)]++
+		}
+	}
+	tell("many", c.Name, fields{"granted": granted, "errors": reasons})
+}
+
+func lockMany(ctx context.Context, c command, options []conclave.LockOption) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for !c.isUnlocked() && !isEnding.Load() {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}()
+	var releasing sync.WaitGroup
+	many(c, func(number int) error {
+		held, err := client.Lock(ctx, fmt.Sprint(c.Name, "/", number), options...)
+		if err == nil {
+			releasing.Add(1)
+			context.AfterFunc(ctx, func() {
+				defer releasing.Done()
+				_ = held.Unlock() // A lock that was lost is given up all the same.
+			})
+		}
+		return err
+	})
+	<-ctx.Done()
+	releasing.Wait()
+	tell("released", c.Name, nil)
 }
 
 func lock(ctx context.Context, c command) error {
@@ -129,6 +200,10 @@ func lock(ctx context.Context, c command) error {
 	}
 	if c.WaitMs != nil {
 		options = append(options, conclave.Wait(time.Duration(*c.WaitMs)*time.Millisecond))
+	}
+	if c.Many > 0 {
+		lockMany(ctx, c, options)
+		return nil
 	}
 	for range max(c.Times, 1) {
 		err := client.WithLock(ctx, c.Name, func(ctx context.Context, held *conclave.Held) error {
@@ -201,22 +276,35 @@ func watch(ctx context.Context, c command) error {
 	return nil
 }
 
-func serve(ctx context.Context, c command) error {
-	err := client.Serve(ctx, c.Name, func(ctx context.Context, item *conclave.Item) error {
+func serve(_ context.Context, c command) error {
+	err := client.Serve(c.executor, c.Name, func(ctx context.Context, item *conclave.Item) error {
 		return hold(ctx, item.Key, fields{"token": item.Token()}, func() bool { return false })
 	}, conclave.ServeOptions{Name: c.Worker})
-	return tellUnless(err, "returned", c.Name, nil)
+	return tellReturned(c, err)
 }
 
-func work(ctx context.Context, c command) error {
-	return tellUnless(client.Work(ctx, c.Name, runTask, conclave.WorkOptions{AtOnce: c.AtOnce}), "returned", c.Name, nil)
+func work(_ context.Context, c command) error {
+	return tellReturned(c, client.Work(c.executor, c.Name, runTask, conclave.WorkOptions{AtOnce: c.AtOnce}))
+}
+
+func tellReturned(c command, err error) error {
+	if err == c.executor.Err() {
+		err = nil
+	}
+	return tellUnless(err, "returned", c.Name, nil)
 }
 
 func runTask(ctx context.Context, task *conclave.Task) error {
 	value, isUnlocked := string(task.Value), untilUnlock()
-	err := hold(ctx, task.Key, fields{"token": task.Token(), "attempt": task.Attempt}, func() bool { return value != "hold" || isUnlocked() })
+	err := hold(ctx, task.Key, fields{"token": task.Token(), "attempt": task.Attempt}, func() bool {
+		return value != "swallow" && (value != "hold" || isUnlocked())
+	})
 	switch {
+	case value == "swallow":
+		err = nil
 	case err != nil:
+	case value == "exit":
+		os.Exit(0)
 	case value == "fail":
 		err = errors.New("as told")
 	case value == "later":
@@ -234,11 +322,25 @@ func enqueue(ctx context.Context, c command) error {
 	if c.IfAbsent {
 		options = append(options, conclave.IfAbsent())
 	}
+	if c.Many > 0 {
+		many(c, func(number int) error {
+			_, err := client.Enqueue(ctx, c.Name, conclave.NewTask{Name: fmt.Sprint(c.Task, number), Value: []byte(c.Value)}, options...)
+			return err
+		})
+		return nil
+	}
 	enqueued, err := client.Enqueue(ctx, c.Name, conclave.NewTask{Name: c.Task, Value: []byte(c.Value)}, options...)
 	return tellUnless(err, "enqueued", c.Name, fields{"result": enqueued.Result})
 }
 
-func put(ctx context.Context, c command) error { return store(ctx, client.Store, c.Name, c.Value) }
+func put(ctx context.Context, c command) error {
+	if c.TimeoutMs > 0 {
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
+		defer cancel()
+	}
+	return store(ctx, client.Store, c.Name, c.Value)
+}
 
 func store(ctx context.Context, keys conclave.Store, key, value string) error {
 	_, err := keys.Put(ctx, key, []byte(value))
