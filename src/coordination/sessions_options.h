@@ -9,7 +9,8 @@ struct SessionsOptions {
   size_t sessions_per_stream_max = 16'384;
   // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
   size_t operations_per_session_max = 64;
-  size_t claims_per_session_max = 1024;
+  // The command that expires a session can apply the lock delays of no more claims than this (lock/session_end.cc).
+  size_t claims_per_session_max = 4000;
   // Renewals beyond this limit wait here, so that the replica does not refuse them.
   size_t keep_alives_in_flight_max = 16'384;
   // Limits the keys scanned per turn of the event loop when loading a session's claims or a shared lock's queue.

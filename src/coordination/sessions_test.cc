@@ -498,9 +498,14 @@ TEST_F(SessionsTest, AtTheBoundOfClaimsWhatIsHeldCanBeReleased) {
   (void)round_trip(open_of(1));
   EXPECT_EQ(round_trip(acquire_of(1, 1, "a")), "1#1 claimed a@2+");
   EXPECT_EQ(round_trip(acquire_of(1, 2, "b")), "1#2 claimed b@3+");
-  EXPECT_EQ(round_trip(acquire_of(1, 3, "c")), "1#3 error OVERLOADED");
+  EXPECT_EQ(round_trip(acquire_of(1, 3, "c")), "1#3 error TOO_MANY_CLAIMS");
+  v1::SessionRequest repeated = acquire_of(1, 2, "b");
+  repeated.set_again(true);
+  EXPECT_EQ(round_trip(repeated), "1#2 claimed b@3+");
   EXPECT_EQ(round_trip(release_of(1, 4, "a", 2)), "1#4 released");
-  EXPECT_EQ(round_trip(acquire_of(1, 5, "c")), "1#5 claimed c@5+");
+  // Claims that are still in flight count too.
+  backend.sessions().request(backend.now, stream, acquire_of(1, 5, "c"));
+  EXPECT_EQ(round_trip(acquire_of(1, 6, "d")), "1#6 error TOO_MANY_CLAIMS1#5 claimed c@5+");
 }
 
 // A session's lease can have other keys that sort before its claims.

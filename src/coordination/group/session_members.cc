@@ -62,7 +62,8 @@ void SessionMembers::describe(SessionId session, const v1::AttachSession& reques
   if (!request.members().empty()) out.set_knows_members(true);
   size_t looked_at = 0;
   for (const v1::Membership& membership : request.members()) {
-    if (++looked_at > kMembershipsPerSessionMax) return;
+    // Joins that were in flight together can exceed the limit.
+    if (++looked_at > kMembershipsPerSessionMax + keyspace::kSessionDedupWindow) return;
     const std::string key = member_key(membership.group(), membership.member());
     if (!is_member(backend_.view(), session, key)) continue;
     *out.add_members() = membership;

@@ -15,8 +15,11 @@
 namespace conclave::coordination {
 namespace {
 
-// Limits the delayed claims of one session. SessionsOptions allows a session fewer claims than this.
+// Limits the delayed claims of one session. SessionsOptions allows a session no more claims than this.
 constexpr size_t kDelayedClaimsMax = 4000;
+// Each claim can need a guard for itself and one for the lease of its delay.
+constexpr size_t kGuardsPerClaim = 2;
+static_assert(1 + kGuardsPerClaim * kDelayedClaimsMax <= keyspace::kInternalGuardsMax);
 // Limits the scan of a shared lock's queue. To be safe, a claim behind this many holders is treated as a holder.
 constexpr size_t kHoldersScanMax = 1024;
 
@@ -65,10 +68,15 @@ std::optional<std::string> encode_expiry_with_lock_delay(const keyspace::View& v
   CommandBuilder command;
   command.if_lease_exists(lease);
   std::map<uint32_t, std::vector<std::string>> owned;  // the keys of held claims, grouped by lock delay
-  for (const auto& [key, delay_ms] : lock_delays_of(view, lease, kDelayedClaimsMax)) {
+  const std::map<std::string, uint32_t> delays = lock_delays_of(view, lease, kDelayedClaimsMax);
+  size_t spare_guards = keyspace::kInternalGuardsMax - 1 - kGuardsPerClaim * delays.size();
+  for (const auto& [key, delay_ms] : delays) {
     const std::optional<keyspace::KeyValue> own = view.get(key);
     if (!own || own->lease != lease) continue;
-    const std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);
+    std::vector<SharedLockQueue::Claim> blockers = blockers_of(view, *own);
+    // A command with too many guards would never expire the session. It is safe to treat a waiter as a holder.
+    if (blockers.size() > spare_guards + kGuardsPerClaim) blockers.clear();
+    if (!blockers.empty()) spare_guards = spare_guards + kGuardsPerClaim - blockers.size();
     for (const auto& [create, elder] : blockers) command.if_create_revision(elder, create);
     if (!blockers.empty()) continue;
     command.if_create_revision(key, own->create);

@@ -17,6 +17,9 @@ using enum keyspace::GrpcCode;
 constexpr size_t kNamesPerOperationMax = 128;
 // The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
 constexpr Revision kRevisionOfEmptyKeyspace(1);
+// It is final, because earlier libraries repeat a transient refusal under its number until no release can be sent.
+constexpr Refusal kTooManyClaims{kFailedPrecondition, "TOO_MANY_CLAIMS",
+                                 "a session holds or waits for at most 4,000 names: release some, or use more clients"};
 
 std::string_view validate_cancel(const v1::SessionRequest& request) {
   const uint64_t target = request.cancel().operation();
@@ -96,14 +99,9 @@ void Operations::submit(Instant now, StreamId stream, const v1::SessionRequest& 
   const auto in_flight = std::ranges::count_if(entries, [](const auto& each) {
     return each.second.stage != Stage::kQueued && each.second.stage != Stage::kParked;
   });
-  // The limit on claims applies only to operations that create claims, so a release always passes.
-  const bool is_one_too_many = kind != nullptr && kind->queues_claim() &&
-                               claims_.count_of(session) + names.size() > options_.claims_per_session_max;
-  if (static_cast<size_t>(in_flight) >= options_.per_session_max || is_one_too_many) {
-    if (entries.empty()) entries_.erase(session);
-    registry_.refuse(
-        stream, session, sequence,
-        {kResourceExhausted, "OVERLOADED", "the session has too many operations in flight, or too many claims"});
+  if (static_cast<size_t>(in_flight) >= options_.per_session_max) {
+    registry_.refuse(stream, session, sequence,
+                     {kResourceExhausted, "OVERLOADED", "the session has too many operations in flight"});
     return;
   }
   Entry& entry = entries[sequence];
@@ -127,6 +125,16 @@ bool Operations::has_other_claims_in_flight(SessionId session, uint64_t sequence
     }
   }
   return withdrawals_.has_session(session);
+}
+
+size_t Operations::count_claims_with_proposed(SessionId session) const {
+  size_t count = claims_.count_of(session);
+  for (const auto& [sequence, entry] : entries_.at(session)) {
+    // A repeated operation may already have its claims.
+    if (entry.stage == Stage::kWrite && entry.kind->queues_claim() && !claims_.has_all_claims(session, entry.names))
+      count += entry.names.size();
+  }
+  return count;
 }
 
 OperationContext Operations::context_of(SessionId session, uint64_t sequence, const Entry& entry) const {
@@ -166,6 +174,12 @@ void Operations::run(Instant now, SessionId session, uint64_t sequence) {
   }
   const Plan plan = entry->kind->plan(context);
   if (const auto* command = std::get_if<CommandBuilder>(&plan)) {
+    // A command that failed and is planned again must not count itself.
+    entry->stage = Stage::kDeferred;
+    if (entry->kind->queues_claim() &&
+        count_claims_with_proposed(session) + entry->names.size() > options_.claims_per_session_max) {
+      return refuse_without_proposing(now, session, sequence, *entry, kTooManyClaims);
+    }
     const auto may_queue = [&](const std::string& name) {
       return backend_.may_queue_claim(entry->stream, session, name);
     };
@@ -203,8 +217,8 @@ void Operations::park(Instant now, SessionId session, uint64_t sequence, Entry& 
   REACHED(session_operation_parked);
   const auto parked_before =
       std::ranges::count(entries_.at(session), Stage::kParked, [](const auto& each) { return each.second.stage; });
-  if (static_cast<size_t>(parked_before) >= options_.claims_per_session_max) {
-    fail(now, session, sequence, {kResourceExhausted, "OVERLOADED", "the session waits for too many names"});
+  if (entry.stage != Stage::kParked && static_cast<size_t>(parked_before) >= options_.claims_per_session_max) {
+    refuse_without_proposing(now, session, sequence, entry, kTooManyClaims);
     return;
   }
   entry.stage = Stage::kParked;

@@ -55,7 +55,7 @@ class Operations {
   struct Options {
     // Limits a session's operations in flight. A correct client never exceeds kSessionDedupWindow.
     size_t per_session_max = 64;
-    size_t claims_per_session_max = 1024;
+    size_t claims_per_session_max = 4000;
   };
   using RequestKind = v1::SessionRequest::WhatCase;
 
@@ -132,6 +132,7 @@ class Operations {
   [[nodiscard]] Entry* find(SessionId session, uint64_t sequence);
   [[nodiscard]] OperationContext context_of(SessionId session, uint64_t sequence, const Entry& entry) const;
   [[nodiscard]] bool has_other_claims_in_flight(SessionId session, uint64_t sequence) const;
+  [[nodiscard]] size_t count_claims_with_proposed(SessionId session) const;
   void run(Instant now, SessionId session, uint64_t sequence);
   void start_read_round(SessionId session, uint64_t sequence, Entry& entry);
   void run_cancel(Instant now, SessionId session, uint64_t sequence, Entry& entry);

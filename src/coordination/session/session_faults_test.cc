@@ -31,6 +31,30 @@ TEST_F(SessionsTest, AnOwnersClaimLingersAndAWaitersDoesNot) {
   EXPECT_EQ(responses(), "2 granted orders@3");
 }
 
+// The longest names, a delay of its own for each, and waits behind several holders make the largest command.
+TEST_F(SessionsTest, ASessionAtTheLimitOfClaimsExpiresWithAllItsDelays) {
+  const uint32_t count = SessionsOptions().claims_per_session_max;
+  const auto name_of_lock = [](uint32_t number) { return fmt::format("{:0512}", number); };
+  for (const int64_t session : {1, 2, 3, 4}) {
+    open(session);
+    for (uint32_t number = 1; number <= (session == 4 ? count : 300); ++number) {
+      v1::SessionRequest request = acquire_of(session, number, name_of_lock(number));
+      request.mutable_acquire()->set_at_once(3);
+      request.mutable_acquire()->set_lock_delay_ms(1000 + number);
+      send_request(request);
+      backend_.settle();
+    }
+  }
+  ASSERT_FALSE(responses().contains("error"));
+  const auto body = encode_expiry_with_lock_delay(backend_.view(), LeaseId(4));
+  ASSERT_TRUE(body);
+  EXPECT_LT(body->size(), kEntryBytesMax - 1024);
+  backend_.apply({.kind = keyspace::CommandKind::kInternal, .term = Term(1), .lease = LeaseId(4)}, *body);
+  EXPECT_FALSE(backend_.view().lease(LeaseId(4)));
+  EXPECT_EQ(create_revision_of(name_of_lock(1) + "/4"), 0);
+  for (uint32_t number = 301; number <= count; ++number) ASSERT_NE(create_revision_of(name_of_lock(number) + "/4"), 0);
+}
+
 // The waiter gets the lock after its expiry was planned, so the expiry must fail and be planned again with the delay.
 TEST_F(SessionsTest, AWaiterThatBecameOwnerIsNotEndedAsOne) {
   for (const int64_t session : {1, 2}) open(session);

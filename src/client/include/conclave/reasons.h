@@ -83,6 +83,8 @@ inline constexpr char kSessionExists[] = "SESSION_EXISTS";
 inline constexpr char kSessionExpired[] = "SESSION_EXPIRED";
 // A newer incarnation of the client has attached the session.
 inline constexpr char kTakenOver[] = "TAKEN_OVER";
+// The session has reached its limit of locks and candidacies that it holds or waits for.
+inline constexpr char kTooManyClaims[] = "TOO_MANY_CLAIMS";
 // The client has reached its limit of sessions.
 inline constexpr char kTooManySessions[] = "TOO_MANY_SESSIONS";
 // The secret does not match the session.
