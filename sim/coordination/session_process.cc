@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "client/core/session_operations.h"
 #include "sim/node/node_cluster.h"
 
 namespace conclave::sim {
@@ -183,7 +184,14 @@ void SessionProcess::on_link_response(const v1::SessionResponse& response) {
     unanswered_requests_.erase({response.session(), response.sequence()});
     context_.layers.note_response(owner->id(), response);
     context_.queues.note_response(owner->id(), response);
-    owner->core().on_response(now(), response);
+    // The core does not know of a copy, which may still take effect. So it must keep the number, as without a quorum.
+    v1::SessionResponse shown = response;
+    if (copied_requests_.contains({response.session(), response.sequence()}) &&
+        client::is_transient(response.error().reason())) {
+      shown.mutable_error()->set_reason("NO_QUORUM");
+    }
+    context_.layers.note_refusal(owner->id(), shown);
+    owner->core().on_response(now(), shown);
   }
   flush_sessions();
   if (client::is_move_request(response)) {
@@ -222,7 +230,12 @@ void SessionProcess::send(v1::SessionRequest request) {
   link_->send(request);
   if (!is_idempotent(request)) return;
   if (request.sequence() != 0) unanswered_requests_[{request.session(), request.sequence()}] = request;
-  if (random_.chance(1, 20)) link_->send(request);
+  if (random_.chance(1, 20)) send_copy(request);
+}
+
+void SessionProcess::send_copy(const v1::SessionRequest& request) {
+  if (request.sequence() != 0) copied_requests_.emplace(request.session(), request.sequence());
+  link_->send(request);
 }
 
 v1::SessionIdentity SessionProcess::identity_of(const v1::SessionRequest& request) {
@@ -304,7 +317,7 @@ void SessionProcess::resend_request() {
   if (!is_link_up_ || unanswered_requests_.empty()) return;
   auto one = unanswered_requests_.begin();
   std::advance(one, random_.below(unanswered_requests_.size()));
-  link_->send(one->second);
+  send_copy(one->second);
   ++context_.result.counts["requests sent again"];
 }
 

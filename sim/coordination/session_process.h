@@ -6,6 +6,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -68,6 +69,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   void send_take(const v1::SessionRequest& request);
   // Tells a session how its operation ended outside the stream. If `retries` is set, the session sends it again.
   void end_unary_call(const v1::SessionIdentity& identity, bool retries);
+  void send_copy(const v1::SessionRequest& request);
   void resend_request();
   void send_keep_alives();
   void handle_keep_alive_response(const v1::SessionResponse& response);
@@ -96,6 +98,7 @@ class SessionProcess final : public SessionLink::Client, public SessionOwner::Pr
   uint64_t last_keep_alive_id_ = 0;
   // The unanswered requests that are safe to resend.
   std::map<std::pair<int64_t, uint64_t>, v1::SessionRequest> unanswered_requests_;
+  std::set<std::pair<int64_t, uint64_t>> copied_requests_;  // those that were sent twice
   std::map<int64_t, uint64_t> session_incarnations_;  // the last incarnation of each attached session
   EventHandle timer_;
   bool is_flushing_ = false;

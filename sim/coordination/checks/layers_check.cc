@@ -63,6 +63,10 @@ void LayersCheck::on_command(const NodeCheck::AppliedCommand& command) {
   operator_check_.on_command(command);
   for (const NodeCheck::RecordChange& change : command.records) on_record_changed(change);
   if (!command.changed || session == sessions_.end()) return;
+  if (session->second.given_up.contains(command.header.sequence)) {
+    check_.report_violation(fmt::format("sequence {} of {} was refused, and took effect later", command.header.sequence,
+                                        session_label(session->first)));
+  }
   if (!session->second.changed.insert(command.header.sequence).second) {
     check_.report_violation(
         fmt::format("sequence {} of {} took effect twice", command.header.sequence, session_label(session->first)));
@@ -289,6 +293,8 @@ void LayersCheck::note_requested(int64_t id, uint64_t number, const OperationSpe
 void LayersCheck::note_request(int64_t id, const v1::SessionRequest& request) {
   Session& session = sessions_.at(id);
   if (request.has_attach()) session.min_attach_revisions.push_back(highest_reported_revision_);
+  session.sent_again.erase(request.sequence());
+  if (request.again()) session.sent_again.insert(request.sequence());
   if (request.has_transfer()) session.transfer_sequences.insert(request.sequence());
   if (!request.has_acquire() && !request.has_campaign() && !request.has_cancel()) return;
   if (!request.cancel().member().empty()) return;
@@ -345,6 +351,21 @@ void LayersCheck::note_response(int64_t id, const v1::SessionResponse& response)
     check_reported_end(id, response.error().reason());
   }
   highest_reported_revision_ = std::max(highest_reported_revision_, revision);
+}
+
+void LayersCheck::note_refusal(int64_t id, const v1::SessionResponse& response) {
+  Session& session = sessions_.at(id);
+  const std::string& reason = response.error().reason();
+  const uint64_t sequence = response.sequence();
+  if (sequence == 0 || (reason != "OVERLOADED" && reason != "NO_SPACE") || session.sent_again.contains(sequence))
+    return;
+  if (session.changed.contains(sequence)) {
+    check_.report_violation(
+        fmt::format("sequence {} of {} took effect, and was refused with {}", sequence, session_label(id), reason));
+  }
+  session.given_up.insert(sequence);
+  const auto asked = session.operation_by_sequence.find(sequence);
+  if (asked != session.operation_by_sequence.end()) session.operations.at(asked->second).was_sent = false;
 }
 
 // A response at a revision after the session's end must not treat the session as alive.

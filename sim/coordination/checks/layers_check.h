@@ -80,6 +80,8 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
   // These record a message that the client sends or receives.
   void note_request(int64_t session, const v1::SessionRequest& request);
   void note_response(int64_t session, const v1::SessionResponse& response);
+  // Takes each response as the client's core sees it. A number that the core then gives up must never take effect.
+  void note_refusal(int64_t session, const v1::SessionResponse& response);
   void note_reported_gone(int64_t session);  // a keep-alive response said that the session is gone
   void note_observing(int64_t session, const std::string& name) { leader_check_.note_observing(session, name); }
   void note_stopped_observing(int64_t session, const std::string& name) {
@@ -141,6 +143,8 @@ class LayersCheck final : public NodeCheck::Observer, public LockCheck::Listener
     std::set<uint64_t> transfer_sequences;               // the sequence numbers of transfer requests
     std::map<std::string, int64_t> held;  // the tokens of the locks granted and not yet released by the client
     std::set<std::pair<std::string, int64_t>> relied_on_claims;  // each (name, token) that the client has relied on
+    std::set<uint64_t> sent_again;  // the sequence numbers whose last attempt said that an earlier one is in doubt
+    std::set<uint64_t> given_up;    // the sequence numbers that were refused, and whose operations get new ones
     std::set<uint64_t> changed;                                  // the sequence numbers that changed the state
   };
   // The operation that created a claim.

@@ -14,6 +14,11 @@ using std::chrono::milliseconds;
 // Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered
 // one.
 constexpr uint64_t kSequenceWindow = 64;
+// Each further window of refused operations waits one more retry delay, up to this many, so that they do not flood the
+// server.
+constexpr uint64_t kRetryDelaysMax = 10;
+// An operation with an attempt in doubt keeps its number for at least this many refusals.
+constexpr int kRefusalsInDoubt = 5;
 // NOT_YET is retried for this long, because a new cluster takes a moment to raise its feature level.
 constexpr Duration kFeatureLevelTimeout = milliseconds(3000);
 // How long a caller waits for the answer to a cancel before it is told that the outcome is unknown.
@@ -27,6 +32,13 @@ bool is_join_request(const v1::SessionRequest& request) {
 }
 bool is_leave_request(const v1::SessionRequest& request) {
   return request.has_leave() || request.has_stop_serving();
+}
+bool ends_claim(const v1::SessionRequest& request) {
+  return request.has_release() || request.has_resign() || is_leave_request(request);
+}
+bool gives_back(const v1::SessionRequest& request) {
+  return ends_claim(request) || request.has_cancel() || request.has_give_back() || request.has_done() ||
+         request.has_failed();
 }
 
 }  // namespace
@@ -53,6 +65,18 @@ bool SessionOperations::are_names_unreserved(const Operation& operation, Operati
   return true;
 }
 
+// Returns whether the session holds or wants the name. A claim that is being withdrawn does not count.
+bool SessionOperations::is_taken(const std::string& name) const {
+  for (const OperationId id : blocked_operations_) {
+    const std::vector<std::string>& names = operations_.at(id).names;
+    if (std::ranges::find(names, name) != names.end()) return true;
+  }
+  const auto busy = reserved_names_.find(name);
+  if (busy == reserved_names_.end()) return false;
+  const auto found = operations_.find(busy->second);
+  return found == operations_.end() || (found->second.cancel == 0 && !ends_claim(found->second.request));
+}
+
 OperationId SessionOperations::add(Instant now, Operation operation) {
   const OperationId id = ++last_operation_id_;
   Operation& added = operations_.emplace(id, std::move(operation)).first->second;
@@ -66,7 +90,8 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
     return id;
   }
   if (added.claims && !are_names_unreserved(added, id)) {
-    if (added.request.acquire().try_()) {
+    const auto is_in_use = [this](const std::string& name) { return is_taken(name); };
+    if (added.request.acquire().try_() && std::ranges::any_of(added.names, is_in_use)) {
       finish_operation(now, id, Outcome::kRejected, reason::kWouldBlock,
                        "this session already holds or waits for the lock");
       return id;
@@ -78,6 +103,7 @@ OperationId SessionOperations::add(Instant now, Operation operation) {
   if (added.claims) {
     for (const std::string& name : added.names) reserved_names_[name] = id;
   }
+  line_up(id);
   flush(now);
   return id;
 }
@@ -104,11 +130,8 @@ OperationId SessionOperations::serve(Instant now, v1::Serve serve) {
 
 OperationId SessionOperations::join(Instant now, v1::SessionRequest request, const std::string& name) {
   Operation operation{.request = std::move(request), .names = {name}};
-  // A duplicate join is rejected, but a join that follows a pending leave waits for it.
-  const auto busy = reserved_names_.find(name);
-  const auto other = busy == reserved_names_.end() ? operations_.end() : operations_.find(busy->second);
-  const bool is_wanted = other != operations_.end() && is_join_request(other->second.request);
-  if (!session_status_.has_ended() && (held_tokens_.contains(name) || is_wanted)) {
+  // A duplicate join is rejected, but a join that follows a pending leave or cancel waits for it.
+  if (!session_status_.has_ended() && is_taken(name)) {
     const OperationId id = ++last_operation_id_;
     operations_.emplace(id, std::move(operation));
     finish_operation(now, id, Outcome::kRejected, reason::kAlreadyMember,
@@ -186,23 +209,34 @@ OperationId SessionOperations::transfer(Instant now, const std::string& name, in
   return id;
 }
 
+void SessionOperations::line_up(OperationId id) {
+  (gives_back(operations_.at(id).request) ? giving_back_ : unnumbered_).push_back(id);
+}
+
 // Sends every request that is ready. Retries go first, because they have the lowest sequence numbers.
 void SessionOperations::flush(Instant now) {
   if (!session_status_.attached || session_status_.has_ended()) return;
-  for (const auto& [sequence, id] : operation_by_sequence_) {
-    const auto found = operations_.find(id);
-    if (found == operations_.end() || found->second.stage != Stage::kReadyToSend || found->second.retry_at > now)
-      continue;
-    if (found->second.cancel != 0) continue;
-    send(found->second);
+  for (const uint64_t sequence : unanswered_sequences_) {
+    Operation& operation = operations_.at(operation_by_sequence_.at(sequence));
+    if (operation.stage == Stage::kReadyToSend && operation.retry_at <= now && now < operation.deadline)
+      send(operation);
   }
-  for (auto& [id, operation] : operations_) {
-    if (operation.stage != Stage::kReadyToSend || operation.request.sequence() != 0 || operation.retry_at > now)
-      continue;
+  while (!refused_.empty() && refused_.begin()->first.first <= now) {
+    line_up(refused_.begin()->second);
+    refused_.erase(refused_.begin());
+  }
+  while (!giving_back_.empty() || !unnumbered_.empty()) {
     if (!unanswered_sequences_.empty() && *unanswered_sequences_.begin() + kSequenceWindow <= last_sequence_ + 1) {
       REACHED(client_window_full);
       return;
     }
+    std::deque<OperationId>& line = giving_back_.empty() ? unnumbered_ : giving_back_;
+    const OperationId id = line.front();
+    line.pop_front();
+    const auto found = operations_.find(id);
+    // If its time is up, the next tick ends it.
+    if (found == operations_.end() || found->second.deadline <= now) continue;
+    Operation& operation = found->second;
     operation.request.set_sequence(++last_sequence_);
     operation_by_sequence_[last_sequence_] = id;
     unanswered_sequences_.insert(last_sequence_);
@@ -278,7 +312,9 @@ void SessionOperations::reconcile(Instant now, const v1::SessionAttached& attach
   for (const OperationId id : in_line) {
     Operation& operation = operations_.at(id);
     if (is_join_request(operation.request)) {
-      if (operation.cancel == 0) reset_sequence(operation);
+      if (operation.cancel != 0) continue;
+      reset_sequence(operation);
+      line_up(id);
       continue;
     }
     bool all_claims_exist = true;
@@ -364,28 +400,25 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
   if (is_transient(reason)) {
     // This attempt had no effect, but an earlier attempt may still be in flight.
     operation.in_doubt = operation.request.again();
-    operation.stage = Stage::kReadyToSend;
-    operation.retry_at = now + kSessionRetryDelay;
     operation.refusal_reason = reason;
     operation.refusal_message = error.message();
-    // Another attempt could not be answered in time, and would only make the outcome unknown.
-    if (operation.deadline != kNever && operation.retry_at + kSessionRetryDelay > operation.deadline) {
-      operation.retry_at = std::max(operation.retry_at, operation.deadline);
-    }
+    retry_later(now, id);
+    flush(now);
     return false;
   }
   if (reason == reason::kNotYet && !operation.claims && now < operation.started_at + kFeatureLevelTimeout &&
       now + 2 * kSessionRetryDelay < operation.deadline) {
     // The refusal is final for this sequence number, so retry with a new one.
-    reset_sequence(operation);
     operation.in_doubt = false;
-    operation.retry_at = now + kSessionRetryDelay;
+    rest(id, now + kSessionRetryDelay);
+    flush(now);
     return false;
   }
   if (reason == reason::kUnknownOutcome || reason == reason::kNotAttached) {
     REACHED(client_operation_unknown);
     operation.stage = Stage::kReadyToSend;
     operation.retry_at = Instant::min();
+    unanswered_sequences_.insert(sequence);
     return true;
   }
   if (reason == reason::kNotMember && is_leave_request(operation.request)) {
@@ -394,6 +427,7 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     // The join has waited so long that its sequence number left the server's deduplication window.
     REACHED(client_join_anew);
     reset_sequence(operation);
+    line_up(id);
     flush(now);
   } else if (reason == reason::kClaimLost) {
     finish_operation(now, id, Outcome::kLost, reason, error.message());
@@ -404,6 +438,45 @@ bool SessionOperations::on_error(Instant now, uint64_t sequence, const v1::Error
     finish_operation(now, id, Outcome::kRejected, reason, error.message());
   }
   return false;
+}
+
+// A number that stays unanswered soon holds up the whole session, so a refused operation keeps it only while it must.
+void SessionOperations::retry_later(Instant now, OperationId id) {
+  Operation& operation = operations_.at(id);
+  const bool is_giving_back = gives_back(operation.request);
+  // Without a quorum, no other operation would pass either.
+  bool keeps_number = operation.refusal_reason == reason::kNoQuorum;
+  if (!keeps_number && operation.in_doubt) {
+    keeps_number = ++operation.refusals_in_doubt < kRefusalsInDoubt ||
+                   operation.request.sequence() + kSequenceWindow / 2 > last_sequence_;
+    // Only giving back does no harm if it takes effect twice.
+    if (!keeps_number && !is_giving_back) {
+      REACHED(client_gave_up_in_doubt);
+      operation.stage = Stage::kReadyToSend;
+      if (operation.claims) return begin_cancel(now, id, Outcome::kNotApplied, operation.refusal_reason);
+      return finish_operation(now, id, Outcome::kUnknown, operation.refusal_reason, operation.refusal_message);
+    }
+  }
+  const uint64_t delays = keeps_number || is_giving_back ? 1 : 1 + refused_.size() / kSequenceWindow;
+  Instant retry_at = now + kSessionRetryDelay * static_cast<int64_t>(std::min(delays, kRetryDelaysMax));
+  // Another attempt could not be answered in time, and would only make the outcome unknown.
+  if (operation.deadline != kNever && retry_at + kSessionRetryDelay > operation.deadline) {
+    retry_at = std::max(retry_at, operation.deadline);
+  }
+  if (!keeps_number) return rest(id, retry_at);
+  operation.stage = Stage::kReadyToSend;
+  operation.retry_at = retry_at;
+  // A waiting join or claim had been answered before.
+  unanswered_sequences_.insert(operation.request.sequence());
+}
+
+// Takes the operation's number away, and lets it wait for a new one from `until` on.
+void SessionOperations::rest(OperationId id, Instant until) {
+  Operation& operation = operations_.at(id);
+  reset_sequence(operation);
+  operation.retry_at = until;
+  operation.refusal_number = ++last_refusal_number_;
+  refused_.emplace(std::pair(until, operation.refusal_number), id);
 }
 
 void SessionOperations::on_claimed(Instant now, uint64_t sequence, const v1::Claimed& claimed) {
@@ -534,6 +607,7 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
   Operation operation = std::move(found->second);
   operations_.erase(found);
   if (operation.stage == Stage::kBlocked) std::erase(blocked_operations_, id);
+  refused_.erase({operation.retry_at, operation.refusal_number});
   if (operation.request.sequence() != 0) {
     unanswered_sequences_.erase(operation.request.sequence());
     operation_by_sequence_.erase(operation.request.sequence());
@@ -593,6 +667,7 @@ void SessionOperations::start_unblocked_operations(Instant now) {
     blocked_operations_.erase(blocked_operations_.begin() + static_cast<std::ptrdiff_t>(i));
     operation.stage = Stage::kReadyToSend;
     for (const std::string& name : operation.names) reserved_names_[name] = id;
+    line_up(id);
   }
   flush(now);
 }
@@ -601,15 +676,17 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
   held_tokens_.clear();
   reserved_names_.clear();
   blocked_operations_.clear();
+  giving_back_.clear();
+  unnumbered_.clear();
+  refused_.clear();
   operation_by_sequence_.clear();
   unanswered_sequences_.clear();
   for (auto& [id, operation] : std::exchange(operations_, {})) {
     OperationEnded ended{.operation = id, .reason = why};
-    if (operation.request.has_release() || operation.request.has_resign() || operation.request.has_give_back() ||
-        is_leave_request(operation.request)) {
+    if (ends_claim(operation.request) || operation.request.has_give_back()) {
       // The claim is gone either way, but it may be unknown whether the release or the session's end removed it.
       ended.outcome = operation.in_doubt ? Outcome::kUnknown : Outcome::kLost;
-    } else if (operation.request.sequence() == 0) {
+    } else if (operation.request.sequence() == 0 && (operation.claims || !operation.in_doubt)) {
       ended.outcome = Outcome::kNotApplied;
     } else if (!operation.claims && operation.in_doubt) {
       ended.outcome = Outcome::kUnknown;
@@ -653,8 +730,6 @@ void SessionOperations::tick(Instant now) {
   for (const auto& [id, operation] : operations_) {
     if (operation.cancel == 0 && operation.deadline <= now) late.push_back(id);
   }
-  // Ending one operation sends the others, which must not happen to those whose time is up too.
-  for (const OperationId id : late) operations_.at(id).retry_at = now + kSessionRetryDelay;
   for (const OperationId id : late) time_out(now, id);
   for (auto& [id, operation] : operations_) {
     if (operation.cancel == 0 || operation.cancel_deadline > now || operation.suppress_outcome) continue;
@@ -678,11 +753,14 @@ Instant SessionOperations::next_deadline() const {
     } else if (!operation.suppress_outcome) {
       next = std::min(next, operation.cancel_deadline);
     }
-    if (operation.stage == Stage::kReadyToSend && session_status_.attached && operation.retry_at != Instant::min()) {
-      next = std::min(next, operation.retry_at);
-    }
   }
-  return next;
+  if (!session_status_.attached) return next;
+  for (const uint64_t sequence : unanswered_sequences_) {
+    const Operation& operation = operations_.at(operation_by_sequence_.at(sequence));
+    if (operation.stage == Stage::kReadyToSend && operation.retry_at != Instant::min())
+      next = std::min(next, operation.retry_at);
+  }
+  return refused_.empty() ? next : std::min(next, refused_.begin()->first.first);
 }
 
 }  // namespace conclave::client

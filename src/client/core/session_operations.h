@@ -1,5 +1,8 @@
 // SessionOperations tracks one session's pending operations and the claims that they were granted. It numbers the
 // requests, resends them after a reconnect, serializes operations on the same name, and reports each outcome once.
+//
+// Only 64 sequence numbers can be unanswered, and giving something back must always get one. So it goes first, and an
+// operation that the servers keep refusing does not keep its number (docs/internals/safety.md, rule 4).
 #pragma once
 
 #include <cstdint>
@@ -9,6 +12,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "client/core/session_outbox.h"
@@ -66,12 +70,14 @@ class SessionOperations {
     v1::SessionRequest request;
     Stage stage = Stage::kReadyToSend;
     bool in_doubt = false;  // An earlier attempt may have been applied.
+    int refusals_in_doubt = 0;
     std::vector<std::string> names;
     std::map<std::string, int64_t> granted;
     bool claims = false;  // true for an acquire, campaign or join
     Instant started_at{};
     Instant deadline = kNever;
     Instant retry_at = Instant::min();
+    uint64_t refusal_number = 0;  // with `retry_at`, its key in refused_
     // Why a server refused the last attempt, until one is accepted.
     std::string refusal_reason;
     std::string refusal_message;
@@ -93,6 +99,10 @@ class SessionOperations {
 
   OperationId add(Instant now, Operation operation);
   [[nodiscard]] bool are_names_unreserved(const Operation& operation, OperationId self) const;
+  [[nodiscard]] bool is_taken(const std::string& name) const;
+  void line_up(OperationId id);
+  void retry_later(Instant now, OperationId id);
+  void rest(OperationId id, Instant until);
   void unreserve_names(Instant now, const std::vector<std::string>& names, OperationId of);
   void start_unblocked_operations(Instant now);
   void send(Operation& operation);
@@ -129,6 +139,12 @@ class SessionOperations {
   // The operation that has reserved each name. A granted name stays reserved until it is released.
   std::map<std::string, OperationId> reserved_names_;
   std::deque<OperationId> blocked_operations_;
+  // These wait for a sequence number, and those that give something back go first. Some may have ended since.
+  std::deque<OperationId> giving_back_;
+  std::deque<OperationId> unnumbered_;
+  // These have given up their numbers, and are ordered by the time of their retry.
+  std::map<std::pair<Instant, uint64_t>, OperationId> refused_;
+  uint64_t last_refusal_number_ = 0;
   std::set<std::string> listed_memberships_;  // the memberships that the last attach request listed
 };
 

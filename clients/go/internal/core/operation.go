@@ -72,6 +72,7 @@ type Operation struct {
 
 	retryAt         clock.Instant
 	attemptsInDoubt int
+	refusalsInDoubt int
 	isReported      bool
 	target          *Operation // the claim that a release or cancel withdraws
 

@@ -15,6 +15,10 @@ const (
 	cancelTimeout = 2 * time.Second
 	// Servers deduplicate this many sequence numbers, so no request is further ahead of the oldest unanswered one.
 	sequenceWindow = 64
+	// Each further window of refused operations waits one more RetryDelay, up to this many, so that they do not flood the server.
+	retryDelaysMax = 10
+	// An operation with an attempt in doubt keeps its number for at least this many refusals.
+	refusalsInDoubt = 5
 )
 
 // Operations keeps the sequence numbers, retries and claims of one session.
@@ -25,7 +29,9 @@ type Operations struct {
 	events       []Event
 	hasEnded     bool
 	lastSequence uint64
-	unnumbered   []*Operation
+	givingBack   []*Operation // These wait for a number, and go first.
+	unnumbered   []*Operation // These wait for a number too.
+	refused      []*Operation // These have given up their numbers, and are sorted by retryAt.
 	unanswered   []*Operation // by sequence number
 	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
 	claims map[Name][]*Operation
@@ -45,7 +51,7 @@ func (o *Operations) Submit(kind string, body any) *Operation {
 	if o.hasEnded {
 		o.finish(Ended{Operation: op, Outcome: Lost, Reason: "SESSION_EXPIRED"})
 	} else {
-		o.unnumbered = append(o.unnumbered, op)
+		o.lineUp(op)
 	}
 	return op
 }
@@ -122,10 +128,30 @@ func (o *Operations) withdraw(claim *Operation, kind string, body any) *Operatio
 	return op
 }
 
+func (o *Operations) lineUp(op *Operation) {
+	if op.givesBack() {
+		o.givingBack = append(o.givingBack, op)
+	} else {
+		o.unnumbered = append(o.unnumbered, op)
+	}
+}
+
+func takeFirst(line *[]*Operation) *Operation {
+	op := (*line)[0]
+	(*line)[0], *line = nil, (*line)[1:]
+	return op
+}
+
 func (o *Operations) takeDue(now clock.Instant) (due []Request) {
-	for len(o.unnumbered) > 0 && !o.isWindowFull() {
-		op := o.unnumbered[0]
-		o.unnumbered[0], o.unnumbered = nil, o.unnumbered[1:]
+	for len(o.refused) > 0 && o.refused[0].retryAt <= now {
+		o.lineUp(takeFirst(&o.refused))
+	}
+	for len(o.givingBack)+len(o.unnumbered) > 0 && !o.isWindowFull() {
+		line := &o.givingBack
+		if len(*line) == 0 {
+			line = &o.unnumbered
+		}
+		op := takeFirst(line)
 		if op.Stage == Ready {
 			o.lastSequence++
 			op.Sequence = o.lastSequence
@@ -195,6 +221,9 @@ func (o *Operations) finish(ended Ended) {
 	op := ended.Operation
 	op.Stage = Finished
 	o.unanswered = without(o.unanswered, op)
+	if op.Sequence == 0 {
+		o.refused = without(o.refused, op)
+	}
 	o.report(ended)
 	if claim := op.target; claim != nil {
 		o.finish(Ended{Operation: claim, Outcome: cmp.Or(claim.cancelledAs, Done), Reason: claim.cancelReason})
@@ -220,8 +249,8 @@ func (o *Operations) endAll(reason, message string, isConfirmed bool) {
 	for _, claims := range o.claimsInOrder() {
 		all = append(all, claims...)
 	}
-	all = slices.Concat(all, o.unanswered, o.unnumbered)
-	o.hasEnded, o.claims, o.unanswered, o.unnumbered, o.timed = true, nil, nil, nil, nil
+	all = slices.Concat(all, o.unanswered, o.givingBack, o.unnumbered, o.refused)
+	*o = Operations{events: o.events, hasEnded: true}
 	for _, op := range all {
 		op.Stage = Finished
 		ended := Ended{Operation: op, Outcome: NotApplied, Reason: reason, Message: message}
@@ -268,6 +297,9 @@ func (o *Operations) nextWaitEnd() clock.Instant {
 
 func (o *Operations) nextRetry() clock.Instant {
 	next := clock.Never
+	if len(o.refused) > 0 {
+		next = o.refused[0].retryAt
+	}
 	for _, op := range o.unanswered {
 		if op.Stage == Ready {
 			next = min(next, op.retryAt)

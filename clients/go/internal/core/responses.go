@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"slices"
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/wire"
@@ -60,8 +61,7 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 	op.attemptsInDoubt--
 	switch {
 	case op.isRetriedAfter(reason):
-		op.Stage, op.retryAt = Ready, now+RetryDelay
-		op.RefusalReason, op.RefusalMessage = reason, message
+		o.retryLater(now, op, reason, message)
 	case reason == "NOT_MEMBER" && op.target != nil:
 		o.finish(Ended{Operation: op, Outcome: Done})
 	case reason == "CLAIM_LOST":
@@ -75,6 +75,37 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 	default:
 		o.fail(op, Rejected, reason, message)
 	}
+}
+
+// retryLater lets a refused operation keep its number only while it must, because a number that stays unanswered soon
+// holds up the whole session.
+func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, message string) {
+	op.Stage, op.retryAt = Ready, now+RetryDelay
+	op.RefusalReason, op.RefusalMessage = reason, message
+	if reason == "NO_QUORUM" {
+		return // No other operation would pass either.
+	}
+	// Only a transient reason promises that the attempt had no effect.
+	if op.attemptsInDoubt > 0 || !IsTransient(reason) {
+		op.refusalsInDoubt++
+		switch {
+		case op.refusalsInDoubt < refusalsInDoubt || op.Sequence+sequenceWindow/2 > o.lastSequence:
+			return
+		case op.isClaim:
+			o.cancel(now, op, NotApplied, reason)
+			return
+		case !op.givesBack(): // Only giving back does no harm if it takes effect twice.
+			o.fail(op, Unknown, reason, message)
+			return
+		}
+	}
+	o.unanswered = without(o.unanswered, op)
+	op.Sequence, op.early = 0, nil
+	if !op.givesBack() {
+		op.retryAt = now + RetryDelay*clock.Instant(min(1+len(o.refused)/sequenceWindow, retryDelaysMax))
+	}
+	at, _ := slices.BinarySearchFunc(o.refused, op.retryAt+1, func(op *Operation, t clock.Instant) int { return cmp.Compare(op.retryAt, t) })
+	o.refused = slices.Insert(o.refused, at, op)
 }
 
 // reconcile compares the claims with the server's list, which is authoritative.

@@ -3,6 +3,7 @@
 Answers and notifications travel on different connections, so either can overtake the other. A notification that comes
 before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 """
+import bisect
 import enum
 import heapq
 import itertools
@@ -18,6 +19,10 @@ RETRY_DELAY = 0.2
 CANCEL_TIMEOUT = 2.0
 # Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered one.
 SEQUENCE_WINDOW = 64
+# Each further window of refused operations waits one more RETRY_DELAY, up to this many, so that they do not flood the server.
+RETRY_DELAYS_MAX = 10
+# An operation with an attempt in doubt keeps its number for at least this many refusals.
+REFUSALS_IN_DOUBT = 5
 
 TRANSIENT_REASONS = ("NO_QUORUM", "OVERLOADED", "NO_SPACE")
 # Abandoning one of these operations would block others for as long as the session lives. They are retried after any
@@ -48,6 +53,7 @@ class Operation:
     sequence: int = 0
     retry_at: float = -math.inf
     attempts_in_doubt: int = 0
+    refusals_in_doubt: int = 0
     # Why a server refused the last attempt.
     last_refusal: str = ""
     last_refusal_reason: str = ""
@@ -114,7 +120,10 @@ class Operations:
         self._events = events
         self._has_ended = False
         self._last_sequence = 0
+        # These wait for a number, and those that give something back go first.
+        self._giving_back: deque[Operation] = deque()
         self._unnumbered: deque[Operation] = deque()
+        self._refused: list[Operation] = []  # These have given up their numbers, and are sorted by retry_at.
         self._unanswered: dict[int, Operation] = {}
         # A session can have one claim on a name. The first operation of each queue has it, and the others are blocked.
         self._claims: dict[ClaimName, deque[Operation]] = {}
@@ -128,7 +137,7 @@ class Operations:
         if self._has_ended:
             self._finish(operation, "lost", "SESSION_EXPIRED")
         else:
-            self._unnumbered.append(operation)
+            self._line_up(operation)
         return operation
 
     def claim(self, kind: str, body: Message, name: ClaimName, deadline: float = math.inf) -> Operation:
@@ -187,9 +196,16 @@ class Operations:
 
     # ---- Sending ----
 
+    def _line_up(self, operation: Operation) -> None:
+        (self._giving_back if operation.kind in _GIVING_BACK else self._unnumbered).append(operation)
+
     def take_requests(self, now: float) -> list[Request]:
-        while self._unnumbered and not self._is_window_full():
-            operation = self._unnumbered.popleft()
+        rested = bisect.bisect_right(self._refused, now, key=lambda each: each.retry_at)
+        for operation in self._refused[:rested]:
+            self._line_up(operation)
+        del self._refused[:rested]
+        while (line := self._giving_back or self._unnumbered) and not self._is_window_full():
+            operation = line.popleft()
             if operation.stage is Stage.READY:
                 self._last_sequence += 1
                 operation.sequence = self._last_sequence
@@ -254,8 +270,7 @@ class Operations:
             return
         operation.attempts_in_doubt -= 1
         if reason in TRANSIENT_REASONS or (operation.kind in _GIVING_BACK and reason not in _NOTHING_TO_GIVE_BACK):
-            operation.stage, operation.retry_at, operation.last_refusal = Stage.READY, now + RETRY_DELAY, message
-            operation.last_refusal_reason = reason
+            self._retry_later(now, operation, reason, message)
         elif reason == "NOT_MEMBER" and operation.target:
             self._finish(operation, "done")
         elif reason == "CLAIM_LOST":
@@ -268,6 +283,32 @@ class Operations:
             self._finish(operation, "outcome unknown", reason, message)
         else:
             self._finish(operation, "rejected", reason, message)
+
+    def _retry_later(self, now: float, operation: Operation, reason: str, message: str) -> None:
+        """A number that stays unanswered soon holds up the whole session, so a refused operation keeps it only while it must."""
+        operation.stage, operation.retry_at = Stage.READY, now + RETRY_DELAY
+        operation.last_refusal_reason, operation.last_refusal = reason, message
+        gives_back = operation.kind in _GIVING_BACK
+        if reason == "NO_QUORUM":
+            return  # No other operation would pass either.
+        # Only a transient reason promises that the attempt had no effect.
+        if operation.attempts_in_doubt or reason not in TRANSIENT_REASONS:
+            operation.refusals_in_doubt += 1
+            if operation.refusals_in_doubt < REFUSALS_IN_DOUBT or operation.sequence + SEQUENCE_WINDOW // 2 > self._last_sequence:
+                return
+            if operation.name:
+                self.cancel(now, operation, "not applied", reason)
+                return
+            # Only giving back does no harm if it takes effect twice.
+            if not gives_back:
+                self._finish(operation, "outcome unknown", reason, message)
+                return
+        del self._unanswered[operation.sequence]
+        operation.sequence = 0
+        operation.early_notifications.clear()
+        if not gives_back:
+            operation.retry_at = now + RETRY_DELAY * min(1 + len(self._refused) // SEQUENCE_WINDOW, RETRY_DELAYS_MAX)
+        bisect.insort(self._refused, operation, key=lambda each: each.retry_at)
 
     def on_notification(self, response: Message) -> None:
         kind = next((kind for kind in ("granted", "lost", "replaced", "release_requested") if kind in response), None)
@@ -317,6 +358,8 @@ class Operations:
     def _finish(self, operation: Operation, outcome: Outcome, reason: str = "", message: str = "", answer: Message | None = None) -> None:
         operation.stage = Stage.FINISHED
         self._unanswered.pop(operation.sequence, None)
+        if operation.last_refusal_reason and not operation.sequence and operation in self._refused:
+            self._refused.remove(operation)
         self._report(Ended(operation, outcome, reason, message, answer or {}))
         if operation.target:
             self._finish(operation.target, *(operation.target.cancelled_as or ("done", "")))
@@ -332,7 +375,8 @@ class Operations:
     def end_all(self, reason: str, message: str, is_confirmed: bool) -> None:
         """Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect."""
         self._has_ended = True
-        for operation in itertools.chain(*self._claims.values(), self._unanswered.values(), self._unnumbered):
+        waiting = (self._giving_back, self._unnumbered, self._refused)
+        for operation in itertools.chain(*self._claims.values(), self._unanswered.values(), *waiting):
             operation.stage = Stage.FINISHED
             if operation.cancelled_as:
                 self._report(Ended(operation, operation.cancelled_as[0] if is_confirmed else "outcome unknown", operation.cancelled_as[1]))
@@ -342,7 +386,8 @@ class Operations:
                 self._report(Ended(operation, "lost" if operation.sequence or operation.target else "not applied", reason, message))
         self._claims.clear()
         self._unanswered.clear()
-        self._unnumbered.clear()
+        for line in waiting:
+            line.clear()
 
     # ---- Time ----
 
@@ -360,7 +405,8 @@ class Operations:
         return math.inf
 
     def next_retry(self) -> float:
-        return min((each.retry_at for each in self._unanswered.values() if each.stage is Stage.READY), default=math.inf)
+        retried = itertools.chain(self._unanswered.values(), self._refused[:1])
+        return min((each.retry_at for each in retried if each.stage is Stage.READY), default=math.inf)
 
     def tick(self, now: float) -> None:
         while self.next_deadline() <= now:

@@ -29,6 +29,9 @@ public final class Operation {
   long sequence;
   double retryAt = Double.NEGATIVE_INFINITY;
   int attemptsInDoubt;
+  int refusalsInDoubt;
+  /** Set while it waits for its retry without a number. */
+  Operations.Deadline rest;
   String lastRefusal = "";
   String lastRefusalReason = "";
   boolean isReported;

@@ -32,6 +32,10 @@ public final class Operations {
   private static final double CANCEL_TIMEOUT = 2;
   /** Servers deduplicate this many sequence numbers, so a request may be at most this far ahead of the oldest unanswered one. */
   private static final int SEQUENCE_WINDOW = 64;
+  /** Each further window of refused operations waits one more RETRY_DELAY, up to this many, so that they do not flood the server. */
+  private static final int RETRY_DELAYS_MAX = 10;
+  /** An operation with an attempt in doubt keeps its number for at least this many refusals. */
+  private static final int REFUSALS_IN_DOUBT = 5;
   /**
    * Abandoning one of these would block others for as long as the session lives. They are retried after any error, unless it shows that
    * there is nothing to give back.
@@ -41,15 +45,22 @@ public final class Operations {
 
   private static final Set<String> NOTHING_TO_GIVE_BACK = Set.of("NOT_MEMBER", "NOT_OWNER", "INVALID_NAME", "INVALID_REQUEST");
 
-  record Deadline(double at, long order, Operation claim) {}
+  record Deadline(double at, long order, Operation operation) {}
+
+  private static final Comparator<Deadline> BY_TIME = Comparator.comparingDouble(Deadline::at).thenComparing(Deadline::order);
 
   private final Queue<Event> events;
+  // These wait for a number, and those that give something back go first.
+  private final Queue<Operation> givingBack = new ArrayDeque<>();
   private final Queue<Operation> unnumbered = new ArrayDeque<>();
+  /** These have given up their numbers. */
+  private final NavigableSet<Deadline> refused = new TreeSet<>(BY_TIME);
+
   private final Map<Long, Operation> unanswered = new LinkedHashMap<>();
   /** A session can have one claim on a name. The first operation of each queue has it, and the others are blocked. */
   private final Map<ClaimName, Deque<Operation>> claims = new LinkedHashMap<>();
 
-  private final NavigableSet<Deadline> deadlines = new TreeSet<>(Comparator.comparingDouble(Deadline::at).thenComparing(Deadline::order));
+  private final NavigableSet<Deadline> deadlines = new TreeSet<>(BY_TIME);
   private long deadlinesMade;
   private long lastSequence;
   private boolean hasEnded;
@@ -65,7 +76,7 @@ public final class Operations {
     if (hasEnded) {
       finish(operation, Outcome.LOST, "SESSION_EXPIRED", "");
     } else {
-      unnumbered.add(operation);
+      lineUp(operation);
     }
     return operation;
   }
@@ -144,9 +155,18 @@ public final class Operations {
 
   // ---- Sending ----
 
+  private void lineUp(Operation operation) {
+    (GIVING_BACK.contains(operation.kind) ? givingBack : unnumbered).add(operation);
+  }
+
   List<Request> takeRequests(double now) {
-    while (!unnumbered.isEmpty() && !isWindowFull()) {
-      Operation operation = unnumbered.remove();
+    while (!refused.isEmpty() && refused.first().at() <= now) {
+      Operation rested = refused.pollFirst().operation();
+      rested.rest = null;
+      lineUp(rested);
+    }
+    while (!(givingBack.isEmpty() && unnumbered.isEmpty()) && !isWindowFull()) {
+      Operation operation = (givingBack.isEmpty() ? unnumbered : givingBack).remove();
       if (operation.stage == Stage.READY) {
         operation.sequence = ++lastSequence;
         unanswered.put(operation.sequence, operation);
@@ -241,10 +261,7 @@ public final class Operations {
     }
     operation.attemptsInDoubt--;
     if (TRANSIENT_REASONS.contains(reason) || (GIVING_BACK.contains(operation.kind) && !NOTHING_TO_GIVE_BACK.contains(reason))) {
-      operation.stage = Stage.READY;
-      operation.retryAt = now + RETRY_DELAY;
-      operation.lastRefusal = message;
-      operation.lastRefusalReason = reason;
+      retryLater(now, operation, reason, message);
     } else if (reason.equals("NOT_MEMBER") && operation.target != null) {
       finish(operation, Outcome.DONE, "", "");
     } else if (reason.equals("CLAIM_LOST")) {
@@ -258,6 +275,43 @@ public final class Operations {
     } else {
       finish(operation, Outcome.REJECTED, reason, message);
     }
+  }
+
+  /** A number that stays unanswered soon holds up the whole session, so a refused operation keeps it only while it must. */
+  private void retryLater(double now, Operation operation, String reason, String message) {
+    operation.stage = Stage.READY;
+    operation.retryAt = now + RETRY_DELAY;
+    operation.lastRefusal = message;
+    operation.lastRefusalReason = reason;
+    boolean givesBack = GIVING_BACK.contains(operation.kind);
+    if (reason.equals("NO_QUORUM")) {
+      return; // No other operation would pass either.
+    }
+    // Only a transient reason promises that the attempt had no effect.
+    if (operation.attemptsInDoubt > 0 || !TRANSIENT_REASONS.contains(reason)) {
+      operation.refusalsInDoubt++;
+      if (operation.refusalsInDoubt < REFUSALS_IN_DOUBT || operation.sequence + SEQUENCE_WINDOW / 2 > lastSequence) {
+        return;
+      }
+      if (operation.name != null) {
+        cancel(now, operation, Outcome.NOT_APPLIED, reason);
+        return;
+      }
+      // Only giving back does no harm if it takes effect twice.
+      if (!givesBack) {
+        finish(operation, Outcome.OUTCOME_UNKNOWN, reason, message);
+        return;
+      }
+    }
+    unanswered.remove(operation.sequence);
+    operation.sequence = 0;
+    operation.earlyNotifications.clear();
+    if (!givesBack) {
+      int delays = Math.min(1 + refused.size() / SEQUENCE_WINDOW, RETRY_DELAYS_MAX);
+      operation.retryAt = now + RETRY_DELAY * delays;
+    }
+    operation.rest = new Deadline(operation.retryAt, deadlinesMade++, operation);
+    refused.add(operation.rest);
   }
 
   void onNotification(Message response) {
@@ -323,6 +377,9 @@ public final class Operations {
     Operation operation = ended.operation();
     operation.stage = Stage.FINISHED;
     unanswered.remove(operation.sequence);
+    if (operation.rest != null) {
+      refused.remove(operation.rest);
+    }
     report(ended);
     Operation target = operation.target;
     if (target != null) {
@@ -346,7 +403,9 @@ public final class Operations {
     List<Operation> all = new ArrayList<>();
     claims.values().forEach(all::addAll);
     all.addAll(unanswered.values());
+    all.addAll(givingBack);
     all.addAll(unnumbered);
+    refused.forEach(rest -> all.add(rest.operation()));
     for (Operation operation : all) {
       operation.stage = Stage.FINISHED;
       if (operation.cancelledAs != null) {
@@ -360,7 +419,9 @@ public final class Operations {
     }
     claims.clear();
     unanswered.clear();
+    givingBack.clear();
     unnumbered.clear();
+    refused.clear();
   }
 
   // ---- Time ----
@@ -381,7 +442,7 @@ public final class Operations {
   }
 
   double nextRetry() {
-    double earliest = Double.POSITIVE_INFINITY;
+    double earliest = refused.isEmpty() ? Double.POSITIVE_INFINITY : refused.first().at();
     for (Operation operation : unanswered.values()) {
       if (operation.stage == Stage.READY) {
         earliest = Math.min(earliest, operation.retryAt);
@@ -392,7 +453,7 @@ public final class Operations {
 
   void tick(double now) {
     while (nextDeadline() <= now) {
-      Operation claim = deadlines.pollFirst().claim();
+      Operation claim = deadlines.pollFirst().operation();
       if (claim.cancelledAs != null) {
         report(new Ended(claim, Outcome.OUTCOME_UNKNOWN, claim.cancelReason, ""));
       } else {
