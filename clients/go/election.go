@@ -2,6 +2,7 @@ package conclave
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
@@ -23,6 +24,8 @@ type ElectOptions struct {
 type Leader struct {
 	Token int64
 	Value []byte
+	// IsThisClient is true as soon as the cluster has chosen this client, which may be before its term's work begins.
+	IsThisClient bool
 }
 
 // Elect campaigns through any number of outages, and calls lead for each term that it wins. The term's context ends
@@ -86,11 +89,19 @@ func (c *Client) campaign(ctx, parent context.Context, name string, options Elec
 // Leader asks the cluster who leads the election, and returns nil if nobody does.
 func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
 	var answer struct {
-		Token wire.Int
-		Value []byte
+		Token, Lease wire.Int
+		Value        []byte
 	}
 	if err := c.ask(ctx, "election/leader", repeatable, wire.Fields{"name": name}, &answer); err != nil || answer.Token == 0 {
 		return nil, err
 	}
-	return &Leader{int64(answer.Token), answer.Value}, nil
+	return &Leader{int64(answer.Token), answer.Value, c.hasSession(int64(answer.Lease))}, nil
+}
+
+func (c *Client) hasSession(id int64) bool {
+	return slices.ContainsFunc(c.sessions(), func(s *session) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.core.ID == id && !s.core.HasEnded()
+	})
 }

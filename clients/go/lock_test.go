@@ -136,6 +136,14 @@ func TestElectEndsWithItsContext(t *testing.T) {
 	eventually(t, "no leader", func() bool { return must(client.Leader(ctx, nameOf(t))) == nil })
 }
 
+func TestAClientKnowsWhetherItIsTheLeader(t *testing.T) {
+	client, other := connect(t), connect(t)
+	term, unrelated := must(client.Campaign(ctx, nameOf(t), conclave.ElectOptions{})), must(other.Lock(ctx, nameOf(t)+".lock"))
+	equal(t, must(client.Leader(ctx, nameOf(t))).IsThisClient, true)
+	equal(t, must(other.Leader(ctx, nameOf(t))).IsThisClient, false)
+	equal(t, []error{term.Unlock(), unrelated.Unlock()}, []error{nil, nil})
+}
+
 func TestOncePerCountsOnlyASuccess(t *testing.T) {
 	client, failure := connect(t), errors.New("on purpose")
 	try := func(function func(*conclave.Held) error) (bool, error) {

@@ -4,17 +4,26 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"conclave.example/conclave"
 )
 
+const (
+	// NewElector waits this long for a cluster that does not answer.
+	startTimeout = 5 * time.Second
+	// Meanwhile it asks this often who leads.
+	startInterval = 50 * time.Millisecond
+)
+
 // An Elector lets only the leader among the processes start jobs.
 type Elector struct {
-	state  atomic.Pointer[state]
-	resign context.CancelFunc
-	ended  chan struct{}
+	state     atomic.Pointer[state]
+	resign    context.CancelFunc
+	ended     chan struct{}
+	onDecided func() // lets NewElector return
 }
 
 type state struct {
@@ -30,22 +39,44 @@ var _ gocron.Elector = (*Elector)(nil)
 var errNotLeader = &conclave.Error{Kind: conclave.ErrNotAcquired, Reason: "NOT_LEADER", Message: "this process is not the leader"}
 
 // NewElector campaigns in the background until it or the client is closed.
+//
+// It returns once this process or another one leads, and after five seconds at the latest. gocron asks only once about each
+// run, so it would otherwise skip the jobs that start with the scheduler.
 func NewElector(client *conclave.Client, election string, options conclave.ElectOptions) *Elector {
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &Elector{resign: cancel, ended: make(chan struct{})}
 	e.state.Store(&state{absence: errNotLeader})
+	starting, onDecided := context.WithTimeout(ctx, startTimeout)
+	e.onDecided = onDecided
 	go func() {
 		defer close(e.ended)
+		defer onDecided()
 		if err := client.Elect(ctx, election, e.lead, options); err != nil {
 			e.state.Store(&state{absence: err})
 		}
 	}()
+	waitForRival(starting, client, election)
 	return e
+}
+
+// waitForRival returns when another client leads, or ctx ends.
+func waitForRival(ctx context.Context, client *conclave.Client, election string) {
+	for ctx.Err() == nil {
+		// The campaign meets the same errors, and deals with them.
+		if leader, _ := client.Leader(ctx, election); leader != nil && !leader.IsThisClient {
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(startInterval):
+		}
+	}
 }
 
 func (e *Elector) lead(ctx context.Context, term *conclave.Held) error {
 	leading := &state{term: term}
 	e.state.Store(leading)
+	e.onDecided()
 	<-ctx.Done()
 	e.state.Store(&state{absence: errNotLeader})
 	leading.mu.Lock()
@@ -54,8 +85,15 @@ func (e *Elector) lead(ctx context.Context, term *conclave.Held) error {
 	return nil
 }
 
-// IsLeader makes no call. If the cluster has refused the campaign, it returns that error.
-func (e *Elector) IsLeader(context.Context) error { return e.state.Load().check() }
+// IsLeader makes no call. If the cluster has refused the campaign, it returns that error. For a term that rides out an
+// outage, it waits until the term is known to be held or lost, because gocron starts the job as soon as it returns.
+func (e *Elector) IsLeader(ctx context.Context) error {
+	current := e.state.Load()
+	if err := current.check(); err != nil {
+		return err
+	}
+	return current.term.WaitSafe(ctx)
+}
 
 func (s *state) check() error {
 	if s.term == nil {
