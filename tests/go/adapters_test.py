@@ -1,11 +1,12 @@
 #!/usr/bin/python3
 """Runs each adapter of the Go client inside its real framework, in several processes, through a killed leader and a killed holder."""
+import os
 import pathlib
 import signal
 import tempfile
 import unittest
 
-from go_tools import CLIENT, QUICKLY, go, require
+from go_tools import CLIENT, HERE, QUICKLY, go, require
 
 # isort: split
 import programs
@@ -25,9 +26,11 @@ class Adapter(suite.Clustered):
         require(CLIENT / cls.MODULE)
         super().setUpClass()
 
-    def check(self, argument):
+    def check(self, argument, user=None):
+        """Builds the contender with the versions that the module `user` requires, or else with the adapter's own."""
         binary = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / self.MODULE
-        go(CLIENT / self.MODULE, "build", QUICKLY, "-ldflags=-w", "-o", binary, "./internal/contender")
+        go(user or CLIENT / self.MODULE, "build", QUICKLY, "-ldflags=-w", "-o", binary,
+           f"conclave.example/conclave/{self.MODULE}/internal/contender")
 
         def start():
             contender = programs.Program(self, binary, self.cluster.endpoints, argument)
@@ -37,8 +40,7 @@ class Adapter(suite.Clustered):
         first = start()
         first.wait_line("works")
         second = start()
-        self.kill_leader()
-        self.cluster.leader()
+        self.disturb(first)
         first.wait_line("works", len(tokens_of(first)) + 20)
         self.assertEqual(tokens_of(second), [])
 
@@ -54,12 +56,31 @@ class Adapter(suite.Clustered):
         (a,), (b,), (c,) = (set(tokens_of(contender)) for contender in (first, second, third))
         self.assertTrue(0 < a < b < c, (a, b, c))
 
+    def disturb(self, _holder):
+        self.kill_leader()
+        self.cluster.leader()
+
 
 class ClientGo(Adapter, unittest.TestCase):
     MODULE = "kubelock"
 
-    def test_leader_election(self):
-        self.check("controller")
+    def test_the_oldest_client_go(self):
+        self.check("oldest")
+
+    def test_the_newest_client_go(self):
+        require(HERE / "newest_client_go")
+        self.check("newest", HERE / "newest_client_go")
+
+    def disturb(self, holder):
+        """The holder uses one of the servers, so each is frozen in turn for longer than the RenewDeadline of 10 s."""
+        for server in self.cluster.servers:
+            server.process.send_signal(signal.SIGSTOP)
+            try:
+                holder.wait_line("works", len(tokens_of(holder)) + 120)
+            finally:
+                server.process.send_signal(signal.SIGCONT)
+            self.cluster.wait_healthy()
+        super().disturb(holder)
 
 
 class Gocron(Adapter, unittest.TestCase):
@@ -70,6 +91,9 @@ class Gocron(Adapter, unittest.TestCase):
 
     def test_elector(self):
         self.check("elector")
+
+    def test_its_own_tests_pass(self):
+        go(CLIENT / self.MODULE, "test", "-count=1", ".", CONCLAVE_BINARY=os.path.abspath(suite.OPTIONS.conclave))
 
 
 if __name__ == "__main__":

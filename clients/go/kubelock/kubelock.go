@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -42,6 +43,8 @@ func (l *Lock) Token() int64 { return l.token.Load() }
 
 // Get returns the record, or an error for which [apierrors.IsNotFound] holds.
 func (l *Lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	ctx, cancel := halfOf(ctx)
+	defer cancel()
 	found, err := l.client.Get(ctx, l.key)
 	if err != nil {
 		return nil, nil, err
@@ -81,6 +84,8 @@ func (l *Lock) write(ctx context.Context, when conclave.Condition, record resour
 	if err != nil {
 		return err
 	}
+	ctx, cancel := halfOf(ctx)
+	defer cancel()
 	result, err := l.client.Txn(ctx, conclave.Txn{When: []conclave.Condition{when}, Put: map[string][]byte{l.key: value}})
 	if err != nil {
 		return err
@@ -91,6 +96,16 @@ func (l *Lock) write(ctx context.Context, when conclave.Condition, record resour
 	l.token.CompareAndSwap(0, result.Revision)
 	l.observe(&conclave.KeyValue{Key: l.key, ModRevision: result.Revision}, record.HolderIdentity)
 	return nil
+}
+
+// halfOf leaves the elector time for another attempt before its RenewDeadline, so that one silent server deposes no leader.
+// A write that is given up does no harm if it arrives later, because it depends on the record's revision.
+func halfOf(ctx context.Context) (context.Context, func()) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, time.Until(deadline)/2)
 }
 
 func (l *Lock) observe(record *conclave.KeyValue, holder string) {
