@@ -149,10 +149,11 @@ class Limits(Scenario):
         for number in range(998):
             self.ask("queue/create", name=f"queue{number}")
         driver = self.driver()
-        self.assertEqual(driver.answer_to("enqueue", task="first").get("result"), "ENQUEUED")
-        self.assertEqual(self.check_refused(driver, "enqueue", name="one-more", task="t"), "TOO_MANY_QUEUES")
+        driver.do("work")
+        wait_until("it works on the queue", lambda: self.ask("queue/describe", name=self.name).get("workers"))
         self.assertEqual(self.check_refused(driver, "work", name="one-more"), "TOO_MANY_QUEUES")
-        self.assertEqual(driver.answer_to("enqueue", task="second").get("result"), "ENQUEUED")
+        self.assertEqual(driver.answer_to("enqueue", task="t", value="hold").get("result"), "ENQUEUED")
+        driver.expect("granted")
 
     def test_locks_pass_the_enqueues_that_a_full_quota_refuses(self):
         self.own_cluster()
