@@ -3,9 +3,10 @@ import os
 import cluster
 import pytest
 from proxy import Proxy
-from support import ROOT, Site
+from support import LIMIT, ROOT, Site
 
 import conclave
+from conclave._log import log
 
 
 def pytest_addoption(parser):
@@ -17,8 +18,10 @@ def clean_environment_and_log(monkeypatch, caplog):
     for variable in [name for name in os.environ if name.startswith("CONCLAVE_")]:
         monkeypatch.delenv(variable)
     yield
-    # asyncio logs the exceptions that nobody has handled.
-    assert [record.getMessage() for record in caplog.get_records("call") if record.name == "asyncio"] == []
+    log.flush(LIMIT)
+    # These report the exceptions that nobody has handled, on the test's event loop and on the library's.
+    records = caplog.get_records("call") + caplog.records
+    assert [record.getMessage() for record in records if record.name == "asyncio" or "unexpected error" in record.getMessage()] == []
 
 
 @pytest.fixture

@@ -1,5 +1,6 @@
 """Settings, uniqueness, batches, failures and the operators' calls."""
 import gc
+import logging
 import queue
 import threading
 import time
@@ -143,7 +144,7 @@ def test_the_frames_of_a_failed_function_are_released_without_a_collection(clien
             raise ValueError from error
 
     references = []
-    monkeypatch.setattr(conclave._runtime.log, "disabled", True)  # pytest would keep the record, and with it the frames.
+    monkeypatch.setattr(logging.getLogger("conclave"), "disabled", True)  # pytest would keep the record, and with it the frames.
     client.put("q/t", "")
     gc.disable()
     try:
@@ -156,7 +157,7 @@ def test_the_frames_of_a_failed_function_are_released_without_a_collection(clien
 def test_an_error_that_nobody_awaits_is_logged(client, caplog):
     serving = background(client.serve, "missing", print)
     eventually(serving.done)
-    assert "cannot serve 'missing'" in caplog.text and "NO_POOL" in caplog.text
+    assert eventually(lambda: "cannot serve 'missing'" in caplog.text) and "NO_POOL" in caplog.text
 
 
 def test_functions_that_compute_cause_a_warning_with_the_remedy(client):

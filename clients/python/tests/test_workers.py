@@ -127,7 +127,7 @@ def test_a_task_that_raises_has_failed(site, client, caplog, error, recorded):
     client.put("q/t", "")
     client.work(["urgent", "q"], function)
     (task,) = site.tasks("q")
-    assert task["attempts"] == 1 and recorded in task["error"] and "'q/t' has failed" in caplog.text
+    assert task["attempts"] == 1 and recorded in task["error"] and eventually(lambda: "'q/t' has failed" in caplog.text)
 
 
 @pytest.mark.parametrize("notice", [lambda client, task: task.wait(), lambda client, task: client.enqueue("next", "")])

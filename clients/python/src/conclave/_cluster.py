@@ -6,10 +6,11 @@ from collections.abc import AsyncGenerator, Callable
 
 from ._choice import ClusterChoice
 from ._errors import NotApplied, Rejected, Unknown
-from ._http import ConnectionPool, NoAnswer, NotSent, describe
+from ._http import SILENCE_MIN, ConnectionPool, NoAnswer, NotSent, describe
+from ._log import log
 from ._operations import RETRY_DELAY, TRANSIENT_REASONS
 from ._options import Endpoint, Options
-from ._runtime import log, now, spawn
+from ._runtime import now, spawn
 from ._wire import Message
 
 # Each call in flight needs its own connection. Further calls wait for their turn.
@@ -98,6 +99,9 @@ class Cluster:
         self._choice = ClusterChoice(options)
         self._failover = Failover(options)
         self._trusted_until = 0.0
+        # How long the current server has left calls unanswered that their callers then gave up, and up to when that is counted.
+        self._silence = 0.0
+        self._silence_counted_until = 0.0
         self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
 
     def close(self) -> None:
@@ -115,7 +119,7 @@ class Cluster:
                 # The last attempt gets a fair time too. Otherwise it would hide the real cause, or leave a write in doubt.
                 timeout = max(self.options.timeout / 3, 0 if is_repeatable else deadline - now())
                 try:
-                    response = await self.post(pool, TXN_PATH if is_probe else path, {} if is_probe else request, timeout)
+                    response = await self._attempt(pool, TXN_PATH if is_probe else path, {} if is_probe else request, timeout)
                 except (NoAnswer, Rejected) as error:
                     if isinstance(error, Rejected) and error.reason == _ANSWER_TOO_LARGE:
                         # A read has the same reason as a range that is too large. Rejected would say that a write had no effect.
@@ -134,6 +138,27 @@ class Cluster:
                         self._failover.on_success()
                         return response
         raise NotApplied(self._failover.reason(), self._failover.trouble())
+
+    async def _attempt(self, pool: ConnectionPool, path: str, request: Message, timeout: float) -> Message:
+        """A caller's own deadline may be shorter than any attempt. Its wait still counts, or every call would go to a silent server."""
+        started_at = now()
+        was_given_up = False
+        try:
+            return await self.post(pool, path, request, timeout)
+        except asyncio.CancelledError:
+            was_given_up = True
+            raise
+        finally:
+            if pool is self._failover.pool:
+                self._count_silence(now() - max(started_at, self._silence_counted_until) if was_given_up else None)
+
+    def _count_silence(self, seconds: float | None) -> None:
+        """None stands for an attempt that has ended by itself, and so has said all there is to say about the server."""
+        self._silence = 0.0 if seconds is None else self._silence + seconds
+        self._silence_counted_until = now()
+        if self._silence >= SILENCE_MIN:
+            self._silence = self._trusted_until = 0.0
+            self._failover.on_failure(self._failover.pool, TimeoutError())
 
     async def post(self, pool: ConnectionPool, path: str, request: Message, timeout: float) -> Message:
         """Makes a call on one server. Raises Rejected or NoAnswer."""

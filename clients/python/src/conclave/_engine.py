@@ -11,9 +11,10 @@ from typing import Protocol, TypeVar
 
 from ._cluster import Cluster
 from ._errors import Error, Rejected, closed_error
+from ._log import log
 from ._operations import RETRY_DELAY
 from ._options import Options
-from ._runtime import io_loop, log, now, spawn, submit
+from ._runtime import io_loop, now, spawn, submit
 from ._session import Session
 from ._turns import Turns
 
@@ -23,6 +24,8 @@ T = TypeVar("T")
 RESTART_DELAY = 0.5
 # At exit, work on daemon threads has this many seconds to stop. Otherwise its session is left to expire.
 EXIT_TIMEOUT = 5.0
+# After that, the log's handlers have this many seconds for the last lines.
+LOG_EXIT_TIMEOUT = 1.0
 # NOT_YET is retried for this many seconds, because a new cluster takes a moment to raise its feature level.
 FEATURE_LEVEL_TIMEOUT = 3.0
 # A session that was opened for a further holder of a lock is closed when it has been unused for this many seconds.
@@ -191,3 +194,4 @@ def _close_all() -> None:
     closing = [submit(engine.close_and_wait_for_work()) for engine in list(_engines) if not engine.is_inherited]
     with contextlib.suppress(KeyboardInterrupt):
         concurrent.futures.wait(closing, EXIT_TIMEOUT)
+        log.flush(LOG_EXIT_TIMEOUT)

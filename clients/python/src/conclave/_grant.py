@@ -2,6 +2,7 @@
 
 It takes no locks, so that signal handlers and forked children can use it. Each change is a single assignment.
 """
+import math
 import os
 from collections.abc import Callable
 
@@ -48,6 +49,10 @@ class Grant:
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid
 
+    @property
+    def has_timed_out(self) -> bool:
+        return self._stop is not None and self._stop[0] == "TIMED_OUT"
+
     def lose(self, reason: str, message: str) -> None:
         self._loss = self._loss or (reason, message)
         self.notify()
@@ -93,13 +98,17 @@ class Grant:
         """Returns an error while the session is not renewed. Work that rides out an outage must pause for that long."""
         return self._error(_NOT_RENEWED) if now() >= work_until(self.core) else None
 
+    def time_to_jeopardy(self) -> float:
+        """Whoever sleeps under the grant looks at the clock after this long, so that it stops in time even if the IO thread hangs."""
+        return min(math.inf if self._ride_out else max(0.0, work_until(self.core) - now()), _SLEEP_MAX)
+
     def pause_before(self, until: float) -> float | None:
         """Returns how long a wait should sleep unless it is notified, or None if the wait is over."""
         if self.ending():
             return None
         remaining = until - now()
         if remaining > 0:
-            return min(remaining, _SLEEP_MAX)
+            return min(remaining, self.time_to_jeopardy())
         return self.core.ttl / 10 if self.doubt() else None
 
     def tell(self, objection: Lost | None) -> Lost | None:

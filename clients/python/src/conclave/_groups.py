@@ -10,8 +10,9 @@ from ._cluster import SERVER_TROUBLE, Failover
 from ._engine import Engine, Retries
 from ._errors import Error, Lost, Rejected
 from ._http import NoAnswer
+from ._log import log
 from ._operations import Ended, Operation, Stage
-from ._runtime import log, now, spawn
+from ._runtime import now, spawn
 from ._session import Session
 from ._wire import Message, Value, bytes_field, checked_name, encode, int_field
 

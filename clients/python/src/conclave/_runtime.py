@@ -2,7 +2,6 @@
 import _thread
 import asyncio
 import concurrent.futures
-import logging
 import math
 import os
 import selectors
@@ -12,17 +11,27 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
+
+from ._log import log
 
 T = TypeVar("T")
 
-log = logging.getLogger("conclave")
+
+class Recoverable(Protocol):
+    def recover(self) -> None:
+        """Starts again whatever an unexpected error on the IO thread may have cut short."""
+
+
+recoverables: weakref.WeakSet[Recoverable] = weakref.WeakSet()
 
 # A forked child closes its copies of these sockets, so that it can never disturb its parent's connections.
 sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 # Starting a thread counts as slow from this many seconds.
 SLOW_START = 0.01
+# Recovery from an unexpected error begins after this many seconds, so that an error that lasts does not keep a core busy.
+RECOVERY_DELAY = 0.1
 
 _last_start_seconds = 0.0
 _loop: asyncio.AbstractEventLoop | None = None
@@ -88,12 +97,49 @@ class Alarm:
 
 def io_loop() -> asyncio.AbstractEventLoop:
     global _loop
+    # The IO thread calls this too, and must not wait for a lock that a thread of the application may hold.
+    if _loop:
+        return _loop
     with _start_lock:
         if _loop is None:
+            log.start()
             # Unlike epoll, poll has no state in the kernel that a forked child would share. Windows has only select.
-            _loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
-            threading.Thread(target=_loop.run_forever, name="conclave-io", daemon=True).start()
+            loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+            # The debug mode and the default handler would log on the IO thread.
+            loop.set_debug(False)
+            loop.set_exception_handler(_on_unexpected_error)
+            threading.Thread(target=_run_for_ever, args=(loop,), name="conclave-io", daemon=True).start()
+            _loop = loop
         return _loop
+
+
+def _on_unexpected_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    loop.stop()
+    log.error("Conclave: an unexpected error on the library's thread: %s", context["message"], exc_info=context.get("exception"))
+
+
+def _run_for_ever(loop: asyncio.AbstractEventLoop) -> None:
+    """Any step can fail, if only for lack of memory, and so end a chain of timers. Each error therefore leads back here."""
+    escaped: BaseException | None = None
+    is_first_run = True
+    while True:
+        try:
+            if escaped is not None:
+                time.sleep(RECOVERY_DELAY)
+                log.error("Conclave: an unexpected error on the library's thread", exc_info=escaped)
+                escaped = None
+            if not is_first_run:
+                loop.call_later(RECOVERY_DELAY, _recover)
+            is_first_run = False
+            loop.run_forever()
+        except BaseException as error:
+            escaped = error
+
+
+def _recover() -> None:
+    # Each gets a callback of its own, so that one that fails again holds up no other.
+    for each in list(recoverables):
+        asyncio.get_running_loop().call_soon(each.recover)
 
 
 def submit(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
@@ -146,6 +192,7 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
 def _reset_after_fork() -> None:
     global _loop, _start_lock
     _loop, _start_lock = None, threading.RLock()
+    recoverables.clear()
     for inherited in list(sockets):
         inherited.close()
 

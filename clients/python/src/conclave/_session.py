@@ -12,8 +12,9 @@ from ._cluster import CONCURRENT_CALLS_MAX, Cluster, Failover
 from ._errors import Error, Lost, NotApplied, Rejected, Unknown
 from ._grant import Grant, work_until
 from ._http import NoAnswer
+from ._log import log
 from ._operations import RETRY_DELAY, ClaimLost, Ended, Event, ItemsUpdated, Operation, Request, Stage, waits_for_name
-from ._runtime import Alarm, log, now, spawn
+from ._runtime import Alarm, now, recoverables, spawn
 from ._session_core import SessionCore
 from ._wire import Message, encode, shorten
 
@@ -47,6 +48,8 @@ class Session:
         self._calls: set[asyncio.Task[None]] = set()
         self._call_slots = asyncio.Semaphore(CONCURRENT_CALLS_MAX)
         self._results: dict[Operation, asyncio.Future[Ended]] = {}
+        # Nobody waits for these operations any more, so they end as soon as that is certain to have had no effect.
+        self._unwanted: set[Operation] = set()
         # Requests to release that arrived before the application had its grant.
         self._release_requests: dict[Operation, str] = {}
         self._changed = asyncio.Event()
@@ -55,6 +58,7 @@ class Session:
         self._is_advance_due = False
         self._lacks_login = False  # The event stream was opened without the user's token.
         self.core.attach(now())
+        recoverables.add(self)
 
     # ---- For the users of the session ----
 
@@ -68,7 +72,13 @@ class Session:
         """Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background."""
         operation = self.operations.submit(kind, body)
         result = self.start(operation)
-        await asyncio.wait([result], timeout=self._cluster.options.timeout)
+        try:
+            await asyncio.wait([result], timeout=self._cluster.options.timeout)
+        except asyncio.CancelledError:
+            # Otherwise the calls that a full quota refuses would pile up without a limit, and all take effect much later.
+            self._unwanted.add(operation)
+            self._advance_soon()
+            raise
         # An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
         give_up_at = now() + (2 * RETRY_DELAY if operation.last_refusal else 0)
         while not result.done():
@@ -106,6 +116,20 @@ class Session:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._cluster.options.attempt_timeout):
                 await self.wait_until(lambda: not self.core.needs_server)
+
+    def give_up(self) -> None:
+        """Ends a session whose work an unexpected error has left in an unknown state. Work may still run, so it is left to expire."""
+        self.core.on_error(now(), 0, "JEOPARDY", "the session was given up after an unexpected error in this process")
+        self._advance_soon()
+
+    def recover(self) -> None:
+        """A request, an answer or a timer may have been lost. Attaching again makes up for that, as after a broken connection."""
+        self._alarm = Alarm(self._advance)
+        if self.core.needs_server:
+            self._abandon_calls()
+            self.core.attach(now())
+        self._advance()
+        self._notify_grants()
 
     def may_work(self) -> bool:
         return not self.core.has_ended and now() < work_until(self.core)
@@ -145,10 +169,12 @@ class Session:
         self._is_advance_due = False
         moment = now()
         self.core.tick(moment)
+        if self._unwanted:
+            self._unwanted = {each for each in self._unwanted if each.stage is not Stage.FINISHED and not self.operations.abandon(each)}
         for request in self.core.take_requests(moment):
             call = self._loop.create_task(self._send(request))
             self._calls.add(call)
-            call.add_done_callback(self._calls.discard)
+            call.add_done_callback(self._on_call_ended)
         self._dispatch_events()
 
         may_work = self.may_work()
@@ -171,16 +197,24 @@ class Session:
 
     def _dispatch_events(self) -> None:
         while self.core.events:
-            self._dispatch(self.core.events.popleft())
+            # If this fails, the event is still there for the recovery.
+            self._dispatch(self.core.events[0])
+            self.core.events.popleft()
 
     def _dispatch(self, event: Event) -> None:
         if isinstance(event, Ended):
-            result = self._results.pop(event.operation, None)
-            if result and not result.cancelled():
+            result = self._results.get(event.operation)
+            if result and not result.done():
                 result.set_result(event)
+            self._results.pop(event.operation, None)
         elif isinstance(event, ItemsUpdated):
-            if self._on_items:
-                self._on_items(self, event)
+            try:
+                if self._on_items:
+                    self._on_items(self, event)
+            except Exception as error:
+                # The update was applied in part, so it cannot be repeated.
+                self.give_up()
+                log.error("Conclave: cannot handle a worker's assignments, so it starts over with a new session", exc_info=error)
         else:
             grant = self.grants.get(event.operation)
             note = f": {event.note!r}" if event.note else ""
@@ -194,6 +228,11 @@ class Session:
                     self.add_grant(event.operation, grant)
 
     # ---- Calls ----
+
+    def _on_call_ended(self, call: asyncio.Task[None]) -> None:
+        self._calls.discard(call)
+        if not call.cancelled():
+            call.result()  # An unexpected error starts the recovery now, and not when the task is collected.
 
     def _abandon_calls(self) -> None:
         """Ensures that no response of an earlier incarnation reaches the core."""
@@ -223,7 +262,7 @@ class Session:
             self._fail_over(error)
         except Exception as error:
             # A response of an unexpected shape must not leave the session deaf.
-            log.debug("Conclave: cannot handle the response to %s", request.kind, exc_info=True)
+            log.debug("Conclave: cannot handle the response to %s", request.kind, exc_info=error)
             self._fail_over(error)
         self._dispatch_events()
         self._advance_soon()

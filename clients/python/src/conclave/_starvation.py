@@ -7,7 +7,8 @@ import asyncio
 import sys
 import time
 
-from ._runtime import log, now
+from ._log import log
+from ._runtime import now
 
 # The warning comes at a fraction of the delay at which renewals begin to fail.
 _DELAY_PER_TTL_MAX = 1 / 200

@@ -20,6 +20,7 @@ from ._groups import GroupWatch, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
+from ._outcomes import Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._runtime import io_loop, now, run_in_thread, submit
 from ._wire import Key, Value, checked_seconds, encode
@@ -311,7 +312,15 @@ def _run_worker(worker: Worker | Schedule) -> None:
 
 def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> StartWork:
     _check_function(function)
-    return lambda work: run_in_thread(f"conclave {work.source}/{work.grant.name}", lambda: _call(function, wrap(work), work.grant))
+
+    def run(work: Work) -> Outcome:
+        try:
+            _call(function, wrap(work), work.grant)
+        except BaseException as error:
+            return outcome_of(work.key, work.grant, error)
+        return outcome_of(work.key, work.grant, None)
+
+    return lambda work: run_in_thread(f"conclave {work.key}", lambda: run(work))
 
 
 def _check_function(function: object) -> None:

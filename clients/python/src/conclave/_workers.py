@@ -18,12 +18,14 @@ from dataclasses import dataclass
 from ._assignments import AssignmentId, Assignments
 from ._engine import Engine, Retries
 from ._errors import Error, Rejected
-from ._failures import TASK_DELAY_MAX, DoNotRetry, RetryAfter, release_frames, report_of
+from ._failures import TASK_DELAY_MAX, report_of
 from ._grant import Grant
 from ._keys import Transaction
+from ._log import log
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
+from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import Schedule
-from ._runtime import io_loop, log, spawn
+from ._runtime import io_loop, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
 from ._wire import Message, Value, bytes_field, checked_count, checked_milliseconds, checked_name, encode, int_field
@@ -42,9 +44,13 @@ class Work:
     value: bytes
     failed_attempts: int
 
+    @property
+    def key(self) -> str:
+        return f"{self.source}/{self.grant.name}"
 
-# Starts the application's function, on a new thread or on the application's event loop.
-StartWork = Callable[[Work], concurrent.futures.Future[None]]
+
+# Starts the application's function, on a new thread or on the application's event loop. It returns None if that loop is closed.
+StartWork = Callable[[Work], concurrent.futures.Future[Outcome] | None]
 
 
 @dataclass(eq=False)
@@ -98,7 +104,7 @@ class Worker(abc.ABC):
         """Asks for no more work."""
 
     @abc.abstractmethod
-    def _report_of(self, job: Job, failure: BaseException | None) -> tuple[str, Message]:
+    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
         """Returns the operation that ends a job whose function has returned or failed by itself."""
 
     @abc.abstractmethod
@@ -182,6 +188,10 @@ class Worker(abc.ABC):
             reported = job.session.start(job.session.operations.submit(*report))
             reported.add_done_callback(on_reported)
             await asyncio.wait([reported], timeout=self._engine.options.timeout)
+        except Exception as error:
+            # Nobody would report the job any more, and a session that lives on would keep it for ever.
+            job.session.give_up()
+            log.error("Conclave: cannot handle %r, so its worker starts over with a new session", job.key, exc_info=error)
         finally:
             self._jobs.pop(job.id, None)
             if self._latest_runs[job.key] is asyncio.current_task():
@@ -199,32 +209,27 @@ class Worker(abc.ABC):
             return self._give_back(job)
         grant = session.grants[job] = job.grant = self._grant_of(job)
         grant.new_value = job.new_value
-        result = asyncio.wrap_future(self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts"))))
-        await asyncio.wait([result], timeout=self._run_max)
-        ran_too_long = not result.done()
-        if ran_too_long:
-            grant.stop("TIMED_OUT", "it has run longer than run_max")
-            await asyncio.wait([result], timeout=RUN_MAX_GRACE)
-            if result.cancel():
-                log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
+        started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts")))
+        if started is None:
+            log.error("Conclave: the event loop of the worker for %r is closed, so the worker ends", job.id.source)
+            self.stop()
+        outcome = await self._outcome_of(job, grant, asyncio.wrap_future(started)) if started else INTERRUPTED
         del session.grants[job]
-        failure = None if result.cancelled() else result.exception()
-        was_interrupted = result.cancelled() or (grant.was_told_to_stop if failure is None else grant.explains(failure))
         grant.lose("RELEASED", "its function has ended")
-        try:
-            if ran_too_long:
-                log.error("Conclave: the work on %r has failed: it ran longer than run_max", job.key, exc_info=failure)
-                return self._report_of(job, TimeoutError("it ran longer than run_max"))
-            if was_interrupted:
-                return self._give_back(job)
-            if isinstance(failure, RetryAfter | DoNotRetry):
-                log.warning("Conclave: the work on %r has failed: %s: %s", job.key, type(failure).__name__, failure)
-            elif failure is not None:
-                log.error("Conclave: the work on %r has failed", job.key, exc_info=failure)
-            return self._report_of(job, failure)
-        finally:
-            if failure is not None:
-                release_frames(failure)
+        return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome.failure)
+
+    async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
+        await asyncio.wait([result], timeout=self._run_max)
+        if result.done():
+            # An error here means that the function could not be started or judged.
+            error = result.exception()
+            return result.result() if error is None else outcome_of(job.key, grant, error)
+        grant.stop("TIMED_OUT", "it has run longer than run_max")
+        log.error("Conclave: the work on %r has failed: it ran longer than run_max", job.key)
+        await asyncio.wait([result], timeout=RUN_MAX_GRACE)
+        if result.cancel():
+            log.warning("Conclave: the function for %r does not stop, and is left running", job.key)
+        return Outcome(failure=report_of(TimeoutError("it ran longer than run_max")))
 
     async def _value_of(self, job: Job, item: Message) -> bytes | None:
         if not item.get("large"):
@@ -281,7 +286,7 @@ class PoolWorker(Worker):
         except Error:
             self.stop()
 
-    def _report_of(self, job: Job, failure: BaseException | None) -> tuple[str, Message]:
+    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
         if failure is None and not job.is_called_off:
             log.warning("Conclave: the function for %r returned while it still owned the item, so the item is given back", job.key)
         return self._give_back(job)
@@ -341,11 +346,11 @@ class QueueWorker(Worker):
                            {"key": encode(job.key), "target": "MOD", "result": "LESS", "mod_revision": job.id.token}]
         return grant
 
-    def _report_of(self, job: Job, failure: BaseException | None) -> tuple[str, Message]:
+    def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
         task = {"queue": job.id.source, "task": job.id.name, "token": job.id.token}
         if failure is None:
             return "done", task
-        return "failed", task | report_of(failure)
+        return "failed", task | failure
 
     def _on_value(self, job: Job, item: Message) -> None:
         """The function may have put its task again itself, so it is not disturbed. Its guard fails from now on."""

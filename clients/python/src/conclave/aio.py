@@ -3,6 +3,7 @@
 Sessions are renewed on the library's own thread, so a busy event loop loses nothing. Work that must stop is cancelled.
 """
 import asyncio
+import concurrent.futures
 import contextlib
 import functools
 import inspect
@@ -21,6 +22,7 @@ from ._administration import (
     TaskDescription,
     WorkerDescription,
 )
+from ._cancellations import swallows_cancellation
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
@@ -31,6 +33,7 @@ from ._groups import GroupWatch, Member, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
+from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
 from ._runtime import io_loop, now, submit
 from ._wire import Key, Value, checked_seconds, encode
@@ -145,7 +148,8 @@ class Client:
             async with self.lock(name, wait, lock_delay=lock_delay, note=note, ride_out=ride_out) as held:
                 is_due = not await _run(record.is_done_before_run())
                 if is_due:
-                    await _await_call(function, held, held._grant)
+                    if await swallows_cancellation(_await_call(function, held, held._grant)):
+                        raise held._grant.ending() or Lost("CANCELLED", f"the work on {name!r} was cancelled, so it is no success")
                     await _run(record.record_success(held._grant))
                 was_called = is_due
         except Lost:
@@ -260,10 +264,36 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
     return Client(endpoints, **options)
 
 
+def _call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> bool:
+    """Any thread may call this. It returns false if the application has closed the loop."""
+    try:
+        loop.call_soon_threadsafe(callback)
+    except RuntimeError:
+        return False
+    return True
+
+
+def _on_this_loop(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
+    """Cancelling the result leaves the source alone. asyncio.wrap_future() would log on the IO thread if the loop is closed first."""
+    loop = asyncio.get_running_loop()
+    result: asyncio.Future[T] = loop.create_future()
+
+    def pass_on() -> None:
+        if result.done() or source.cancelled():
+            result.cancel()
+        elif (error := source.exception()) is not None:
+            result.set_exception(error)
+        else:
+            result.set_result(source.result())
+
+    source.add_done_callback(lambda _: _call_soon(loop, pass_on))
+    return result
+
+
 async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
     future = submit(coroutine)
     try:
-        return await asyncio.wrap_future(future)
+        return await _on_this_loop(future)
     except Error as error:
         raise type(error)(error.reason, error.message) from None
     finally:
@@ -272,11 +302,11 @@ async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 async def _run_to_end(coroutine: Coroutine[Any, Any, T]) -> T:
     """The coroutine continues even if the caller is cancelled."""
-    return await asyncio.shield(asyncio.wrap_future(submit(coroutine)))
+    return await _on_this_loop(submit(coroutine))
 
 
 async def _run_worker(worker: Worker | Schedule) -> None:
-    running = asyncio.wrap_future(submit(worker.run()))
+    running = _on_this_loop(submit(worker.run()))
     try:
         await asyncio.shield(running)
     finally:
@@ -288,17 +318,49 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
     if not callable(function):
         raise TypeError(f"expected an async function, not {function!r}")
     loop = asyncio.get_running_loop()
+    caller = asyncio.current_task()
+    assert caller
+    earlier_cancellations = caller.cancelling()
 
-    async def run(work: Work) -> None:
+    async def run(work: Work) -> bool:
+        """Returns whether the function was interrupted, although it has returned."""
         try:
-            await _call(function, wrap(work), work.grant)
+            call = _call(function, wrap(work), work.grant)
+            # An item is given back however its function ends.
+            was_cancelled = await (swallows_cancellation(call) if work.grant.task_key else call)
         except asyncio.CancelledError as error:
             # Cancelled work is handed out again at once, so a cancellation that only leaked must count as a failure.
             if (task := asyncio.current_task()) and not task.cancelling():
                 raise RuntimeError("the function awaited something that was cancelled") from error
             raise
+        if was_cancelled and not work.grant.ending() and caller.cancelling() == earlier_cancellations:
+            # The worker goes on, so a function that does this every time must use up the task's attempts.
+            raise RuntimeError("the function returned after its asyncio task was cancelled; if it has finished, it must call uncancel()")
+        return bool(was_cancelled)
 
-    return lambda work: asyncio.run_coroutine_threadsafe(run(work), loop)
+    def judge(work: Work, task: asyncio.Task[bool]) -> Outcome:
+        if task.cancelled() or (task.exception() is None and task.result()):
+            return INTERRUPTED
+        return outcome_of(work.key, work.grant, task.exception())
+
+    def begin(work: Work, outcome: concurrent.futures.Future[Outcome]) -> None:
+        def on_end(task: asyncio.Task[bool]) -> None:
+            if outcome.set_running_or_notify_cancel():
+                try:
+                    outcome.set_result(judge(work, task))
+                except Exception as error:
+                    outcome.set_exception(error)
+
+        task = loop.create_task(run(work))
+        task.add_done_callback(on_end)
+        # This also keeps the task alive, to which its loop refers only weakly.
+        outcome.add_done_callback(lambda outcome: outcome.cancelled() and _call_soon(loop, task.cancel))
+
+    def start(work: Work) -> concurrent.futures.Future[Outcome] | None:
+        outcome: concurrent.futures.Future[Outcome] = concurrent.futures.Future()
+        return outcome if _call_soon(loop, lambda: begin(work, outcome)) else None
+
+    return start
 
 
 async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
@@ -321,8 +383,7 @@ def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
     loop = asyncio.get_running_loop()
 
     def listener() -> None:
-        with contextlib.suppress(RuntimeError):  # The loop may have been closed.
-            loop.call_soon_threadsafe(callback)
+        _call_soon(loop, callback)
 
     grant.listeners.add(listener)
     try:
@@ -341,6 +402,7 @@ def _cancelling(grant: Grant) -> Iterator[None]:
     earlier_cancellations = task.cancelling()
     is_active = True
     cause: Lost | None = None
+    timer: asyncio.TimerHandle
 
     def cancel() -> None:
         nonlocal cause
@@ -356,6 +418,14 @@ def _cancelling(grant: Grant) -> Iterator[None]:
             else:
                 cancel()
 
+    def watch_clock() -> None:
+        nonlocal timer
+        if grant.loss():
+            cancel()
+        else:
+            timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
+
+    timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
     try:
         with _listening(grant, on_change):
             yield
@@ -366,5 +436,6 @@ def _cancelling(grant: Grant) -> Iterator[None]:
         raise
     finally:
         is_active = False
+        timer.cancel()
         if cause:
             task.uncancel()

@@ -1,0 +1,41 @@
+"""How the function for an item or task has ended.
+
+An exception is the application's object, and describing or dropping it runs the application's code. So that is done where the
+function ran, and the IO thread gets only plain data.
+"""
+from dataclasses import dataclass
+
+from ._failures import DoNotRetry, RetryAfter, release_frames, report_of
+from ._grant import Grant
+from ._log import log
+from ._wire import Message
+
+
+@dataclass(frozen=True)
+class Outcome:
+    # The function was told to stop, so it has neither finished nor failed.
+    was_interrupted: bool = False
+    # The fields of the operation Failed.
+    failure: Message | None = None
+
+
+INTERRUPTED = Outcome(was_interrupted=True)
+
+
+def outcome_of(key: str, grant: Grant, error: BaseException | None) -> Outcome:
+    """Judges a function that has just returned or raised, and logs its failure."""
+    if error is None:
+        return Outcome(was_interrupted=grant.was_told_to_stop)
+    if grant.has_timed_out:
+        log.error("Conclave: the work on %r has ended here, after run_max", key, exc_info=error)
+        return INTERRUPTED
+    if grant.explains(error):
+        release_frames(error)
+        return INTERRUPTED
+    failure = report_of(error)
+    if isinstance(error, RetryAfter | DoNotRetry):
+        log.warning("Conclave: the work on %r has failed: %s", key, failure["error"].removeprefix("conclave."))
+        release_frames(error)
+    else:
+        log.error("Conclave: the work on %r has failed", key, exc_info=error)
+    return Outcome(failure=failure)
