@@ -60,7 +60,7 @@ public final class ClientBuilder {
     return this;
   }
 
-  /** Turns on TLS with a client certificate. Both files are PEM, and the key is unencrypted PKCS #8. */
+  /** Turns on TLS with a client certificate. Both files are PEM, and the key is not encrypted. */
   public ClientBuilder certificate(Path certificateFile, Path keyFile) {
     certificate = Objects.requireNonNull(certificateFile);
     key = Objects.requireNonNull(keyFile);

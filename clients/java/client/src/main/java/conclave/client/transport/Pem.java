@@ -3,17 +3,22 @@ package conclave.client.transport;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.math.BigInteger;
+import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
 import java.security.PrivateKey;
+import java.security.PublicKey;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
 import java.util.regex.Pattern;
@@ -25,6 +30,10 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** Makes a TLS context from the PEM files that Conclave's other clients take. */
 public final class Pem {
+  private static final int INTEGER = 0x02;
+  private static final int OCTET_STRING = 0x04;
+  private static final int SEQUENCE = 0x30;
+
   private Pem() {}
 
   /** Each path may be null. Without a CA the JVM's trust store is used, and without a key file the key is beside the certificate. */
@@ -62,12 +71,7 @@ public final class Pem {
   private static KeyManager[] identity(Path certificate, Path keyFile) {
     try {
       List<Certificate> chain = certificates(certificate);
-      List<byte[]> keys = blocks(keyFile, "PRIVATE KEY");
-      if (keys.isEmpty()) {
-        throw new IOException("it has no unencrypted key in PKCS #8; `openssl pkcs8 -topk8 -nocrypt` converts other keys");
-      }
-      PrivateKey key =
-          KeyFactory.getInstance(chain.get(0).getPublicKey().getAlgorithm()).generatePrivate(new PKCS8EncodedKeySpec(keys.get(0)));
+      PrivateKey key = privateKey(keyFile, chain.get(0).getPublicKey());
       char[] password = "in memory only".toCharArray();
       KeyStore store = emptyStore();
       store.setKeyEntry("client", key, password, chain.toArray(Certificate[]::new));
@@ -78,6 +82,51 @@ public final class Pem {
       throw new IllegalArgumentException("cannot load the certificate " + certificate + " with the key in " + keyFile + ": " + error,
           error);
     }
+  }
+
+  private static PrivateKey privateKey(Path file, PublicKey ofCertificate) throws IOException, GeneralSecurityException {
+    List<byte[]> keys = new ArrayList<>(blocks(file, "PRIVATE KEY"));
+    blocks(file, "(?:RSA|EC) PRIVATE KEY").forEach(traditional -> keys.add(toPkcs8(traditional, ofCertificate)));
+    if (keys.isEmpty()) {
+      throw new IOException("it has no unencrypted key in PEM; `openssl pkey` decrypts a key");
+    }
+    return KeyFactory.getInstance(ofCertificate.getAlgorithm()).generatePrivate(new PKCS8EncodedKeySpec(keys.get(0)));
+  }
+
+  /** The JDK reads only PKCS #8. That is a version, the same name of the algorithm as in the public key, and the traditional key. */
+  private static byte[] toPkcs8(byte[] traditional, PublicKey ofCertificate) {
+    ByteBuffer publicKey = ByteBuffer.wrap(ofCertificate.getEncoded());
+    readDerHeader(publicKey);
+    byte[] algorithm = new byte[readDerHeader(publicKey)];
+    publicKey.get(algorithm);
+    return der(SEQUENCE, der(INTEGER, new byte[] {0}), der(SEQUENCE, algorithm), der(OCTET_STRING, traditional));
+  }
+
+  /** Moves to the content of the next value, and returns its length. */
+  private static int readDerHeader(ByteBuffer input) {
+    input.get();
+    int first = input.get() & 0xff;
+    if (first < 0x80) {
+      return first;
+    }
+    byte[] length = new byte[first - 0x80];
+    input.get(length);
+    return new BigInteger(1, length).intValue();
+  }
+
+  private static byte[] der(int tag, byte[]... parts) {
+    int length = Arrays.stream(parts).mapToInt(part -> part.length).sum();
+    ByteArrayOutputStream output = new ByteArrayOutputStream();
+    output.write(tag);
+    if (length < 0x80) {
+      output.write(length);
+    } else {
+      int digits = (Integer.SIZE - Integer.numberOfLeadingZeros(length) + 7) / 8;
+      output.write(0x80 + digits);
+      output.write(ByteBuffer.allocate(Integer.BYTES).putInt(length).array(), Integer.BYTES - digits, digits);
+    }
+    Arrays.stream(parts).forEach(output::writeBytes);
+    return output.toByteArray();
   }
 
   private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
