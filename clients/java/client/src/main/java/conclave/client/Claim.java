@@ -8,6 +8,7 @@ import conclave.client.core.Operations;
 import conclave.client.core.Outcome;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
 import java.util.concurrent.CompletableFuture;
 
@@ -20,6 +21,7 @@ class Claim implements Engine.Activity {
   private final String kind;
   private final Message body;
   private final boolean ridesOut;
+  private final Timer.Alarm lateRelease;
   private volatile Attempt attempt;
   private volatile Grant grant;
 
@@ -29,6 +31,10 @@ class Claim implements Engine.Activity {
     this.name = Checks.name(name);
     this.body = body;
     this.ridesOut = ridesOut;
+    lateRelease = engine.threads.prepare(() -> {
+      letGo();
+      onReleased();
+    });
   }
 
   @Override
@@ -43,22 +49,38 @@ class Claim implements Engine.Activity {
 
   /** Returns an error if the claim was lost while it was in use, or else null. Trouble with the release itself is no error. */
   LostException release() {
-    Grant.Cause loss = grant == null ? null : grant.loss();
     try {
-      if (grant != null) {
-        grant.lose("RELEASED", "it was released");
-      }
-      CompletableFuture<Ended> released = engine.monitor.get(this::withdraw);
+      Grant.Cause loss = grant == null ? null : grant.loss();
+      CompletableFuture<Ended> released = letGo();
+      boolean wasGone = loss == null && grant != null && released != null
+          && Threads.awaitUninterruptibly(released, now() + engine.settings.attemptTimeout())
+          && released.join().isDone() && !released.join().answer().flag("held");
+      onReleased();
       if (loss != null) {
         return grant.error(loss);
       }
-      boolean wasGone = grant != null && released != null
-          && Threads.awaitUninterruptibly(released, now() + engine.settings.attemptTimeout())
-          && released.join().isDone() && !released.join().answer().flag("held");
       return wasGone ? new LostException("DELETED", "'" + name + "' was lost before it was released") : null;
-    } finally {
-      engine.remove(this);
+    } catch (RuntimeException | Error error) {
+      releaseSoon();
+      throw error;
     }
+  }
+
+  /** Leaves the release to the client's timer. Otherwise a caller without memory or stack would keep the claim for ever. */
+  void releaseSoon() {
+    lateRelease.runSoon();
+  }
+
+  /** This may be called more than once. */
+  void onReleased() {
+    engine.remove(this);
+  }
+
+  private CompletableFuture<Ended> letGo() {
+    if (grant != null) {
+      grant.lose("RELEASED", "it was released");
+    }
+    return engine.monitor.get(this::withdraw);
   }
 
   boolean isGone() {
@@ -87,7 +109,8 @@ class Claim implements Engine.Activity {
       Threads.await(current.result(), Clock.NEVER);
       Ended ended = current.result().join();
       // A grant may have been on its way while this process was paused, so it counts only once the session is renewed.
-      boolean isLate = ended.isDone() && !session.changed.await(() -> session.mayWork() || !current.operation().isHeld(), deadline);
+      boolean isLate =
+          ended.isDone() && !session.changed.await(() -> session.mayWork() || !session.holds(current.operation()), deadline);
       ConclaveException error = engine.monitor.get(() -> conclude(current, isLate));
       if (error == null) {
         return grant;
@@ -105,8 +128,10 @@ class Claim implements Engine.Activity {
     engine.add(this);
     withdraw();
     Session session = engine.session(sessionNumber);
-    Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline);
-    attempt = new Attempt(session, operation, session.start(operation));
+    attempt = session.wholly(() -> {
+      Operation operation = session.operations.claim(kind, body, new Operation.ClaimName(name, ""), deadline);
+      return new Attempt(session, operation, session.start(operation));
+    });
     return attempt;
   }
 
@@ -119,7 +144,7 @@ class Claim implements Engine.Activity {
     if (isLate || !ended.isDone()) {
       return session.errorOf(isLate ? new Ended(operation, Outcome.NOT_APPLIED, "TIMED_OUT", "") : ended);
     }
-    if (!operation.isHeld()) {
+    if (!session.holds(operation)) {
       String reason = session.core.hasEnded() ? session.core.endReason() : "CLAIM_LOST";
       return session.errorOf(new Ended(operation, Outcome.LOST, reason, "the claim ended before it could be used"));
     }

@@ -1,6 +1,7 @@
 package conclave.client;
 
 import conclave.client.runtime.Clock;
+import conclave.client.runtime.InterruptWatch;
 import conclave.client.runtime.Threads;
 import conclave.client.wire.Message;
 import java.time.Duration;
@@ -21,6 +22,9 @@ import java.util.concurrent.atomic.AtomicBoolean;
  * }</pre>
  */
 public final class ConclaveClient implements AutoCloseable {
+  /** The process may end right after close(), so that waits this many seconds for the last lines to be logged. */
+  private static final double LOG_TIMEOUT = 1;
+
   private final Engine engine;
 
   ConclaveClient(Engine engine) {
@@ -87,12 +91,12 @@ public final class ConclaveClient implements AutoCloseable {
     Future<?> wait = engine.threads.start(() -> {
       try {
         Held held = claim.acquire(false);
-        if (!isWaiting.getAndSet(false) || !result.complete(held)) {
+        if (!isWaiting.getAndSet(false) || result.isDone() || !result.complete(held)) {
           held.release();
         }
-      } catch (InterruptedException | RuntimeException error) {
+      } catch (InterruptedException | RuntimeException | Error error) {
         isWaiting.set(false);
-        result.completeExceptionally(error);
+        Threads.fail(result, error);
       }
     });
     result.whenComplete((held, error) -> {
@@ -126,7 +130,7 @@ public final class ConclaveClient implements AutoCloseable {
 
   /**
    * Does work under a lock, unless that has succeeded in this period. Returns whether it was done. It has succeeded if it returns without
-   * having been told to stop. If it throws, another caller may try.
+   * having been told to stop or interrupted. If it throws, another caller may try.
    */
   public <E extends Exception> boolean oncePer(String name, Duration period, LockOptions options, Work<? super Held, E> work)
       throws E, InterruptedException {
@@ -139,7 +143,14 @@ public final class ConclaveClient implements AutoCloseable {
       if (isDue) {
         record.checkWritable();
         held.check();
-        work.run(held);
+        InterruptWatch watch = InterruptWatch.begin();
+        try {
+          work.run(held);
+        } finally {
+          if (watch.end()) {
+            held.grant.wasInterrupted = true;
+          }
+        }
         record.recordSuccess(held);
       }
       // A loss after the record was written changes nothing.
@@ -285,5 +296,7 @@ public final class ConclaveClient implements AutoCloseable {
     if (!Interrupter.isThisThreadAtWork() && !Threads.awaitUninterruptibly(engine.finished, Clock.now() + engine.settings.timeout())) {
       engine.warnOfWorkLeft();
     }
+    double deadline = Clock.now() + LOG_TIMEOUT;
+    Threads.uninterruptibly(() -> Threads.LOG.flush(deadline));
   }
 }

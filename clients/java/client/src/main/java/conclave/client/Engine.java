@@ -68,7 +68,7 @@ final class Engine {
   Session session(int number) {
     checkOpen();
     Slot slot = slot(number);
-    if (slot.session == null || slot.session.core.hasEnded()) {
+    if (slot.session == null || !slot.session.isUsable()) {
       slot.session = newSession((session, update) -> {});
     }
     return slot.session;
@@ -176,17 +176,18 @@ final class Engine {
 
   private void shutDownIfIdle() {
     if (isClosed && activities.isEmpty() && !isShuttingDown) {
-      isShuttingDown = true;
       List<Session> sessions = List.copyOf(liveSessions);
       sessions.forEach(Session::beginToClose);
-      threads.execute(() -> {
-        double deadline = now() + settings.attemptTimeout();
+      double deadline = now() + settings.attemptTimeout();
+      Runnable shutDown = () -> {
         sessions.forEach(session -> session.close(deadline));
         monitor.run(() -> sessions.forEach(Session::abandon));
         cluster.close();
         threads.close();
         finished.complete(null);
-      });
+      };
+      threads.execute(() -> Threads.outlastFullHeap(shutDown));
+      isShuttingDown = true;
     }
   }
 

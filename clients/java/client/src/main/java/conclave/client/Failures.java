@@ -3,6 +3,7 @@ package conclave.client;
 import conclave.client.wire.Message;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 
 /** Tells the cluster how the work on a task has failed. */
@@ -15,7 +16,7 @@ final class Failures {
 
   /** Returns the fields of the operation Failed. Futures and frameworks wrap exceptions, so the causes count too. */
   static Message report(Throwable failure) {
-    Message report = Message.of("error", Checks.shorten(failure.toString(), 256));
+    Message report = Message.of("error", Checks.shorten(describe(failure), 256));
     for (Throwable each : causes(failure)) {
       if (each instanceof RetryAfterException retry) {
         return report.set("retry_after_ms", Checks.millis("the delay", retry.delay(), Checks.DELAY_MAX));
@@ -27,6 +28,15 @@ final class Failures {
       }
     }
     return report;
+  }
+
+  /** An exception's text comes from the application's code, which can fail too. */
+  static String describe(Throwable failure) {
+    try {
+      return Objects.requireNonNull(failure.toString());
+    } catch (RuntimeException | Error error) {
+      return failure.getClass().getName();
+    }
   }
 
   /** Returns the exception and its causes. */

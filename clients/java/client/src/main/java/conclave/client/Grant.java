@@ -15,6 +15,7 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 
 /** The state of one lock, term, item or task. It takes no lock, so that the application can ask it at every step. */
 final class Grant {
@@ -25,6 +26,8 @@ final class Grant {
   record Value(Bytes bytes, long revision) {}
 
   private static final Cause NOT_RENEWED = new Cause("IN_JEOPARDY", "no server has renewed the session in time, so it may expire");
+  /** The first use of a method reference allocates, and may come while the heap is full. */
+  private static final Consumer<Runnable> RUN = Runnable::run;
 
   final SessionCore core;
   final String name;
@@ -40,6 +43,8 @@ final class Grant {
   volatile Thread caller;
   /** The application has heard that it must stop, so it may have returned with the work unfinished. */
   volatile boolean wasToldToStop;
+  /** Something else has interrupted the work, which may then have returned unfinished too. */
+  volatile boolean wasInterrupted;
   /** The application is completing its task by deleting the task's key. */
   volatile boolean isCompleting;
   /** This is null until an item's key has been written again. */
@@ -88,7 +93,7 @@ final class Grant {
   }
 
   void changed() {
-    listeners.forEach(Runnable::run);
+    listeners.forEach(RUN);
   }
 
   /** Returns why the grant is lost, or null. It reads the clock, because no other thread may have run since a pause. */
@@ -115,8 +120,8 @@ final class Grant {
   /** A task that completes itself is lost by that, which is no reason to interrupt its work. */
   boolean shouldInterrupt() {
     Cause asked = stop;
-    // The loss of such a task follows isCompleting, so the flag is read last.
-    return ending() != null && !(isCompleting && (asked == null || asked.reason().equals("WANTED")));
+    // The loss of such a task follows isCompleting, so the flag is read last. Describing the end of a session would allocate.
+    return (core.hasEnded() || ending() != null) && !(isCompleting && (asked == null || asked.reason().equals("WANTED")));
   }
 
   /** Returns whether an exception of the work only says that the work had to end. */
@@ -126,7 +131,7 @@ final class Grant {
         || (wasToldToStop && isInterrupt(each)));
   }
 
-  private static boolean isInterrupt(Throwable failure) {
+  static boolean isInterrupt(Throwable failure) {
     return failure instanceof InterruptedException || failure instanceof InterruptedIOException
         || failure instanceof ClosedByInterruptException;
   }
@@ -148,6 +153,8 @@ final class Grant {
     Cause ending = ending();
     if (ending != null) {
       wasToldToStop = true;
+      // The holder's own thread gets its interrupt now, and not in the middle of cleaning up.
+      changed();
     }
     return ending;
   }

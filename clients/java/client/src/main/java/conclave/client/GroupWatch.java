@@ -31,7 +31,7 @@ public final class GroupWatch implements AutoCloseable {
   private View newest;
   private View lastTaken;
   private RuntimeException failure;
-  private boolean isClosed;
+  private volatile boolean isClosed;
 
   private GroupWatch(Engine engine, String group) {
     this.engine = engine;
@@ -44,7 +44,8 @@ public final class GroupWatch implements AutoCloseable {
     GroupWatch watch = new GroupWatch(engine, group);
     engine.monitor.run(() -> {
       engine.add(watch.activity);
-      watch.follower = engine.threads.start(watch::follow);
+      Runnable follow = watch::follow;
+      watch.follower = engine.threads.start(() -> Threads.outlastFullHeap(follow));
     });
     return watch;
   }
@@ -89,8 +90,10 @@ public final class GroupWatch implements AutoCloseable {
   }
 
   private void follow() {
+    // After a full heap, a change may have been applied in part, so the watch begins with the whole list.
+    number = 0;
     try {
-      while (true) {
+      while (!isClosed) {
         Failover.Target target = failover.target();
         try {
           readChanges(target);

@@ -4,9 +4,10 @@ import static conclave.client.runtime.Clock.now;
 
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 
 /**
@@ -17,11 +18,11 @@ import java.util.function.BooleanSupplier;
  */
 public abstract sealed class Guard permits Held, Term, Item, Task {
   final Grant grant;
-  private final Executor callbacks;
+  final Threads threads;
 
-  Guard(Grant grant, Executor callbacks) {
+  Guard(Grant grant, Threads threads) {
     this.grant = grant;
-    this.callbacks = callbacks;
+    this.threads = threads;
   }
 
   /** Returns the name of the lock, election, item or task. */
@@ -69,16 +70,19 @@ public abstract sealed class Guard permits Held, Term, Item, Task {
 
   /** Returns a future for why the work must stop, for work that has no thread to interrupt. After a release the reason is RELEASED. */
   public CompletableFuture<LostException> whenEnded() {
-    CompletableFuture<Grant.Cause> ended = new CompletableFuture<>();
+    CompletableFuture<LostException> ended = new CompletableFuture<>();
+    Runnable complete = Threads.withCallersLoader(() -> ended.complete(grant.error(grant.ending())));
+    // The future's continuations are the application's code, so they get a thread of their own.
+    Timer.Alarm announce = threads.prepare(() -> threads.execute(() -> Threads.outlastFullHeap(complete)));
+    AtomicBoolean isAnnounced = new AtomicBoolean();
     Runnable listener = () -> {
-      Grant.Cause ending = grant.ending();
-      if (ending != null) {
-        ended.complete(ending);
+      if (grant.ending() != null && !isAnnounced.getAndSet(true)) {
+        announce.runNow();
       }
     };
     grant.listeners.add(listener);
     listener.run();
-    return ended.thenApplyAsync(grant::error, callbacks);
+    return ended;
   }
 
   boolean sleep(double until, BooleanSupplier isOver) throws InterruptedException {
@@ -86,9 +90,11 @@ public abstract sealed class Guard permits Held, Term, Item, Task {
       return grant.await(until, isOver) == null;
     } catch (InterruptedException interrupt) {
       if (grant.ending() == null) {
+        grant.wasInterrupted = true;
         throw interrupt;
       }
       grant.wasToldToStop = true;
+      grant.changed();
       Thread.currentThread().interrupt();
       return false;
     }

@@ -1,6 +1,6 @@
 package conclave.client;
 
-import java.util.concurrent.Executor;
+import conclave.client.runtime.Threads;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /** A lock that is held until {@link #close}. */
@@ -11,8 +11,8 @@ public final class Held extends Guard implements AutoCloseable {
 
   private final AtomicBoolean isClosed = new AtomicBoolean();
 
-  Held(LockClaim claim, Grant grant, Interrupter interrupter, Executor callbacks) {
-    super(grant, callbacks);
+  Held(LockClaim claim, Grant grant, Interrupter interrupter, Threads threads) {
+    super(grant, threads);
     this.claim = claim;
     this.interrupter = interrupter;
   }
@@ -35,8 +35,13 @@ public final class Held extends Guard implements AutoCloseable {
     if (isClosed.getAndSet(true)) {
       return null;
     }
-    if (interrupter != null) {
-      interrupter.close();
+    try {
+      if (interrupter != null) {
+        interrupter.close();
+      }
+    } catch (Error error) {
+      claim.releaseSoon();
+      throw error;
     }
     return claim.release();
   }

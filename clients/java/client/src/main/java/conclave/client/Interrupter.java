@@ -2,6 +2,8 @@ package conclave.client;
 
 import java.util.HashSet;
 import java.util.Set;
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Interrupts the thread that works under a grant, once, when that work must stop. No interrupt arrives or remains after close(). */
 final class Interrupter {
@@ -12,19 +14,28 @@ final class Interrupter {
   private final Thread thread = Thread.currentThread();
   private final Set<Interrupter> open = OF_THREAD.get();
   private final Runnable listener = this::onChange;
+  private final Runnable interrupt = this::interrupt;
+  private final Executor threads;
+  private final AtomicBoolean isOnItsWay = new AtomicBoolean();
   private boolean hasInterrupted;
 
-  private Interrupter(Grant grant) {
+  private Interrupter(Grant grant, Executor threads) {
     this.grant = grant;
+    this.threads = threads;
   }
 
-  static Interrupter ofThisThread(Grant grant) {
-    Interrupter interrupter = new Interrupter(grant);
+  static Interrupter ofThisThread(Grant grant, Executor threads) {
+    Interrupter interrupter = new Interrupter(grant, threads);
     synchronized (interrupter.open) {
       interrupter.open.add(interrupter);
     }
-    grant.listeners.add(interrupter.listener);
-    interrupter.onChange();
+    try {
+      grant.listeners.add(interrupter.listener);
+      interrupter.onChange();
+    } catch (Error error) {
+      interrupter.close();
+      throw error;
+    }
     return interrupter;
   }
 
@@ -37,7 +48,7 @@ final class Interrupter {
 
   /** Does work on this thread. */
   static <G extends Guard, E extends Exception> void run(Work<? super G, E> work, G guard) throws E, InterruptedException {
-    Interrupter interrupter = ofThisThread(guard.grant);
+    Interrupter interrupter = ofThisThread(guard.grant, guard.threads);
     try {
       // The process may have been paused since the grant.
       Grant.Cause loss = guard.grant.loss();
@@ -51,28 +62,42 @@ final class Interrupter {
   }
 
   private void onChange() {
-    if (grant.shouldInterrupt()) {
-      synchronized (open) {
-        if (open.contains(this) && !hasInterrupted) {
-          hasInterrupted = true;
-          grant.wasToldToStop = true;
-          thread.interrupt();
-        }
+    if (!grant.shouldInterrupt()) {
+      return;
+    }
+    if (thread.equals(Thread.currentThread())) {
+      interrupt();
+    } else if (!isOnItsWay.getAndSet(true)) {
+      try {
+        // An interrupt closes the channel that the thread is using, and waits for that. A stuck disk must not hold up the client.
+        threads.execute(interrupt);
+      } catch (Error noMemoryOrThread) {
+        interrupt();
+      }
+    }
+  }
+
+  private void interrupt() {
+    synchronized (open) {
+      if (open.contains(this) && !hasInterrupted) {
+        hasInterrupted = true;
+        grant.wasToldToStop = true;
+        thread.interrupt();
       }
     }
   }
 
   void close() {
-    grant.listeners.remove(listener);
     synchronized (open) {
       // The status stays if the work under another grant of this thread must stop too.
       if (open.remove(this) && hasInterrupted && thread.equals(Thread.currentThread())) {
-        if (open.stream().anyMatch(other -> other.hasInterrupted)) {
+        if (!open.isEmpty() && open.stream().anyMatch(other -> other.hasInterrupted)) {
           thread.interrupt();
         } else {
           Thread.interrupted();
         }
       }
     }
+    grant.listeners.remove(listener);
   }
 }

@@ -1,16 +1,16 @@
 package conclave.client;
 
 import conclave.client.runtime.Clock;
+import conclave.client.runtime.Threads;
 import java.time.Duration;
-import java.util.concurrent.Executor;
 
 /** An item of a pool. The work on it must stop when it is wanted elsewhere or lost. */
 public final class Item extends Guard {
   private final String pool;
   private volatile Grant.Value seen;
 
-  Item(Grant grant, String pool, Bytes value, Executor callbacks) {
-    super(grant, callbacks);
+  Item(Grant grant, String pool, Bytes value, Threads threads) {
+    super(grant, threads);
     this.pool = pool;
     seen = new Grant.Value(value, 0);
   }

@@ -1,8 +1,11 @@
 package conclave.client;
 
 import conclave.client.core.Assignments;
+import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** An item or task, from its arrival until it is reported. It is changed under the monitor. */
 final class Job {
@@ -11,22 +14,30 @@ final class Job {
   final Assignments.Id id;
   /** This completes once the job is reported. */
   final CompletableFuture<Void> ended = new CompletableFuture<>();
+  /** Whoever completes this must report the job: the thread that begins its work, or one that has given up waiting for that. */
+  final CompletableFuture<Void> taken = new CompletableFuture<>();
+  /** Reports the job as not done. */
+  final Timer.Alarm giveBack;
 
   /** The newest OwnedItem. */
   volatile Message item;
   volatile boolean isCalledOff;
   volatile boolean ranTooLong;
+  volatile boolean hasSlot;
+  /** This is null unless the work is running. */
+  volatile Thread thread;
   /** This is null until the work starts. */
   Grant grant;
 
   Grant.Value newValue;
   boolean isFinished;
 
-  Job(Session session, Assignments assignments, Assignments.Id id, Message item) {
+  Job(Session session, Assignments assignments, Assignments.Id id, Message item, Threads threads, Consumer<Job> onGiveBack) {
     this.session = session;
     this.assignments = assignments;
     this.id = id;
     this.item = item;
+    giveBack = threads.prepare(() -> onGiveBack.accept(this));
   }
 
   void callOff(String reason, String message, boolean isLost) {

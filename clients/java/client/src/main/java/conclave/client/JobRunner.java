@@ -10,15 +10,18 @@ import conclave.client.core.Event;
 import conclave.client.core.Event.Ended;
 import conclave.client.core.Operation;
 import conclave.client.runtime.Clock;
+import conclave.client.runtime.InterruptWatch;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
+import java.nio.channels.ClosedByInterruptException;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
-import java.util.concurrent.Future;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
@@ -32,11 +35,13 @@ import java.util.function.BooleanSupplier;
 abstract class JobRunner<G extends Guard> implements Engine.Activity {
   /** Work that has exceeded its time limit gets this many seconds to end. Then the runner goes on without it. */
   private static final double RUN_MAX_GRACE = 1;
+  /** Neither an executor that shuts down nor a thread that exits says so, so the runner looks at this interval while it waits for them. */
+  private static final double LOOK_INTERVAL = 0.2;
 
-  /** An empty name is made up. The executor is called on a thread of the client, so by default it runs the work right there. */
+  /** An empty name is made up. Without an executor, the work runs on the client's threads. */
   record Options(String name, int capacity, Executor executor, boolean ridesOut) {
     static Options of(int capacity) {
-      return new Options("", capacity, Runnable::run, false);
+      return new Options("", capacity, null, false);
     }
 
     Options withName(String other) {
@@ -70,6 +75,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   volatile boolean isDraining;
 
   private final Work<? super G, ?> work;
+  private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
   private final double runMax;
   /** The cluster stops counting work that was lost, but it may still be running. */
   private final Semaphore slots;
@@ -129,40 +135,70 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   }
 
   private void live() {
+    Runnable windUp = this::windUp;
     try {
       stayRegistered();
-    } catch (RuntimeException error) {
+    } catch (RuntimeException | Error error) {
       engine.monitor.run(this::stop);
       throw error;
     } finally {
-      if (session != null) {
-        if (!engine.monitor.get(jobs::isEmpty)) {
-          unregister(session);
-        }
-        List<Job> left;
-        do {
-          left = engine.monitor.get(() -> List.copyOf(latestByKey.values()));
-          left.forEach(job -> job.ended.join());
-        } while (!left.isEmpty());
-        session.close(now() + engine.settings.attemptTimeout());
+      Threads.outlastFullHeap(windUp);
+    }
+  }
+
+  private void windUp() {
+    if (session == null) {
+      return;
+    }
+    if (!engine.monitor.get(jobs::isEmpty)) {
+      unregister(session);
+    }
+    for (List<Job> left = jobsLeft(); !left.isEmpty(); left = jobsLeft()) {
+      if (!Threads.awaitUninterruptibly(left.get(0).ended, now() + LOOK_INTERVAL) && ThisProcess.isShuttingDown()) {
+        left.forEach(this::failIfExiting);
       }
+    }
+    session.close(now() + engine.settings.attemptTimeout());
+  }
+
+  private List<Job> jobsLeft() {
+    return engine.monitor.get(() -> List.copyOf(jobs.values()));
+  }
+
+  /** System.exit() waits for the shutdown hooks, and a hook may be waiting for this runner. As after a crash, the attempt counts. */
+  private void failIfExiting(Job job) {
+    Thread thread = job.thread;
+    if (thread != null && ThisProcess.isExiting(thread) && thread.equals(job.thread)) {
+      finish(job, reportOf(job, new IllegalStateException("the work has called System.exit()")));
     }
   }
 
   private void stayRegistered() {
     while (!isDraining) {
-      engine.monitor.run(() -> {
-        if (session == null || session.core.hasEnded()) {
-          Assignments assignments = new Assignments();
-          session = engine.newSession((owner, update) -> onItems(owner, assignments, update));
-        }
-      });
       try {
-        register(session);
-      } catch (ConclaveException error) {
-        retries.reportOrThrow(error);
-        session.changed.awaitUninterruptibly(() -> isDraining, now() + Retries.DELAY);
+        registerOnce();
+      } catch (OutOfMemoryError full) {
+        // What the session has asked for is no longer known.
+        if (session != null) {
+          session.writeOff(full);
+        }
+        Threads.waitForMemory();
       }
+    }
+  }
+
+  private void registerOnce() {
+    engine.monitor.run(() -> {
+      if (session == null || !session.isUsable()) {
+        Assignments assignments = new Assignments();
+        session = engine.newSession((owner, update) -> onItems(owner, assignments, update));
+      }
+    });
+    try {
+      register(session);
+    } catch (ConclaveException error) {
+      retries.reportOrThrow(error);
+      session.changed.awaitUninterruptibly(() -> isDraining, now() + Retries.DELAY);
     }
   }
 
@@ -184,11 +220,14 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   private void onItems(Session owner, Assignments assignments, Event.ItemsUpdated update) {
     Assignments.Changes changes = assignments.apply(update);
     changes.assigned().forEach((id, item) -> {
-      Job job = new Job(owner, assignments, id, item);
-      jobs.put(id, job);
+      Job job = new Job(owner, assignments, id, item, engine.threads, unfinished -> finish(unfinished, giveBack(unfinished)));
+      Timer.Alarm start = engine.threads.prepare(() -> engine.threads.execute(Threads.withLoader(loader, () -> launch(job))));
       // An item that was lost can come back with a new token while its old work is still stopping.
-      Job previous = latestByKey.put(id.key(), job);
-      (previous == null ? CompletableFuture.<Void>completedFuture(null) : previous.ended).thenRunAsync(() -> launch(job), engine.threads);
+      Job previous = latestByKey.get(id.key());
+      (previous == null ? CompletableFuture.<Void>completedFuture(null) : previous.ended).thenRun(start::runNow);
+      // This comes last, so that nobody waits for a job that an Error has kept from starting.
+      jobs.put(id, job);
+      latestByKey.put(id.key(), job);
     });
     changes.lost().stream().filter(jobs::containsKey)
         .forEach(id -> jobs.get(id).callOff("NOT_OWNER", "this worker no longer owns it", true));
@@ -201,19 +240,68 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   }
 
   private void launch(Job job) {
-    slots.acquireUninterruptibly();
     try {
+      slots.acquireUninterruptibly();
+      job.hasSlot = true;
       Bytes value = isTooLate(job) ? null : valueOf(job, job.item);
       if (value == null) {
-        finish(job, giveBack(job));
+        takeBack(job);
+      } else if (options.executor() == null) {
+        workOn(job, value);
       } else {
-        options.executor().execute(() -> workOn(job, value));
+        awaitExecutor(job, value);
       }
-    } catch (RuntimeException error) {
-      LOG.log(ERROR, "Conclave: cannot start the work on '" + job.id.key() + "'", error);
-      Threads.pause(Retries.DELAY);
-      finish(job, giveBack(job));
+    } catch (RuntimeException | Error error) {
+      onNotStarted(job, error);
     }
+  }
+
+  /** An executor may block the thread that calls it, and shutdownNow() drops what is waiting in it without a word. */
+  private void awaitExecutor(Job job, Bytes value) {
+    engine.threads.execute(Threads.withLoader(loader, () -> {
+      try {
+        options.executor().execute(() -> workOn(job, value));
+      } catch (RuntimeException | Error error) {
+        onNotStarted(job, error);
+      }
+    }));
+    while (!Threads.awaitUninterruptibly(job.taken, now() + LOOK_INTERVAL)) {
+      if (drainIfExecutorIsShutDown() || isTooLate(job)) {
+        takeBack(job);
+      }
+    }
+  }
+
+  private void onNotStarted(Job job, Throwable error) {
+    try {
+      if (!drainIfExecutorIsShutDown()) {
+        LOG.log(ERROR, "Conclave: cannot start the work on '" + job.id.key() + "'", error);
+        Threads.pause(Retries.DELAY);
+      }
+    } finally {
+      takeBack(job);
+    }
+  }
+
+  /** Gives a job back, unless its work has begun. */
+  private static void takeBack(Job job) {
+    if (job.taken.complete(null)) {
+      job.giveBack.runNow();
+    }
+  }
+
+  /** A worker that can start nothing more would only keep work from the others. */
+  private boolean drainIfExecutorIsShutDown() {
+    if (!(options.executor() instanceof ExecutorService service && service.isShutdown())) {
+      return false;
+    }
+    engine.monitor.run(() -> {
+      if (!isDraining) {
+        LOG.log(WARNING, "Conclave: the worker '" + name + "' drains, because its executor was shut down");
+        drain(0);
+      }
+    });
+    return true;
   }
 
   private boolean isTooLate(Job job) {
@@ -221,23 +309,46 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   }
 
   private void workOn(Job job, Bytes value) {
-    job.session.changed.awaitUninterruptibly(() -> job.session.mayWork() || isTooLate(job), Clock.NEVER);
-    Grant grant = engine.monitor.get(() -> isTooLate(job) ? null : makeGrant(job));
-    if (grant == null) {
-      finish(job, giveBack(job));
+    if (!job.taken.complete(null)) {
       return;
     }
-    Future<?> limit = runMax == Clock.NEVER ? null : engine.threads.at(now() + runMax, () -> onRunMax(job, grant));
-    Throwable failure = null;
     try {
-      Interrupter.run(work, guardOf(job, grant, value));
-    } catch (Exception | Error error) {
-      failure = error;
+      job.session.changed.awaitUninterruptibly(() -> job.session.mayWork() || isTooLate(job), Clock.NEVER);
+      Grant grant = engine.monitor.get(() -> isTooLate(job) ? null : makeGrant(job));
+      if (grant == null) {
+        job.giveBack.runNow();
+      } else {
+        runAndReport(job, grant, guardOf(job, grant, value));
+      }
+    } catch (RuntimeException | Error error) {
+      job.giveBack.runSoon();
+      LOG.log(ERROR, "Conclave: an error of the client has ended the work on '" + job.id.key() + "'", error);
     }
-    if (limit != null) {
-      limit.cancel(false);
+  }
+
+  private void runAndReport(Job job, Grant grant, G guard) {
+    Timer.Alarm limit = engine.threads.at(now() + runMax, () -> onRunMax(job, grant));
+    Throwable failure = null;
+    InterruptWatch watch = InterruptWatch.begin();
+    job.thread = Thread.currentThread();
+    try {
+      Interrupter.run(work, guard);
+    } catch (Throwable thrown) {
+      failure = thrown;
     }
-    finish(job, conclude(job, grant, failure));
+    job.thread = null;
+    limit.cancel();
+    if (watch.end()) {
+      grant.wasInterrupted = true;
+    }
+    while (true) {
+      try {
+        finish(job, conclude(job, grant, failure));
+        return;
+      } catch (OutOfMemoryError full) {
+        Threads.waitForMemory();
+      }
+    }
   }
 
   private Grant makeGrant(Job job) {
@@ -251,11 +362,11 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   private void onRunMax(Job job, Grant grant) {
     job.ranTooLong = true;
     grant.stop("TIMED_OUT", "it has run longer than runMax");
-    engine.threads.at(now() + RUN_MAX_GRACE, () -> engine.threads.execute(() -> {
+    engine.threads.at(now() + RUN_MAX_GRACE, () -> {
       if (finish(job, tooLong(job))) {
         LOG.log(WARNING, "Conclave: the work on '" + job.id.key() + "' does not stop, and is left running");
       }
-    }));
+    });
   }
 
   private Report tooLong(Job job) {
@@ -271,6 +382,14 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     if (failure == null ? grant.wasToldToStop : grant.explains(failure)) {
       return giveBack(job);
     }
+    if (hasEndedByInterrupt(grant, failure)) {
+      if (!drainIfExecutorIsShutDown()) {
+        LOG.log(WARNING, "Conclave: the work on '" + job.id.key() + "' was interrupted, so it is given back");
+        // No attempt is counted, so work that is always interrupted would otherwise spin.
+        Threads.pause(Retries.DELAY);
+      }
+      return giveBack(job);
+    }
     if (failure instanceof RetryAfterException || failure instanceof DoNotRetryException) {
       LOG.log(WARNING, failed + ": " + failure, failure.getCause());
     } else if (failure != null) {
@@ -279,29 +398,34 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     return reportOf(job, failure);
   }
 
+  /** Among the causes, an interrupt may be that of another thread, and an InterruptedIOException may be a mere timeout. */
+  private static boolean hasEndedByInterrupt(Grant grant, Throwable failure) {
+    return failure instanceof InterruptedException || failure instanceof ClosedByInterruptException
+        || (grant.wasInterrupted && (failure == null || Failures.causes(failure).stream().anyMatch(Grant::isInterrupt)));
+  }
+
   /** Frees the job's slot and reports it. Returns false if that was done before. */
   private boolean finish(Job job, Report report) {
-    return engine.monitor.get(() -> {
-      if (job.isFinished) {
-        return false;
-      }
+    return engine.monitor.get(() -> !job.isFinished && job.session.wholly(() -> {
+      Timer.Alarm patience = engine.threads.at(now() + engine.settings.timeout(), () -> engine.monitor.run(() -> forget(job)));
       job.isFinished = true;
-      slots.release();
+      if (job.hasSlot) {
+        slots.release();
+      }
       job.session.grants.remove(job);
       if (job.grant != null) {
         job.grant.lose("RELEASED", "its work has ended");
       }
-      Future<?> patience = engine.threads.at(now() + engine.settings.timeout(), () -> engine.monitor.run(() -> forget(job)));
       job.session.start(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
         // After any other outcome the event stream reports a loss, or the session has ended.
         if (ended.isDone()) {
           job.assignments.onReturned(job.id, ended.answer().number("revision"));
         }
-        patience.cancel(false);
         forget(job);
+        patience.cancel();
       });
       return true;
-    });
+    }));
   }
 
   private void forget(Job job) {

@@ -27,12 +27,9 @@ final class LockClaim extends Claim {
   }
 
   @Override
-  LostException release() {
-    try {
-      return super.release();
-    } finally {
-      endTurn();
-    }
+  void onReleased() {
+    super.onReleased();
+    endTurn();
   }
 
   /** If the lock belongs to this thread, that is interrupted when the work must stop. */
@@ -54,7 +51,7 @@ final class LockClaim extends Claim {
         throw new NotAppliedException(loss.reason(), "it was lost before the work could begin");
       }
       grant.caller = belongsToThread ? Thread.currentThread() : null;
-      held = new Held(this, grant, belongsToThread ? Interrupter.ofThisThread(grant) : null, engine.threads);
+      held = new Held(this, grant, belongsToThread ? Interrupter.ofThisThread(grant, engine.threads) : null, engine.threads);
       return held;
     } catch (ConclaveException error) {
       String detail = "cannot acquire '" + name + "': " + error.detail();
@@ -95,11 +92,12 @@ final class LockClaim extends Claim {
   private void endTurn() {
     engine.monitor.run(() -> {
       if (turn != null) {
-        engine.turns.leave(turn);
-        if (turn.hasStarted()) {
-          engine.letGoOfSession(turn.session());
-        }
+        Turn ended = turn;
         turn = null;
+        engine.turns.leave(ended);
+        if (ended.hasStarted()) {
+          engine.letGoOfSession(ended.session());
+        }
       }
     });
   }

@@ -42,7 +42,8 @@ public final class Membership implements AutoCloseable {
       membership.close();
       throw error;
     }
-    engine.monitor.run(() -> membership.keeper = engine.threads.start(membership::keep));
+    Runnable keep = membership::keep;
+    engine.monitor.run(() -> membership.keeper = engine.threads.start(() -> Threads.outlastFullHeap(keep)));
     return membership;
   }
 
@@ -138,8 +139,10 @@ public final class Membership implements AutoCloseable {
       throw new RejectedException("CANCELLED", "the membership was closed");
     }
     Bytes sent = value;
-    Operation operation = session.operations.claim("join", body(sent).set("if_free", ifFree), name, deadline);
-    attempt = new Attempt(session, operation, sent, session.start(operation));
+    attempt = session.wholly(() -> {
+      Operation operation = session.operations.claim("join", body(sent).set("if_free", ifFree), name, deadline);
+      return new Attempt(session, operation, sent, session.start(operation));
+    });
     return attempt;
   }
 
@@ -159,9 +162,12 @@ public final class Membership implements AutoCloseable {
     try {
       for (Attempt current; (current = attempt) != null; ) {
         Operation operation = current.operation();
-        if (operation.isHeld()) {
+        Session session = current.session();
+        // A full heap may have ended the wait for this attempt.
+        Threads.await(current.result(), Clock.NEVER);
+        if (session.holds(operation)) {
           retries.onSuccess();
-          current.session().changed.await(() -> !operation.isHeld(), Clock.NEVER);
+          session.changed.await(() -> !session.holds(operation), Clock.NEVER);
           if (!hasLeft) {
             LOG.log(WARNING, "Conclave: the group '" + name.name() + "' has lost its member '" + name.member()
                 + "', which joins again once the name is free");

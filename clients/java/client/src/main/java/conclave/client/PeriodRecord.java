@@ -66,10 +66,14 @@ final class PeriodRecord {
     commit(txn.put(key, Long.toString(calledAt)));
   }
 
-  void recordSuccess(Held lock) {
+  void recordSuccess(Held lock) throws InterruptedException {
     if (lock.grant.wasToldToStop) {
       // The work may have returned unfinished.
       throw lock.grant.error(lock.grant.ending());
+    }
+    if (lock.grant.wasInterrupted) {
+      Thread.interrupted();
+      throw new InterruptedException("the work under '" + lock.name() + "' was interrupted, so it does not count as done");
     }
     while (true) {
       try {

@@ -48,7 +48,7 @@ final class PoolRunner extends JobRunner<Item> {
     }
     hasServed = true;
     retries.onSuccess();
-    if (awaitUnlessDraining(session, () -> !claim.isHeld())) {
+    if (awaitUnlessDraining(session, () -> !session.holds(claim))) {
       LOG.log(WARNING, "Conclave: the pool '" + pool + "' has lost its worker '" + name + "', which serves again once the name is free");
     }
   }
@@ -115,7 +115,8 @@ final class PoolRunner extends JobRunner<Item> {
     job.item = item;
     // If an older server has assigned the item, only the value shows whether a full list brings a change.
     if (known.has("revision") || item.flag("large") || !item.text("value").equals(known.text("value"))) {
-      engine.threads.execute(() -> passOnValue(job, item));
+      Runnable passOn = () -> passOnValue(job, item);
+      engine.threads.execute(() -> Threads.outlastFullHeap(passOn));
     }
   }
 

@@ -34,7 +34,10 @@ public final class QueueOptions {
     return new QueueOptions(common, Clock.seconds(Checks.between("runMax", limit, Duration.ofMillis(1), Checks.DELAY_MAX)));
   }
 
-  /** Runs the work there, and not on the client's own threads. It should be able to run {@link #atOnce} tasks at once. */
+  /**
+   * Runs the work there, and not on the client's own threads. It should be able to run {@link #atOnce} tasks at once. If it is shut down,
+   * tasks that have not begun are given back, and the worker drains.
+   */
   public QueueOptions executor(Executor executor) {
     return new QueueOptions(common.withExecutor(executor), runMax);
   }

@@ -68,7 +68,11 @@ final class Schedule implements Engine.Activity {
     engine.monitor.run(() -> thread = Thread.currentThread());
     try {
       while (!isStopped) {
-        runPeriod();
+        try {
+          runPeriod();
+        } catch (OutOfMemoryError full) {
+          Threads.waitForMemory();
+        }
       }
     } catch (InterruptedException | ConclaveException error) {
       if (!isStopped) {

@@ -12,19 +12,24 @@ import conclave.client.core.SessionCore;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.function.BiConsumer;
+import java.util.function.Supplier;
 
-/** Drives a SessionCore, and passes on what it reports. Callers hold the monitor, except for perform() and close(), which wait. */
+/**
+ * Drives a SessionCore, and passes on what it reports. Callers hold the monitor, except for perform() and close(), which wait.
+ *
+ * <p>An Error, as on a full heap, can cut any change short. A session that was only being renewed then attaches again, and goes on. If an
+ * operation or an event may have been lost, it is written off: its work is stopped, and it is left to expire.
+ */
 final class Session {
   /** Timers stand still while the machine is suspended, so the clock is read at least this often. */
-  private static final double TIMER_INTERVAL_MAX = 1;
+  private static final double TIMER_INTERVAL_MAX = 0.5;
   /** A session that ends for any other reason was refused, and a new one would be refused too. */
   private static final Set<String> ORDINARY_ENDS = Set.of("SESSION_EXPIRED", "JEOPARDY", "TAKEN_OVER", "PLACE_UNKNOWN", "CLOSED");
 
@@ -45,8 +50,15 @@ final class Session {
   private final Map<Operation, String> releaseRequests = new HashMap<>();
 
   private Status lastStatus = new Status(false, false, true);
-  private Future<?> alarm;
+  private Timer.Alarm alarm;
   private double alarmAt = Clock.NEVER;
+
+  // These are made beforehand, because they are needed while the heap is full.
+  private final BiConsumer<Object, Grant> tellGrant;
+  private final Timer.Alarm repair;
+  private boolean isDispatching;
+  /** Why the session is written off, or null. */
+  private volatile Throwable damage;
 
   Session(Engine engine, BiConsumer<Session, Event.ItemsUpdated> onItems) {
     this.engine = engine;
@@ -54,7 +66,10 @@ final class Session {
     core = new SessionCore(engine.settings.ttl(), () -> (ThisProcess.RANDOM.nextLong() >>> 2) + 1);
     operations = core.operations();
     changed = engine.monitor.newSignal();
-    link = new SessionLink(engine, core, this::advance, changed::wake);
+    tellGrant = (key, grant) -> tell(grant);
+    Runnable repairNow = this::repair;
+    repair = engine.threads.prepare(() -> engine.monitor.run(repairNow));
+    link = new SessionLink(engine, core, this::change, changed::wake, repair::runSoon);
     core.attach(now());
   }
 
@@ -69,10 +84,10 @@ final class Session {
   /** Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background. */
   Message perform(String kind, Message body) {
     record Started(Operation operation, CompletableFuture<Ended> result) {}
-    Started started = engine.monitor.get(() -> {
+    Started started = engine.monitor.get(() -> wholly(() -> {
       Operation operation = operations.submit(kind, body);
       return new Started(operation, start(operation));
-    });
+    }));
     if (!Threads.awaitUninterruptibly(started.result(), now() + engine.settings.timeout())) {
       giveUp(started.operation(), started.result());
     }
@@ -84,11 +99,12 @@ final class Session {
   }
 
   private void giveUp(Operation operation, CompletableFuture<Ended> result) {
+    engine.monitor.run(link::onCallerGaveUp);
     // An attempt that follows refusals is answered in a moment, and is the only thing that leaves the outcome open.
     double giveUpAt = now() + (engine.monitor.get(operation::lastRefusal).isEmpty() ? 0 : 2 * RETRY_DELAY);
     do {
       engine.monitor.run(() -> {
-        if (operations.abandon(operation)) {
+        if (wholly(() -> operations.abandon(operation))) {
           advance();
         } else if (!result.isDone() && now() >= giveUpAt) {
           String why = operation.lastRefusal().isEmpty() ? link.failover.trouble() : operation.lastRefusal();
@@ -112,14 +128,36 @@ final class Session {
 
   /** Releases a claim and returns the future result, or cancels a claim that is not held and returns null. */
   CompletableFuture<Ended> withdraw(Operation claim) {
-    grants.remove(claim);
-    releaseRequests.remove(claim);
-    if (claim.isHeld()) {
-      return start(operations.release(claim));
+    try {
+      grants.remove(claim);
+      releaseRequests.remove(claim);
+      if (claim.isHeld()) {
+        return start(operations.release(claim));
+      }
+      operations.cancel(now(), claim);
+      advance();
+    } catch (Error error) {
+      writeOff(error);
+      throw error;
     }
-    operations.cancel(now(), claim);
-    advance();
+    link.onCallerGaveUp();
     return null;
+  }
+
+  /** Makes a change to the operations that must not be left half done. */
+  <T> T wholly(Supplier<T> change) {
+    try {
+      return change.get();
+    } catch (Error error) {
+      writeOff(error);
+      throw error;
+    }
+  }
+
+  /** Any thread may call this. It allocates nothing. */
+  void writeOff(Throwable cause) {
+    damage = cause;
+    repair.runSoon();
   }
 
   void beginToClose() {
@@ -137,6 +175,15 @@ final class Session {
   void abandon() {
     core.onClosed();
     advance();
+  }
+
+  boolean isUsable() {
+    return damage == null && !core.hasEnded();
+  }
+
+  /** A session that was written off may not have got as far as ending each claim. */
+  boolean holds(Operation claim) {
+    return claim.isHeld() && !core.hasEnded();
   }
 
   boolean mayWork() {
@@ -164,21 +211,69 @@ final class Session {
     };
   }
 
-  /** Carries out what the core asks for. This must follow every change to the core. */
+  /** This must follow every change to the core. */
   private void advance() {
+    change(null);
+  }
+
+  /** Makes the change, unless it is null, and carries out what the core then asks for. */
+  private void change(Runnable change) {
+    try {
+      if (change != null) {
+        change.run();
+      }
+      carryOut();
+    } catch (Error error) {
+      if (isDispatching || !results.isEmpty()) {
+        damage = error;
+      }
+      repair.runSoon();
+      throw error;
+    } finally {
+      isDispatching = false;
+    }
+  }
+
+  /** The timer repeats this until it gets through. The work is told first, because that needs no memory. */
+  private void repair() {
+    grants.forEach(tellGrant);
+    if (damage != null) {
+      // Closing the session would hand its locks to others before their work has stopped.
+      core.onError(now(), 0, "JEOPARDY", "the session was given up after an error in this process: " + damage);
+    }
+    link.reconnect();
+    advance();
+    if (core.hasEnded()) {
+      results.forEach((operation, result) -> result.complete(
+          new Ended(operation, Outcome.OUTCOME_UNKNOWN, core.endReason(), core.endMessage())));
+      results.clear();
+    }
+    changed.wake();
+  }
+
+  private void tell(Grant grant) {
+    try {
+      grant.loss(); // This records a loss even if the application does not look until the session has recovered.
+      grant.changed();
+    } catch (Error error) {
+      // The other grants must hear of it all the same.
+      repair.runSoon();
+    }
+  }
+
+  private void carryOut() {
     double moment = now();
     core.tick(moment);
     core.takeRequests(moment).forEach(link::send);
     for (Event event; (event = core.takeEvent()) != null; ) {
+      isDispatching = true;
       dispatch(event);
+      isDispatching = false;
     }
     Status status = new Status(mayWork(), core.hasEnded(), core.needsServer());
     if (!status.equals(lastStatus)) {
       lastStatus = status;
-      for (Grant grant : List.copyOf(grants.values())) {
-        grant.loss(); // This records a loss even if the application does not look until the session has recovered.
-        grant.changed();
-      }
+      grants.forEach(tellGrant);
       changed.wake();
     }
     if (status.needsServer()) {
@@ -192,18 +287,22 @@ final class Session {
   /** Keeping an earlier timer is cheaper than setting one for each call. */
   private void ringBy(double deadline) {
     if (deadline < alarmAt) {
-      if (alarm != null) {
-        alarm.cancel(false);
-      }
+      Timer.Alarm replaced = alarm;
+      Runnable ring = () -> ring(deadline);
+      alarm = engine.threads.at(deadline, () -> engine.monitor.run(ring));
       alarmAt = deadline;
-      alarm = engine.threads.at(deadline, () -> engine.monitor.run(() -> {
-        // A timer that had already begun when it was replaced must not start a second chain.
-        if (alarmAt == deadline) {
-          alarmAt = Clock.NEVER;
-          advance();
-        }
-      }));
+      if (replaced != null) {
+        replaced.cancel();
+      }
     }
+  }
+
+  /** A timer that had already begun when it was replaced finds an earlier one set, and so starts no second chain. */
+  private void ring(double deadline) {
+    if (alarmAt == deadline) {
+      alarmAt = Clock.NEVER;
+    }
+    advance();
   }
 
   private void dispatch(Event event) {

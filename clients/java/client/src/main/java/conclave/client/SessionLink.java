@@ -16,6 +16,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Future;
+import java.util.function.Consumer;
 
 /** Connects a SessionCore to the servers, with one event stream and a short call per operation. Callers hold the monitor. */
 final class SessionLink {
@@ -23,6 +24,8 @@ final class SessionLink {
   private static final double SILENCE_MAX = 25;
   /** Behind a load balancer, a call tries this many connections to find the server that has the event stream. */
   private static final int CONNECTION_TRIES = 32;
+  /** A shorter silence, in seconds, says nothing against a server. */
+  private static final double SILENCE_MIN = 0.4;
 
   private static final Set<String> REASONS_TO_MOVE = Set.of("NO_QUORUM", "NOT_ATTACHED", "UNKNOWN_OUTCOME", "UNAUTHENTICATED");
 
@@ -30,24 +33,57 @@ final class SessionLink {
 
   private final Engine engine;
   private final SessionCore core;
-  private final Runnable advance;
+  /** Makes a change to the core, and carries out what follows from it. */
+  private final Consumer<Runnable> change;
+
   private final Runnable onRenewed;
+  /** Has reconnect() called soon, without allocating. */
+  private final Runnable onError;
+
   private final byte[] secret = ThisProcess.randomBytes(16);
   private final Map<Call, Future<?>> calls = new HashMap<>();
   /** The event stream was opened without the user's token. */
   private boolean lacksLogin;
 
-  SessionLink(Engine engine, SessionCore core, Runnable advance, Runnable onRenewed) {
+  private double heardAt = Double.NEGATIVE_INFINITY;
+  private double silenceMin = SILENCE_MIN;
+
+  SessionLink(Engine engine, SessionCore core, Consumer<Runnable> change, Runnable onRenewed, Runnable onError) {
     this.engine = engine;
     this.core = core;
-    this.advance = advance;
+    this.change = change;
     this.onRenewed = onRenewed;
+    this.onError = onError;
     failover = new Failover(engine.settings);
   }
 
   void send(Request request) {
-    Call call = new Call(request);
-    calls.put(call, engine.threads.start(call::run));
+    try {
+      Call call = new Call(request);
+      calls.put(call, engine.threads.start(call::run));
+    } catch (OutOfMemoryError noMemoryOrThread) {
+      onError.run();
+    }
+  }
+
+  /** Starts over after an Error in this process, which may have cost a call, an event or the JDK's thread for the connections. */
+  void reconnect() {
+    engine.cluster.distrustConnections();
+    abandonCalls();
+    core.attach(now());
+  }
+
+  /** A caller's time may be up before that of an attempt. If the server has been silent meanwhile, the next caller gets another one. */
+  void onCallerGaveUp() {
+    double begunBy = now() - silenceMin;
+    if (engine.settings.endpoints().size() > 1 && heardAt < begunBy) {
+      calls.keySet().stream().filter(call -> !call.request.waitsForName() && call.begunAt > heardAt && call.begunAt <= begunBy).findAny()
+          .ifPresent(unanswered -> {
+            // If all servers are merely slow, impatient callers must not keep the session from being renewed.
+            silenceMin *= 2;
+            change.accept(() -> unanswered.failOver(new NoAnswer("no answer in time")));
+          });
+    }
   }
 
   /** Ensures that no response of an earlier incarnation reaches the core. */
@@ -74,12 +110,22 @@ final class SessionLink {
     private final Failover.Target target = failover.target();
     private final long id = core.id();
     private final long incarnation = core.incarnation();
+    private final double begunAt = now();
 
     Call(Request request) {
       this.request = request;
     }
 
     void run() {
+      try {
+        exchange();
+      } catch (RuntimeException | Error error) {
+        onError.run();
+        throw error;
+      }
+    }
+
+    private void exchange() {
       try {
         switch (request.kind()) {
           case "open" -> open();
@@ -105,18 +151,18 @@ final class SessionLink {
     }
 
     /** Changes the core, unless the call was abandoned. */
-    private void apply(Runnable change) {
+    private void apply(Runnable step) {
       engine.monitor.run(() -> {
         if (calls.containsKey(this)) {
-          change.run();
-          advance.run();
+          heardAt = now();
+          change.accept(step);
         }
       });
     }
 
-    private void finish(Runnable change) {
+    private void finish(Runnable step) {
       apply(() -> {
-        change.run();
+        step.run();
         calls.remove(this);
       });
     }
@@ -173,19 +219,21 @@ final class SessionLink {
         throw new NoAnswer("it did not confirm the renewal");
       }
       finish(() -> {
-        advance.run(); // If the answer is late, the grants must first learn that their time was up.
+        change.accept(() -> {}); // If the answer is late, the grants must first learn that their time was up.
         core.onRenewed(now(), sentAt);
         core.onPlace(response.message("place"));
         failover.onSuccess();
+        silenceMin = SILENCE_MIN;
         onRenewed.run();
       });
       // A session from before access control is renewed without a token, but gets no new work until it has shown one.
       if (engine.monitor.get(() -> lacksLogin) && engine.cluster.login().logInIfEnabled(target.endpoint())) {
         engine.monitor.run(() -> {
           if (lacksLogin && core.isAttached()) {
-            abandonCalls();
-            core.attach(now());
-            advance.run();
+            change.accept(() -> {
+              abandonCalls();
+              core.attach(now());
+            });
           }
         });
       }

@@ -1,6 +1,6 @@
 package conclave.client;
 
-import java.util.concurrent.Executor;
+import conclave.client.runtime.Threads;
 
 /** A task of a queue. */
 public final class Task extends Guard {
@@ -8,8 +8,8 @@ public final class Task extends Guard {
   private final Bytes value;
   private final int attempt;
 
-  Task(Grant grant, String queue, Bytes value, int attempt, Executor callbacks) {
-    super(grant, callbacks);
+  Task(Grant grant, String queue, Bytes value, int attempt, Threads threads) {
+    super(grant, threads);
     this.queue = queue;
     this.value = value;
     this.attempt = attempt;

@@ -1,10 +1,10 @@
 package conclave.client;
 
-import java.util.concurrent.Executor;
+import conclave.client.runtime.Threads;
 
 /** One term as the leader of an election. */
 public final class Term extends Guard {
-  Term(Grant grant, Executor callbacks) {
-    super(grant, callbacks);
+  Term(Grant grant, Threads threads) {
+    super(grant, threads);
   }
 }

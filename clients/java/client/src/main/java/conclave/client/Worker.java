@@ -2,6 +2,7 @@ package conclave.client;
 
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Threads;
+import conclave.client.runtime.Timer;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -23,16 +24,17 @@ public final class Worker implements AutoCloseable {
   }
 
   static Worker start(Engine engine, String description, Engine.Activity activity, Runnable life) {
+    Timer.Alarm remove = engine.threads.prepare(() -> engine.remove(activity));
     engine.add(activity);
     return new Worker(engine, activity, engine.threads.async(() -> {
       try {
         life.run();
         return null;
-      } catch (RuntimeException error) {
+      } catch (RuntimeException | Error error) {
         Threads.LOG.log(System.Logger.Level.ERROR, "Conclave: cannot " + description + ": " + error.getMessage());
         throw error;
       } finally {
-        engine.remove(activity);
+        remove.runNow();
       }
     }));
   }

@@ -1,6 +1,7 @@
 package conclave.tests;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import conclave.client.Batch;
 import conclave.client.Bytes;
@@ -24,47 +25,71 @@ import conclave.client.RejectedException;
 import conclave.client.RetryAfterException;
 import conclave.client.Task;
 import conclave.client.View;
+import conclave.client.Worker;
 import conclave.client.wire.Json;
 import conclave.client.wire.Message;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
+import java.util.stream.LongStream;
 
 /** The driver for clients/conformance/runner.py: Driver ENDPOINTS TTL_MS TIMEOUT_MS. */
 final class Driver {
-  private static final Duration STEP = Duration.ofMillis(1);
+  private static final long STEP_NANOS = 1_000_000;
+  /** After a failed check, a hold waits this many seconds for its interrupt. */
+  private static final double INTERRUPT_TIMEOUT = 2;
+
+  /** How a hold has ended. */
+  private enum End {
+    UNLOCKED,
+    STOPPED,
+    /** Something else than the library has interrupted it. */
+    INTERRUPTED
+  }
 
   private final ConclaveClient client;
-  private final AtomicInteger unlocks = new AtomicInteger();
+  private final Sickness sickness = new Sickness();
+  private volatile CompletableFuture<Void> nextUnlock = new CompletableFuture<>();
 
   private Driver(ConclaveClient client) {
     this.client = client;
   }
 
   public static void main(String[] arguments) throws IOException {
-    try (ConclaveClient client = ConclaveClient.builder().endpoints(arguments[0]).ttl(Duration.ofMillis(Long.parseLong(arguments[1])))
-        .timeout(Duration.ofMillis(Long.parseLong(arguments[2]))).build()) {
-      Driver driver = new Driver(client);
+    Driver driver = new Driver(ConclaveClient.builder().endpoints(arguments[0]).ttl(Duration.ofMillis(Long.parseLong(arguments[1])))
+        .timeout(Duration.ofMillis(Long.parseLong(arguments[2]))).build());
+    try (driver.client) {
       new BufferedReader(new InputStreamReader(System.in, UTF_8)).lines().map(Json::parse).forEach(driver::start);
-      driver.unlocks.incrementAndGet();
+      driver.sickness.heal();
+      driver.unlock();
+    } finally {
+      driver.sickness.executor().shutdown();
     }
   }
 
   private void start(Message command) {
-    BooleanSupplier isUnlocked = untilUnlock();
+    CompletableFuture<Void> unlocked = nextUnlock;
+    String name = command.text("name");
     switch (command.text("do")) {
-      case "unlock" -> unlocks.incrementAndGet();
+      case "unlock" -> unlock();
       case "drain" -> client.drain();
       default -> new Thread(() -> {
         try {
-          run(command, command.text("name"), isUnlocked);
+          run(command, name, unlocked);
         } catch (ConclaveException error) {
-          tellFailure(command.text("name"), error);
+          tellFailure(name, error);
+        } catch (IllegalArgumentException error) {
+          tell("failed", name, "reason", "INVALID_OPTIONS", "kind", "rejected");
         } catch (InterruptedException interrupt) {
           throw new AssertionError("an interrupt has outlived its cause", interrupt);
         }
@@ -72,15 +97,25 @@ final class Driver {
     }
   }
 
-  private BooleanSupplier untilUnlock() {
-    int before = unlocks.get();
-    return () -> unlocks.get() > before;
+  private void unlock() {
+    CompletableFuture<Void> unlocked = nextUnlock;
+    nextUnlock = new CompletableFuture<>();
+    unlocked.complete(null);
   }
 
-  private void run(Message command, String name, BooleanSupplier isUnlocked) throws InterruptedException {
+  private void run(Message command, String name, CompletableFuture<Void> unlocked) throws InterruptedException {
     String value = command.text("value");
-    switch (command.text("do")) {
+    BooleanSupplier isUnlocked = unlocked::isDone;
+    switch (command.text("do") + (command.has("many") ? " many" : "")) {
       case "lock" -> lock(command, name, isUnlocked);
+      case "lock many" -> lockMany(name, command.number("many"), unlocked);
+      case "enqueue many" -> tellMany(name, LongStream.range(0, command.number("many"))
+          .mapToObj(i -> client.batch(name).add(NewTask.of(value).named(command.text("task") + i)).commitAsync()).toList());
+      case "sicken" -> sicken(command, name);
+      case "heal" -> {
+        sickness.heal();
+        tell("healed", name);
+      }
       case "elect" -> elect(name, ElectionOptions.defaults().value(value).priority((int) command.number("priority")), isUnlocked);
       case "leader" -> {
         Leader leader = client.leader(name).orElse(new Leader(0, Bytes.EMPTY));
@@ -90,11 +125,14 @@ final class Driver {
       case "watch" -> watch(name);
       case "serve" -> {
         PoolOptions options = command.has("worker") ? PoolOptions.defaults().name(command.text("worker")) : PoolOptions.defaults();
-        client.serve(name, options, item -> hold(item.key(), item, () -> false, 0)).await();
+        client.serve(name, options.executor(sickness.executor()), item -> hold(item.key(), item, () -> false, 0)).await();
         tell("returned", name);
       }
       case "work" -> {
-        client.work(name, QueueOptions.defaults().atOnce((int) Math.max(1, command.number("at_once"))), this::runTask).await();
+        QueueOptions options = QueueOptions.defaults().atOnce((int) Math.max(1, command.number("at_once"))).executor(sickness.executor());
+        CompletableFuture<Worker> worker = new CompletableFuture<>();
+        worker.complete(client.work(name, options, task -> runTask(task, worker.join())));
+        worker.join().await();
         tell("returned", name);
       }
       case "enqueue" -> {
@@ -102,11 +140,75 @@ final class Driver {
         tell("enqueued", name, "result", (command.flag("if_absent") ? batch.ifAbsent() : batch).commit().get(0).result().name());
       }
       case "put" -> {
-        client.put(name, value);
-        tell("stored", name);
+        put(name, value, command.number("timeout_ms"));
       }
-      default -> throw new IllegalArgumentException("unknown command " + command);
+      default -> throw new UnsupportedOperationException("unknown command " + command);
     }
+  }
+
+  private void sicken(Message command, String name) {
+    switch (command.text("how")) {
+      case "log" -> sickness.infectLog(sickness.blocking());
+      case "callback" -> Sickness.infectCallbacks(client, name, sickness.blocking());
+      case "throwing" -> {
+        sickness.infectLog(Sickness::throwAnError);
+        Sickness.infectCallbacks(client, name, Sickness::throwAnError);
+      }
+      case "heap" -> sickness.fillHeap(command.number("ms"));
+      case "executor" -> sickness.executor().shutdownNow();
+      default -> throw new UnsupportedOperationException("unknown sickness " + command);
+    }
+    tell("sick", name);
+  }
+
+  /** A caller with a deadline of its own stops waiting for the future. */
+  private void put(String name, String value, long timeoutMillis) {
+    if (timeoutMillis == 0) {
+      client.put(name, value);
+      tell("stored", name);
+      return;
+    }
+    Throwable failure = failureOf(client.txn().put(name, value).commitAsync().orTimeout(timeoutMillis, MILLISECONDS));
+    if (failure == null) {
+      tell("stored", name);
+    } else if (failure instanceof ConclaveException error) {
+      tellFailure(name, error);
+    } else {
+      tell("failed", name, "reason", "TIMED_OUT", "kind", "unknown");
+    }
+  }
+
+  private void lockMany(String name, long count, CompletableFuture<Void> unlocked) {
+    List<CompletableFuture<Held>> locks =
+        LongStream.range(0, count).mapToObj(i -> client.lockAsync(name + "/" + i, LockOptions.defaults())).toList();
+    unlocked.thenRun(() -> locks.forEach(lock -> lock.cancel(false)));
+    tellMany(name, locks);
+    unlocked.join();
+    ExecutorService releasers = Executors.newFixedThreadPool(32);
+    locks.stream().map(lock -> lock.thenAcceptAsync(Held::close, releasers)).toList().forEach(Driver::failureOf);
+    releasers.shutdown();
+    tell("released", name);
+  }
+
+  private static void tellMany(String name, List<? extends CompletableFuture<?>> calls) {
+    Message errors = new Message();
+    int granted = 0;
+    for (CompletableFuture<?> call : calls) {
+      Throwable failure = failureOf(call);
+      if (failure == null) {
+        granted++;
+      } else {
+        String reason =
+            failure instanceof ConclaveException error ? error.reason() : call.isCancelled() ? "CANCELLED" : failure.toString();
+        errors.set(reason, errors.number(reason) + 1);
+      }
+    }
+    tell("many", name, "granted", granted, "errors", errors);
+  }
+
+  /** Waits for the call, and returns null if it has succeeded. */
+  private static Throwable failureOf(CompletableFuture<?> call) {
+    return call.handle((result, failure) -> failure instanceof CompletionException ? failure.getCause() : failure).join();
   }
 
   private void lock(Message command, String name, BooleanSupplier isUnlocked) throws InterruptedException {
@@ -137,7 +239,7 @@ final class Driver {
   private void elect(String name, ElectionOptions options, BooleanSupplier isUnlocked) throws InterruptedException {
     try {
       client.elect(name, options, term -> {
-        if (hold(name, term, isUnlocked, 0)) {
+        if (hold(name, term, isUnlocked, 0) == End.UNLOCKED) {
           throw new CancellationException();
         }
       });
@@ -166,10 +268,16 @@ final class Driver {
     }
   }
 
-  private void runTask(Task task) throws InterruptedException {
+  private void runTask(Task task, Worker worker) throws InterruptedException {
     String value = task.value().text();
-    if (hold(task.key(), task, value.equals("hold") ? untilUnlock() : () -> true, task.attempt())) {
+    BooleanSupplier isOver = value.equals("hold") ? nextUnlock::isDone : () -> !value.equals("swallow");
+    End end = hold(task.key(), task, isOver, task.attempt());
+    if (end == End.INTERRUPTED && !value.equals("swallow")) {
+      throw new InterruptedException();
+    }
+    if (end == End.UNLOCKED) {
       switch (value) {
+        case "exit" -> exit(worker);
         case "fail" -> throw new IllegalStateException("as told");
         case "later" -> throw new RetryAfterException(Duration.ofHours(1), "as told");
         case "never" -> throw new DoNotRetryException("as told");
@@ -179,24 +287,58 @@ final class Driver {
     }
   }
 
-  /** Returns false if the work had to stop. */
-  private static boolean hold(String name, Guard guard, BooleanSupplier isOver, int attempt) throws InterruptedException {
+  /** This is the shutdown hook of the manual. */
+  private void exit(Worker worker) {
+    Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+      client.drain();
+      worker.whenEnded().join();
+      client.close();
+    }));
+    System.exit(0);
+  }
+
+  /** It clears the interrupt status, and gets through a full heap. */
+  private static End hold(String name, Guard guard, BooleanSupplier isOver, int attempt) {
     double grantedAt = monotonic();
     double believedUntil = grantedAt;
-    String reason = "";
+    boolean isHeld = true;
+    boolean isTold = false;
     tell("granted", name, "token", guard.token(), "attempt", attempt);
-    try {
-      for (boolean isFirst = true; isFirst || !isOver.getAsBoolean(); isFirst = false) {
-        guard.sleep(isFirst ? Duration.ZERO : STEP);
-        double askedAt = monotonic();
-        guard.check();
-        believedUntil = askedAt;
+    for (boolean isFirst = true; isHeld && !isTold && (isFirst || !isOver.getAsBoolean()); isFirst = false) {
+      LockSupport.parkNanos(isFirst ? 0 : STEP_NANOS);
+      isTold = Thread.interrupted();
+      double askedAt = monotonic();
+      try {
+        isHeld = guard.isHeld();
+        believedUntil = isHeld ? askedAt : believedUntil;
+      } catch (OutOfMemoryError full) {
+        // The check has said nothing.
       }
-    } catch (LostException lost) {
-      reason = lost.reason();
     }
-    tell("ended", name, "token", guard.token(), "reason", reason, "granted_at", grantedAt, "believed_until", believedUntil);
-    return reason.isEmpty();
+    for (double until = monotonic() + INTERRUPT_TIMEOUT; !isHeld && !isTold && monotonic() < until; ) {
+      LockSupport.parkNanos(STEP_NANOS);
+      isTold = Thread.interrupted();
+    }
+    while (true) {
+      try {
+        String reason = isHeld && !isTold ? "" : reasonToStop(guard);
+        End end = reason.isEmpty() ? End.UNLOCKED : reason.equals("INTERRUPTED") ? End.INTERRUPTED : End.STOPPED;
+        tell("ended", name, "token", guard.token(), "reason", reason, "granted_at", grantedAt, "believed_until", believedUntil,
+            "told", isTold);
+        return end;
+      } catch (OutOfMemoryError full) {
+        LockSupport.parkNanos(100 * STEP_NANOS);
+      }
+    }
+  }
+
+  private static String reasonToStop(Guard guard) {
+    try {
+      guard.check();
+      return "INTERRUPTED";
+    } catch (LostException lost) {
+      return lost.reason();
+    }
   }
 
   /** On Linux this is CLOCK_MONOTONIC. */

@@ -16,7 +16,8 @@ final class Program implements AutoCloseable {
   /** What it tells goes to the queue, after its name. */
   Program(Class<?> main, String name, String endpoints, BlockingQueue<String> lines) throws IOException {
     process = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-XX:TieredStopAtLevel=1",
-        "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(), endpoints).redirectErrorStream(true).start();
+        "-XX:+UseSerialGC", "-Xmx64m", "-cp", System.getProperty("java.class.path"), main.getName(), endpoints)
+        .redirectErrorStream(true).start();
     Thread reader = new Thread(() -> process.inputReader(UTF_8).lines().forEach(line -> {
       System.out.println(name + " " + line);
       if (line.startsWith("> ")) {

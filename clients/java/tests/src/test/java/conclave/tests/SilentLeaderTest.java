@@ -5,10 +5,13 @@ import static conclave.tests.Support.eventually;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import conclave.client.ConclaveClient;
+import conclave.client.NotAcquiredException;
 import conclave.client.TxnResult;
 import conclave.client.UnknownOutcomeException;
 import conclave.client.wire.Message;
@@ -19,8 +22,10 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -60,6 +65,21 @@ class SilentLeaderTest {
         }
       });
       assertEquals(7, client.put("key", "again"));
+    }
+  }
+
+  @Test
+  void waitsThatAreShorterThanAnAttemptMoveTheSessionOffASilentServer() throws Exception {
+    String[] endpoints = {start("a"), start("b")};
+    Set<HttpServer> asked = ConcurrentHashMap.newKeySet();
+    servers.forEach(server -> server.createContext("/v1/session/open", exchange -> asked.add(server)));
+    // With this TTL an attempt lasts five seconds.
+    try (ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(endpoints).ttl(Duration.ofDays(1)).build()) {
+      client.txn().commit();
+      for (int waits = 0; asked.size() < 2; waits++) {
+        assertTrue(waits < 6, "the session has stayed with the silent server");
+        assertThrows(NotAcquiredException.class, () -> client.lock("name", Duration.ofMillis(500)));
+      }
     }
   }
 

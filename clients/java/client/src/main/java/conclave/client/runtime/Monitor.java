@@ -34,9 +34,10 @@ public final class Monitor {
   /** Lets threads wait for a condition on the state. */
   public final class Signal {
     private final Condition changed = lock.newCondition();
+    private final Runnable signalAll = changed::signalAll;
 
     public void wake() {
-      run(changed::signalAll);
+      run(signalAll);
     }
 
     /** Checks the condition under the lock after each wake(). Returns false at the deadline. */
@@ -56,8 +57,15 @@ public final class Monitor {
       }
     }
 
+    /** Each wait allocates a little, so this one also outlasts a full heap. */
     public boolean awaitUninterruptibly(BooleanSupplier condition, double deadline) {
-      return Threads.uninterruptibly(() -> await(condition, deadline));
+      while (true) {
+        try {
+          return Threads.uninterruptibly(() -> await(condition, deadline));
+        } catch (OutOfMemoryError full) {
+          Threads.waitForMemory();
+        }
+      }
     }
   }
 }

@@ -12,7 +12,6 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
-import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -21,7 +20,10 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /** The daemon threads of one client. Renewals never wait for the application's executors, or for the common pool. */
 public final class Threads implements Executor {
-  public static final Logger LOG = System.getLogger("conclave");
+  public static final BufferedLog LOG = new BufferedLog(() -> System.getLogger("conclave"));
+
+  /** What an Error has cut short, as on a full heap, is repeated after this many seconds. */
+  static final double RETRY_AFTER_ERROR = 0.1;
 
   private static final AtomicInteger STARTED = new AtomicInteger();
 
@@ -32,12 +34,7 @@ public final class Threads implements Executor {
 
   private final ThreadPoolExecutor pool =
       new ThreadPoolExecutor(0, Integer.MAX_VALUE, 30, SECONDS, new SynchronousQueue<>(), daemons("conclave-"));
-  private final ScheduledThreadPoolExecutor timer =
-      new ScheduledThreadPoolExecutor(1, daemons("conclave-timer-"), new ThreadPoolExecutor.DiscardPolicy());
-
-  public Threads() {
-    timer.setRemoveOnCancelPolicy(true);
-  }
+  private final Timer timer = new Timer(daemons("conclave-timer-"));
 
   @Override
   public void execute(Runnable action) {
@@ -46,24 +43,83 @@ public final class Threads implements Executor {
 
   /** Cancelling the result interrupts the action. */
   public Future<?> start(Runnable action) {
-    return pool.submit(logging(action));
+    return pool.submit(withCallersLoader(logging(action)));
   }
 
-  /** The action must not block. */
-  public Future<?> at(double deadline, Runnable action) {
-    return timer.schedule(logging(action), Clock.nanosUntil(deadline), NANOSECONDS);
+  /** The action must not block, and is repeated if it throws. */
+  public Timer.Alarm at(double deadline, Runnable action) {
+    return timer.at(deadline, action);
+  }
+
+  /** Prepares an action that must not be left undone, even if the heap is full by then. It must not block, and is repeated if it throws. */
+  public Timer.Alarm prepare(Runnable action) {
+    return timer.at(Clock.NEVER, action);
   }
 
   public <T> CompletableFuture<T> async(Callable<T> action) {
     CompletableFuture<T> result = new CompletableFuture<>();
-    execute(() -> {
+    execute(withCallersLoader(() -> {
       try {
         result.complete(action.call());
       } catch (Exception | Error error) {
-        result.completeExceptionally(error);
+        fail(result, error);
       }
-    });
+    }));
     return result;
+  }
+
+  /** Even a failure needs memory, and somebody may be waiting for it. */
+  public static void fail(CompletableFuture<?> result, Throwable failure) {
+    while (!result.isDone()) {
+      try {
+        result.completeExceptionally(failure);
+      } catch (OutOfMemoryError full) {
+        waitForMemory();
+      }
+    }
+  }
+
+  /** Repeats an action for as long as the heap is too full for it. This is not for the application's threads, which may hold the memory. */
+  public static void outlastFullHeap(Runnable action) {
+    while (true) {
+      try {
+        action.run();
+        return;
+      } catch (OutOfMemoryError full) {
+        waitForMemory();
+      }
+    }
+  }
+
+  /** Pauses without allocating, and keeps the interrupt status. */
+  public static void waitForMemory() {
+    boolean wasInterrupted = Thread.interrupted();
+    try {
+      Thread.sleep((long) (RETRY_AFTER_ERROR * 1e3));
+    } catch (InterruptedException | OutOfMemoryError interrupt) {
+      wasInterrupted = true;
+    }
+    if (wasInterrupted) {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  /** Frameworks find the application's classes through the context class loader, so its code gets that of the thread that has asked. */
+  public static Runnable withCallersLoader(Runnable action) {
+    return withLoader(Thread.currentThread().getContextClassLoader(), action);
+  }
+
+  public static Runnable withLoader(ClassLoader loader, Runnable action) {
+    return () -> {
+      Thread thread = Thread.currentThread();
+      ClassLoader own = thread.getContextClassLoader();
+      thread.setContextClassLoader(loader);
+      try {
+        action.run();
+      } finally {
+        thread.setContextClassLoader(own);
+      }
+    };
   }
 
   /** Runs an action where no interrupt reaches it, and waits for it. It must throw no checked exception otherwise. */
@@ -81,7 +137,7 @@ public final class Threads implements Executor {
 
   /** Each thread ends as soon as it is idle. */
   public void close() {
-    timer.shutdownNow();
+    timer.close();
     pool.setKeepAliveTime(1, NANOSECONDS);
   }
 
@@ -145,10 +201,14 @@ public final class Threads implements Executor {
   }
 
   private static ThreadFactory daemons(String prefix) {
-    return action -> {
-      Thread thread = new Thread(null, action, prefix + STARTED.incrementAndGet(), 0, false);
-      thread.setDaemon(true);
-      return thread;
-    };
+    return action -> daemon(prefix + STARTED.incrementAndGet(), action);
+  }
+
+  static Thread daemon(String name, Runnable action) {
+    Thread thread = new Thread(null, action, name, 0, false);
+    thread.setDaemon(true);
+    // Otherwise it would keep the loader of whichever thread happened to start it.
+    thread.setContextClassLoader(Threads.class.getClassLoader());
+    return thread;
   }
 }

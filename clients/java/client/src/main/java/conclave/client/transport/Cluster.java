@@ -35,13 +35,17 @@ public final class Cluster {
     this.threads = threads;
     http = new Http(settings);
     choice = new ClusterChoice(settings, http, threads);
-    silenceWatch = new SilenceWatch(settings, choice, threads);
+    silenceWatch = new SilenceWatch(settings, choice, http, threads);
     login = new Login(settings, threads, (endpoint, user) -> post(endpoint, "/v3/auth/authenticate", user, "", settings.timeout() / 2));
     failover = new Failover(settings);
   }
 
   public Login login() {
     return login;
+  }
+
+  public void distrustConnections() {
+    http.distrust(false);
   }
 
   public void close() {
@@ -124,7 +128,7 @@ public final class Cluster {
       throws NoAnswer, InterruptedException {
     String cluster = choice.headerFor(endpoint);
     double deadline = now() + timeout;
-    SilenceWatch.Call watched = silenceWatch.begin(endpoint, deadline < Clock.NEVER);
+    SilenceWatch.Call watched = silenceWatch.begin(endpoint, deadline, deadline < Clock.NEVER);
     try (watched; Response response = http.post(endpoint, path, request, token, cluster, false, deadline)) {
       Message message = response.next(deadline);
       if (response.status() != 200) {
@@ -132,10 +136,7 @@ public final class Cluster {
       }
       return message;
     } catch (InterruptedException interrupt) {
-      if (watched.isHopeless()) {
-        throw new NoAnswer("it is silent, and another server has replaced it as the leader");
-      }
-      throw interrupt;
+      throw watched.explain(interrupt);
     }
   }
 
@@ -143,7 +144,13 @@ public final class Cluster {
   public Stream stream(Endpoint endpoint, String path, Message request, double timeout) throws NoAnswer, InterruptedException {
     String token = login.token(endpoint);
     String cluster = choice.headerFor(endpoint);
-    return new Stream(path, token, http.post(endpoint, path, request, token, cluster, true, now() + timeout));
+    double deadline = now() + timeout;
+    SilenceWatch.Call watched = silenceWatch.begin(endpoint, deadline, false);
+    try (watched) {
+      return new Stream(path, token, http.post(endpoint, path, request, token, cluster, true, deadline));
+    } catch (InterruptedException interrupt) {
+      throw watched.explain(interrupt);
+    }
   }
 
   private RejectedException refusal(String path, int status, Message response) throws NoAnswer {

@@ -90,7 +90,10 @@ final class ClusterChoice {
     synchronized (this) {
       awaited = isMade ? null : startSurvey();
     }
-    if (awaited != null && Threads.await(awaited, Clock.NEVER) && !awaited.join().isEmpty()) {
+    if (awaited != null && Threads.await(awaited, Clock.NEVER) && awaited.isCompletedExceptionally()) {
+      throw NoAnswer.notSent("an error in this process has ended the search for its cluster");
+    }
+    if (awaited != null && !awaited.join().isEmpty()) {
       throw new RejectedException("CLUSTERS_DIFFER", awaited.join());
     }
     synchronized (this) {
@@ -184,6 +187,10 @@ final class ClusterChoice {
       }
     }
     questions.forEach(question -> question.cancel(true));
+    if (answers.isEmpty()) {
+      // An Error may have ended the JDK's thread for the connections, and no other call is made that would show it.
+      http.distrust(true);
+    }
     return answers;
   }
 

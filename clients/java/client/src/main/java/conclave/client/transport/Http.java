@@ -27,6 +27,7 @@ final class Http {
   private static final class Connections {
     final HttpClient client;
     volatile boolean hasAnswered;
+    volatile boolean isToBeReplaced;
 
     Connections(HttpClient client) {
       this.client = client;
@@ -61,7 +62,7 @@ final class Http {
     if (deadline < Clock.NEVER) {
       request.timeout(Duration.ofNanos(Math.max(1, Clock.nanosUntil(deadline))));
     }
-    Connections connections = current.get();
+    Connections connections = usable();
     if (connections == null) {
       throw NoAnswer.notSent("the client is closed");
     }
@@ -78,6 +79,9 @@ final class Http {
       }
       if (error instanceof HttpTimeoutException && !(error instanceof HttpConnectTimeoutException)) {
         distrust(connections);
+      } else if (causeOf(error, Error.class) != null || String.valueOf(error.getMessage()).contains("selector manager closed")) {
+        // An Error has ended the JDK's thread for these connections.
+        connections.isToBeReplaced = true;
       }
       throw noAnswer(error);
     } catch (InterruptedException interrupt) {
@@ -89,7 +93,7 @@ final class Http {
   }
 
   /** Before Java 21 a client cannot be closed. Its thread and its connections end once it is garbage. */
-  void close() {
+  synchronized void close() {
     current.set(null);
   }
 
@@ -98,9 +102,25 @@ final class Http {
    * all together. Calls in flight go on.
    */
   private void distrust(Connections connections) {
-    if (connections.hasAnswered && current.get() == connections) {
-      current.compareAndSet(connections, connect());
+    if (connections.hasAnswered) {
+      connections.isToBeReplaced = true;
     }
+  }
+
+  /** The next call gets new connections. Unless the present ones are known to be broken, they are kept if they were never used. */
+  void distrust(boolean areBroken) {
+    Connections connections = current.get();
+    if (connections != null && (areBroken || connections.hasAnswered)) {
+      connections.isToBeReplaced = true;
+    }
+  }
+
+  /** Returns null once the client is closed. */
+  private synchronized Connections usable() {
+    if (current.get() != null && current.get().isToBeReplaced) {
+      current.set(connect());
+    }
+    return current.get();
   }
 
   private Connections connect() {

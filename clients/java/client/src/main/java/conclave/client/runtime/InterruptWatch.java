@@ -1,0 +1,56 @@
+package conclave.client.runtime;
+
+import java.nio.channels.AsynchronousCloseException;
+import java.nio.channels.spi.AbstractInterruptibleChannel;
+
+/**
+ * Notices that this thread is interrupted, even if the code that it runs clears the status.
+ *
+ * <p>The JDK offers one way to hear of an interrupt: it closes the channel on which the thread has begun an operation. A thread has only
+ * one such channel, so after the watched code has used a real one, only the interrupt status is left to go by.
+ */
+public final class InterruptWatch {
+  private static final ThreadLocal<InterruptWatch> INNERMOST = new ThreadLocal<>();
+
+  private static final class Channel extends AbstractInterruptibleChannel {
+    void listen() {
+      begin();
+    }
+
+    void stopListening() {
+      try {
+        end(true);
+      } catch (AsynchronousCloseException | OutOfMemoryError interrupted) {
+        // The channel is closed, which says the same.
+      }
+    }
+
+    @Override
+    protected void implCloseChannel() {}
+  }
+
+  private final Channel channel = new Channel();
+  private final InterruptWatch outer = INNERMOST.get();
+  private boolean wasInterrupted;
+
+  private InterruptWatch() {}
+
+  public static InterruptWatch begin() {
+    InterruptWatch watch = new InterruptWatch();
+    INNERMOST.set(watch);
+    watch.channel.listen();
+    return watch;
+  }
+
+  /** Returns whether the thread was interrupted since begin(). It must be called once, on the same thread. */
+  public boolean end() {
+    channel.stopListening();
+    wasInterrupted |= !channel.isOpen() || Thread.currentThread().isInterrupted();
+    INNERMOST.set(outer);
+    if (outer != null) {
+      outer.wasInterrupted |= wasInterrupted;
+      outer.channel.listen();
+    }
+    return wasInterrupted;
+  }
+}

@@ -1,0 +1,218 @@
+package conclave.tests;
+
+import static conclave.tests.Support.LONG;
+import static conclave.tests.Support.eventually;
+import static conclave.tests.Support.next;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import conclave.client.ConclaveClient;
+import conclave.client.Guard;
+import conclave.client.Held;
+import conclave.client.LockOptions;
+import conclave.client.NewTask;
+import conclave.client.QueueOptions;
+import conclave.client.QueueSettings;
+import conclave.client.Queues;
+import conclave.client.Task;
+import conclave.client.Work;
+import conclave.client.Worker;
+import conclave.junit.ConclaveExtension;
+import java.net.SocketTimeoutException;
+import java.nio.channels.spi.AbstractInterruptibleChannel;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
+
+/** What only a Java application can do to its client. The conformance suite has the rest. */
+class SickProcessTest {
+  @RegisterExtension
+  static final ConclaveExtension conclave = new ConclaveExtension();
+
+  private static void assertWaitsWithoutAnAttempt(ConclaveClient client, String queue, String name) {
+    Queues.TaskDescription task = client.queues().describeTask(queue, name);
+    assertEquals(List.of(Queues.TaskState.WAITING, 0L), List.of(task.state(), task.attempts()));
+  }
+
+  @Test
+  void aHandlerThatAnybodyInterruptsHasNotFinished(ConclaveClient client) throws Exception {
+    Work<Task, Exception> sleep = task -> Thread.sleep(LONG.toMillis());
+    Work<Task, Exception> swallow = task -> assertThrows(InterruptedException.class, () -> sleep.run(task));
+    List<Work<Task, Exception>> reactions = List.of(sleep, swallow,
+        task -> {
+          swallow.run(task);
+          Thread.currentThread().interrupt();
+        },
+        task -> {
+          throw new IllegalStateException(assertThrows(InterruptedException.class, () -> sleep.run(task)));
+        },
+        task -> {
+          client.oncePer("nested-" + task.token(), LONG, LockOptions.defaults(), Guard::check);
+          swallow.run(task);
+        });
+    for (Work<Task, Exception> reaction : reactions) {
+      String queue = "interrupted" + reactions.indexOf(reaction);
+      String name = client.enqueue(queue, "").name();
+      BlockingQueue<Thread> threads = new LinkedBlockingQueue<>();
+      Worker worker = client.work(queue, QueueOptions.defaults(), task -> {
+        threads.add(Thread.currentThread());
+        reaction.run(task);
+      });
+      Thread thread = next(threads);
+      eventually(() -> thread.getStackTrace()[0].getMethodName().startsWith("sleep"));
+      worker.drain();
+      thread.interrupt();
+      worker.await();
+      assertWaitsWithoutAnAttempt(client, queue, name);
+    }
+  }
+
+  @Test
+  void aTimeoutOrAnExceptionWithoutATextIsAFailure(ConclaveClient client) throws Exception {
+    client.queues().create("failing", QueueSettings.none().attempts(1));
+    client.batch("failing").add(NewTask.of("").named("timeout")).add(NewTask.of("").named("mute")).commit();
+    client.work("failing", QueueOptions.defaults(), task -> {
+      throw task.name().equals("timeout") ? new SocketTimeoutException() : new IllegalStateException() {
+        @Override
+        public String getMessage() {
+          throw new AssertionError("as told");
+        }
+      };
+    });
+    eventually(() -> client.queues().describe("failing").dead() == 2);
+  }
+
+  @Test
+  void interruptedWorkDoesNotCountForItsPeriod(ConclaveClient client) throws Exception {
+    Duration year = Duration.ofDays(366);
+    assertThrows(InterruptedException.class, () -> client.oncePer("yearly", year, LockOptions.defaults(), held -> {
+      CompletableFuture.runAsync(Thread.currentThread()::interrupt);
+      assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+    }));
+    assertTrue(client.oncePer("yearly", year, LockOptions.defaults(), Guard::check));
+  }
+
+  @Test
+  void aDrainAndAGracefulShutdownAreNoStop(ConclaveClient client) throws Exception {
+    client.enqueue("graceful", "");
+    ExecutorService executor = Executors.newSingleThreadExecutor();
+    CountDownLatch begun = new CountDownLatch(1);
+    CountDownLatch mayEnd = new CountDownLatch(1);
+    Worker worker = client.work("graceful", QueueOptions.defaults().executor(executor), task -> {
+      begun.countDown();
+      mayEnd.await();
+      task.check();
+    });
+    begun.await();
+    executor.shutdown();
+    worker.drain();
+    mayEnd.countDown();
+    worker.await();
+    assertEquals(List.of(), client.queues().tasks("graceful"));
+  }
+
+  @Test
+  void tasksThatAnExecutorDropsAreGivenBackAndItsWorkerEnds(ConclaveClient client) throws Exception {
+    client.batch("dropped").add(NewTask.of("").named("a")).add(NewTask.of("").named("b")).commit();
+    ThreadPoolExecutor executor = (ThreadPoolExecutor) Executors.newFixedThreadPool(1);
+    Worker worker = client.work("dropped", QueueOptions.defaults().atOnce(2).executor(executor), task -> task.sleep(LONG));
+    eventually(() -> executor.getQueue().size() == 1);
+    executor.shutdownNow();
+    worker.await();
+    // This one is rejected from the start.
+    client.work("dropped", QueueOptions.defaults().executor(executor), Guard::check).await();
+    assertWaitsWithoutAnAttempt(client, "dropped", "a");
+    assertWaitsWithoutAnAttempt(client, "dropped", "b");
+  }
+
+  @Test
+  void anExecutorThatBlocksDoesNotKeepATaskFromADrain(ConclaveClient client) throws Exception {
+    String name = client.enqueue("blocked", "").name();
+    BlockingQueue<Runnable> offered = new LinkedBlockingQueue<>();
+    CompletableFuture<Void> healed = new CompletableFuture<>();
+    CompletableFuture<Void> hasRun = new CompletableFuture<>();
+    Worker worker = client.work("blocked", QueueOptions.defaults().executor(action -> {
+      offered.add(action);
+      healed.join();
+    }), task -> hasRun.complete(null));
+    Runnable late = next(offered);
+    worker.drain();
+    worker.await();
+    healed.complete(null);
+    late.run();
+    assertFalse(hasRun.isDone());
+    assertWaitsWithoutAnAttempt(client, "blocked", name);
+  }
+
+  /** Like a file on a stuck disk, it makes whoever interrupts its user wait. */
+  private static final class StuckChannel extends AbstractInterruptibleChannel {
+    final CompletableFuture<Void> isClosing = new CompletableFuture<>();
+    final CompletableFuture<Void> healed = new CompletableFuture<>();
+
+    void use() {
+      begin();
+    }
+
+    @Override
+    protected void implCloseChannel() {
+      isClosing.complete(null);
+      healed.join();
+    }
+  }
+
+  @Test
+  void anInterruptThatBlocksHoldsUpNoOtherLock(ConclaveClient client) throws Exception {
+    StuckChannel channel = new StuckChannel();
+    CountDownLatch isAtWork = new CountDownLatch(1);
+    client.enqueue("stuck", "");
+    client.work("stuck", QueueOptions.defaults(), task -> {
+      channel.use();
+      isAtWork.countDown();
+      channel.healed.join();
+    });
+    isAtWork.await();
+    try {
+      client.queues().tasks("stuck").forEach(task -> client.delete("stuck/" + task.name()));
+      channel.isClosing.get();
+      client.lockAsync("unrelated", LockOptions.defaults()).get().close();
+    } finally {
+      channel.healed.complete(null);
+    }
+  }
+
+  @Test
+  void handlersAndContinuationsHaveTheClassLoaderOfTheirCaller(ConclaveClient client) throws Exception {
+    client.enqueue("loaded", "");
+    Held first = client.lockAsync("loaded-lock", LockOptions.defaults()).get();
+    ClassLoader own = Thread.currentThread().getContextClassLoader();
+    ClassLoader application = new ClassLoader(own) {};
+    BlockingQueue<ClassLoader> seen = new LinkedBlockingQueue<>();
+    Runnable look = () -> seen.add(Thread.currentThread().getContextClassLoader());
+    Thread.currentThread().setContextClassLoader(application);
+    try {
+      client.work("loaded", QueueOptions.defaults(), task -> look.run());
+      first.whenEnded().thenRun(look);
+      client.lockAsync(first.name(), LockOptions.defaults()).thenAccept(second -> {
+        second.close();
+        look.run();
+      });
+    } finally {
+      Thread.currentThread().setContextClassLoader(own);
+    }
+    first.close();
+    for (int i = 0; i < 3; i++) {
+      assertSame(application, next(seen));
+    }
+  }
+}
