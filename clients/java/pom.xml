@@ -25,6 +25,8 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <junit.version>5.14.5</junit.version>
     <shedlock.version>6.10.0</shedlock.version>
+    <!-- Later versions of ShedLock's test kit are not published. -->
+    <shedlock-test-support.version>6.6.1</shedlock-test-support.version>
     <spring-integration.version>6.5.10</spring-integration.version>
   </properties>
 

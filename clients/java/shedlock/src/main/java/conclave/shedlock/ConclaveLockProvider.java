@@ -1,23 +1,28 @@
 package conclave.shedlock;
 
 import static java.lang.System.Logger.Level.WARNING;
-import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import conclave.client.ConclaveClient;
 import conclave.client.Guard;
 import conclave.client.Held;
 import conclave.client.KeyValue;
+import conclave.client.LockOptions;
 import conclave.client.LostException;
+import conclave.client.NotAcquiredException;
 import conclave.client.RejectedException;
+import java.lang.StackWalker.StackFrame;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.format.DateTimeParseException;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.ClockProvider;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -25,10 +30,10 @@ import net.javacrumbs.shedlock.core.SimpleLock;
 /**
  * ShedLock's locks on Conclave.
  *
- * <p>The lock of a crashed process is free after the client's TTL, however long {@code lockAtMostFor} is. A job that exceeds
- * {@code lockAtMostFor}, or whose lock is about to be lost, is interrupted. {@code lockAtLeastFor} is kept in the key
- * {@code LOCK.shedlock/until}, which outlives both the unlock and the session. ShedLock has no place for the fencing token, so
- * {@link #held} gives it.
+ * <p>The lock of a crashed process is free after the client's TTL, however long {@code lockAtMostFor} is. A job that ShedLock runs is
+ * interrupted if it exceeds {@code lockAtMostFor}, or if its lock is about to be lost. A thread that calls {@link #lock} itself is not,
+ * because it may have handed the job on. {@code lockAtLeastFor} is kept in the key {@code LOCK.shedlock/until}, which outlives both the
+ * unlock and the session. ShedLock has no place for the fencing token, so {@link #held} gives it.
  */
 public final class ConclaveLockProvider implements ExtensibleLockProvider {
   private static final System.Logger LOG = System.getLogger("conclave");
@@ -47,14 +52,41 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
 
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
+    String name = prefix + configuration.getName();
+    boolean runsOnThisThread = isCalledByShedLocksExecutor();
     Optional<Held> held;
     try {
-      held = client.tryLock(prefix + configuration.getName());
+      held = runsOnThisThread ? client.tryLock(name) : tryLockForNoThread(name);
     } catch (InterruptedException interrupt) {
       Thread.currentThread().interrupt();
       return Optional.empty();
     }
-    return held.flatMap(lock -> new Run(lock, configuration.getName()).begin(configuration));
+    return held.flatMap(lock -> new Run(lock, configuration.getName(), runsOnThisThread).begin(configuration));
+  }
+
+  /**
+   * ShedLock does not tell a provider who runs the job. Its executor, which also serves its annotations, runs it on the thread that takes
+   * the lock. Other providers may be wrapped around this one, and a job of the executor may take a further lock by itself.
+   */
+  private static boolean isCalledByShedLocksExecutor() {
+    List<StackFrame> frames = StackWalker.getInstance(StackWalker.Option.SHOW_HIDDEN_FRAMES).walk(stack -> stack.toList());
+    for (int i = 1; i < frames.size(); i++) {
+      if (frames.get(i).getClassName().equals(DefaultLockingTaskExecutor.class.getName())) {
+        return frames.get(i - 1).getMethodName().equals("lock");
+      }
+    }
+    return false;
+  }
+
+  private Optional<Held> tryLockForNoThread(String name) {
+    try {
+      return Optional.of(client.lockAsync(name, LockOptions.defaults().waitAtMost(Duration.ZERO)).join());
+    } catch (CompletionException wrapped) {
+      if (wrapped.getCause() instanceof NotAcquiredException error && error.reason().equals("WOULD_BLOCK")) {
+        return Optional.empty();
+      }
+      throw wrapped.getCause() instanceof RuntimeException error ? error : wrapped;
+    }
   }
 
   /**
@@ -70,17 +102,55 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
     return held;
   }
 
+  /** ShedLock's view of a run. It ends with its unlock, or with an extension, which makes a new one. */
+  private static final class Handle implements SimpleLock {
+    private final Run run;
+    private boolean isValid = true;
+
+    Handle(Run run) {
+      this.run = run;
+    }
+
+    @Override
+    public synchronized void unlock() {
+      checkValid();
+      isValid = false;
+      run.unlock();
+    }
+
+    /** If the extension is refused, the handle stays valid, because ShedLock's executor then unlocks it. */
+    @Override
+    public synchronized Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
+      checkValid();
+      if (!run.extend(lockAtMostFor, lockAtLeastFor)) {
+        return Optional.empty();
+      }
+      isValid = false;
+      return Optional.of(new Handle(run));
+    }
+
+    private void checkValid() {
+      if (!isValid) {
+        throw new IllegalStateException("this handle of the lock '" + run.held.name() + "' was already unlocked or extended");
+      }
+    }
+  }
+
   /** One run of a job. */
-  private final class Run implements SimpleLock {
+  private final class Run {
     private final Held held;
     private final Holder holder;
+    private final boolean runsOnHoldersThread;
     private final String key;
-    private CompletableFuture<Boolean> isOverdue = new CompletableFuture<>();
+    /** The end of lockAtMostFor, by System.nanoTime(). */
+    private long deadline;
+
     private boolean hasEnded;
     private boolean wasInterrupted;
 
-    Run(Held held, String name) {
+    Run(Held held, String name, boolean runsOnHoldersThread) {
       this.held = held;
+      this.runsOnHoldersThread = runsOnHoldersThread;
       holder = new Holder(Thread.currentThread(), name);
       key = held.name() + ".shedlock/until";
     }
@@ -96,6 +166,10 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
           }
           running.put(holder, held);
           limit(configuration.getLockAtMostUntil());
+          // The JDK's shared timer also runs the application's code, which may block it.
+          Thread watcher = new Thread(this::watch, "conclave-shedlock");
+          watcher.setDaemon(true);
+          watcher.start();
           isDue = true;
         }
       } finally {
@@ -103,66 +177,79 @@ public final class ConclaveLockProvider implements ExtensibleLockProvider {
           release();
         }
       }
-      return isDue ? Optional.of(this) : Optional.empty();
+      return isDue ? Optional.of(new Handle(this)) : Optional.empty();
     }
 
-    @Override
-    public Optional<SimpleLock> extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
+    boolean extend(Duration lockAtMostFor, Duration lockAtLeastFor) {
       LockConfiguration extended = new LockConfiguration(ClockProvider.now(), holder.name(), lockAtMostFor, lockAtLeastFor);
+      if (!isInTime()) {
+        return false;
+      }
       try {
         held.check();
         client.put(key, extended.getLockAtLeastUntil().toString(), held);
       } catch (LostException lost) {
-        return Optional.empty();
+        return false;
       }
-      return limit(extended.getLockAtMostUntil()) ? Optional.of(this) : Optional.empty();
+      return limit(extended.getLockAtMostUntil());
     }
 
-    @Override
-    public void unlock() {
+    void unlock() {
       synchronized (this) {
         hasEnded = true;
-        isOverdue.complete(false);
+        notifyAll();
         if (wasInterrupted && holder.thread().equals(Thread.currentThread())) {
           Thread.interrupted();
         }
       }
-      running.remove(holder, held);
       release();
+    }
+
+    private synchronized boolean isInTime() {
+      return !hasEnded && deadline - System.nanoTime() > 0;
     }
 
     /** Returns false if the run has ended. */
     private synchronized boolean limit(Instant until) {
-      isOverdue.complete(false);
-      isOverdue =
-          new CompletableFuture<Boolean>().completeOnTimeout(true, Duration.between(ClockProvider.now(), until).toMillis(), MILLISECONDS);
-      isOverdue.thenAccept(isLate -> {
-        if (isLate) {
-          // The release waits for a server, which the JDK's timer thread must not.
-          Thread ender = new Thread(this::endOverdue, "conclave-shedlock");
-          ender.setDaemon(true);
-          ender.start();
-        }
-      });
+      // The sum may overflow, which the later differences undo.
+      deadline = System.nanoTime() + Math.max(0, TimeUnit.NANOSECONDS.convert(Duration.between(ClockProvider.now(), until)));
+      notifyAll();
       return !hasEnded;
     }
 
-    private void endOverdue() {
+    /** Nothing is allocated until the job is interrupted, so a full heap does not keep it running. */
+    private void watch() {
       synchronized (this) {
-        if (hasEnded || !isOverdue.getNow(false)) {
+        while (isInTime()) {
+          try {
+            wait(Math.max(0, deadline - System.nanoTime()) / 1_000_000 + 1);
+          } catch (InterruptedException ignored) {
+            // Only the end of the run ends its watch.
+          }
+        }
+        if (hasEnded) {
           return;
         }
         hasEnded = true;
-        wasInterrupted = true;
-        holder.thread().interrupt();
+        if (runsOnHoldersThread) {
+          wasInterrupted = true;
+          holder.thread().interrupt();
+        }
       }
-      LOG.log(WARNING,
-          "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so it is interrupted and its lock is released");
-      release();
+      close();
+      LOG.log(WARNING, "Conclave: the job '" + holder.name() + "' has exceeded lockAtMostFor, so its lock is released");
+    }
+
+    private void release() {
+      try {
+        close();
+      } finally {
+        running.remove(holder, held);
+      }
     }
 
     /** ShedLock unlocks in a finally block, where an exception would hide the job's own. */
-    private void release() {
+    private void close() {
       try {
         held.close();
       } catch (LostException lost) {

@@ -3,12 +3,15 @@ package conclave.tests;
 import static conclave.tests.Support.LONG;
 import static conclave.tests.Support.next;
 import static java.util.concurrent.TimeUnit.SECONDS;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import conclave.client.ConclaveClient;
+import conclave.client.LockOptions;
 import conclave.junit.ConclaveExtension;
 import conclave.shedlock.ConclaveLockProvider;
 import java.io.IOException;
@@ -17,15 +20,20 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.stream.Stream;
+import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockAssert;
 import net.javacrumbs.shedlock.core.LockConfiguration;
+import net.javacrumbs.shedlock.core.LockExtender;
+import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
+import net.javacrumbs.shedlock.util.TrackingLockProviderWrapper;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.context.annotation.Bean;
@@ -138,12 +146,57 @@ class ShedLockTest {
     assertEquals(Optional.empty(), provider.lock(configuration("rare", LONG, Duration.ZERO)));
   }
 
-  @Test
-  void aJobThatExceedsLockAtMostForIsInterruptedAndLosesItsLock(ConclaveClient client, ConclaveClient other) throws Exception {
-    SimpleLock lock = new ConclaveLockProvider(client, "").lock(configuration("hung", Duration.ofMillis(100), Duration.ZERO)).orElseThrow();
+  private static void runWithShedLock(LockProvider provider, String name, Duration atMost, Runnable job) {
+    assertTrue(assertDoesNotThrow(() -> new DefaultLockingTaskExecutor(provider).executeWithLock(() -> {
+      job.run();
+      return null;
+    }, configuration(name, atMost, Duration.ZERO))).wasExecuted());
+    assertFalse(Thread.interrupted());
+  }
+
+  private static void takeAway(String lock) {
+    CompletableFuture.runAsync(() -> conclave.run("locks", "break", lock, "--now", "--yes", "--reason", "a test")).join();
+  }
+
+  private static void awaitInterrupt() {
     assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
-    other.lock("hung").close();
-    assertEquals(Optional.empty(), lock.extend(LONG, Duration.ZERO));
-    lock.unlock();
+  }
+
+  @Test
+  void aJobThatShedLockRunsIsInterruptedAtLockAtMostFor(ConclaveClient client, ConclaveClient other) {
+    runWithShedLock(new TrackingLockProviderWrapper(new ConclaveLockProvider(client, "")), "hung", Duration.ofMillis(100), () -> {
+      awaitInterrupt();
+      other.lockAsync("hung", LockOptions.defaults()).join().close();
+      assertThrows(LockExtender.LockCanNotBeExtendedException.class, () -> LockExtender.extendActiveLock(LONG, Duration.ZERO));
+      Thread.currentThread().interrupt();
+    });
+  }
+
+  @Test
+  void aJobThatShedLockRunsIsInterruptedWhenItsExtendedLockIsLost(ConclaveClient client) {
+    ConclaveLockProvider provider = new ConclaveLockProvider(client, "");
+    runWithShedLock(wanted -> provider.lock(configuration(wanted.getName(), LONG, Duration.ZERO)), "taken", LONG, () -> {
+      LockExtender.extendActiveLock(LONG, Duration.ZERO);
+      takeAway("taken");
+      awaitInterrupt();
+    });
+  }
+
+  @Test
+  void aThreadThatTakesALockItselfIsNotInterrupted(ConclaveClient client, ConclaveClient other) {
+    ConclaveLockProvider provider = new ConclaveLockProvider(client, "");
+    Runnable handOn = () -> {
+      SimpleLock overdue = provider.lock(configuration("overdue", Duration.ofMillis(100), Duration.ZERO)).orElseThrow();
+      SimpleLock lost = provider.lock(configuration("lost", LONG, Duration.ZERO)).orElseThrow();
+      other.lockAsync("overdue", LockOptions.defaults()).join().close();
+      takeAway("lost");
+      provider.held("lost").whenEnded().join();
+      assertFalse(provider.held("lost").isHeld() || provider.held("overdue").isHeld());
+      assertFalse(Thread.interrupted());
+      overdue.unlock();
+      lost.unlock();
+    };
+    handOn.run();
+    runWithShedLock(provider, "outer", LONG, handOn);
   }
 }
