@@ -24,17 +24,57 @@ POM = """<project>
   <build><plugins>{plugins}</plugins></build>
 </project>
 """
+SPRING_7 = """
+    <dependency><groupId>conclave</groupId> <artifactId>conclave-spring-integration</artifactId> <version>{version}</version></dependency>
+    <dependency><groupId>org.springframework.integration</groupId> <artifactId>spring-integration-core</artifactId>
+      <version>7.0.0</version></dependency>
+"""
+# Each call compiles only if its result and its exceptions keep their types.
+ORDERS = """
+import conclave.client.ConclaveClient;
+import conclave.spring.ConclaveLockRegistry;
+import java.time.Duration;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeoutException;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.integration.leader.event.OnGrantedEvent;
+import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
+import org.springframework.integration.support.locks.LockRegistry;
+
+public class Orders {
+  public static void main(String[] arguments) throws InterruptedException, TimeoutException {
+    try (var client = ConclaveClient.connect(); var context = new AnnotationConfigApplicationContext()) {
+      ConclaveLockRegistry locks = new ConclaveLockRegistry(client, "orders/");
+      Duration wait = Duration.ofMinutes(1);
+      locks.executeLocked(1, () -> System.out.println(locks.held(1).name()));
+      locks.executeLocked(2, wait, () -> System.out.println(locks.held(2).name()));
+      String third = locks.executeLocked(3, () -> locks.held(3).name());
+      String fourth = locks.executeLocked(4, wait, () -> locks.held(4).name());
+      System.out.println(third + "\\n" + fourth);
+
+      CountDownLatch leads = new CountDownLatch(1);
+      context.addApplicationListener(event -> {
+        if (event instanceof OnGrantedEvent) leads.countDown();
+      });
+      context.registerBean(ConclaveLockRegistry.class, () -> locks);
+      context.registerBean(LockRegistryLeaderInitiator.class, () -> new LockRegistryLeaderInitiator(context.getBean(LockRegistry.class)));
+      context.refresh();
+      leads.await();
+    }
+  }
+}
+"""
 
 
 def blocks(language):
     return re.findall(rf"```{language}\n(.*?)```", PAGE, re.DOTALL)
 
 
-def pom():
+def pom(dependencies):
     """The project uses the client's own versions of the tools, which are downloaded already."""
     own = (ROOT / "clients/java/pom.xml").read_text()
     plugins = re.findall(r"<artifactId>maven-(?:resources|compiler|surefire)-plugin</artifactId>\s*<version>.*?</version>", own)
-    return POM.format(dependencies="".join(blocks("xml")), junit=re.search(r"<junit.version>(.*?)<", own)[1],
+    return POM.format(dependencies=dependencies, junit=re.search(r"<junit.version>(.*?)<", own)[1],
                       plugins="".join(f"<plugin>{plugin}</plugin>" for plugin in plugins))
 
 
@@ -48,7 +88,7 @@ class Outside(suite.Clustered, unittest.TestCase):
 
     def test_the_first_program_and_the_test_of_the_page(self):
         project = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (project / "pom.xml").write_text(pom())
+        (project / "pom.xml").write_text(pom("".join(blocks("xml"))))
         (junit_example,) = [block for block in blocks("java") if "class BackupTest" in block]
         for path, source in {"src/main/java/Counter.java": blocks("java")[0], "src/test/java/BackupTest.java": junit_example}.items():
             (project / path).parent.mkdir(parents=True)
@@ -61,6 +101,15 @@ class Outside(suite.Clustered, unittest.TestCase):
         for run, flags in enumerate((["-cp", "target/classes:target/dependency/*"],
                                      ["-cp", "target/classes", "-p", "target/dependency", "--add-modules", "conclave.client"]), 1):
             self.assertRegex(self.run_in(project, "java", *flags, "Counter"), rf"^run {run} with token \d+\n$")
+
+    def test_the_registry_that_was_built_for_spring_integration_6_serves_version_7(self) -> None:
+        project = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (project / "pom.xml").write_text(pom(SPRING_7.format(version=re.findall(r"<version>(.*?)<", PAGE)[0])))
+        (project / "src/main/java").mkdir(parents=True)
+        (project / "src/main/java/Orders.java").write_text(ORDERS)
+        self.run_in(project, "mvn", "--batch-mode", "compile", "dependency:copy-dependencies", "-DincludeScope=runtime")
+        output = self.run_in(project, "java", "-XX:TieredStopAtLevel=1", "-cp", "target/classes:target/dependency/*", "Orders")
+        self.assertEqual(output.split(), ["orders/1", "orders/2", "orders/3", "orders/4"])
 
 
 if __name__ == "__main__":
