@@ -63,7 +63,8 @@ func main() {
 	client = must(conclave.Connect(conclave.Config{Endpoints: os.Args[1:2], Logger: slog.New(patient.LogHandler()),
 		TTL: must(time.ParseDuration(os.Args[2] + "ms")), Timeout: must(time.ParseDuration(os.Args[3] + "ms"))}))
 	var running sync.WaitGroup
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+	lines := bufio.NewScanner(os.Stdin)
+	for lines.Buffer(nil, 4<<20); lines.Scan(); {
 		c := command{isUnlocked: untilUnlock(), executor: patient.Executor()}
 		must(0, json.Unmarshal(lines.Bytes(), &c))
 		switch c.Do {
@@ -88,6 +89,7 @@ func main() {
 			}()
 		}
 	}
+	must(0, lines.Err())
 	patient.Heal()
 	isEnding.Store(true)
 	must(0, client.Close())
