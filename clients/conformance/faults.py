@@ -68,8 +68,7 @@ class Faults(Scenario):
         in_use = max(ways, key=lambda server: ways[server].steps)
         in_use.process.send_signal(signal.SIGSTOP)
         try:
-            answers = (driver.answer_to("put", timeout_ms=1000)["event"] for _ in range(6))
-            self.assertIn("stored", answers, driver.lines[-10:])
+            self.assertTrue(any(driver.answer_to("put", timeout_ms=1000)["event"] == "stored" for _ in range(6)), driver.lines[-6:])
         finally:
             in_use.process.send_signal(signal.SIGCONT)
         self.cluster.wait_healthy()

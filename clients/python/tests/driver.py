@@ -16,8 +16,11 @@ import time
 import conclave
 
 USES_THREADS = sys.argv[1] == "threads"
+TTL = int(sys.argv[3]) / 1000
 KINDS = {conclave.Rejected: "rejected", conclave.NotApplied: "not_applied", conclave.Unknown: "unknown", conclave.Lost: "lost"}
 FAILURES = {b"fail": lambda: ValueError("as told"), b"later": lambda: conclave.RetryAfter(3600), b"never": conclave.DoNotRetry}
+
+sicknesses = []
 
 
 class Resigned(Exception):
@@ -82,7 +85,13 @@ def reporting_errors(name):
 async def hold(name, held, is_over, **fields):
     granted_at = believed_until = time.monotonic()
     tell("granted", name, token=held.token, **fields)
-    reason, told, sleeper = "", False, None
+    reason, told, sleeper = "", None, None
+
+    async def wait_for_signal():
+        """Returns whether the signal came. Under asyncio it is a cancellation, which is raised instead."""
+        await result_of((sleeper.join if USES_THREADS else asyncio.sleep)(2))
+        return USES_THREADS and not sleeper.is_alive()
+
     try:
         while True:
             asked_at = time.monotonic()
@@ -94,16 +103,18 @@ async def hold(name, held, is_over, **fields):
                 # It stands for work that sleeps, and so makes no checks.
                 sleeper = threading.Thread(target=held.wait, daemon=True)
                 sleeper.start()
-            await pause()
+            # A check that finds the deadline passed sends the signal itself, and would hide that the library has not.
+            if sicknesses and held.remaining < TTL * 0.3:
+                told = await wait_for_signal()
+            else:
+                told = None
+                await pause()
     except conclave.Lost as error:
         reason = error.reason
-        if sleeper:
-            sleeper.join(2)
-            told = not sleeper.is_alive()
-        elif not USES_THREADS and reason != "WANTED":  # Work that is only wanted is cancelled much later.
-            told = True
-            await asyncio.sleep(2)
-            told = False
+        # Under asyncio, work that is only wanted is cancelled much later.
+        if told is None and (sleeper if USES_THREADS else reason != "WANTED"):
+            told = True  # This stays if the wait is cancelled.
+            told = await wait_for_signal()
         raise
     except asyncio.CancelledError:
         told = True
@@ -113,7 +124,7 @@ async def hold(name, held, is_over, **fields):
             reason = error.reason
         raise
     finally:
-        tell("ended", name, token=held.token, reason=reason, told=told, granted_at=granted_at, believed_until=believed_until)
+        tell("ended", name, token=held.token, reason=reason, told=bool(told), granted_at=granted_at, believed_until=believed_until)
 
 
 def tell_many(name, reasons):
@@ -170,7 +181,6 @@ class Commands:
         self.client = client
         self.unlocks = 0
         self.is_closing = False
-        self.sicknesses = []
         self.handlers = set()
 
     def until_unlock(self):
@@ -186,7 +196,7 @@ class Commands:
             tell("not_applicable", name)
             return
         sickness = Sickness(how)
-        self.sicknesses.append(sickness)
+        sicknesses.append(sickness)
         if how in ("callback", "throwing"):
             sickness.infect_callbacks(self.client, name or f"sick-{os.getpid()}")
             await until(sickness.has_struck.is_set)
@@ -198,8 +208,8 @@ class Commands:
         tell("sick", name)
 
     def heal(self):
-        while self.sicknesses:
-            self.sicknesses.pop().heal()
+        while sicknesses:
+            sicknesses.pop().heal()
 
     def as_handler(self, work):
         async def run_in_known_task(held):
@@ -332,8 +342,8 @@ def read_lines(loop, lines):
     loop.call_soon_threadsafe(lines.put_nowait, "")
 
 
-async def main(endpoints, ttl_ms, timeout_ms):
-    client = (conclave if USES_THREADS else conclave.aio).connect(endpoints, ttl=int(ttl_ms) / 1000, timeout=int(timeout_ms) / 1000)
+async def main(endpoints, _, timeout_ms):
+    client = (conclave if USES_THREADS else conclave.aio).connect(endpoints, ttl=TTL, timeout=int(timeout_ms) / 1000)
     commands, lines = Commands(client), asyncio.Queue()
     threading.Thread(target=read_lines, args=[asyncio.get_running_loop(), lines], daemon=True).start()
     async with asyncio.TaskGroup() as tasks:
