@@ -45,6 +45,20 @@ bool sleep_unless_stopped(const std::stop_token& stop, std::chrono::milliseconds
   return !stop.stop_requested();
 }
 
+// Wraps a session's callback, which the session's manager calls on the client's thread.
+template <class... Arguments>
+std::function<void(Arguments...)> on_callback_thread(const SessionHandle& handle,
+                                                     std::function<void(Arguments...)> callback) {
+  if (!callback) return nullptr;
+  // The client outlives its manager's callbacks.
+  return [io = handle.io.get(), view = handle.view,
+          shared = std::make_shared<std::function<void(Arguments...)>>(std::move(callback))](Arguments... arguments) {
+    const bool has_ended = view->state == State::kExpired || view->state == State::kClosed;
+    if (view->waiting_callbacks >= kWaitingCallbacksMax && !has_ended) return;
+    io->call_back(view, [shared, ... copies = arguments] { (*shared)(copies...); });
+  };
+}
+
 }  // namespace
 
 BootClock::time_point BootClock::now() noexcept {
@@ -100,6 +114,8 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
                           .request_timeout = io->request_timeout()};
   const auto handle =
       std::make_shared<SessionHandle>(SessionHandle{.io = io, .id = core.id, .view = std::make_shared<SessionView>()});
+  options.on_state = on_callback_thread(*handle, std::move(options.on_state));
+  options.on_release_wanted = on_callback_thread(*handle, std::move(options.on_release_wanted));
   auto opened = io->post_and_wait<void>([core = std::move(core), options = std::move(options), view = handle->view](
                                             Io& on, Promise<void> promise) mutable {
     on.sessions().open(std::move(core), options, std::move(view), on.request_timeout(),
@@ -107,8 +123,9 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
                          promise.set_value(std::move(became));
                        });
   });
-  if (!opened) return std::unexpected(std::move(opened).error());
-  return Session(handle);
+  if (opened) return Session(handle);
+  wait_for_callbacks(*handle);
+  return std::unexpected(std::move(opened).error());
 }
 
 Kv Client::kv() {

@@ -1,31 +1,44 @@
 #include "client/claims/election_observers.h"
 
+#include "client/transport/io.h"
+
 namespace conclave::client {
 
-void Observation::State::notify(const Leader& leader) {
-  const std::lock_guard lock(mutex_);
-  if (!is_live_) return;
-  if (options_.candidates || leader.waiting == 0) return on_leader_(leader);
-  // Another observer asked for the list of candidates and this one did not, so strip the list.
-  Leader without = leader;
-  without.candidates.clear();
-  without.waiting = 0;
-  on_leader_(without);
+void Observation::State::notify(Leader leader) {
+  // Another observer may have asked for the list of candidates.
+  if (!options_.candidates) {
+    leader.candidates.clear();
+    leader.waiting = 0;
+  }
+  {
+    const std::lock_guard lock(waiting_mutex_);
+    if (waiting_.size() >= kWaitingCallbacksMax) {
+      leader.skipped = true;
+      waiting_.back() = std::move(leader);
+      return;
+    }
+    waiting_.push_back(std::move(leader));
+  }
+  io_->call_back(view_, [self = shared_from_this()] {
+    std::unique_lock waiting(self->waiting_mutex_);
+    const Leader next = std::move(self->waiting_.front());
+    self->waiting_.pop_front();
+    waiting.unlock();
+    const std::lock_guard lock(self->callback_mutex_);
+    if (self->is_live_) self->on_leader_(next);
+  });
 }
 
 void Observation::State::refuse(const Error& error) {
-  const std::lock_guard lock(mutex_);
-  if (std::exchange(is_live_, false) && options_.on_error) options_.on_error(error);
+  io_->call_back(view_, [self = shared_from_this(), error] {
+    const std::lock_guard lock(self->callback_mutex_);
+    if (self->is_live_.exchange(false) && self->options_.on_error) self->options_.on_error(error);
+  });
 }
 
 void Observation::State::end() {
-  const std::lock_guard lock(mutex_);
+  const std::lock_guard lock(callback_mutex_);
   is_live_ = false;
-}
-
-bool Observation::State::is_live() {
-  const std::lock_guard lock(mutex_);
-  return is_live_;
 }
 
 bool ElectionObservers::add(const std::shared_ptr<Observation::State>& observer) {

@@ -2,6 +2,8 @@
 // observers of the same election share one subscription. It is used on the client's thread.
 #pragma once
 
+#include <atomic>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -12,18 +14,20 @@
 #include <vector>
 
 #include "client/core/session_core.h"
+#include "client/session/session_view.h"
 #include "conclave/session.h"
 
 namespace conclave::client {
 
 class Io;
 
-class Observation::State {
+class Observation::State : public std::enable_shared_from_this<State> {
  public:
-  State(std::shared_ptr<Io> io, int64_t session, std::string name, std::function<void(const Leader&)> seen,
+  State(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<SessionView> view, std::string name, std::function<void(const Leader&)> seen,
         ObserveOptions options)
       : io_(std::move(io)),
         session_(session),
+        view_(std::move(view)),
         name_(std::move(name)),
         on_leader_(std::move(seen)),
         options_(std::move(options)) {}
@@ -31,20 +35,23 @@ class Observation::State {
   [[nodiscard]] int64_t session() const { return session_; }
   [[nodiscard]] Io& io() const { return *io_; }
   [[nodiscard]] bool wants_candidates() const { return options_.candidates; }
-  // Runs the callback on the client's thread. end() blocks until it returns.
-  void notify(const Leader& leader);
+  // These post a callback. end() waits for one that is running, and no other runs after it.
+  void notify(Leader leader);
   void refuse(const Error& error);
   void end();
-  [[nodiscard]] bool is_live();
+  [[nodiscard]] bool is_live() const { return is_live_; }
 
  private:
   const std::shared_ptr<Io> io_;
   const int64_t session_;
+  const std::shared_ptr<SessionView> view_;
   const std::string name_;
   const std::function<void(const Leader&)> on_leader_;
   const ObserveOptions options_;
-  std::recursive_mutex mutex_;
-  bool is_live_ = true;  // guarded by the mutex
+  std::recursive_mutex callback_mutex_;  // held during a callback, so the client's thread never takes it
+  std::atomic<bool> is_live_ = true;
+  std::mutex waiting_mutex_;
+  std::deque<Leader> waiting_;  // one for each posted callback
 };
 
 class ElectionObservers {

@@ -182,11 +182,11 @@ void HeldState::lose(EndCause how, std::string reason, std::string message) {
     const std::lock_guard lock(view_->mutex);
     view_->changed.notify_all();
   }
-  stop_source_.request_stop();
+  io_->request_stop(stop_source_);
 }
 
 void HeldState::on_jeopardy() {
-  if (options_.stop_in_jeopardy) stop_source_.request_stop();
+  if (options_.stop_in_jeopardy) io_->request_stop(stop_source_);
 }
 
 }  // namespace conclave::client

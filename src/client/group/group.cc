@@ -79,9 +79,8 @@ std::expected<GroupView, Error> Client::view_group(const std::string& group) {
 
 GroupWatch Client::watch_group(std::string group, std::function<void(const GroupChange& change)> told,
                                WatchGroupOptions options) {
-  auto state = std::make_shared<GroupWatch::State>(io_, std::move(group), std::move(told), std::move(options));
-  state->begin();
-  return GroupWatch(std::move(state));
+  return GroupWatch(GroupWatch::State::start(io_, std::move(group), GroupWatch::State::Listener::kApplication,
+                                             std::move(told), std::move(options)));
 }
 
 std::expected<GroupView, Error> Client::wait_members(const std::string& group, size_t members,

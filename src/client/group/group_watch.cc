@@ -20,12 +20,16 @@ Member member_of(const v1::GroupMember& member) {
           .changed = member.changed()};
 }
 
-void GroupWatch::State::begin() {
-  io_->post([self = shared_from_this()](Io& io) {
-    io.group_watches().insert(self);
-    self->endpoint_index_ = io.calls().preferred_endpoint();
-    self->open();
+std::shared_ptr<GroupWatch::State> GroupWatch::State::start(std::shared_ptr<Io> io, std::string group,
+                                                            Listener listener, ChangeCallback told,
+                                                            WatchGroupOptions options) {
+  auto watch = std::make_shared<State>(std::move(io), std::move(group), listener, std::move(told), std::move(options));
+  watch->io_->post([watch](Io& on) {
+    on.group_watches().insert(watch);
+    watch->endpoint_index_ = on.calls().preferred_endpoint();
+    watch->open();
   });
+  return watch;
 }
 
 void GroupWatch::State::end() {
@@ -44,9 +48,15 @@ void GroupWatch::State::shut_down() {
   call_.reset();
 }
 
-void GroupWatch::State::notify(const GroupChange& change) {
-  const std::lock_guard lock(mutex_);
-  if (is_live_) on_change_(change);
+void GroupWatch::State::notify(std::move_only_function<void()> callback) {
+  ++waiting_callbacks_;
+  auto unless_ended = [self = shared_from_this(), callback = std::move(callback)]() mutable {
+    --self->waiting_callbacks_;
+    const std::lock_guard lock(self->mutex_);
+    if (self->is_live_) callback();
+  };
+  if (listener_ == Listener::kLibrary) return unless_ended();
+  io_->call_back(std::move(unless_ended));
 }
 
 void GroupWatch::State::log_in() {
@@ -72,6 +82,10 @@ void GroupWatch::State::choose_cluster() {
 }
 
 void GroupWatch::State::open() {
+  if (waiting_callbacks_ > kWaitingCallbacksMax / 2) {
+    call_.reset();
+    return schedule_reopen();
+  }
   if (!io_->calls().cluster_choice().is_made()) return choose_cluster();
   open_stream();
 }
@@ -112,8 +126,8 @@ void GroupWatch::State::on_finished(const net::GrpcStatus& status) {
 }
 
 void GroupWatch::State::fail(const net::GrpcStatus& status) {
-  const std::lock_guard lock(mutex_);
-  if (is_live_ && options_.on_error) options_.on_error({ErrorKind::kRejected, reason_of(status), status.message});
+  if (!options_.on_error) return;
+  notify([this, error = Error{ErrorKind::kRejected, reason_of(status), status.message}] { options_.on_error(error); });
 }
 
 void GroupWatch::State::on_message(ByteView message) {
@@ -131,7 +145,9 @@ void GroupWatch::State::on_message(ByteView message) {
   if (change.more()) return;
   view_number_ = change.number();
   if (partial_view_) told = *std::exchange(partial_view_, std::nullopt);
-  notify(told);
+  notify([this, told = std::move(told)] { on_change_(told); });
+  // The watch goes on from this view once the application has caught up.
+  if (waiting_callbacks_ >= kWaitingCallbacksMax) schedule_reopen();
 }
 
 // ---- Waiting for members ----
@@ -171,17 +187,16 @@ void Gathering::State::advance_to(int64_t number) {
 }
 
 Gathering::Gathering(std::shared_ptr<Io> io, std::string group, ViewPredicate goal)
-    : io_(std::move(io)), state_(std::make_shared<State>(std::move(goal))), watch_([&] {
-        auto watch = std::make_shared<GroupWatch::State>(
-            io_, std::move(group), [state = state_](const GroupChange& change) { state->apply(change); },
-            WatchGroupOptions{.on_error = [state = state_](const Error& error) {
-              const std::lock_guard lock(state->mutex);
-              state->error = error;
-              state->changed.notify_all();
-            }});
-        watch->begin();
-        return watch;
-      }()) {}
+    : io_(std::move(io)),
+      state_(std::make_shared<State>(std::move(goal))),
+      watch_(GroupWatch::State::start(
+          io_, std::move(group), GroupWatch::State::Listener::kLibrary,
+          [state = state_](const GroupChange& change) { state->apply(change); },
+          WatchGroupOptions{.on_error = [state = state_](const Error& error) {
+            const std::lock_guard lock(state->mutex);
+            state->error = error;
+            state->changed.notify_all();
+          }})) {}
 
 std::expected<GroupView, Error> Gathering::wait_for_goal(const WaitOptions& options) {
   const auto reached = wait(options, [](const MemberHistory& seen) { return seen.view_at_goal.has_value(); });

@@ -2,6 +2,7 @@
 // failure.
 #pragma once
 
+#include <atomic>
 #include <condition_variable>
 #include <functional>
 #include <map>
@@ -21,15 +22,19 @@ namespace conclave::client {
 class GroupWatch::State : public std::enable_shared_from_this<State> {
  public:
   using ChangeCallback = std::function<void(const GroupChange& change)>;
-  State(std::shared_ptr<Io> io, std::string group, ChangeCallback told, WatchGroupOptions options)
+  // The library's own callbacks never block, so they run on the client's thread and wait for none of the application's.
+  enum class Listener : uint8_t { kApplication, kLibrary };
+  [[nodiscard]] static std::shared_ptr<State> start(std::shared_ptr<Io> io, std::string group, Listener listener,
+                                                    ChangeCallback told, WatchGroupOptions options);
+  State(std::shared_ptr<Io> io, std::string group, Listener listener, ChangeCallback told, WatchGroupOptions options)
       : io_(std::move(io)),
         group_(std::move(group)),
+        listener_(listener),
         on_change_(std::move(told)),
         options_(std::move(options)),
         view_number_(options_.number) {}
 
-  // These are safe to call from any thread. end() waits for a running callback.
-  void begin();
+  // This is safe to call from any thread. It waits for a running callback.
   void end();
 
   // ---- Only on the client's thread ----
@@ -44,14 +49,16 @@ class GroupWatch::State : public std::enable_shared_from_this<State> {
   void fail(const net::GrpcStatus& status);
   void on_message(ByteView message);
   void on_finished(const net::GrpcStatus& status);
-  void notify(const GroupChange& change);
+  void notify(std::move_only_function<void()> callback);
 
   const std::shared_ptr<Io> io_;
   const std::string group_;
+  const Listener listener_;
   const ChangeCallback on_change_;
   const WatchGroupOptions options_;
   std::recursive_mutex mutex_;
   bool is_live_ = true;  // guarded by the mutex
+  std::atomic<size_t> waiting_callbacks_ = 0;
 
   size_t endpoint_index_ = 0;
   int64_t view_number_ = 0;

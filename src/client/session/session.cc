@@ -18,14 +18,17 @@ Error unconfirmed_close_error() {
           "no server confirmed the close; the session will expire after its TTL"};
 }
 
-// Adapts `done` to receive a HeldState, which `make` wraps in the public type.
+// Adapts `done` to run on the callback thread and to receive a HeldState, which `make` wraps in the public type.
 template <class Of>
-ClaimCallback adapt_callback(std::move_only_function<void(std::expected<Of, Error>)> done, auto make) {
-  return
-      [once = OnceCallback<Of>(std::move(done)), make](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
-        if (!held) return once(std::unexpected(std::move(held).error()));
-        once(make(std::move(*held)));
-      };
+ClaimCallback adapt_callback(const SessionHandle& handle, std::move_only_function<void(std::expected<Of, Error>)> done,
+                             auto make) {
+  return [io = handle.io, view = handle.view, once = OnceCallback<Of>(std::move(done)),
+          make](std::expected<std::shared_ptr<HeldState>, Error> held) mutable {
+    io->call_back(view, [once = std::move(once), make, held = std::move(held)]() mutable {
+      if (!held) return once(std::unexpected(std::move(held).error()));
+      once(make(std::move(*held)));
+    });
+  };
 }
 
 ClaimCallback adapt_callback(Promise<std::shared_ptr<HeldState>> promise) {
@@ -34,7 +37,45 @@ ClaimCallback adapt_callback(Promise<std::shared_ptr<HeldState>> promise) {
   };
 }
 
+std::expected<void, Error> close_session(const SessionHandle& handle) {
+  const State now = handle.view->now();
+  if (now == State::kClosed && handle.view->close_confirmed) return {};
+  if (now == State::kClosed) return std::unexpected(unconfirmed_close_error());
+  if (now == State::kExpired)
+    return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, handle.view->why()});
+  const auto closing = [id = handle.id](Io& io, std::move_only_function<void(bool)> closed) {
+    io.sessions().close(id, io.request_timeout(), std::move(closed));
+  };
+  if (handle.io->is_loop_thread()) {
+    closing(*handle.io, [](bool) {});
+    return {};
+  }
+  if (handle.io->is_own_thread()) {
+    // A callback waits until the session counts as closed, but not for a server.
+    Promise<void> begun;
+    auto answer = begun.get_future();
+    handle.io->post([closing, begun = std::move(begun)](Io& io) mutable {
+      closing(io, [](bool) {});
+      begun.set_value({});
+    });
+    return answer.wait();
+  }
+  return handle.io->post_and_wait<void>([closing](Io& io, Promise<void> promise) {
+    closing(io, [promise = std::move(promise)](bool confirmed) mutable {
+      if (confirmed) return promise.set_value({});
+      promise.set_value(std::unexpected(unconfirmed_close_error()));
+    });
+  });
+}
+
 }  // namespace
+
+void wait_for_callbacks(const SessionHandle& handle) {
+  // The client's thread may still be reporting the session's end.
+  if (!handle.io->post_and_wait<void>([](Io&, Promise<void> promise) { promise.set_value({}); })) return;
+  std::unique_lock lock(handle.view->mutex);
+  handle.view->changed.wait(lock, [&] { return handle.view->waiting_callbacks == 0; });
+}
 
 Session::Session(std::shared_ptr<SessionHandle> handle) : handle_(std::move(handle)) {}
 
@@ -80,24 +121,9 @@ std::expected<void, Error> Session::wait_safe(std::chrono::milliseconds at_most)
 }
 
 std::expected<void, Error> Session::close() {
-  const State now = state();
-  if (now == State::kClosed && handle_->view->close_confirmed) return {};
-  if (now == State::kClosed) return std::unexpected(unconfirmed_close_error());
-  if (now == State::kExpired)
-    return std::unexpected(Error{ErrorKind::kLost, reason::kSessionExpired, handle_->view->why()});
-  const auto closing = [id = handle_->id](Io& io, std::move_only_function<void(bool)> closed) {
-    io.sessions().close(id, io.request_timeout(), std::move(closed));
-  };
-  if (handle_->io->is_own_thread()) {
-    closing(*handle_->io, [](bool) {});
-    return {};
-  }
-  return handle_->io->post_and_wait<void>([closing](Io& io, Promise<void> promise) {
-    closing(io, [promise = std::move(promise)](bool confirmed) mutable {
-      if (confirmed) return promise.set_value({});
-      promise.set_value(std::unexpected(unconfirmed_close_error()));
-    });
-  });
+  auto closed = close_session(*handle_);
+  wait_for_callbacks(*handle_);
+  return closed;
 }
 
 // ---- Locks ----
@@ -134,7 +160,7 @@ void Session::lock_all(std::vector<std::string> names, LockOptions options,
                        std::move_only_function<void(std::expected<Hold, Error>)> done) {
   if (names.empty()) return done(std::unexpected(missing_name_error()));
   acquire(*handle_, std::move(names), false, std::move(options),
-          adapt_callback<Hold>(std::move(done), [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
+          adapt_callback<Hold>(*handle_, std::move(done), [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
 }
 
 std::expected<HeldEnd, Error> Session::with_lock(std::string name, LockOptions options,
@@ -161,11 +187,11 @@ void Session::campaign(std::string name, std::string value, CampaignOptions opti
                        std::move_only_function<void(std::expected<Term, Error>)> done) {
   client::campaign(
       *handle_, std::move(name), std::move(value), std::move(options),
-      adapt_callback<Term>(std::move(done), [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
+      adapt_callback<Term>(*handle_, std::move(done), [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
 }
 
 Observation Session::observe(std::string name, std::function<void(const Leader& leader)> seen, ObserveOptions options) {
-  const auto state = std::make_shared<Observation::State>(handle_->io, handle_->id, std::move(name), std::move(seen),
+  const auto state = std::make_shared<Observation::State>(handle_->io, handle_->id, handle_->view, std::move(name), std::move(seen),
                                                           std::move(options));
   handle_->io->post([id = handle_->id, weak = std::weak_ptr(state)](Io& io) { io.sessions().observe(id, weak); });
   return Observation(state);
@@ -187,7 +213,7 @@ std::expected<Membership, Error> Session::join(std::string group, std::string me
 void Session::join(std::string group, std::string member, std::string value, JoinOptions options,
                    std::move_only_function<void(std::expected<Membership, Error>)> done) {
   client::join(*handle_, group, member, std::move(value), std::move(options),
-               adapt_callback<Membership>(std::move(done), [group, member](std::shared_ptr<HeldState> held) {
+               adapt_callback<Membership>(*handle_, std::move(done), [group, member](std::shared_ptr<HeldState> held) {
                  return Membership(group, member, std::move(held));
                }));
 }

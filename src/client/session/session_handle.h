@@ -14,6 +14,10 @@ struct SessionHandle {
   const std::shared_ptr<SessionView> view;
 };
 
+// Waits until the session's callbacks have run, because the application may destroy what they use once the session has
+// ended. On the client's own threads it returns at once.
+void wait_for_callbacks(const SessionHandle& handle);
+
 // Receives the result of an acquire, campaign or join.
 using ClaimCallback = std::move_only_function<void(std::expected<std::shared_ptr<HeldState>, Error>)>;
 

@@ -17,8 +17,8 @@ using namespace std::chrono_literals;
 
 // This is the server's limit for one stream (coordination::SessionsOptions).
 constexpr size_t kSessionsMax = 16'384;
-// The limit on pending operations per session. Only 64 of them are in flight at a time.
-constexpr size_t kOperationsMax = 4096;
+// The limit on pending operations per session. Only 64 of them are in flight at a time. Releases are exempt.
+constexpr size_t kOperationsMax = 16'384;
 // Keep-alives that are due within this time are sent early, in the same message.
 constexpr Duration kKeepAliveSlack = 20ms;
 // How often a congested stream is checked for room.
@@ -203,15 +203,20 @@ void SessionManager::update_response_timeout() {
 // ---- Operations ----
 
 OperationId SessionManager::submit(int64_t session, StartOperation start, OutcomeCallback ended) {
-  ManagedSession* const managed = find(session);
-  if (managed == nullptr) {
-    ended(session_lost_outcome());
-    return 0;
-  }
-  if (managed->outcome_callbacks.size() >= kOperationsMax) {
+  const ManagedSession* const managed = find(session);
+  if (managed != nullptr && managed->outcome_callbacks.size() >= kOperationsMax) {
     ended({.outcome = Outcome::kNotApplied,
            .reason = reason::kOverloaded,
            .message = fmt::format("the session has reached its limit of {} pending operations", kOperationsMax)});
+    return 0;
+  }
+  return submit_without_limit(session, std::move(start), std::move(ended));
+}
+
+OperationId SessionManager::submit_without_limit(int64_t session, StartOperation start, OutcomeCallback ended) {
+  ManagedSession* const managed = find(session);
+  if (managed == nullptr) {
+    ended(session_lost_outcome());
     return 0;
   }
   const OperationId operation = start(managed->core, loop_.now());
@@ -240,7 +245,7 @@ void SessionManager::release(int64_t session, HeldState::Kind kind, const HeldCl
     }
     UNREACHABLE();
   };
-  submit(session, start, std::move(ended));
+  submit_without_limit(session, start, std::move(ended));
 }
 
 void SessionManager::set_listener(int64_t session, EventListener listener) {

@@ -70,6 +70,7 @@ class SessionManager final : public SessionStreamEvents {
   struct ManagedSession;
   [[nodiscard]] ManagedSession* find(int64_t session);
   [[nodiscard]] ManagedSession* find_by_server_id(int64_t id);
+  OperationId submit_without_limit(int64_t session, StartOperation start, OutcomeCallback ended);
   // Sends the core's requests, dispatches its events and reschedules its timer. Call it after every use of the core.
   void process_output(ManagedSession& managed);
   void send_requests(ManagedSession& managed);

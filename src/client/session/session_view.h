@@ -28,6 +28,7 @@ struct SessionView {
   std::atomic<bool> close_confirmed{false};
   // The session id, which is final once the session is open.
   std::atomic<int64_t> id{0};
+  std::atomic<size_t> waiting_callbacks{0};  // any thread may write this one
 
   mutable std::mutex mutex;
   mutable std::condition_variable changed;  // signalled when state or safe_until changes

@@ -24,13 +24,16 @@ Io::~Io() = default;
 
 std::shared_ptr<Io> Io::start(const std::vector<net::Endpoint>& endpoints, Duration request_timeout) {
   env::PosixRandom random;
-  std::shared_ptr<Io> io(new Io(endpoints, request_timeout, random.next()));
-  // Block all signals in the new thread, so that they go to the application's threads.
+  // Block all signals in the new threads, so that they go to the application's threads.
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_BLOCK, &all, &before);
-  io->thread_ = std::thread([io]() noexcept { io->loop_.run(); });
+  std::shared_ptr<Io> io(new Io(endpoints, request_timeout, random.next()));
+  io->thread_ = std::thread([io]() noexcept {
+    io->loop_.run();
+    io->callbacks_.finish();
+  });
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
   io->thread_id_ = io->thread_.get_id();
   return io;
@@ -49,6 +52,32 @@ void Io::post(std::move_only_function<void(Io&)> work) {
   loop_.post([this, work = std::move(work)]() mutable { work(*this); });
 }
 
+void Io::call_back(CallbackThread::Callback callback) {
+  callbacks_.post([stops = stops_, callback = std::move(callback)]() mutable {
+    stops->wait_until_fired();
+    callback();
+  });
+}
+
+void Io::call_back(std::shared_ptr<SessionView> session, CallbackThread::Callback callback) {
+  // The callback stops counting when it has been destroyed, also if it threw or never ran.
+  struct Counted {
+    explicit Counted(std::shared_ptr<SessionView> of) : view(std::move(of)) { ++view->waiting_callbacks; }
+    Counted(const Counted&) = delete;
+    Counted& operator=(const Counted&) = delete;
+    ~Counted() {
+      callback = nullptr;
+      const std::lock_guard lock(view->mutex);
+      if (--view->waiting_callbacks == 0) view->changed.notify_all();
+    }
+    std::shared_ptr<SessionView> view;
+    CallbackThread::Callback callback;
+  };
+  auto counted = std::make_unique<Counted>(std::move(session));
+  counted->callback = std::move(callback);
+  call_back([counted = std::move(counted)] { counted->callback(); });
+}
+
 Error Io::client_thread_error() {
   return {ErrorKind::kRejected, reason::kOnClientThread, "a blocking function was called on the client's own thread"};
 }
@@ -64,11 +93,11 @@ void Io::close() {
       loop_.stop();
     });
   }
-  if (is_own_thread()) {
-    thread_.detach();
-  } else {
-    thread_.join();
-  }
+  if (is_loop_thread()) return thread_.detach();
+  thread_.join();
+  if (is_own_thread()) return;
+  callbacks_.join();
+  stops_->wait_until_idle();
 }
 
 }  // namespace conclave::client

@@ -1,5 +1,5 @@
 // Io owns the client's thread and everything that runs on it: the event loop, the sessions and the unary calls. Other
-// threads only post work to it.
+// threads only post work to it. It hands the application's code to other threads, so that nothing can stop renewals.
 #pragma once
 
 #include <memory>
@@ -8,6 +8,8 @@
 #include <thread>
 #include <vector>
 
+#include "client/callbacks/callback_thread.h"
+#include "client/callbacks/stop_requests.h"
 #include "client/session/session_manager.h"
 #include "client/transport/promise.h"
 #include "client/transport/unary_caller.h"
@@ -29,22 +31,32 @@ class Io : public std::enable_shared_from_this<Io> {
   // Runs `work` on the client's thread. If the client is closed, `work` is destroyed without running. Safe to call from
   // any thread.
   void post(std::move_only_function<void(Io&)> work);
-  [[nodiscard]] bool is_own_thread() const { return std::this_thread::get_id() == thread_id_; }
+  // Runs a callback of the application on the callback thread. It finds the stop tokens of earlier losses fired.
+  void call_back(CallbackThread::Callback callback);
+  // The same for a callback that closing the session must wait for.
+  void call_back(std::shared_ptr<SessionView> session, CallbackThread::Callback callback);
+  void request_stop(std::stop_source source) { stops_->request(std::move(source)); }
+  // Returns whether this is the client's thread or one that runs its callbacks. None of them may wait for a server.
+  [[nodiscard]] bool is_own_thread() const {
+    return is_loop_thread() || callbacks_.is_current() || stops_->is_current();
+  }
+  [[nodiscard]] bool is_loop_thread() const { return std::this_thread::get_id() == thread_id_; }
   [[nodiscard]] Duration request_timeout() const { return request_timeout_; }
 
-  // Posts `work` and blocks until it fulfils the promise. On the client's thread this would deadlock, so it returns an
-  // error there.
+  // Posts `work` and blocks until it fulfils the promise. It returns an error on the client's own threads.
   template <class T, class Work>
   [[nodiscard]] std::expected<T, Error> post_and_wait(Work work) {
     if (is_own_thread()) return std::unexpected(client_thread_error());
     Promise<T> promise;
     auto answer = promise.get_future();
     post([work = std::move(work), promise = std::move(promise)](Io& io) mutable { work(io, std::move(promise)); });
-    return answer.wait();
+    auto result = answer.wait();
+    stops_->wait_until_fired();
+    return result;
   }
   [[nodiscard]] static Error client_thread_error();
 
-  // Fails all pending work and stops the thread. It waits for the thread, unless it is called on that thread.
+  // Fails all pending work and stops the threads. It waits for them, unless it is called on one of them.
   void close();
 
   // ---- Only on the client's thread ----
@@ -59,6 +71,8 @@ class Io : public std::enable_shared_from_this<Io> {
   void turn_end(Instant now);
 
   const Duration request_timeout_;
+  CallbackThread callbacks_;
+  const std::shared_ptr<StopRequests> stops_ = std::make_shared<StopRequests>();
   env::PosixClock clock_;
   net::Loop loop_{clock_};
   UnaryCaller unary_caller_;

@@ -264,10 +264,13 @@ auto UnaryCaller::unless_left(const std::shared_ptr<Call>& call, Callback callba
   call->unanswered_since = loop_.now();
   if (silence_timer_ == 0 && endpoints_.size() > 1)
     silence_timer_ = loop_.call_at(loop_.now() + kSilenceMin, [this] { leave_replaced_leader(); });
-  return [call, number = ++call->requests_sent, callback = std::move(callback)](const net::GrpcStatus& status,
+  return [this, call, number = ++call->requests_sent, callback = std::move(callback)](const net::GrpcStatus& status,
                                                                                 ByteView response) {
     if (number != call->requests_sent) return;
     call->unanswered_since = kNever;
+    // This call may have no time left for another server, but the next one should not wait for the same.
+    if (status.code == net::grpc_code::kDeadlineExceeded && preferred_endpoint_ == call->endpoint)
+      preferred_endpoint_ = (call->endpoint + 1) % endpoints_.size();
     callback(status, response);
   };
 }

@@ -1,5 +1,6 @@
 // Implements Consumer, which receives tasks through a session and hands them to the callers of take().
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <map>
 #include <mutex>
@@ -26,15 +27,6 @@ std::string error_text_of(std::string_view error) {
   error = error.substr(0, kErrorBytesMax);
   while (!is_utf8(error)) error.remove_suffix(1);
   return std::string(error);
-}
-
-// Calls `start` with a callback, and blocks until that has been called.
-template <class Start>
-std::expected<void, Error> wait_for_end(Start start) {
-  Promise<void> promise;
-  auto answer = promise.get_future();
-  start([promise = std::move(promise)](std::expected<void, Error> end) mutable { promise.set_value(std::move(end)); });
-  return answer.wait();
 }
 
 }  // namespace
@@ -82,6 +74,23 @@ class Consumer::State final : public WorkingSession {
       end_task(task, std::move(request), std::move(ended));
     });
   }
+  [[nodiscard]] std::expected<void, Error> end_and_wait(const Task& task, v1::SessionRequest request) {
+    Promise<void> promise;
+    auto answer = promise.get_future();
+    post_end(task, std::move(request), [promise = std::move(promise)](std::expected<void, Error> end) mutable {
+      promise.set_value(std::move(end));
+    });
+    return answer.wait();
+  }
+  void end_and_call_back(const Task& task, v1::SessionRequest request, EndCallback ended) {
+    // The client's thread may drop the operation after this object is gone. `once` then reports that.
+    post_end(task, std::move(request),
+             [weak = weak_from_this(), this,
+              once = OnceCallback<void>(std::move(ended))](std::expected<void, Error> end) mutable {
+               if (const auto self = weak.lock())
+                 call_back([once = std::move(once), end = std::move(end)]() mutable { once(std::move(end)); });
+             });
+  }
   [[nodiscard]] bool stop(std::chrono::milliseconds timeout) {
     post_to_worker([this] {
       std::deque<Task> untaken;
@@ -97,6 +106,13 @@ class Consumer::State final : public WorkingSession {
     });
     std::unique_lock lock(mutex_);
     return changed_.wait_for(lock, clamp_timeout(timeout), [this] { return is_stopped_ && task_count_locked() == 0; });
+  }
+  [[nodiscard]] static v1::SessionRequest make_done_request(const Task& task) {
+    v1::SessionRequest request;
+    request.mutable_done()->set_queue(task.queue);
+    request.mutable_done()->set_task(task.name);
+    request.mutable_done()->set_token(task.token);
+    return request;
   }
   [[nodiscard]] static v1::SessionRequest make_give_back_request(const Task& task) {
     v1::SessionRequest request;
@@ -171,9 +187,22 @@ class Consumer::State final : public WorkingSession {
       }
       changed_.notify_all();
     }
-    if (options_.on_put_again) std::ranges::for_each(put_again, std::cref(options_.on_put_again));
-    if (options_.on_session_lost && std::holds_alternative<StateChanged>(event)) options_.on_session_lost();
-    if (options_.changed) options_.changed();
+    for (const Task& task : put_again) {
+      if (options_.on_put_again) call_back_if_room([this, task] { options_.on_put_again(task); });
+    }
+    if (options_.on_session_lost && std::holds_alternative<StateChanged>(event))
+      call_back([this] { options_.on_session_lost(); });
+    report_change();
+  }
+
+  // The call must follow the other callbacks of the same change. Only when many are waiting does one stand for several.
+  void report_change() {
+    if (!options_.changed || waiting_changes_ >= kWaitingCallbacksMax) return;
+    ++waiting_changes_;
+    call_back([this] {
+      --waiting_changes_;
+      options_.changed();
+    });
   }
 
   void apply_changes(const std::string& queue, const std::vector<OwnedItems::Change>& changes) {
@@ -219,7 +248,7 @@ class Consumer::State final : public WorkingSession {
                was_taken ? make_failure_request(task, {.error = "it ran longer than run_max"})
                          : make_give_back_request(task),
                {});
-      if (options_.changed) options_.changed();
+      report_change();
     }
     return run_deadlines_.empty() ? BootClock::time_point::max() : run_deadlines_.front().at;
   }
@@ -267,6 +296,7 @@ class Consumer::State final : public WorkingSession {
 
   const std::vector<std::string> queues_;
   ConsumerOptions options_;
+  std::atomic<size_t> waiting_changes_ = 0;
   std::deque<TimeLimit> run_deadlines_;               // the earliest first
   std::map<std::string, OwnedItems> items_by_queue_;  // guarded by mutex_; written only by the worker's thread
   std::deque<Task> ready_tasks_;                      // guarded by the mutex
@@ -296,34 +326,30 @@ size_t Consumer::tasks() const {
   return state_->tasks();
 }
 std::expected<void, Error> Consumer::done(const Task& task) {
-  return wait_for_end([&](EndCallback ended) { done(task, std::move(ended)); });
+  return state_->end_and_wait(task, State::make_done_request(task));
 }
 std::expected<void, Error> Consumer::failed(const Task& task, const std::string& error,
                                             std::optional<std::chrono::milliseconds> retry_after) {
-  return wait_for_end([&](EndCallback ended) { failed(task, error, retry_after, std::move(ended)); });
+  return fail(task, {.error = error, .retry_after = retry_after});
 }
 std::expected<void, Error> Consumer::fail(const Task& task, const TaskFailure& failure) {
-  return wait_for_end([&](EndCallback ended) { fail(task, failure, std::move(ended)); });
+  return state_->end_and_wait(task, State::make_failure_request(task, failure));
 }
 std::expected<void, Error> Consumer::give_back(const Task& task) {
-  return wait_for_end([&](EndCallback ended) { give_back(task, std::move(ended)); });
+  return state_->end_and_wait(task, State::make_give_back_request(task));
 }
 void Consumer::done(const Task& task, EndCallback ended) {
-  v1::SessionRequest request;
-  request.mutable_done()->set_queue(task.queue);
-  request.mutable_done()->set_task(task.name);
-  request.mutable_done()->set_token(task.token);
-  state_->post_end(task, std::move(request), std::move(ended));
+  state_->end_and_call_back(task, State::make_done_request(task), std::move(ended));
 }
 void Consumer::failed(const Task& task, const std::string& error, std::optional<std::chrono::milliseconds> retry_after,
                       EndCallback ended) {
   fail(task, {.error = error, .retry_after = retry_after}, std::move(ended));
 }
 void Consumer::fail(const Task& task, const TaskFailure& failure, EndCallback ended) {
-  state_->post_end(task, State::make_failure_request(task, failure), std::move(ended));
+  state_->end_and_call_back(task, State::make_failure_request(task, failure), std::move(ended));
 }
 void Consumer::give_back(const Task& task, EndCallback ended) {
-  state_->post_end(task, State::make_give_back_request(task), std::move(ended));
+  state_->end_and_call_back(task, State::make_give_back_request(task), std::move(ended));
 }
 bool Consumer::stop(std::chrono::milliseconds timeout) {
   return state_->stop(timeout);

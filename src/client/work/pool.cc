@@ -9,6 +9,7 @@
 
 #include <fmt/format.h>
 
+#include "client/group/group_watch.h"
 #include "client/session/session_view.h"
 #include "client/transport/unary.h"
 #include "client/work/newer_calls.h"
@@ -133,12 +134,14 @@ std::optional<Error> Router::error() const {
 Router Client::route(const std::string& pool) {
   const auto state = std::make_shared<Router::State>();
   const WatchGroupOptions options{.on_error = [state](const Error& error) { state->fail(error); }};
-  GroupWatch owners = watch_group(
-      fmt::format("/.conclave/owned/{}", pool),
-      [state](const GroupChange& change) { state->apply_owner_changes(change); }, options);
-  GroupWatch workers = watch_group(
-      fmt::format("{}.workers", pool), [state](const GroupChange& change) { state->apply_worker_changes(change); },
-      options);
+  const auto watch = [&](std::string group, GroupWatch::State::ChangeCallback told) {
+    return GroupWatch(GroupWatch::State::start(io_, std::move(group), GroupWatch::State::Listener::kLibrary,
+                                               std::move(told), options));
+  };
+  GroupWatch owners = watch(fmt::format("/.conclave/owned/{}", pool),
+                            [state](const GroupChange& change) { state->apply_owner_changes(change); });
+  GroupWatch workers = watch(fmt::format("{}.workers", pool),
+                             [state](const GroupChange& change) { state->apply_worker_changes(change); });
   return {state, std::move(owners), std::move(workers)};
 }
 

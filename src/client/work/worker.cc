@@ -173,8 +173,21 @@ class Worker::State final : public WorkingSession {
     for (const OwnedItems::Change& change : changes) apply_item_change(change);
     for (const PoolItem& item : rewritten) {
       const bool is_at_work = items_.token_of(item.name) == item.token && !items_.is_recalled(item.name);
-      if (is_at_work && options_.changed) options_.changed(work_item_of(item));
+      if (is_at_work && options_.changed) report_new_value(work_item_of(item));
     }
+  }
+
+  // A newer value replaces one that the application has not heard yet.
+  void report_new_value(WorkItem item) {
+    const std::pair key(item.name, item.token);
+    const std::lock_guard lock(mutex_);
+    if (!new_values_.insert_or_assign(key, std::move(item)).second) return;
+    call_back([this, key] {
+      std::unique_lock taking(mutex_);
+      const auto latest = new_values_.extract(key);
+      taking.unlock();
+      options_.changed(latest.mapped());
+    });
   }
 
   void apply_item_change(const OwnedItems::Change& change) {
@@ -182,14 +195,16 @@ class Worker::State final : public WorkingSession {
     switch (change.kind) {
       case OwnedItems::Change::Kind::kAssigned:
         if (is_leaving_) return return_item(item.name);
-        if (options_.assigned) options_.assigned(item);
+        if (options_.assigned) call_back([this, item] { options_.assigned(item); });
         return;
       case OwnedItems::Change::Kind::kRecalled:
         if (items_.token_of(item.name) != item.token) return;  // It was returned without being announced.
-        if (!options_.wanted || options_.wanted(item)) return_item(item.name);
-        return;
+        // Even without a callback, the item must stay until `assigned` has run.
+        return call_back([this, item] {
+          if (!options_.wanted || options_.wanted(item)) give_back(item.name, item.token);
+        });
       case OwnedItems::Change::Kind::kLost:
-        if (options_.lost) options_.lost(item);
+        if (options_.lost) call_back([this, item] { options_.lost(item); });
         return;
     }
   }
@@ -217,6 +232,7 @@ class Worker::State final : public WorkingSession {
   OwnedItems items_;            // guarded by mutex_; written only by the worker's thread
   bool is_drained_ = false;     // The cluster has confirmed a capacity of zero. Guarded by mutex_.
   bool has_left_ = false;       // guarded by mutex_
+  std::map<std::pair<std::string, int64_t>, WorkItem> new_values_;  // by name and token; guarded by mutex_
   // Only the worker's thread uses the remaining fields.
   bool is_registered_ = false;
   int64_t membership_token_ = 0;

@@ -51,8 +51,13 @@ std::expected<void, Error> WorkingSession::begin() {
 
 void WorkingSession::end() {
   post_to_worker([this] { should_stop_ = true; });
-  if (thread_.get_id() == std::this_thread::get_id()) return thread_.detach();
-  if (thread_.joinable()) thread_.join();
+  if (!thread_.joinable()) return;
+  if (thread_.get_id() == std::this_thread::get_id() || callbacks_.is_current()) return thread_.detach();
+  thread_.join();
+}
+
+void WorkingSession::call_back_if_room(CallbackThread::Callback callback) {
+  if (callbacks_.waiting() < kWaitingCallbacksMax) call_back(std::move(callback));
 }
 
 BootClock::time_point WorkingSession::deadline() const {
@@ -92,6 +97,8 @@ void WorkingSession::run() {
     if (what) what();
     if (session_ && BootClock::now() >= next_register_at_) register_worker();
   }
+  // Closing the session frees the items, so a callback that is stopping their work must end first.
+  callbacks_.join();
   session_.reset();
   stop_with_error({ErrorKind::kCancelled, reason::kCancelled, "the worker has ended"});
   std::deque<std::move_only_function<void()>> dropped;
@@ -102,6 +109,8 @@ void WorkingSession::run() {
 }
 
 void WorkingSession::open() {
+  // An application that has not yet heard of its losses should get no new work.
+  callbacks_.wait_until_idle();
   next_open_at_ = BootClock::now() + kRetryDelay;
   auto opened = Client::open_session(io_, {.ttl = options_.ttl, .description = options_.description.substr(0, 256)});
   if (!opened) {
@@ -165,13 +174,14 @@ void WorkingSession::stop_with_error(Error error) {
   should_stop_ = true;
   if (!start_promise_ && is_access_refusal(error.reason)) {
     report_status(fmt::format("giving up: {}", error.message));
-    if (options_.on_error) options_.on_error(error);
+    if (options_.on_error) call_back([this, error] { options_.on_error(error); });
   }
   if (start_promise_) std::exchange(start_promise_, std::nullopt)->set_value(std::unexpected(std::move(error)));
 }
 
 void WorkingSession::report_status(const std::string& text) {
-  if (options_.on_status && text != std::exchange(last_status_, text)) options_.on_status(text);
+  if (options_.on_status && text != std::exchange(last_status_, text))
+    call_back_if_room([this, text] { options_.on_status(text); });
 }
 
 }  // namespace conclave::client

@@ -1,5 +1,6 @@
 // WorkingSession is the base class of pool workers and queue consumers. Its thread keeps a session open, replaces it
-// when it is lost, and passes its events to the subclass one at a time.
+// when it is lost, and passes its events to the subclass one at a time. The application's callbacks have another thread,
+// so what the worker owns stays current, and its results are sent, whatever they do.
 #pragma once
 
 #include <chrono>
@@ -14,6 +15,7 @@
 #include <string>
 #include <thread>
 
+#include "client/callbacks/callback_thread.h"
 #include "client/core/session_core.h"
 #include "client/session/session_manager.h"
 #include "client/session/session_view.h"
@@ -49,6 +51,10 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
  protected:
   // ---- Safe to call from any thread ----
   void post_to_worker(std::move_only_function<void()> what);
+  // Runs a callback of the application. This object outlives it.
+  void call_back(CallbackThread::Callback callback) { callbacks_.post(std::move(callback)); }
+  // The same for a callback that the application can do without, which is dropped if too many are waiting.
+  void call_back_if_room(CallbackThread::Callback callback);
   // The caller must hold the mutex.
   [[nodiscard]] bool is_safe() const { return view_ && view_->now() == State::kSafe; }
   // Returns whether the thread has exited. The caller must hold the mutex.
@@ -83,6 +89,7 @@ class WorkingSession : public std::enable_shared_from_this<WorkingSession> {
 
   const std::shared_ptr<Io> io_;
   const Options options_;
+  CallbackThread callbacks_;
   std::thread thread_;
   std::deque<std::move_only_function<void()>> posted_work_;  // guarded by the mutex
   std::shared_ptr<SessionView> view_;                        // guarded by the mutex

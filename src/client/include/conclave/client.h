@@ -5,9 +5,9 @@
 //   auto hold = session->lock("backup");
 //   if (hold) { ... hold->token() ... }
 //
-// Each client has one background thread, called the client's thread. It talks to one server at a time, renews all
-// sessions, fails over when the server is silent, and runs the callbacks. After a failover, pending operations are
-// resent and never applied twice. Only Held::run(), workers and consumers start further threads.
+// Each client has a thread that talks to one server at a time, renews all sessions, and fails over when the server is
+// silent. After a failover, pending operations are resent and never applied twice. Callbacks run on another, the
+// callback thread, one at a time and in order. A callback that blocks or throws costs no lock, but delays the others.
 #pragma once
 
 #include "conclave/describe.h"
@@ -97,7 +97,7 @@ class [[nodiscard]] Client {
   // ---- Groups ----
   // Asks the cluster for the current members.
   [[nodiscard]] std::expected<GroupView, Error> view_group(const std::string& group);
-  // Calls `told` on the client's thread, first with the full member list and then with each change to it.
+  // Calls `told` on the callback thread, first with the full member list and then with each change to it.
   [[nodiscard]] GroupWatch watch_group(std::string group, std::function<void(const GroupChange& change)> told,
                                        WatchGroupOptions options = {});
   // Waits until the group has at least `members` members. If `members` is zero, waits until the group is empty.
@@ -170,7 +170,7 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<void, Error> delete_queue(const std::string& queue);
 
   // ---- For operators ----
-  // These calls block for up to request_timeout, so they must not run on the client's thread. Their reads are
+  // These calls block for up to request_timeout, so they must not run in a callback. Their reads are
   // linearizable. A lock without claims is reported as free, not as an error.
   [[nodiscard]] std::expected<LockDescription, Error> describe_lock(const std::string& name);
   // Lists one page of the locks that have claims. Claims may change between pages.

@@ -45,7 +45,7 @@ struct Candidate {
 
 struct ObserveOptions {
   bool candidates = false;  // also report the waiting candidates
-  // Called on the client's thread when the server refuses the observation: for lack of permission, for an invalid name,
+  // Called on the callback thread when the server refuses the observation: for lack of permission, for an invalid name,
   // or because the client observes too many elections. Nothing is seen afterwards.
   std::function<void(const Error& error)> on_error{};
 };

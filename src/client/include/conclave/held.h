@@ -64,7 +64,8 @@ class Held {
   [[nodiscard]] std::expected<void, Error> wait_held(std::chrono::milliseconds at_most) const;
   // The token fires when the claim is lost, when the session ends or stays in jeopardy too long, or when a release
   // begins. It does not fire at the start of jeopardy unless stop_in_jeopardy is set; is_held() is false then, but may
-  // become true again. Stop callbacks run on the client's thread or on the releasing thread.
+  // become true again. It waits for no other callback, so its stop callbacks run on a thread of their own, or on the
+  // releasing thread.
   [[nodiscard]] std::stop_token stop_token() const;
   // Returns one guard for each name.
   [[nodiscard]] std::vector<Guard> guards() const;
@@ -79,7 +80,7 @@ class Held {
   // Releases what this object held before, as the destructor does.
   Held& operator=(Held&& other) noexcept;
   // Releases, and passes the outcome to `on_end` of the options. It blocks until the body of run() has returned, and
-  // then for `release_timeout` at most. On the client's thread it does not block.
+  // then for `release_timeout` at most. In a callback it does not block.
   ~Held();
   [[nodiscard]] HeldEnd end();
 

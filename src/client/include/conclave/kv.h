@@ -36,7 +36,7 @@ struct Committed {
 
 class Io;
 
-// These calls block for up to request_timeout, so they must not run on the client's thread. They fail with kRejected or
+// These calls block for up to request_timeout, so they must not run in a callback. They fail with kRejected or
 // kNotApplied. A write can also fail with kOutcomeUnknown, because it is not retried if it may have been applied.
 class Kv {
  public:

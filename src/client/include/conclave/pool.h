@@ -42,7 +42,7 @@ struct WorkerOptions {
   // How long a crashed or unreachable worker keeps its items.
   std::chrono::milliseconds ttl{10'000};
 
-  // The callbacks run one at a time on the worker's own thread.
+  // The callbacks run one at a time on a thread of this worker. While one blocks, token_of() stays current.
   std::function<void(const WorkItem& item)> assigned{};
   // Called when the cluster recalls an item. Return true if work on it has stopped, or return false and call
   // give_back() later.

@@ -23,7 +23,7 @@ struct SessionOptions {
   std::string description{};
   // A session that stays in jeopardy for this long is treated as expired.
   std::chrono::milliseconds jeopardy_max{45'000};
-  // Both callbacks run on the client's thread and must not block. `reason` is human-readable.
+  // Both callbacks run on the callback thread and should not block. `reason` is human-readable.
   std::function<void(State state, const std::string& reason)> on_state{};
   // Called when another client asks the holder to release `name`. The holder may ignore it.
   std::function<void(const std::string& name, int64_t token, const std::string& note)> on_release_wanted{};
@@ -32,7 +32,7 @@ struct SessionOptions {
 struct SessionHandle;
 
 // Session is thread-safe and move-only, and its destructor closes it. Blocking calls fail with kRejected
-// (ON_CLIENT_THREAD) inside a callback. The overloads with `done` do not block, and call it on the client's thread.
+// (ON_CLIENT_THREAD) inside a callback. The overloads with `done` do not block, and call it on the callback thread.
 class [[nodiscard]] Session {
  public:
   Session(Session&& other) noexcept;
@@ -40,7 +40,8 @@ class [[nodiscard]] Session {
   Session& operator=(Session&& other) noexcept;
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
-  // Calls close() and ignores the result. It blocks for the client's `request_timeout` at most.
+  // Calls close() and ignores the result. It blocks for the client's `request_timeout` at most, and then until the
+  // session's callbacks have run.
   ~Session();
 
   [[nodiscard]] int64_t id() const;  // also the id of the session's lease
@@ -78,7 +79,7 @@ class [[nodiscard]] Session {
   [[nodiscard]] std::expected<Term, Error> campaign(std::string name, std::string value, CampaignOptions options = {});
   void campaign(std::string name, std::string value, CampaignOptions options,
                 std::move_only_function<void(std::expected<Term, Error>)> done);
-  // Calls `seen` on the client's thread with the current leader or vacancy, and then with each change until the session
+  // Calls `seen` on the callback thread with the current leader or vacancy, and then with each change until the session
   // ends. Changes to the candidates may be batched.
   [[nodiscard]] Observation observe(std::string name, std::function<void(const Leader& leader)> seen,
                                     ObserveOptions options = {});
