@@ -2,7 +2,6 @@
 SHELL := /bin/bash
 JOBS ?= $(shell nproc)
 export JOBS
-FOR ?= 45m
 SEEDS ?= 1-60
 SECONDS_SIMULATED ?= 60
 
@@ -43,9 +42,10 @@ package:
 test:
 	@./test
 
-## make nightly   sanitizers, planted bugs, digests, fuzzing, the upgrade, Kubernetes and arm64, where a change can affect them: ONLY=asan
-nightly: setup
-	@tools/nightly.py $(ONLY)
+## make nightly   the nightly tests, sanitizers, planted bugs, fuzzing, upgrades, Kubernetes and more, where a change can affect them
+##                FOR=1h ends in time, and ONLY=asan chooses steps
+nightly:
+	@tools/nightly.py $(if $(FOR),--for $(FOR)) $(ONLY)
 
 ## make interop   other people's clients against real servers; part of ./test --all
 interop:
@@ -99,7 +99,7 @@ soak:
 	@seed=$$(date +%s); echo "wal_damage_test: CONCLAVE_WAL_SEED=$$seed"; \
 	  CONCLAVE_WAL_DAMAGES=1000000 CONCLAVE_WAL_SEED=$$seed build/release/wal_damage_test --gtest_brief=1
 	CONCLAVE_KEYSPACE_STEPS=5000000 build/release/keyspace_model_test --gtest_brief=1
-	@tools/soak.py --for $(FOR) --jobs $(JOBS)
+	@tools/soak.py --for $(or $(FOR),45m) --jobs $(JOBS)
 
 ## make benchmarks  builds the programs build/release/bench_*
 benchmarks:
@@ -118,7 +118,7 @@ fuzz: setup
 ## make asan tsan the tests under address and undefined, and under thread sanitizer; those of one folder: FOLDER=src/raft
 asan tsan: setup
 	@tools/configure.sh $@
-	cmake --build build/$@ -j $(JOBS) --target $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs)
+	cmake --build build/$@ -j $(JOBS) --target $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs nightly_test_programs)
 	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
 	  "$(CURDIR)/tools/sanitized.sh" ctest --output-on-failure -j $(JOBS) $(CTEST)
 
@@ -140,7 +140,7 @@ btrfs:
 ## make plain     builds all without precompiled headers and batches, which shows that each file includes what it uses
 plain: setup
 	@tools/configure.sh tidy
-	cmake --build build/tidy -j $(JOBS) --target all long_test_programs benchmarks
+	cmake --build build/tidy -j $(JOBS) --target all long_test_programs nightly_test_programs benchmarks
 
 ## make planted   plants each known bug in a copy of the tree; each must be found. One group: ONLY=raft
 planted: setup
@@ -166,7 +166,7 @@ kubernetes:
 ## make control-plane  a real Kubernetes control plane through killed leaders, a restore and an import; needs its programs on PATH
 control-plane:
 	$(call release,all,conclave)
-	@tests/kubernetes/control_plane_test.py -v || [ $$? = 77 ]
+	@tests/kubernetes/control_plane_test.py -v
 
 clean:
 	rm -rf build

@@ -22,6 +22,8 @@ import sys
 import tarfile
 import tempfile
 
+import nightly_record
+
 # The files of this commit are exempt.
 BASELINE = "207e9a1"
 CLANG = "clang++-19"
@@ -134,6 +136,13 @@ def new_files(root: pathlib.Path, since: str) -> list[pathlib.Path]:
         old |= moved_files(read_files(root, "HEAD", removed),
                            {name: (root / name).read_bytes() for name in present - committed})
     return [root / name for name in sorted(present - old)]
+
+
+def changed_files(root: pathlib.Path, files: list[pathlib.Path]) -> list[pathlib.Path]:
+    """Returns those that differ from the commit at which the nightly run last found all clean, or all if that is unknown."""
+    clean = nightly_record.read(root).get("tidy")
+    changed = nightly_record.changed_since(root, clean.commit) if clean else None
+    return [file for file in files if changed is None or os.path.relpath(file, root) in changed]
 
 
 def flags_for_clang(words: list[str], source: str) -> list[str]:
@@ -278,6 +287,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("files", nargs="*", type=pathlib.Path, help="check these files instead, whatever their age")
     parser.add_argument("--since", default=BASELINE, metavar="COMMIT", help="what counts as old (default %(default)s)")
+    parser.add_argument("--changed", action="store_true", help=f"only the files that changed since all were clean ({nightly_record.FILE})")
     parser.add_argument("--build", type=pathlib.Path, metavar="DIR", help="the build (default build/release)")
     parser.add_argument("--root", type=pathlib.Path, default=pathlib.Path(__file__).parent.parent, metavar="DIR",
                         help="check another checkout")
@@ -287,6 +297,9 @@ def main() -> int:
         files = [file.resolve(strict=True) for file in options.files] or new_files(root, options.since)
         if not files:
             print(f"lint: no C++ file is new since {options.since}")
+            return 0
+        if options.changed and not (files := changed_files(root, files)):
+            print("lint: no file has changed since all were clean")
             return 0
         return 0 if lint(root, (options.build or root / "build/release").resolve(), files) else 1
     except (CannotRun, OSError, subprocess.CalledProcessError) as error:

@@ -10,6 +10,7 @@ import tempfile
 import unittest
 
 import lint_cpp
+import nightly_record
 
 TOOLS = pathlib.Path(__file__).resolve().parent
 CLEAN = "int one() {\n  return 1;\n}\n"
@@ -93,6 +94,20 @@ class LintTest(unittest.TestCase):
         self.assertIn(CHECK, self.lint(1))
         self.commit()
         self.assertIn(CHECK, self.lint(1))
+
+    def test_changed_checks_what_was_added_or_edited_since_all_were_clean(self):
+        self.write("src/edited.cc", CLEAN)
+        self.write("src/untouched.cc", faulty("half"))
+        self.commit()
+        self.assertIn("1 of 2 files clean", self.lint(1, "--changed"))
+        (self.root / "build/nightly").mkdir()
+        nightly_record.add(self.root, nightly_record.Pass("tidy", self.git("rev-parse", "HEAD").strip(), "", 1, ""))
+        self.assertIn("no file has changed", self.lint(0, "--changed"))
+        self.write("src/edited.cc", faulty("edited_half"))
+        self.write("src/old/old.cc", UNFORMATTED)
+        self.commit()
+        self.write("src/added.cc", CLEAN)
+        self.assertIn("1 of 2 files clean", self.lint(1, "--changed"))
 
     def test_an_unformatted_file_fails(self):
         self.write("src/new.cc", UNFORMATTED)

@@ -1,26 +1,31 @@
 #!/usr/bin/python3
-"""Runs the checks that take hours: sanitizers, planted bugs, digests, fuzzing, the upgrade test, Kubernetes and the arm64 binary.
+"""Runs the checks that take hours: the nightly tier of tests, sanitizers, planted bugs, fuzzing, upgrades, Kubernetes and more.
 
-The work is cut into steps, and each step names the files that can affect it. When a step passes, a hash of those files
-is saved in build/nightly. A later run leaves out every step whose hash is unchanged. That is also how an interrupted run
-resumes. A step that fails does not stop the others, and runs again next time. So does one that
-is skipped for lack of a program.
+The work is cut into steps, and each step names the files that can affect it. A step is due if one of those has changed
+since the commit at which it last passed. .ci/nightly.tsv has those commits; commit it after a run. The step that passed
+longest ago runs first, so short runs take turns.
+
+A step that fails or is skipped stays due, does not stop the others, and makes the run exit with 1.
 """
 import argparse
+import collections
 import contextlib
 import dataclasses
+import datetime
 import fcntl
-import hashlib
+import math
 import os
 import pathlib
-import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from typing import Literal
 
+import nightly_record
 from check_dependencies import ALLOWED
+from soak import seconds
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUILD_FILES = ("CMakeLists.txt", "CMakePresets.json", "Makefile", "cmake/", "proto/", "tools/configure.sh")
@@ -28,6 +33,10 @@ ALL_CODE = (*BUILD_FILES, "clients/", "deploy/", "examples/", "packaging/", "sim
 # The tests of tests/ take about an hour under a sanitizer. They run in slices, so that an interruption loses little.
 SLICES = 8
 LOG_LINES_SHOWN = 30
+# A step that is stopped has this long to end its servers, before it is killed.
+STOP_SECONDS = 10
+
+Outcome = Literal["passed", "failed", "skipped", "stopped"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -35,7 +44,9 @@ class Step:
     name: str
     command: str  # for the shell, at the root of the tree
     inputs: tuple[str, ...]  # files, and folders with a slash at the end
-    programs: tuple[str, ...] = ()  # what must be on PATH, and is not installed by tools/setup.sh
+
+    def is_affected_by(self, files: set[str] | None) -> bool:
+        return files is None or any(name.startswith(self.inputs) for name in files)
 
 
 def code_below(folder: str) -> tuple[str, ...]:
@@ -64,6 +75,9 @@ def sanitizer_steps(preset: str) -> Iterator[Step]:
 
 
 def all_steps() -> Iterator[Step]:
+    yield Step("tests.seeds", "./test --nightly --no-skips -R '^simulate'", code_below("sim"))
+    yield Step("tests.others", "./test --nightly --no-skips -E '^simulate'", ALL_CODE)
+    yield Step("tidy", "make tidy", (*ALL_CODE, "bench/", "fuzz/", ".clang-format", ".clang-tidy"))
     yield from sanitizer_steps("asan")
     yield from sanitizer_steps("tsan")
     for group in sorted(ROOT.glob("tests/planted/*.toml")):
@@ -72,99 +86,136 @@ def all_steps() -> Iterator[Step]:
     for target in sorted(ROOT.glob("fuzz/fuzz_*.cc")):
         yield Step(target.stem.replace("_", ".", 1), f"make fuzz ONLY={target.stem}", (*code_below("server"), "fuzz/", "tools/fuzz.sh"))
     yield Step("upgrade", "make upgrade", ALL_CODE)
-    yield Step("control-plane", "make control-plane", ALL_CODE, ("kube-apiserver", "kube-controller-manager", "kube-scheduler"))
+    yield Step("kubernetes", "make kubernetes", ALL_CODE)
+    yield Step("control-plane", "make control-plane", ALL_CODE)
     yield Step("btrfs", "make btrfs", ALL_CODE)
     yield Step("arm64", "make arm64-test", ALL_CODE)
     yield Step("plain", "make plain", (*ALL_CODE, "bench/", "fuzz/"))
 
 
-def hash_files(root: pathlib.Path) -> dict[str, str]:
-    """The hash of each file of the tree as it is now, committed or not."""
-    listed = subprocess.run(["git", "ls-files", "-zco", "--exclude-standard"], cwd=root, check=True, capture_output=True, text=True)
-    return {name: hashlib.sha256((root / name).read_bytes()).hexdigest()
-            for name in sorted(listed.stdout.split("\0")) if (root / name).is_file()}
-
-
-def fingerprint(step: Step, files: dict[str, str], toolchain: str) -> str:
-    read = [f"{name} {digest}" for name, digest in files.items() if name.startswith(step.inputs)]
-    return hashlib.sha256("\n".join([step.command, toolchain, *read]).encode()).hexdigest()
-
-
-def describe_toolchain() -> str:
+def describe_compilers() -> str:
     """A new compiler can affect every step."""
-    return subprocess.run("g++ --version; clang++-19 --version", shell=True, capture_output=True, text=True, check=False).stdout
+    versions = subprocess.run("echo g++ $(g++ -dumpfullversion), clang $(clang++-19 -dumpversion)", shell=True, capture_output=True, text=True, check=False)
+    return versions.stdout.strip()
 
 
-def passes(step: Step, root: pathlib.Path, log: pathlib.Path) -> bool:
-    # make hands its variables down, and the ONLY of `make nightly` means something else to the targets of the steps.
-    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "ONLY")}
+def due_steps(steps: list[Step], root: pathlib.Path, compilers: str) -> list[Step]:
+    """Those that have never passed come first, and then those that passed longest ago."""
+    passes = nightly_record.read(root)
+    changes = {commit: nightly_record.changed_since(root, commit) for commit in {each.commit for each in passes.values()}}
+    due = [step for step in steps
+           if not (last := passes.get(step.name)) or last.compilers != compilers or step.is_affected_by(changes[last.commit])]
+    return sorted(due, key=lambda step: passes[step.name].time if step.name in passes else "")
+
+
+def stop_mark(step: Step, root: pathlib.Path) -> pathlib.Path:
+    """Holds the seconds after which the step was stopped for lack of time, until it next runs to its end."""
+    return root / f"build/nightly/{step.name}.stopped"
+
+
+def expected_seconds(step: Step, root: pathlib.Path) -> int:
+    """Zero if nothing is known. A step that was stopped gets twice that time, or it would take up every run of that length."""
+    last, mark = nightly_record.read(root).get(step.name), stop_mark(step, root)
+    return max(last.seconds if last else 0, 2 * int(mark.read_text() or 0) if mark.exists() else 0)
+
+
+def execute(step: Step, root: pathlib.Path, log: pathlib.Path, limit: float) -> Outcome:
+    # make hands its variables down, and those of `make nightly` mean something else to the targets of the steps.
+    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "ONLY", "FOR")}
     with log.open("w") as output, subprocess.Popen(step.command, shell=True, cwd=root, env=environment, stdin=subprocess.DEVNULL,
                                                    stdout=output, stderr=subprocess.STDOUT, start_new_session=True) as process:
         try:
-            return process.wait() == 0
-        except KeyboardInterrupt:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGTERM)
-            process.wait()
-            raise
+            code = process.wait(None if limit == math.inf else limit)
+        except subprocess.TimeoutExpired:
+            return "stopped"
+        finally:
+            if process.returncode is None:
+                stop(process)
+    # A script that cannot run here exits with 77. make tells that only in its last line.
+    return "passed" if code == 0 else "skipped" if log.read_bytes().rstrip().endswith(b" Error 77") else "failed"
 
 
-def run(steps: list[Step], root: pathlib.Path, toolchain: str, is_dry_run: bool = False) -> int:
-    state = root / "build/nightly"
-    state.mkdir(parents=True, exist_ok=True)
-    with (state / "lock").open("w") as lock:
+def stop(process: subprocess.Popen[bytes]) -> None:
+    give_up = time.monotonic() + STOP_SECONDS
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGTERM)
+        # The shell ends at once, so wait until its whole group is gone.
+        while time.monotonic() < give_up:
+            process.poll()
+            os.killpg(process.pid, 0)
+            time.sleep(0.05)
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+def run_step(step: Step, root: pathlib.Path, compilers: str, limit: float) -> Outcome:
+    print(f"{step.name} ... ", end="", flush=True)
+    log = root / f"build/nightly/{step.name}.log"
+    commit = subprocess.run(["git", "rev-parse", "--short=12", "HEAD"], cwd=root, check=True, capture_output=True, text=True).stdout.strip()
+    was_changed = step.is_affected_by(nightly_record.changed_since(root, commit))
+    began = time.monotonic()
+    outcome = execute(step, root, log, limit)
+    took = math.ceil(time.monotonic() - began)
+    print(f"{outcome} after {took} s", flush=True)
+    if outcome == "stopped":
+        stop_mark(step, root).write_text(str(took))
+        return outcome
+    stop_mark(step, root).unlink(missing_ok=True)
+    if outcome != "passed":
+        ending = log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
+        print("\n".join(f"  {line}" for line in [*ending, f"To repeat it: {step.command}", f"The whole output: {log}"]), flush=True)
+    elif was_changed or step.is_affected_by(nightly_record.changed_since(root, commit)):
+        print(f"  It stays due, because the files that it checked were not those of commit {commit}.", flush=True)
+    else:
+        now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        nightly_record.add(root, nightly_record.Pass(step.name, commit, now, took, compilers))
+    return outcome
+
+
+def run(steps: list[Step], root: pathlib.Path, compilers: str, deadline: float = math.inf) -> int:
+    """No step runs beyond the deadline, which is a time of the monotonic clock."""
+    (root / "build/nightly").mkdir(parents=True, exist_ok=True)
+    with (root / "build/nightly/lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             print("nightly: another run is using this tree", file=sys.stderr)
             return 1
-        passed = failed = skipped = unchanged = 0
-        files = hash_files(root)
-        for step in steps:
-            stamp, log = state / f"{step.name}.passed", state / f"{step.name}.log"
-            before = fingerprint(step, files, toolchain)
-            if stamp.exists() and stamp.read_text() == before:
-                unchanged += 1
-                continue
-            if missing := [program for program in step.programs if not shutil.which(program)]:
-                skipped += 1
-                print(f"{step.name} ... skipped, because these are not on PATH: {', '.join(missing)}", flush=True)
-                continue
-            if is_dry_run:
-                print(f"{step.name}: {step.command}")
-                continue
-            print(f"{step.name} ... ", end="", flush=True)
-            began = time.monotonic()
-            has_passed = passes(step, root, log)
-            print(f"{'passed' if has_passed else 'FAILED'} in {time.monotonic() - began:.0f} s", flush=True)
-            files = hash_files(root)
-            if has_passed:
-                passed += 1
-                # If someone edited the files meanwhile, nobody knows which version was checked.
-                if fingerprint(step, files, toolchain) == before:
-                    stamp.write_text(before)
-            else:
-                failed += 1
-                ending = log.read_text(errors="replace").splitlines()[-LOG_LINES_SHOWN:]
-                print("\n".join(f"  {line}" for line in [*ending, f"To repeat it: {step.command}", f"The whole output: {log}"]), flush=True)
-    if not is_dry_run:
-        print(f"nightly: {passed} passed, {failed} failed, {skipped} skipped, {unchanged} unchanged since they last passed")
-    return 1 if failed else 0
+        counts: collections.Counter[Outcome] = collections.Counter()
+        waiting = due_steps(steps, root, compilers)
+        while waiting and (left := deadline - time.monotonic()) > 0:
+            # If none fits, one is tried all the same: it may be faster by now, and what it builds is kept.
+            step = next((each for each in waiting if expected_seconds(each, root) < left), waiting[0])
+            waiting.remove(step)
+            counts[run_step(step, root, compilers, left)] += 1
+    due = due_steps(steps, root, compilers)
+    if due:
+        print(f"Still due: {' '.join(step.name for step in due)}")
+    print(f"nightly: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped, {len(due)} of {len(steps)} still due")
+    return 1 if counts["failed"] or counts["skipped"] else 0
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="only the steps whose names begin like this, such as asan or planted.raft")
-    parser.add_argument("--list", action="store_true", help="print the steps that are due, and run nothing")
+    parser.add_argument("--for", dest="duration", type=seconds, default=math.inf, help="end within this time, such as 10m or 1h")
+    parser.add_argument("--list", action="store_true", help="print the steps that are due in their order, and run nothing")
     options = parser.parse_args()
-    steps = list(all_steps())
+    deadline = time.monotonic() + options.duration - 2 * STOP_SECONDS
+    steps = [step for step in all_steps() if step.name.startswith(tuple(options.names) or "")]
     for name in options.names:
         if not any(step.name.startswith(name) for step in steps):
             parser.error(f"no step is called '{name}'; --list prints those that are due")
+    if options.list:
+        for step in due_steps(steps, ROOT, describe_compilers()):
+            print(f"{step.name}: {step.command}")
+        return 0
+    # This comes before the steps, because an installation must not be stopped halfway.
+    if subprocess.run([ROOT / "tools/setup.sh"], check=False).returncode != 0:
+        return 1
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     try:
-        return run([step for step in steps if step.name.startswith(tuple(options.names) or "")], ROOT, describe_toolchain(), options.list)
+        return run(steps, ROOT, describe_compilers(), deadline)
     except KeyboardInterrupt:
         print("interrupted. The same command goes on from this step.")
         return 130

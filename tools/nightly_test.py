@@ -1,55 +1,102 @@
 #!/usr/bin/python3
-"""Which steps a nightly run repeats, and which it leaves out."""
+"""Which steps a nightly run takes, and in which order."""
 import contextlib
 import io
+import math
 import pathlib
+import re
 import subprocess
 import tempfile
+import time
 import unittest
+import unittest.mock
 
 import nightly
+import nightly_record
 
 
 class Runs(unittest.TestCase):
     def setUp(self):
-        self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "first"
         subprocess.run(["git", "init", "-q", self.root], check=True)
         (self.root / ".gitignore").write_text("build\n")
+        (self.root / "Makefile").write_text("skip:\n\t@echo no API server; exit 77\n")
+        (self.root / "build/nightly").mkdir(parents=True)
         for folder in ("one", "two"):
             (self.root / folder).mkdir()
             (self.root / folder / "code").write_text("first")
+        self.commit()
 
-    def started(self, one="true", two="true", toolchain="12", exit_code=0):
+    def git(self, *words):
+        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.com", *words], cwd=self.root, check=True)
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--quiet", "--message", "Change")
+
+    def record(self, step, day, seconds=1):
+        """The commit is unknown to the clone, so the step is due."""
+        nightly_record.add(self.root, nightly_record.Pass(step, "0" * 12, f"2026-01-{day:02}T00:00:00Z", seconds, "12"))
+
+    def started(self, one="true", two="true", compilers="12", exit_code=0, seconds=math.inf):
         """Runs two steps with these commands, and returns the names of those that were started."""
-        record = self.root / "build/started"
-        steps = [nightly.Step(name, f"echo {name} >> {record}; {command}", (f"{name}/",)) for name, command in (("one", one), ("two", two))]
-        record.unlink(missing_ok=True)
-        with contextlib.redirect_stdout(io.StringIO()):
-            self.assertEqual(nightly.run(steps, self.root, toolchain), exit_code)
-        return record.read_text().split() if record.exists() else []
+        steps = [nightly.Step(name, command, (f"{name}/",)) for name, command in (("one", one), ("two", two))]
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            self.assertEqual(nightly.run(steps, self.root, compilers, time.monotonic() + seconds), exit_code)
+        self.output = output.getvalue()
+        return re.findall(r"^(\w+) \.\.\. ", self.output, re.MULTILINE)
 
     def test_only_affected_steps_run_again(self):
         self.assertEqual(self.started(), ["one", "two"])
         self.assertEqual(self.started(), [])
         (self.root / "two/code").write_text("second")
+        self.commit()
         self.assertEqual(self.started(), ["two"])
-        (self.root / "one/new").write_text("")
-        self.assertEqual(self.started(), ["one"])
+        self.assertEqual(self.started(), [])
         (self.root / "one/code").unlink()
+        self.commit()
         self.assertEqual(self.started(), ["one"])
-        self.assertEqual(self.started(toolchain="14"), ["one", "two"])
+        self.assertCountEqual(self.started(compilers="14"), ["one", "two"])
+
+    def test_a_fresh_clone_knows_what_has_passed(self):
+        self.started(two="false", exit_code=1)
+        self.commit()
+        self.git("clone", "--quiet", ".", "../second")
+        self.root = self.root.parent / "second"
+        self.assertEqual(self.started(), ["two"])
+
+    def test_the_step_that_passed_longest_ago_runs_first(self):
+        self.record("one", day=2)
+        self.assertEqual(self.started(), ["two", "one"])
+        self.record("one", day=2)
+        self.record("two", day=1)
+        self.assertEqual(self.started(), ["two", "one"])
+        self.record("one", day=2)
+        self.record("two", day=3)
+        self.assertEqual(self.started(), ["one", "two"])
 
     def test_a_failed_step_stops_no_other_and_runs_again(self):
         self.assertEqual(self.started(one="false", exit_code=1), ["one", "two"])
         self.assertEqual(self.started(one="false", exit_code=1), ["one"])
 
-    def test_a_step_without_its_program_is_skipped_and_stays_due(self):
-        def output_with(program):
-            with contextlib.redirect_stdout(io.StringIO()) as output:
-                self.assertEqual(nightly.run([nightly.Step("one", "true", ("one/",), (program,))], self.root, "12"), 0)
-            return output.getvalue()
-        self.assertIn("skipped, because these are not on PATH: no-such-program", output_with("no-such-program"))
-        self.assertIn("1 passed, 0 failed, 0 skipped", output_with("sh"))
+    def test_a_skipped_step_fails_the_run_and_stays_due(self):
+        self.started(one="make skip", exit_code=1)
+        self.assertIn("no API server", self.output)
+        self.assertIn("Still due: one\nnightly: 1 passed, 0 failed, 1 skipped", self.output)
+
+    def test_a_step_that_does_not_fit_lets_the_next_one_go_first(self):
+        self.record("one", day=1, seconds=7200)
+        self.record("two", day=2, seconds=60)
+        self.assertEqual(self.started(seconds=3600), ["two", "one"])
+
+    def test_a_step_is_stopped_at_the_deadline_and_the_next_run_takes_another(self):
+        ignores_signals = "(trap '' TERM; exec sleep 600) & echo $! > build/pid; wait"
+        self.enterContext(unittest.mock.patch("nightly.STOP_SECONDS", 0.5))
+        self.assertEqual(self.started(one=ignores_signals, seconds=3), ["one"])
+        self.assertIn("Still due: one two", self.output)
+        pid = (self.root / "build/pid").read_text().strip()
+        subprocess.run(f"while ps -o stat= -p {pid} | grep -q '^[^Z]'; do sleep 0.1; done", shell=True, timeout=60, check=True)
+        self.assertEqual(self.started(seconds=3)[0], "two")
 
     def test_an_interrupted_run_resumes_at_its_step(self):
         interrupts_once = "test -e build/seen || { touch build/seen; kill -INT $PPID; sleep 60; }"
@@ -57,11 +104,19 @@ class Runs(unittest.TestCase):
             self.started(two=interrupts_once)
         self.assertEqual(self.started(two=interrupts_once), ["two"])
 
-    def test_a_pass_does_not_count_if_the_files_changed_meanwhile(self):
-        edits_once = "test -e build/seen || { touch build/seen; echo second > one/code; }"
-        self.started(one=edits_once)
-        (self.root / "one/code").write_text("first")
-        self.assertEqual(self.started(one=edits_once), ["one"])
+    def test_a_pass_counts_only_for_the_files_of_the_commit(self):
+        self.started(one="echo second > one/code")
+        self.assertEqual(self.started(one="git checkout -q one"), ["one"])
+        (self.root / "one/new").write_text("")
+        self.assertEqual(self.started(), ["one"])
+        self.assertNotIn("one", nightly_record.read(self.root))
+
+    def test_a_damaged_record_is_named(self):
+        self.record("one", day=1)
+        with (self.root / nightly_record.FILE).open("a") as record:
+            record.write("=======\n")
+        with self.assertRaisesRegex(SystemExit, "nightly.tsv, line 3"):
+            self.started()
 
 
 class Inputs(unittest.TestCase):
@@ -69,8 +124,8 @@ class Inputs(unittest.TestCase):
         self.assertTrue((nightly.ROOT / file).exists(), file)
         return {step.name for step in nightly.all_steps() if file.startswith(step.inputs)}
 
-    def test_the_manual_affects_nothing(self):
-        self.assertEqual(self.affected_by("docs/start/concepts.md"), set())
+    def test_the_manual_and_the_record_affect_nothing(self):
+        self.assertEqual(self.affected_by("docs/start/concepts.md") | self.affected_by(nightly_record.FILE), set())
 
     def test_the_log_affects_what_stands_on_it_and_not_raft(self):
         affected = self.affected_by("src/wal/log.cc")
@@ -86,10 +141,16 @@ class Inputs(unittest.TestCase):
         self.assertEqual(self.affected_by("cmake/Conclave.cmake"), {step.name for step in nightly.all_steps()})
 
     def test_every_step_names_a_target_of_the_makefile(self):
-        for command in {" ".join(step.command.split()[:2]) for step in nightly.all_steps()}:
+        for command in {" ".join(step.command.split()[:2]) for step in nightly.all_steps() if step.command.startswith("make")}:
             with self.subTest(command):
                 done = subprocess.run([*command.split(), "--dry-run"], cwd=nightly.ROOT, capture_output=True, text=True, check=False)
                 self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_the_workflow_runs_every_step_once(self):
+        workflow = (nightly.ROOT / ".github/workflows/nightly.yml").read_text()
+        names = re.search(r"only: \[(.*)\]", workflow)[1].replace(",", " ").split()
+        for step in nightly.all_steps():
+            self.assertEqual(sum(step.name.startswith(name) for name in names), 1, step.name)
 
 
 if __name__ == "__main__":

@@ -17,21 +17,21 @@ jobs:
       # Tests mount small disks and make network namespaces.
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The linters and the upgrade test compare with earlier commits.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       # Debian's Go is too old to build a current etcd, and its Node.js too old for the console's tools.
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ~/.cache/ccache
           key: commit-${{ github.sha }}

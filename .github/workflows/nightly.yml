@@ -8,6 +8,10 @@ permissions:
 concurrency: nightly
 jobs:
   nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        only: [asan, tsan, planted, fuzz digests plain tidy, tests kubernetes control-plane, upgrade btrfs arm64]
     timeout-minutes: 360
     runs-on: ubuntu-24.04
     container:
@@ -15,34 +19,41 @@ jobs:
       # Tests mount small disks and make network namespaces.
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The linters and the upgrade test compare with earlier commits.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       # Debian's Go is too old to build a current etcd, and its Node.js too old for the console's tools.
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
-      - uses: actions/cache/restore@v4
+      - uses: mamba-org/setup-micromamba@v3
+        if: contains(matrix.only, 'control-plane')
         with:
-          path: |
-            build/nightly
-            ~/.cache/ccache
-          key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: nightly-
-      - run: tools/setup.sh && make nightly
-        # This leaves time to save the state, from which the next night goes on.
-        timeout-minutes: 330
-      - uses: actions/cache/save@v4
+          environment-name: kubernetes
+          create-args: --channel conda-forge kubernetes-server=1.34
+          micromamba-root-path: /opt/micromamba
+          init-shell: none
+      - run: echo /opt/micromamba/envs/kubernetes/bin >> "$GITHUB_PATH"
+        if: contains(matrix.only, 'control-plane')
+      - uses: actions/cache@v6
+        with:
+          path: ~/.cache/ccache
+          key: nightly-${{ strategy.job-index }}-${{ github.run_id }}
+          restore-keys: nightly-${{ strategy.job-index }}-
+      - run: tools/setup.sh test && make nightly FOR=330m ONLY='${{ matrix.only }}'
+      # The job may not write to the repository. A person commits the new lines of the record.
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
+          name: nightly-${{ strategy.job-index }}
+          include-hidden-files: true
           path: |
-            build/nightly
-            ~/.cache/ccache
-          key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
+            .ci/nightly.tsv
+            build/nightly/*.log

@@ -13,14 +13,14 @@ jobs:
     runs-on: ubuntu-24.04
     container: buildpack-deps:bookworm-scm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --system --add safe.directory "$PWD"
       - run: tools/build_packages.sh ${{ matrix.architecture }}
         env:
           PROFILED: ${{ matrix.architecture == 'amd64' && '1' || '0' }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.architecture }}
           path: build/${{ matrix.architecture == 'amd64' && 'profiled' || matrix.architecture }}/dist/
@@ -33,7 +33,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
       - run: cat ./*/SHA256SUMS > SHA256SUMS && mv ./*/conclave* . && sha256sum --check --strict SHA256SUMS
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "CHANGELOG.md lists the changes." conclave* SHA256SUMS
         env:
