@@ -9,4 +9,5 @@ set_tests_properties(access.matrix access.matrix.etcd access.server PROPERTIES T
 # The first test that needs a current etcd builds it.
 set_tests_properties(access.matrix.etcd PROPERTIES LABELS interop TIMEOUT 2400 SKIP_RETURN_CODE 77)
 # They call the servers through gRPC's Python library.
-conclave_long_tests(access.matrix access.matrix.etcd access.server)
+conclave_long_tests(access.matrix access.server)
+conclave_nightly_tests(access.matrix.etcd)

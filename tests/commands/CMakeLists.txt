@@ -27,5 +27,6 @@ foreach(etcd debian current)
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/import_test.py --conclave $<TARGET_FILE:conclave> --etcd ${etcd})
   set_tests_properties(commands.import.${etcd} PROPERTIES LABELS interop TIMEOUT 2400 SKIP_RETURN_CODE 77
     ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-  conclave_long_tests(commands.import.${etcd})
 endforeach()
+conclave_long_tests(commands.import.debian)
+conclave_nightly_tests(commands.import.current)

@@ -5,4 +5,4 @@ add_test(NAME interop.discovery
 set_tests_properties(interop.discovery PROPERTIES LABELS interop TIMEOUT 1200 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 set_tests_properties(interop.discovery PROPERTIES COST 200)
-conclave_long_tests(interop.discovery)
+conclave_nightly_tests(interop.discovery)

@@ -96,7 +96,7 @@ if(gRPC_FOUND AND GRPC_CPP_PLUGIN AND NOT CONCLAVE_FUZZ)
   target_compile_options(interop_grpc PRIVATE -Wall -Wextra $<$<BOOL:${CONCLAVE_WARNINGS_AS_ERRORS}>:-Werror>)
   target_link_libraries(interop_grpc PRIVATE interop_grpc_services fmt::fmt CLI11::CLI11)
   interop_driven(grpc grpc_test.py ARGUMENTS --client $<TARGET_FILE:interop_grpc>)
-  set(long_programs interop_grpc interop_grpc_services)
+  set(grpc_programs interop_grpc interop_grpc_services)
 elseif(NOT CONCLAVE_FUZZ)
   # A skipped test, so that CI notices the gap.
   add_test(NAME interop.grpc COMMAND sh -c "echo 'gRPC for C++ is not installed'; exit 77")
@@ -112,4 +112,8 @@ set_tests_properties(${interop_tests} PROPERTIES LABELS interop TIMEOUT 600
 set_tests_properties(interop.node.1 interop.node.1.tls interop.node.3 interop.node.3.tls PROPERTIES SKIP_RETURN_CODE 77)
 set_tests_properties(interop.conclave PROPERTIES COST 70)
 # `etcdctl check perf` takes a minute.
-conclave_long_tests(${long_tests} interop.etcdctl.Checks PROGRAMS ${long_programs})
+set(grpc_tests ${long_tests})
+list(FILTER grpc_tests INCLUDE REGEX "^interop\\.grpc")
+list(FILTER long_tests EXCLUDE REGEX "^interop\\.grpc")
+conclave_long_tests(${long_tests} interop.etcdctl.Checks)
+conclave_nightly_tests(${grpc_tests} PROGRAMS ${grpc_programs})
