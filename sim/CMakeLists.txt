@@ -5,54 +5,65 @@ if(NOT CONCLAVE_COMMIT)
 endif()
 
 conclave_library(conclave_sim
-  SOURCES disk/fault_overlay.cc world/clock.cc run/decisions.cc disk/disk.cc world/faults.cc disk/inode.cc world/nemesis.cc world/network.cc world/partitions.cc run/range.cc run/runner.cc
-    world/scheduler.cc run/shrink.cc run/swarm.cc world/world.cc world/world_suite.cc
-  DEPENDS conclave_base conclave_env)
+  SOURCES disk/disk.cc disk/fault_overlay.cc disk/inode.cc run/decisions.cc run/runner.cc run/shrink.cc run/swarm.cc world/clock.cc
+    world/faults.cc world/nemesis.cc
+    world/network.cc world/partitions.cc world/scheduler.cc world/world.cc world/world_suite.cc
+    run/range.cc
+  DEPENDS conclave_base conclave_env
+  BATCHED APART run/range.cc)
 set_source_files_properties(run/range.cc PROPERTIES COMPILE_DEFINITIONS CONCLAVE_COMMIT="${CONCLAVE_COMMIT}")
 
 # The raft suites: Raft alone, with its clients and checkers.
 conclave_library(conclave_sim_raft
-  SOURCES raft/hostile.cc raft/log_sector.cc raft/membership_changes.cc raft/minimal_log.cc raft/raft_check.cc raft/raft_cluster.cc raft/raft_graphs_suite.cc raft/raft_history.cc raft/raft_knobs.cc
-    raft/raft_server.cc raft/raft_suite.cc raft/register_machine.cc raft/snapshot_store.cc
-  DEPENDS conclave_sim conclave_raft_testing)
+  SOURCES raft/hostile.cc raft/log_sector.cc raft/membership_changes.cc raft/minimal_log.cc raft/raft_cluster.cc raft/raft_graphs_suite.cc
+    raft/raft_history.cc raft/raft_knobs.cc raft/raft_server.cc raft/register_machine.cc
+    raft/raft_check.cc raft/raft_suite.cc raft/snapshot_store.cc
+  DEPENDS conclave_sim conclave_raft_testing
+  BATCHED)
 
 # The suites that run full servers, from api::Service down.
 conclave_library(conclave_sim_node
-  SOURCES access/access_check.cc access/access_clients.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc
-    access/access_rules.cc access/access_suite.cc coordination/checks/candidate_check.cc coordination/checks/claim_history.cc
-    coordination/checks/group_check.cc coordination/checks/layers_check.cc coordination/checks/leader_check.cc
-    coordination/checks/operator_check.cc coordination/checks/blame_check.cc coordination/checks/enqueue_check.cc
-    coordination/checks/idle_check.cc coordination/checks/pool_check.cc coordination/checks/pool_delay_check.cc
-    coordination/checks/queue_check.cc coordination/checks/queue_history.cc coordination/checks/queue_limits_check.cc
-    coordination/checks/service_time.cc coordination/checks/task_delay_check.cc coordination/group_watcher.cc
-    coordination/layers_suite.cc coordination/pool_operator.cc coordination/pool_worker.cc coordination/queue_operator.cc
+  SOURCES access/access_check.cc access/access_cluster.cc access/access_operator.cc access/access_requests.cc access/access_rules.cc
+    access/access_suite.cc coordination/checks/blame_check.cc coordination/checks/candidate_check.cc coordination/checks/group_check.cc
+    coordination/checks/layers_check.cc
+    access/access_clients.cc coordination/checks/claim_history.cc coordination/checks/enqueue_check.cc coordination/checks/idle_check.cc
+    coordination/checks/leader_check.cc coordination/checks/operator_check.cc coordination/checks/pool_check.cc
+    coordination/checks/pool_delay_check.cc coordination/checks/queue_check.cc coordination/checks/queue_history.cc
+    coordination/checks/queue_limits_check.cc coordination/checks/service_time.cc coordination/checks/task_delay_check.cc
+    coordination/group_watcher.cc coordination/layers_suite.cc coordination/pool_operator.cc coordination/pool_worker.cc
+    coordination/queue_operator.cc coordination/session_process.cc node/node_suite.cc
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
-    coordination/session_owner.cc coordination/session_process.cc namespaces/limits_check.cc namespaces/recount.cc
-    namespaces/suite.cc namespaces/teams.cc node/lease_lateness.cc node/lock_check.cc node/lock_clients.cc
-    node/node_check.cc node/node_cluster.cc node/node_server.cc node/node_suite.cc node/service_host.cc node/upkeep_suite.cc
+    namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
+    coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
+    node/service_host.cc node/upkeep_suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
-  BATCHED APART node/lock_clients.cc coordination/queue_worker.cc namespaces/teams.cc)
+  BATCHED)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation
   SOURCES formation/check.cc formation/operator.cc formation/process.cc formation/suite.cc formation/world.cc
-  DEPENDS conclave_formation conclave_raft_testing conclave_sim)
+  DEPENDS conclave_formation conclave_raft_testing conclave_sim
+  BATCHED)
 
 conclave_binary(simulate SOURCES simulate.cc DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node CLI11::CLI11)
 
 conclave_test(sim_test
-  SOURCES world/clock_test.cc run/decisions_test.cc disk/disk_test.cc world/network_test.cc world/partitions_test.cc run/range_test.cc world/scheduler_test.cc
-    run/swarm_test.cc world/world_test.cc
-  DEPENDS conclave_sim)
+  SOURCES disk/disk_test.cc run/decisions_test.cc run/range_test.cc run/swarm_test.cc world/clock_test.cc world/network_test.cc
+    world/partitions_test.cc world/scheduler_test.cc world/world_test.cc
+  DEPENDS conclave_sim
+  BATCHED)
 
 conclave_test(sim_raft_test
   SOURCES raft/minimal_log_test.cc raft/raft_check_test.cc
   DEPENDS conclave_sim_raft)
 
 conclave_test(sim_node_test
-  SOURCES coordination/checks/candidate_check_test.cc coordination/checks/claim_history_test.cc coordination/checks/leader_check_test.cc node/lease_lateness_test.cc node/lock_check_test.cc
-    coordination/checks/operator_check_test.cc coordination/checks/layers_check_test.cc coordination/checks/service_time_test.cc
-  DEPENDS conclave_sim_node)
+  SOURCES coordination/checks/candidate_check_test.cc coordination/checks/layers_check_test.cc coordination/checks/leader_check_test.cc
+    coordination/checks/operator_check_test.cc coordination/checks/service_time_test.cc node/lease_lateness_test.cc
+    node/lock_check_test.cc
+    coordination/checks/claim_history_test.cc
+  DEPENDS conclave_sim_node
+  BATCHED APART coordination/checks/claim_history_test.cc)
 
 # Tests the command line: exit codes, --shrink and --replay.
 add_test(NAME simulate.command
@@ -87,11 +98,11 @@ function(simulation name)
   set_tests_properties(simulate.${name} PROPERTIES TIMEOUT 1800 RESOURCE_LOCK simulation COST 1000)
 endfunction()
 
-# simulated_range(NAME SUITE SHORT LONG): a few seeds for `./test`, and the full range for `./test --all`.
+# simulated_range(NAME SUITE SHORT LONG): a few seeds for `./test`, and the full range for the nightly tier.
 function(simulated_range name suite short long)
   simulation(${name}.short ${suite} ${short})
   simulation(${name} ${suite} ${long})
-  conclave_long_tests(simulate.${name})
+  conclave_nightly_tests(simulate.${name})
 endfunction()
 
 set(few_seeds --seeds 1-4 --seconds 20)

@@ -1,21 +1,7 @@
 # conclave-static: the objects of `conclave`, linked again with archives instead of shared libraries.
 find_package(spdlog REQUIRED)
 
-# Appends to the list `found` our own libraries that `target` needs, directly or not. Linking them by name would bring
-# their shared libraries along.
-function(conclave_collect_libraries target)
-  get_target_property(direct ${target} LINK_LIBRARIES)
-  foreach(library IN LISTS direct)
-    if(library MATCHES "^conclave_" AND NOT library IN_LIST found)
-      get_target_property(type ${library} TYPE)
-      if(type STREQUAL "STATIC_LIBRARY")
-        list(APPEND found ${library})
-        conclave_collect_libraries(${library})
-      endif()
-    endif()
-  endforeach()
-  set(found ${found} PARENT_SCOPE)
-endfunction()
+# Linking our libraries by name would bring their shared libraries along.
 set(found "")
 conclave_collect_libraries(conclave)
 list(TRANSFORM found REPLACE ".+" "$<TARGET_FILE:\\0>" OUTPUT_VARIABLE own_archives)
@@ -23,6 +9,7 @@ list(TRANSFORM found REPLACE ".+" "$<TARGET_FILE:\\0>" OUTPUT_VARIABLE own_archi
 # It is built on request only, because few systems have all the archives.
 add_executable(conclave-static EXCLUDE_FROM_ALL fmt.cc no_plugins.cc spdlog.cc $<TARGET_OBJECTS:conclave>)
 add_dependencies(conclave-static conclave)
+conclave_link_optimised_first(conclave-static conclave)
 target_compile_definitions(conclave-static PRIVATE SPDLOG_COMPILED_LIB SPDLOG_FMT_EXTERNAL _GLIBCXX_ASSERTIONS)
 target_compile_options(conclave-static PRIVATE -fno-omit-frame-pointer -fstack-protector-strong)
 target_include_directories(conclave-static SYSTEM PRIVATE

@@ -8,12 +8,14 @@ target_include_directories(conclave_session_core PRIVATE ${CMAKE_CURRENT_SOURCE_
 # The C++ client library. It is installed as one archive that includes its internal dependencies, with the headers
 # of include/. tests/client builds programs against the installed copy.
 conclave_library(conclave_client
-  SOURCES administration.cc client.cc transport/cluster_choice.cc transport/cluster_survey.cc work/consumer.cc claims/election.cc
-          claims/election_observers.cc group/group.cc group/group_watch.cc claims/held.cc claims/held_claims.cc claims/held_state.cc transport/io.cc kv.cc names.cc
-          claims/pending_claim.cc work/pool.cc work/queue.cc session/session.cc session/session_manager.cc session/session_stream.cc transport/silent_leader_check.cc transport/unary_caller.cc
-          work/worker.cc work/working_session.cc work/enqueue.cc periodic/period_record.cc periodic/periodic.cc
+  SOURCES administration.cc claims/election.cc claims/election_observers.cc claims/held.cc claims/held_claims.cc claims/held_state.cc
+    claims/pending_claim.cc client.cc group/group.cc periodic/periodic.cc
+    group/group_watch.cc kv.cc names.cc periodic/period_record.cc session/session.cc session/session_manager.cc
+    session/session_stream.cc transport/cluster_choice.cc transport/cluster_survey.cc work/pool.cc
+    transport/io.cc transport/silent_leader_check.cc transport/unary_caller.cc work/consumer.cc work/enqueue.cc work/queue.cc
+    work/worker.cc work/working_session.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
-  BATCHED APART kv.cc periodic/periodic.cc work/queue.cc transport/unary_caller.cc)
+  BATCHED)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)
 
 # A project that uses FetchContent gets the public headers, but neither our internal ones nor our warning flags.
@@ -53,4 +55,5 @@ install(FILES ${CMAKE_BINARY_DIR}/package/conclave-client.pc DESTINATION ${CMAKE
 
 conclave_test(client_test
   SOURCES administration_test.cc client_test.cc transport/cluster_choice_test.cc
-  DEPENDS conclave_client conclave_proto)
+  DEPENDS conclave_client conclave_proto
+  BATCHED)

@@ -3,12 +3,16 @@ find_package(OpenSSL 3.0 REQUIRED)
 find_package(ZLIB REQUIRED)
 
 conclave_library(conclave_net
-  SOURCES tcp/address.cc loop/alarm.cc tls/certificates.cc client.cc tcp/dialer.cc endpoint.cc http2/frame_allocator.cc grpc/grpc_call.cc
-          grpc/grpc_framing.cc grpc/gzip.cc http/http1.cc http/http1_server.cc http2/http2_client.cc http2/http2_request.cc http2/http2_server.cc
-          http2/http2_stream.cc http/http_exchange.cc loop/loop.cc http/origin_guard.cc peer/peer_frame.cc peer/peer_links.cc peer/peer_sender.cc
-          http/request_fields.cc http/request_head.cc http/request_queue.cc server.cc tcp/tcp.cc tcp/tcp_listener.cc loop/timer_heap.cc tls/tls.cc
-          tls/tls_socket.cc tcp/name_lookups.cc tcp/unix_socket.cc grpc/upload_queue.cc
-  DEPENDS conclave_base conclave_env)
+  SOURCES client.cc endpoint.cc grpc/grpc_call.cc grpc/grpc_framing.cc grpc/gzip.cc grpc/upload_queue.cc http/http1.cc http/http1_server.cc
+    http/http_exchange.cc http/origin_guard.cc
+    http/request_fields.cc http/request_queue.cc http2/http2_client.cc http2/http2_request.cc http2/http2_stream.cc loop/alarm.cc
+    loop/loop.cc loop/timer_heap.cc peer/peer_frame.cc peer/peer_links.cc
+    http/request_head.cc http2/frame_allocator.cc peer/peer_sender.cc server.cc tcp/address.cc tcp/dialer.cc tcp/name_lookups.cc
+    tcp/tcp_listener.cc tcp/unix_socket.cc tls/certificates.cc
+    tcp/tcp.cc tls/tls.cc tls/tls_socket.cc
+    http2/http2_server.cc
+  DEPENDS conclave_base conclave_env
+  BATCHED PRIVATE_NAMES kAckTimeout APART http2/http2_server.cc)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)
@@ -26,8 +30,9 @@ if(CONCLAVE_SANITIZE)
   set(cpu_bound CPU_BOUND)
 endif()
 conclave_test(net_test ${cpu_bound}
-  SOURCES tcp/address_test.cc loop/alarm_test.cc connections_test.cc tcp/dialer_test.cc http2/frame_allocator_test.cc grpc/grpc_framing_test.cc
-          grpc/gzip_test.cc http/http1_test.cc http2/http2_flow_test.cc http2/http2_hostile_test.cc http2/http2_request_test.cc identity_test.cc keep_alive_test.cc
-          loop/loop_test.cc http/origin_guard_test.cc peer/peer_links_test.cc http/request_fields_test.cc server_test.cc peer/tls_links_test.cc
-          tls/tls_test.cc
-  DEPENDS conclave_net)
+  SOURCES connections_test.cc grpc/grpc_framing_test.cc http/origin_guard_test.cc http2/frame_allocator_test.cc http2/http2_flow_test.cc
+    http2/http2_request_test.cc identity_test.cc keep_alive_test.cc loop/alarm_test.cc peer/tls_links_test.cc
+    grpc/gzip_test.cc http/http1_test.cc http/request_fields_test.cc http2/http2_hostile_test.cc loop/loop_test.cc
+    peer/peer_links_test.cc server_test.cc tcp/address_test.cc tcp/dialer_test.cc tls/tls_test.cc
+  DEPENDS conclave_net
+  BATCHED PRIVATE_NAMES Fields)

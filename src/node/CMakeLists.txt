@@ -7,7 +7,8 @@ conclave_library(conclave_node
   DEPENDS conclave_base conclave_env conclave_raft conclave_wal conclave_keyspace conclave_coordination
   BATCHED)
 conclave_test(node_test
-  SOURCES backlog_test.cc cluster_settings_test.cc digest_comparison_test.cc follower_lag_test.cc
-          leadership_policy_test.cc lease_clock_test.cc lease_manager_test.cc member_change_queue_test.cc
-          placement_test.cc sequence_map_test.cc read_queue_test.cc replica_test.cc storage_test.cc write_queue_test.cc
-  DEPENDS conclave_node conclave_raft_testing)
+  SOURCES backlog_test.cc cluster_settings_test.cc digest_comparison_test.cc leadership_policy_test.cc lease_clock_test.cc
+    lease_manager_test.cc member_change_queue_test.cc placement_test.cc read_queue_test.cc replica_test.cc
+    follower_lag_test.cc sequence_map_test.cc storage_test.cc write_queue_test.cc
+  DEPENDS conclave_node conclave_raft_testing
+  BATCHED)

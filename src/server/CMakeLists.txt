@@ -7,21 +7,25 @@ add_custom_command(OUTPUT ${console_source} DEPENDS ports/embed_console.cmake ${
 
 # It has no IO, so that the simulator can run it too.
 conclave_library(conclave_formation
-  SOURCES formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc
-          formation/generation.cc formation/presence.cc formation/restore_agreement.cc
-  DEPENDS conclave_base)
+  SOURCES formation/advice.cc formation/bootstrap.cc formation/first_revision.cc formation/formation.cc formation/generation.cc
+    formation/presence.cc formation/restore_agreement.cc
+  DEPENDS conclave_base
+  BATCHED)
 
 conclave_library(conclave_server
-  SOURCES peers/address_frames.cc ports/admin_socket.cc log/audit.cc background_thread.cc build.cc monitoring/certificates.cc
-          ports/client_ports.cc ports/client_urls.cc cluster_formation.cc ports/cluster_guard.cc monitoring/cluster_view.cc
-          monitoring/connection_limit_monitor.cc ports/console.cc recovery/empty_cluster.cc
-          data/data_directory.cc ports/descriptors.cc monitoring/findings.cc data/formation_files.cc data/identity.cc data/local_storage.cc log/log.cc ports/open_ports.cc
-          peers/peer_directory.cc peers/peer_network.cc plan.cc preflight.cc recovery/prepared_state.cc monitoring/process.cc recovery/rebuild_cluster.cc log/recent_log.cc recovery/recover.cc
-          recovery/restore.cc peers/round_trips.cc server.cc service_manager.cc monitoring/slow_write_monitor.cc data/small_file.cc ports/startup_calls.cc
-          memory/free_memory.cc memory/memory_budget.cc memory/memory_limit.cc memory/memory_monitor.cc
-          log/state_change_logger.cc monitoring/status_exchange.cc monitoring/zones.cc data/storage_threads.cc peers/unreachable_peers.cc ${console_source}
+  SOURCES background_thread.cc cluster_formation.cc data/data_directory.cc data/formation_files.cc data/identity.cc data/local_storage.cc
+    data/small_file.cc data/storage_threads.cc log/audit.cc log/state_change_logger.cc
+    log/recent_log.cc memory/free_memory.cc memory/memory_budget.cc memory/memory_limit.cc memory/memory_monitor.cc
+    monitoring/certificates.cc monitoring/cluster_view.cc monitoring/connection_limit_monitor.cc monitoring/findings.cc
+    monitoring/process.cc
+    monitoring/slow_write_monitor.cc monitoring/status_exchange.cc monitoring/zones.cc peers/address_frames.cc peers/peer_directory.cc
+    peers/peer_network.cc peers/round_trips.cc peers/unreachable_peers.cc plan.cc ports/admin_socket.cc
+    ports/client_ports.cc ports/client_urls.cc ports/cluster_guard.cc ports/console.cc ports/descriptors.cc ports/open_ports.cc
+    ports/startup_calls.cc preflight.cc recovery/empty_cluster.cc recovery/prepared_state.cc
+    recovery/rebuild_cluster.cc recovery/recover.cc recovery/restore.cc server.cc service_manager.cc
+    ${console_source} build.cc log/log.cc
   DEPENDS conclave_api conclave_formation conclave_net conclave_node conclave_env conclave_proto
-  BATCHED APART log/audit.cc build.cc log/log.cc monitoring/process.cc recovery/recover.cc ${console_source})
+  BATCHED APART ${console_source} build.cc log/log.cc)
 target_link_libraries(conclave_server PRIVATE conclave_json spdlog::spdlog)
 set(commit_header ${CMAKE_CURRENT_BINARY_DIR}/gen/server/commit.h)
 add_custom_target(conclave_commit BYPRODUCTS ${commit_header} VERBATIM
@@ -32,12 +36,14 @@ set_source_files_properties(build.cc PROPERTIES
 
 conclave_test(formation_test
   SOURCES formation/bootstrap_test.cc formation/first_revision_test.cc formation/generation_test.cc formation/presence_test.cc
-          formation/restore_agreement_test.cc
-  DEPENDS conclave_formation)
+    formation/restore_agreement_test.cc
+  DEPENDS conclave_formation
+  BATCHED APART formation/restore_agreement_test.cc)
 conclave_test(server_test
-  SOURCES peers/address_frames_test.cc log/audit_test.cc background_thread_test.cc ports/client_urls_test.cc
-          monitoring/connection_limit_monitor_test.cc data/data_directory_test.cc ports/descriptors_test.cc monitoring/findings_test.cc
-          data/formation_files_test.cc data/identity_test.cc log/log_test.cc plan_test.cc monitoring/process_test.cc recovery/recover_test.cc recovery/restore_test.cc
-          peers/round_trips_test.cc monitoring/slow_write_monitor_test.cc monitoring/status_exchange_test.cc data/storage_threads_test.cc
-          peers/unreachable_peers_test.cc memory/memory_test.cc
-  DEPENDS conclave_server)
+  SOURCES background_thread_test.cc data/data_directory_test.cc data/formation_files_test.cc data/identity_test.cc log/audit_test.cc
+    log/log_test.cc memory/memory_test.cc monitoring/findings_test.cc monitoring/process_test.cc monitoring/status_exchange_test.cc
+    data/storage_threads_test.cc monitoring/connection_limit_monitor_test.cc peers/address_frames_test.cc peers/round_trips_test.cc
+    peers/unreachable_peers_test.cc plan_test.cc ports/client_urls_test.cc ports/descriptors_test.cc recovery/restore_test.cc
+    monitoring/slow_write_monitor_test.cc recovery/recover_test.cc
+  DEPENDS conclave_server
+  BATCHED APART monitoring/slow_write_monitor_test.cc recovery/recover_test.cc)

@@ -1,5 +1,8 @@
 # The client library on real servers, and as it is installed.
-conclave_test(client_administration_test SOURCES access_test.cc administration_test.cc group_test.cc periodic_test.cc pool_test.cc queue_test.cc DEPENDS conclave_client conclave_server)
+conclave_test(client_administration_test
+  SOURCES access_test.cc administration_test.cc group_test.cc periodic_test.cc pool_test.cc queue_test.cc
+  DEPENDS conclave_client conclave_server
+  BATCHED)
 conclave_binary(client_holder SOURCES holder.cc DEPENDS conclave_client)
 conclave_binary(client_conformance_driver SOURCES conformance_driver.cc DEPENDS conclave_client)
 conclave_binary(client_each_call SOURCES each_call.cc DEPENDS conclave_client)
@@ -28,7 +31,9 @@ set_tests_properties(${client_tests} PROPERTIES LABELS interop TIMEOUT 600
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 if(install_tests)
   set_tests_properties(${install_tests} PROPERTIES PROCESSORS 2 TIMEOUT 1200 COST 100)
-  conclave_long_tests(${install_tests})
+  conclave_long_tests(client.install.ByCMake client.install.ByPkgConfig)
+  # This one compiles the whole library again.
+  conclave_nightly_tests(client.install.ByFetchContent)
 endif()
 
 # The Python client. Under a sanitizer only the server is instrumented, and one run of the faults is enough for that.

@@ -1,8 +1,10 @@
 # The same random requests to us and to an etcd: Debian's (3.4), and a current one that tools/etcd builds. Skipped where it is
 # not there; the last line of its output then says why.
 conclave_binary(differential
-  SOURCES differential.cc differences.cc generator.cc http.cc json.cc streams.cc
-  DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11)
+  SOURCES differences.cc differential.cc generator.cc http.cc streams.cc
+    json.cc
+  DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11
+  BATCHED APART json.cc)
 foreach(over grpc json)
   foreach(etcd debian current)
     set(name differential.${over})
@@ -17,6 +19,7 @@ foreach(over grpc json)
     # The first to need a current etcd builds it.
     set_tests_properties(${name} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 2400 SKIP_RETURN_CODE 77
       ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-    conclave_long_tests(${name} PROGRAMS differential)
   endforeach()
+  conclave_long_tests(differential.${over} PROGRAMS differential)
+  conclave_nightly_tests(differential.${over}.current PROGRAMS differential)
 endforeach()
