@@ -3,7 +3,8 @@
 function(conclave_optimise_lightly target)
   set_target_properties(${target} PROPERTIES CONCLAVE_LIGHTLY_OPTIMISED TRUE)
   if(CMAKE_CXX_FLAGS MATCHES "(^| )-O2")
-    target_compile_options(${target} PRIVATE -Og)
+    # At this level g++ warns falsely about std::regex.
+    target_compile_options(${target} PRIVATE -Og $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
   endif()
 endfunction()
 

@@ -10,12 +10,12 @@ conclave_library(conclave_api
     cluster/server_calls.cc etcd/lock.cc etcd/maintenance.cc etcd/range.cc etcd/snapshot.cc etcd/snapshot_frame.cc etcd/watch.cc json.cc
     monitoring/claim_history.cc monitoring/diagnose.cc
     methods.cc monitoring/http.cc monitoring/longest_wait.cc monitoring/metrics_text.cc namespaces/accounts.cc namespaces/description.cc
-    namespaces/fair_writes.cc namespaces/limiter.cc native/group_feed.cc native/inspection.cc
+    namespaces/fair_writes.cc namespaces/limiter.cc native/inspection.cc service.cc
     monitoring/grpc_services.cc monitoring/history.cc namespaces/namespace_calls.cc native/groups.cc native/key_usage.cc
     native/session_adoptions.cc native/session_stream_calls.cc native/session_streams.cc native/sessions.cc native/sessions_host.cc
-    service.cc
+    native/group_feed.cc
   DEPENDS conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto
-  BATCHED)
+  BATCHED APART native/group_feed.cc)
 
 conclave_test(api_test
   SOURCES call/overload_test.cc cluster/alarms_test.cc cluster/cluster_test.cc errors_test.cc etcd/kv_test.cc etcd/lease_test.cc

@@ -15,7 +15,7 @@ constexpr size_t kUrgentBytesMax = size_t{64} << 20;
 constexpr size_t kBulkBytesMax = size_t{64} << 20;
 // Limits both the write batch and the kernel's unsent bytes, since a heartbeat has to wait behind them.
 constexpr size_t kBatchBytes = size_t{256} << 10;
-constexpr size_t kFlushBytesMax = size_t{4} << 20;
+constexpr size_t kPeerFlushBytesMax = size_t{4} << 20;
 constexpr Duration kBackoffMin = std::chrono::milliseconds(10);
 constexpr Duration kBackoffMax = std::chrono::seconds(1);
 // The backoff after a permanent refusal, such as a wrong address or cluster.
@@ -318,7 +318,7 @@ bool PeerSender::flush() {
       writable_ = false;
       return false;
     }
-    if (link_state_.bytes_sent - before > kFlushBytesMax) return true;
+    if (link_state_.bytes_sent - before > kPeerFlushBytesMax) return true;
   }
 }
 

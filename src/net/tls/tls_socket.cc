@@ -9,7 +9,7 @@ namespace conclave::net {
 namespace {
 
 // Small writes are coalesced into records of up to this size.
-constexpr size_t kRecordBytes = size_t{16} << 10;
+constexpr size_t kPlainRecordBytes = size_t{16} << 10;
 // This much is encrypted per write. Ciphertext that the kernel does not accept is buffered.
 constexpr size_t kEncryptBatchBytes = size_t{64} << 10;
 // Only a peer that requests key updates without reading the replies can reach this limit.
@@ -26,19 +26,19 @@ Scratch& scratch() {
   return shared;
 }
 
-// Removes and returns up to kRecordBytes from the front of `pieces`. Small pieces are joined in `coalesced`.
+// Removes and returns up to kPlainRecordBytes from the front of `pieces`. Small pieces are joined in `coalesced`.
 ByteView take_record(std::span<const ByteView>& pieces, size_t& skip, std::string& coalesced) {
   coalesced.clear();
   while (!pieces.empty()) {
     const ByteView rest = pieces.front().substr(skip);
-    const size_t count = std::min(rest.size(), kRecordBytes - coalesced.size());
+    const size_t count = std::min(rest.size(), kPlainRecordBytes - coalesced.size());
     const ByteView part = rest.substr(0, count);
     const bool ends_piece = count == rest.size();
     skip = ends_piece ? 0 : skip + count;
     if (ends_piece) pieces = pieces.subspan(1);
-    if (coalesced.empty() && (part.size() == kRecordBytes || pieces.empty())) return part;
+    if (coalesced.empty() && (part.size() == kPlainRecordBytes || pieces.empty())) return part;
     coalesced.append(part);
-    if (coalesced.size() == kRecordBytes) break;
+    if (coalesced.size() == kPlainRecordBytes) break;
   }
   return coalesced;
 }
