@@ -3,6 +3,7 @@
 
 workers_test.py [--conclave BINARY] [unittest's arguments]
 """
+import fcntl
 import os
 import pathlib
 import signal
@@ -220,6 +221,27 @@ class Terminals(Workers):
         work = "conclave queue work q -- sh -c '[ $CONCLAVE_ATTEMPT = 2 ] && touch finished' 2> /dev/full"
         self.run_command("sh", "-c", f"{work} & while [ ! -e finished ] && kill -0 $!; do sleep 0.05; done; kill $!; wait $!")
         self.assertTrue((self.directory / "finished").exists())
+
+    def test_a_full_standard_error_delays_no_signal_and_no_task(self):
+        reader, writer = os.pipe()
+        self.addCleanup(os.close, reader)
+        self.addCleanup(os.close, writer)
+        os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)))
+
+        def start(*arguments):
+            job = shell.Job(["sh", "-c", f'exec "$@" 2> /proc/{os.getpid()}/fd/{writer}', "sh", CONCLAVE, *arguments],
+                            self.environment, self.directory)
+            self.addCleanup(job.stop)
+            return job
+
+        # With this TTL, the guardian's own deadline comes too late for the test.
+        holder = start("lock", "held", "--ttl", "1h", "--", "sh", "-c", "touch begun; exec sleep 600")
+        self.file("begun")
+        self.conclave("kv", "del", "held/", "--prefix")
+        self.assertEqual(holder.wait(), shell.LOST)
+        self.put("q/t")
+        start("queue", "work", "q", "--", "sh", "-c", "[ $CONCLAVE_ATTEMPT = 2 ]")
+        wait_until("the second attempt has finished the task", lambda: not self.exists("q/t"))
 
 
 class Many(Workers):

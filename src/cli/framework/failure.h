@@ -21,5 +21,8 @@ int report(const Failure& failure);
 [[nodiscard]] Failure usage_failure(const Error& error);
 // Prints a progress message to stderr.
 void print_progress(std::string_view text);
+// From now on, messages are dropped and counted while standard error is full. A program that has commands to stop in
+// time must not wait for whoever reads its log.
+void drop_messages_that_would_block();
 
 }  // namespace conclave::cli

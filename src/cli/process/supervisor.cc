@@ -49,6 +49,7 @@ Supervisor::Supervisor(const EventWaiter& waiter, SupervisorOptions options)
       terminal_(options_.guardian != nullptr ? options_.guardian->group() : ::getpgrp()),
       strangers_(ProcessTable().children_of(::getpid())) {
   adopt_orphans();
+  drop_messages_that_would_block();
   std::array<int, 2> ends{};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0) throw std::system_error(errno, std::generic_category(), "no pipe");
   reports_in_.emplace(ends[0]);
