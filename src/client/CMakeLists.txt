@@ -14,6 +14,7 @@ conclave_library(conclave_client
     session/session_stream.cc transport/cluster_choice.cc transport/cluster_survey.cc work/pool.cc
     transport/io.cc transport/silent_leader_check.cc transport/unary_caller.cc work/consumer.cc work/enqueue.cc work/queue.cc
     work/worker.cc work/working_session.cc
+    callbacks/callback_thread.cc callbacks/stop_requests.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_native_proto conclave_session_core Threads::Threads
   BATCHED)
 target_include_directories(conclave_client PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/include)

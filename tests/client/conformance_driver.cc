@@ -3,6 +3,8 @@
 // The library leaves sessions and threads to the application. So this program replaces a session that has ended, stops
 // its work a fifth of the TTL early, and joins a group again.
 #include <array>
+#include <atomic>
+#include <condition_variable>
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
@@ -10,6 +12,7 @@
 #include <map>
 #include <mutex>
 #include <set>
+#include <stdexcept>
 #include <thread>
 #include <utility>
 
@@ -27,6 +30,8 @@ using SharedSession = std::shared_ptr<Session>;
 using Check = std::function<std::string()>;  // returns why the work must stop, or nothing
 
 constexpr milliseconds kStep{1};
+constexpr milliseconds kSignalWait{2000};
+constexpr size_t kReleasingThreads = 32;
 
 // g++ 12 lacks expected::transform().
 template <typename T, typename Function, typename Result = std::invoke_result_t<Function, T>>
@@ -61,8 +66,17 @@ void tell_failure(const std::string& name, const Error& error) {
   tell("failed", name, {{"kind", kKinds.at(error.kind)}, {"reason", error.reason}});
 }
 
-// Returns why the work had to stop, or nothing if `is_over` ended it.
-std::string hold(const std::string& name, json grant, const Check& check, const std::function<bool()>& is_over) {
+// Sleeps as work would, and returns whether the token has woken it.
+bool sleep_until_stopped(const std::stop_token& stop, milliseconds at_most) {
+  std::mutex mutex;
+  std::unique_lock lock(mutex);
+  std::condition_variable_any().wait_for(lock, stop, at_most, [] { return false; });
+  return stop.stop_requested();
+}
+
+// Returns why the work had to stop, or nothing if `is_over` ended it. `was_told` looks for the library's own signal.
+std::string hold(const std::string& name, json grant, const Check& check, const std::function<bool()>& is_over,
+                 const std::function<bool()>& was_told = nullptr) {
   grant["granted_at"] = grant["believed_until"] = seconds_now();
   tell("granted", name, grant);
   std::string reason;
@@ -73,9 +87,33 @@ std::string hold(const std::string& name, json grant, const Check& check, const 
     if (is_over()) break;
   }
   grant["reason"] = reason;
+  grant["told"] = !reason.empty() && was_told && was_told();
   tell("ended", name, grant);
   return reason;
 }
+
+// Counts the results of a burst of calls.
+class Burst {
+ public:
+  void count(const Error* error) {
+    const std::scoped_lock guard(mutex_);
+    ++(error == nullptr ? granted_ : errors_[error->reason]);
+    ++ended_;
+  }
+  [[nodiscard]] size_t ended() const { return ended_; }
+  void report(const std::string& name) {
+    const std::scoped_lock guard(mutex_);
+    tell("many", name, {{"granted", granted_}, {"errors", errors_}});
+  }
+
+ private:
+  std::mutex mutex_;
+  int granted_ = 0;
+  std::map<std::string, int> errors_;
+  std::atomic<size_t> ended_ = 0;
+};
+
+enum class Health : uint8_t { kWell, kBlocking, kThrowing };
 
 class Driver {
  public:
@@ -89,10 +127,14 @@ class Driver {
         ++unlocks_;
       } else if (command.at("do") == "drain") {
         is_draining_ = true;
+      } else if (command.at("do") == "heal") {
+        health_ = Health::kWell;
+        tell("healed", command.value("name", ""));
       } else {
         threads.emplace_back([this, command, is_unlocked = until_unlock()] { run(command, is_unlocked); });
       }
     }
+    health_ = Health::kWell;
     closing_.request_stop();
   }
 
@@ -107,7 +149,9 @@ class Driver {
     const std::string what = command.at("do");
     const std::string name = command.at("name");
     std::expected<void, Error> done;
-    if (what == "lock") done = lock(name, command, is_unlocked);
+    if (what == "sicken") done = sicken(name, command.at("how"));
+    if (what == "lock" && command.contains("many")) done = lock_many(name, command.at("many"), is_unlocked);
+    if (what == "lock" && !command.contains("many")) done = lock(name, command, is_unlocked);
     if (what == "elect") done = elect(name, command, is_unlocked);
     if (what == "join") done = join(name, command, is_unlocked);
     if (what == "watch") watch(name);
@@ -118,10 +162,60 @@ class Driver {
         tell("leader", name, {{"token", leader.token}, {"value", leader.value}});
       });
     }
-    if (what == "enqueue") done = enqueue(name, command);
+    if (what == "enqueue" && command.contains("many")) enqueue_many(name, command);
+    if (what == "enqueue" && !command.contains("many")) done = enqueue(name, command);
     if (what == "put")
       done = transform(client_.kv().put(name, command.value("value", "")), [&](int64_t) { tell("stored", name); });
     if (!done && done.error().kind != ErrorKind::kCancelled) tell_failure(name, done.error());
+  }
+
+  // ---- Sickness ----
+
+  void block_while_sick() {
+    while (health_ == Health::kBlocking) std::this_thread::sleep_for(kStep);
+  }
+
+  void show_symptom() {
+    block_while_sick();
+    if (health_ == Health::kThrowing) throw std::runtime_error("as told");
+  }
+
+  std::expected<void, Error> sicken(const std::string& name, const std::string& how) {
+    if (how != "callback" && how != "throwing") {
+      tell("not_applicable", name);
+      return {};
+    }
+    const auto session = common_session();
+    if (!session) return std::unexpected(session.error());
+    auto doomed = new_session();
+    if (!doomed) return std::unexpected(doomed.error());
+    const auto held = (*doomed)->lock(name + ".stopped");
+    if (!held) return std::unexpected(held.error());
+    health_ = how == "callback" ? Health::kBlocking : Health::kThrowing;
+    std::atomic<int> begun = 0;
+    // An exception in a stop callback ends the program, as the standard demands.
+    const std::stop_callback on_stop(held->stop_token(), [&] {
+      ++begun;
+      block_while_sick();
+    });
+    if (auto killed = client_.kill_session((*doomed)->id()); !killed) return killed;
+    const GroupWatch watching = client_.watch_group(name + ".group", [&](const GroupChange&) {
+      ++begun;
+      show_symptom();
+    });
+    const Observation observing = (*session)->observe(name + ".election", [this](const Leader&) { show_symptom(); });
+    (*session)->lock(name + ".lock", {}, [this](const std::expected<Hold, Error>&) { show_symptom(); });
+    while (begun < 2 && health_ != Health::kWell) std::this_thread::sleep_for(kStep);
+    tell("sick", name);
+    while (health_ != Health::kWell) std::this_thread::sleep_for(kStep);
+    return {};
+  }
+
+  // A stop token fires at the deadline, which is later than the driver's own check. Waiting would slow other scenarios.
+  std::function<bool()> signal_of(const Held& held) {
+    return [this, &held] {
+      return sleep_until_stopped(held.stop_token(), health_ == Health::kWell ? milliseconds(0) : kSignalWait);
+    };
   }
 
   // ---- Sessions ----
@@ -162,6 +256,7 @@ class Driver {
   std::expected<Hold, Error> acquire(const std::string& name, const json& command, SharedSession& session) {
     const LockOptions options{.timeout = milliseconds(command.value("wait_ms", 0)),
                               .cancel = closing_.get_token(),
+                              .stop_in_jeopardy = true,
                               .at_once = command.value("shared", false) ? kShared : command.value("at_once", 1U)};
     for (;;) {
       // A session takes one slot at most.
@@ -187,13 +282,43 @@ class Driver {
         tell("not_acquired", name, {{"reason", held.error().reason}});
         continue;
       }
-      hold(name, {{"token", held->token()}}, check_of(*held),
-           [&] { return command.contains("times") || is_unlocked(); });
+      hold(
+          name, {{"token", held->token()}}, check_of(*held), [&] { return command.contains("times") || is_unlocked(); },
+          signal_of(*held));
       if (!command.contains("then_put")) continue;
       const std::string key = command.at("then_put");
       const auto stored = client_.kv().commit(*held, {.puts = {{.key = key}}});
       stored ? tell("stored", key) : tell_failure(key, stored.error());
     }
+    return {};
+  }
+
+  std::expected<void, Error> lock_many(const std::string& name, size_t count, const IsOver& is_unlocked) {
+    const auto session = common_session();
+    if (!session) return std::unexpected(session.error());
+    Burst burst;
+    std::vector<std::optional<Hold>> holds(count);
+    std::stop_source cancel;
+    for (size_t number = 0; number < count; ++number) {
+      (*session)->lock(name + "/" + std::to_string(number), {.cancel = cancel.get_token()},
+                       [&, number](std::expected<Hold, Error> held) {
+                         if (held) holds[number].emplace(std::move(*held));
+                         burst.count(held ? nullptr : &held.error());
+                       });
+    }
+    for (; burst.ended() < count; std::this_thread::sleep_for(kStep)) {
+      if (is_unlocked()) cancel.request_stop();
+    }
+    burst.report(name);
+    while (!is_unlocked()) std::this_thread::sleep_for(kStep);
+    std::list<std::jthread> releasing;
+    for (size_t first = 0; first < kReleasingThreads; ++first) {
+      releasing.emplace_back([&, first] {
+        for (size_t number = first; number < count; number += kReleasingThreads) holds[number].reset();
+      });
+    }
+    releasing.clear();
+    tell("released", name);
     return {};
   }
 
@@ -295,9 +420,13 @@ class Driver {
       if (!consumer.owns(task)) return "SESSION_EXPIRED";
       return is_in_jeopardy(consumer.deadline()) ? "IN_JEOPARDY" : "";
     };
-    const IsOver is_over = task.value == "hold" ? until_unlock() : [] { return true; };
-    if (!hold(key, {{"token", task.token}, {"attempt", task.attempts + 1}}, check, is_over).empty())
+    const IsOver is_over =
+        task.value == "hold" ? until_unlock() : [&] { return task.value != "swallow" || closing_.stop_requested(); };
+    // The library leaves it to the application to say that a task is finished, so no signal can be swallowed.
+    if (!hold(key, {{"token", task.token}, {"attempt", task.attempts + 1}}, check, is_over).empty() ||
+        task.value == "swallow")
       return consumer.give_back(task);
+    if (task.value == "exit") std::exit(0);  // NOLINT(concurrency-mt-unsafe): that is what the scenario asks for
     if (task.value == "fail") return consumer.failed(task, "as told");
     if (task.value == "later") return consumer.failed(task, "later", std::chrono::hours(1));
     if (task.value == "never") return consumer.fail(task, {.error = "never", .do_not_retry = true});
@@ -311,7 +440,10 @@ class Driver {
   }
 
   std::expected<void, Error> work(const std::string& queue, const json& command) {
-    auto consumer = client_.consume({queue}, {.capacity = command.value("at_once", 1U), .ttl = ttl_});
+    auto consumer = client_.consume({queue}, {.capacity = command.value("at_once", 1U),
+                                              .ttl = ttl_,
+                                              .changed = [this] { show_symptom(); },
+                                              .told = [this](const std::string&) { show_symptom(); }});
     if (!consumer) return std::unexpected(consumer.error());
     std::list<std::jthread> runs;
     while (!closing_.stop_requested() && !is_draining_) {
@@ -333,6 +465,21 @@ class Driver {
                      });
   }
 
+  void enqueue_many(const std::string& queue, const json& command) {
+    Burst burst;
+    std::list<std::jthread> calls;
+    for (int number = 0; number < command.at("many"); ++number) {
+      calls.emplace_back([&, number] {
+        const std::string task = command.at("task").get<std::string>() + std::to_string(number);
+        const auto enqueued = client_.enqueue(queue, {{.name = task, .value = command.value("value", "")}});
+        burst.count(enqueued ? nullptr : &enqueued.error());
+      });
+    }
+    calls.clear();
+    burst.report(queue);
+  }
+
+  std::atomic<Health> health_ = Health::kWell;
   Client client_;
   milliseconds ttl_;
   std::atomic<int> unlocks_ = 0;
@@ -351,10 +498,16 @@ std::string from_environment(const char* name) {
 
 int drive(const std::vector<std::string>& arguments) {
   auto client = Client::open({.endpoints = arguments.at(1),
+                              .ca = from_environment("CONCLAVE_CACERT"),
+                              .certificate = from_environment("CONCLAVE_CERT"),
+                              .key = from_environment("CONCLAVE_KEY"),
                               .request_timeout = milliseconds(std::stoi(arguments.at(3))),
                               .user = from_environment("CONCLAVE_USER"),
                               .password = from_environment("CONCLAVE_PASSWORD")});
-  if (!client) return 1;
+  if (!client) {
+    std::cout << client.error().message << '\n';
+    return 1;
+  }
   Driver(std::move(*client), milliseconds(std::stoi(arguments.at(2)))).read_commands();
   return 0;
 }

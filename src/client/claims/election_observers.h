@@ -23,8 +23,8 @@ class Io;
 
 class Observation::State : public std::enable_shared_from_this<State> {
  public:
-  State(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<SessionView> view, std::string name, std::function<void(const Leader&)> seen,
-        ObserveOptions options)
+  State(std::shared_ptr<Io> io, int64_t session, std::shared_ptr<SessionView> view, std::string name,
+        std::function<void(const Leader&)> seen, ObserveOptions options)
       : io_(std::move(io)),
         session_(session),
         view_(std::move(view)),

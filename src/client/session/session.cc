@@ -160,7 +160,8 @@ void Session::lock_all(std::vector<std::string> names, LockOptions options,
                        std::move_only_function<void(std::expected<Hold, Error>)> done) {
   if (names.empty()) return done(std::unexpected(missing_name_error()));
   acquire(*handle_, std::move(names), false, std::move(options),
-          adapt_callback<Hold>(*handle_, std::move(done), [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
+          adapt_callback<Hold>(*handle_, std::move(done),
+                               [](std::shared_ptr<HeldState> held) { return Hold(std::move(held)); }));
 }
 
 std::expected<HeldEnd, Error> Session::with_lock(std::string name, LockOptions options,
@@ -185,14 +186,14 @@ std::expected<Term, Error> Session::campaign(std::string name, std::string value
 
 void Session::campaign(std::string name, std::string value, CampaignOptions options,
                        std::move_only_function<void(std::expected<Term, Error>)> done) {
-  client::campaign(
-      *handle_, std::move(name), std::move(value), std::move(options),
-      adapt_callback<Term>(*handle_, std::move(done), [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
+  client::campaign(*handle_, std::move(name), std::move(value), std::move(options),
+                   adapt_callback<Term>(*handle_, std::move(done),
+                                        [](std::shared_ptr<HeldState> held) { return Term(std::move(held)); }));
 }
 
 Observation Session::observe(std::string name, std::function<void(const Leader& leader)> seen, ObserveOptions options) {
-  const auto state = std::make_shared<Observation::State>(handle_->io, handle_->id, handle_->view, std::move(name), std::move(seen),
-                                                          std::move(options));
+  const auto state = std::make_shared<Observation::State>(handle_->io, handle_->id, handle_->view, std::move(name),
+                                                          std::move(seen), std::move(options));
   handle_->io->post([id = handle_->id, weak = std::weak_ptr(state)](Io& io) { io.sessions().observe(id, weak); });
   return Observation(state);
 }

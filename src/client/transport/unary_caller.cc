@@ -265,7 +265,7 @@ auto UnaryCaller::unless_left(const std::shared_ptr<Call>& call, Callback callba
   if (silence_timer_ == 0 && endpoints_.size() > 1)
     silence_timer_ = loop_.call_at(loop_.now() + kSilenceMin, [this] { leave_replaced_leader(); });
   return [this, call, number = ++call->requests_sent, callback = std::move(callback)](const net::GrpcStatus& status,
-                                                                                ByteView response) {
+                                                                                      ByteView response) {
     if (number != call->requests_sent) return;
     call->unanswered_since = kNever;
     // This call may have no time left for another server, but the next one should not wait for the same.

@@ -1,6 +1,6 @@
 // WorkingSession is the base class of pool workers and queue consumers. Its thread keeps a session open, replaces it
-// when it is lost, and passes its events to the subclass one at a time. The application's callbacks have another thread,
-// so what the worker owns stays current, and its results are sent, whatever they do.
+// when it is lost, and passes its events to the subclass one at a time. The application's callbacks have another
+// thread, so what the worker owns stays current, and its results are sent, whatever they do.
 #pragma once
 
 #include <chrono>
