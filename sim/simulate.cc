@@ -16,6 +16,7 @@
 #include "sim/raft/raft_suite.h"
 #include "sim/run/range.h"
 #include "sim/run/runner.h"
+#include "sim/vectors/suite.h"
 #include "sim/world/world_suite.h"
 
 namespace conclave::sim {
@@ -192,6 +193,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_layers_suite();
   conclave::sim::add_access_suite();
   conclave::sim::add_namespaces_suite();
+  conclave::sim::add_vectors_suite();
   conclave::sim::add_formation_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();

@@ -29,7 +29,7 @@ add_subdirectory(packages)
 conclave_test(session_core_test
   SOURCES session_core_test.cc
   DEPENDS conclave_session_core conclave_coordination)
-conclave_test(session_vectors_test SOURCES session_vectors_test.cc DEPENDS conclave_session_core)
+conclave_test(session_vectors_test SOURCES session_vectors_test.cc DEPENDS conclave_sim_vectors)
 
 # The house itself: arrows between folders, linters, and the tools that run the tests.
 add_test(NAME house.dependencies COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies.py)

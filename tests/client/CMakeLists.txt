@@ -59,3 +59,19 @@ add_test(NAME client.conformance
           --driver $<TARGET_FILE:client_conformance_driver>)
 set_tests_properties(client.conformance PROPERTIES LABELS interop COST 100 TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(client.conformance PROGRAMS client_conformance_driver)
+
+# The other languages' cores replay what the C++ core did in the simulator.
+if(TARGET simulate AND NOT CONCLAVE_SANITIZE)
+  foreach(language Python Go Java)
+    add_test(NAME conformance.replay.${language}
+      COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/replay_test.py ${language} ${CMAKE_CURRENT_BINARY_DIR}/vectors)
+    set_tests_properties(conformance.replay.${language} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 FIXTURES_REQUIRED vectors)
+    conclave_long_tests(conformance.replay.${language})
+  endforeach()
+  set_property(TEST conformance.replay.Java APPEND PROPERTY FIXTURES_REQUIRED java_client)
+  set_tests_properties(conformance.replay.Java PROPERTIES RESOURCE_LOCK maven)
+  add_test(NAME conformance.replay.record
+    COMMAND simulate vectors --seeds 1-16 --seconds 15 --jobs 1 --set out=${CMAKE_CURRENT_BINARY_DIR}/vectors)
+  set_tests_properties(conformance.replay.record PROPERTIES FIXTURES_SETUP vectors)
+  conclave_long_tests(conformance.replay.record)
+endif()

@@ -2,6 +2,8 @@
 import itertools
 import json
 import math
+import os
+import pathlib
 
 import pytest
 from support import ROOT
@@ -10,14 +12,15 @@ from conclave._assignments import AssignmentId, Assignments
 from conclave._operations import ClaimLost, Ended, ItemsUpdated, Stage
 from conclave._session_core import SessionCore
 
-VECTORS = [vector for path in sorted((ROOT / "clients/conformance").rglob("*.json")) for vector in json.loads(path.read_text())]
+DIRECTORY = pathlib.Path(os.environ.get("CONCLAVE_VECTORS", ROOT / "clients/conformance"))
+VECTORS = [vector for path in sorted(DIRECTORY.rglob("*.json")) for vector in json.loads(path.read_text())]
 INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token"}
 assert len(VECTORS) >= 40
 
 
 class Player:
     def __init__(self, ttl):
-        self.now = 0
+        self.now = self.steps = 0
         self.core = SessionCore(ttl, itertools.count(1).__next__)
         self.core.attach(self.now)
         self.calls = {}
@@ -27,8 +30,10 @@ class Player:
         self.returning = {}
 
     def play(self, step):
+        self.steps += 1
         if "at" in step:
-            self.now = step["at"] / 1000
+            # Without the nanoseconds, rounding could put a timer just after the step that it is due in.
+            self.now = step["at"] / 1000 + self.steps * 1e-9
         # Like the real owner, this ticks only when the core has asked for it.
         if self.core.next_deadline() <= self.now:
             self.core.tick(self.now)
@@ -108,12 +113,12 @@ class Player:
         core = self.core
         sent = [f"{each.kind} {each.sequence or each.body.get('incarnation', '')}".strip() for each in core.take_requests(self.now)]
         self.renewals += [self.now] * sent.count("keep_alive")
-        told = [self.describe(event) for event in core.events if not isinstance(event, ItemsUpdated)]
+        told = sorted(self.describe(event) for event in core.events if not isinstance(event, ItemsUpdated))
         items = self.follow_items()
         owns = sorted(f"{each.source}/{each.name} {each.token}" for each in self.running if core.state == "safe")
         core.events.clear()
         holds = [f"{label} {each.token}" for label, each in sorted(self.calls.items()) if each.stage is Stage.HELD and core.state == "safe"]
-        return {"sends": sent, "sends_count": len(sent), "told": told, "state": core.state, "safe_until": core.safe_until * 1000,
+        return {"sends": sent, "sends_count": len(sent), "told": told, "state": core.state, "safe_until": round(core.safe_until * 1000, 0),
                 "holds": holds, "items": items, "owns": owns, "session_ids": core.id, "needs_server": core.needs_server}
 
 

@@ -683,7 +683,7 @@ void SessionOperations::end_all(const std::string& why, bool confirmed) {
   unanswered_sequences_.clear();
   for (auto& [id, operation] : std::exchange(operations_, {})) {
     OperationEnded ended{.operation = id, .reason = why};
-    if (ends_claim(operation.request) || operation.request.has_give_back()) {
+    if (ends_claim(operation.request)) {
       // The claim is gone either way, but it may be unknown whether the release or the session's end removed it.
       ended.outcome = operation.in_doubt ? Outcome::kUnknown : Outcome::kLost;
     } else if (operation.request.sequence() == 0 && (operation.claims || !operation.in_doubt)) {

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -47,7 +48,7 @@ type player struct {
 }
 
 func TestVectors(t *testing.T) {
-	const directory = "../../../conformance"
+	directory := cmp.Or(os.Getenv("CONCLAVE_VECTORS"), "../../../conformance")
 	if _, err := os.Stat(directory); err != nil {
 		t.Skip("the vectors are in Conclave's repository, outside this module")
 	}
@@ -237,6 +238,7 @@ func (p *player) check(s step) {
 			owns = append(owns, fmt.Sprint(assignment.Key(), " ", assignment.Token))
 		}
 	}
+	slices.Sort(told)
 	slices.Sort(items)
 	slices.Sort(holds)
 	slices.Sort(owns)

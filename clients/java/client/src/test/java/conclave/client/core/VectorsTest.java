@@ -34,7 +34,7 @@ class VectorsTest {
   @TestFactory
   Stream<DynamicTest> vectors() throws IOException {
     List<Message> vectors = new ArrayList<>();
-    try (Stream<Path> files = Files.walk(Path.of("../../conformance"))) {
+    try (Stream<Path> files = Files.walk(Path.of(System.getenv().getOrDefault("CONCLAVE_VECTORS", "../../conformance")))) {
       for (Path file : files.filter(each -> each.toString().endsWith(".json")).sorted().toList()) {
         vectors.addAll(Json.parse("{\"all\":" + Files.readString(file) + "}").messages("all"));
       }
@@ -50,7 +50,7 @@ class VectorsTest {
       Map<String, Object> observed = player.observe().fields();
       Message.of("told", List.of(), "items", List.of()).with(step).fields().forEach((name, expected) -> {
         if (!INPUTS.contains(name)) {
-          assertEquals(expected, observed.get(name), vector.text("name") + ": " + name + " in " + step);
+          assertEquals(expected, observed.get(name), () -> vector.text("name") + ": " + name + " in " + step);
         }
       });
     }
@@ -64,6 +64,7 @@ class VectorsTest {
     private final Set<Assignments.Id> running = new HashSet<>();
     private final Map<Operation, Assignments.Id> returning = new HashMap<>();
     private double now;
+    private int steps;
 
     Player(double ttl) {
       core = new SessionCore(ttl, new AtomicLong()::incrementAndGet);
@@ -71,8 +72,10 @@ class VectorsTest {
     }
 
     void play(Message step) {
+      steps++;
       if (step.has("at")) {
-        now = step.number("at") / 1000.0;
+        // Without the nanoseconds, rounding could put a timer just after the step that it is due in.
+        now = step.number("at") / 1000.0 + steps * 1e-9;
       }
       // Like the real owner, this ticks only when the core has asked for it.
       if (core.nextDeadline() <= now) {
@@ -163,7 +166,8 @@ class VectorsTest {
       List<String> holds =
           calls.entrySet().stream().filter(each -> isSafe && each.getValue().isHeld())
               .map(each -> each.getKey() + " " + each.getValue().token()).toList();
-      return Message.of("sends", sent, "sends_count", (long) sent.size(), "told", told, "state", words(core.state()),
+      return Message.of("sends", sent, "sends_count", (long) sent.size(), "told", told.stream().sorted().toList(),
+          "state", words(core.state()),
           "safe_until", Math.round(core.safeUntil() * 1000), "holds", holds, "items", items.stream().sorted().toList(),
           "owns", isSafe ? describe(running, "") : List.of(), "session_ids", core.id(), "needs_server", core.needsServer());
     }
