@@ -1,146 +1,176 @@
 #!/usr/bin/python3
 """Workers in C++, Python, Go and Java share a lock, a pool and a queue on three servers. A fenced resource judges them.
 
-Each worker is killed, paused and cut off from the servers once, for longer than its TTL, and the leader is killed twice.
+In each round, every worker has another fault for longer than its TTL, while the leader is killed or a follower is frozen in most rounds.
+A cycle of rounds gives each worker every fault that its language can have, and ends with a full quota.
 
 A worker takes the arguments ENDPOINTS RESOURCE ID, has a TTL of 5 s, and does three things at once until it is killed:
-- It takes "fleet-lock" again and again, and visits the subject "lock" for four steps.
-- It serves "fleet-pool", and visits "item/NAME" for as long as it has the item.
+- It takes "fleet-lock" again and again, and visits the subject "lock" for four steps. However that ends, it then puts the key
+  "fleet-terms/TOKEN" with the lock as its guard.
+- It serves "fleet-pool", and visits "item/NAME" until it is told to stop, by an interrupt or a context where the library has one.
 - It works on two tasks of "fleet-queue" at once. If a visit of four steps to "task/NAME" goes through, one guarded transaction deletes
-  the task and puts the key "fleet-results/NAME/TOKEN".
+  the task and puts the key "fleet-results/NAME/TOKEN". A function that is told to stop returns as if it had finished.
 
-A visit is a connection to the resource with lines of "WHAT TOKEN ID SUBJECT", each answered by "ok" or "stale". The first is "enter" and
-the last is "leave". For each step the worker waits 50 ms, asks its library whether it may go on, and sends "write".
+For each step of a visit (fenced_resource.py) the worker waits 50 ms, asks its library whether it may go on, and sends "write".
+
+It also reads a word from each line of its input, does the following, and prints a line that begins with the word:
+- log: its log handler blocks, and its next task fails, which the library logs.
+- callback: callbacks that it has given to the library block.
+- throwing: the log handler and those callbacks throw, and its next task fails.
+- flood: 70 threads enqueue to "fleet-flood" again and again.
+- heal: all of the above end.
+- executor: what runs its tasks is stopped at once, and then replaced.
+- heap: its heap is full for six seconds.
+- burst: it takes 1,300 locks at once, releases them, and adds to its line how many it had.
+- exit: its next task exits the process, with the shutdown hook that the manual recommends.
 """
 import argparse
 import collections
 import contextlib
+import json
 import os
 import pathlib
+import queue
+import random
+import resource as system_limits
 import signal
-import socketserver
 import subprocess
 import sys
 import threading
 import time
+from base64 import b64decode
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / each) for each in ("tests/interop", "tools", "clients/conformance", "clients/python/src")]
 import cluster  # noqa: E402
 import current_go  # noqa: E402
+from fenced_resource import Resource, check_the_judge, serving  # noqa: E402
 from proxy import Proxy  # noqa: E402
 
 import conclave  # noqa: E402
 
-FAULTS = ("kill", "pause", "partition", None)
+# The sicknesses that only some languages can have. Python's worker uses threads, so it has no executor or callback.
+SICKNESSES = {"c++": {"callback"}, "python": {"log"}, "go": {"log", "callback", "executor"},
+              "java": {"log", "callback", "executor", "heap"}}
+# Workers get neighbours in this list, so there is always one that can take over from the others.
+FAULTS = ("kill", "burst", "pause", "executor", "blocked", "heap", "partition", "exit", "throwing")
+SERVER_FAULTS = (None, "kill", "freeze", "kill")
 FAULT_SECONDS = 7
+BURST = 1300
 KINDS = ("lock", "item", "task")
 LIMIT = 120
 SKIPPED = 77
 
 
-class Resource:
-    """Refuses a token that is below the highest of its subject.
-
-    One late line is no fault of a library, because any process can be delayed between its check and its write. That line is refused
-    silently. If the same visit writes again, its library has said "go on" after the successor had entered. No timing excuses that.
-    """
-
-    def __init__(self):
-        self._mutex = threading.Lock()
-        self._highest = collections.Counter()
-        self._late_visits = set()
-        self.visitors = {}  # by subject and token
-        self.writes = collections.Counter()  # by language and kind
-        self.refused = 0
-        self.violations = []
-
-    def ask(self, what, token, visitor, subject):
-        with self._mutex:
-            visit = (subject, int(token))
-            if what == "leave":
-                return "ok"
-            if what == "enter" and visit in self.visitors:
-                self.violations.append(f"{visitor} enters {subject} with {token}, which {self.visitors[visit]} has used")
-            self.visitors[visit] = visitor
-            if visit in self._late_visits:
-                self.violations.append(f"{visitor} goes on at {subject} with {token} after {self._highest[subject]} has entered")
-                return "stale"
-            if int(token) < self._highest[subject]:
-                self._late_visits.add(visit)
-                self.refused += 1
-            else:
-                self._highest[subject] = int(token)
-                self.writes[visitor.partition(".")[0], subject.partition("/")[0]] += 1
-            return "ok"
-
-
-def check_the_judge():
-    resource = Resource()
-    for line in ("enter 1 a lock", "enter 2 b lock", "write 1 a lock"):
-        resource.ask(*line.split())
-    assert (resource.refused, resource.violations) == (1, [])
-    for line in ("write 1 a lock", "enter 2 c lock"):
-        resource.ask(*line.split())
-    assert len(resource.violations) == 2
-
-
-@contextlib.contextmanager
-def serving(resource):
-    class Handler(socketserver.StreamRequestHandler):
-        def handle(self):
-            with contextlib.suppress(OSError):
-                for line in self.rfile:
-                    self.wfile.write(resource.ask(*line.decode().split()).encode() + b"\n")
-
-    class Listener(socketserver.ThreadingTCPServer):
-        daemon_threads = True
-        request_queue_size = 128
-
-    with Listener((cluster.HOST, 0), Handler) as listener:
-        threading.Thread(target=listener.serve_forever, daemon=True).start()
-        try:
-            yield f"{cluster.HOST}:{listener.server_address[1]}"
-        finally:
-            listener.shutdown()
-
-
 class Worker:
-    def __init__(self, language, command, proxies, resource):
+    def __init__(self, language, command, servers, resource, resource_endpoint):
         self.language = language
         self.process = None
-        self._command = [*command, ",".join(proxy.endpoint for proxy in proxies), resource]
-        self._proxies = proxies
+        self.suffered = collections.Counter()
+        self._command = command
+        self._servers = servers
+        self._resource = resource
+        self._resource_endpoint = resource_endpoint
+        self._life = contextlib.ExitStack()
+        self._proxies = []
+        self._answers = queue.Queue()
         self._lives = 0
+
+    @property
+    def id(self):
+        return f"{self.language}.{self._lives}"
 
     def start(self):
         self._lives += 1
+        # A proxy keeps the descriptors of all its connections, so each life gets new ones.
+        self._proxies = [self._life.enter_context(Proxy([server])) for server in self._servers.servers]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")}
-        self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "--", *self._command, f"{self.language}.{self._lives}"],
-                                        stdin=subprocess.DEVNULL, env={**environment, "PYTHONPATH": str(ROOT / "clients/python/src")})
+        environment["PYTHONPATH"] = str(ROOT / "clients/python/src")
+        self.process = self._life.enter_context(subprocess.Popen(
+            ["setpriv", "--pdeathsig", "KILL", "--", *self._command, ",".join(proxy.endpoint for proxy in self._proxies),
+             self._resource_endpoint, self.id], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1, env=environment))
+        reader = threading.Thread(target=self._read_answers)
+        reader.start()
+        self._life.callback(reader.join)
+        self._life.callback(self.process.kill)
+
+    def _read_answers(self):
+        for line in self.process.stdout:
+            self._answers.put(line.split())
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self._life.close()
+
+    def tell(self, word):
+        print(word, file=self.process.stdin)
+
+    def answer_to(self, word):
+        try:
+            answer = self._answers.get(timeout=LIMIT)
+        except queue.Empty:
+            raise AssertionError(f"{self.id} is stuck in {word!r}") from None
+        assert answer[:1] == [word], f"{self.id} answers {word!r} with {answer}"
+        return answer[1:]
+
+    def ask(self, word):
+        self.tell(word)
+        return self.answer_to(word)
+
+    def can_have(self, fault):
+        return fault not in ("executor", "heap") or fault in SICKNESSES[self.language]
 
     @contextlib.contextmanager
-    def suffering(self, fault):
-        if fault == "kill":
-            self.kill()
-            yield
-            self.start()
-        elif fault == "pause":
-            self.process.send_signal(signal.SIGSTOP)
-            yield
-            self.process.send_signal(signal.SIGCONT)
-        elif fault == "partition":
-            for proxy in self._proxies:
-                proxy.silence()
-            yield
-            for proxy in self._proxies:
-                proxy.heal()
-        else:
-            yield
+    def suffering(self, fault, wait_until):
+        """A sickness that lasts outlives the block, so that the worker must also recover from its outage while it is sick."""
+        self.suffered[fault] += 1
+        match fault:
+            case "kill":
+                self.kill()
+                yield
+                self.start()
+            case "pause":
+                with self._resource.excusing(self.id):
+                    self.process.send_signal(signal.SIGSTOP)
+                    yield
+                    self.process.send_signal(signal.SIGCONT)
+            case "partition":
+                with self._cut_off(Proxy.silence):
+                    yield
+            case "blocked" | "throwing":
+                for word in [fault] if fault == "throwing" else sorted(SICKNESSES[self.language] & {"log", "callback"}):
+                    self.ask(word)
+                # Unlike silence, this gives the library something to log long before its deadline.
+                with self._cut_off(Proxy.refuse):
+                    yield
+            case "heap":
+                with self._resource.excusing(self.id):
+                    self.tell(fault)
+                    yield
+                    self.answer_to(fault)
+            case "executor":
+                self.tell(fault)
+                yield
+                self.answer_to(fault)
+            case "burst":
+                self.tell(fault)
+                yield
+                # On a busy machine the loss of a server can cost a session, so the burst gets a second try with all servers.
+                assert self.answer_to(fault) == [str(BURST)] or self.ask(fault) == [str(BURST)], f"{self.id} does not get all its locks"
+            case "exit":
+                self.ask(fault)
+                yield
+                wait_until(f"{self.id} exits", lambda: self.process.poll() is not None)
+                assert self.process.returncode == 0, f"{self.id} has ended with {self.process.returncode}"
+                self.kill()
+                self.start()
+
+    @contextlib.contextmanager
+    def _cut_off(self, how):
+        for proxy in self._proxies:
+            how(proxy)
+        yield
+        for proxy in self._proxies:
+            proxy.heal()
 
 
 class Fleet:
@@ -149,93 +179,184 @@ class Fleet:
         self._client = client
         self._resource = resource
         self._workers = workers
+        self._is_quota_full = False
+        self.rounds = 0
         self.tasks = []
 
     def keep_busy(self):
         """Keeps enough tasks waiting that every worker gets some."""
-        if self._client.describe_queue("fleet-queue").waiting < 16:
-            self.tasks += self._client.enqueue_many("fleet-queue", [b""] * 16)
+        if not self._is_quota_full and self._client.describe_queue("fleet-queue").waiting < 16:
+            self._enqueue(16)
         assert not self._resource.violations, self._resource.violations
 
-    def wait_until_all_work(self):
+    def _enqueue(self, count):
+        self.tasks += self._client.enqueue_many("fleet-queue", [b""] * count)
+
+    def wait_until(self, what, condition):
+        end = time.monotonic() + LIMIT
+        while not condition():
+            assert time.monotonic() < end, f"in vain: {what() if callable(what) else what}"
+            self.keep_busy()
+            time.sleep(0.1)
+
+    def wait_until_all_work(self, kinds=KINDS, writes=1):
         before = self._resource.writes.copy()
 
         def idle():
-            self.keep_busy()
             for worker in self._workers:
-                assert worker.process.poll() is None, f"the {worker.language} worker has ended"
-            return [key for worker in self._workers for kind in KINDS
-                    if self._resource.writes[key := (worker.language, kind)] == before[key]]
+                assert worker.process.poll() is None, f"{worker.id} has ended with {worker.process.returncode}"
+            return [key for worker in self._workers for kind in kinds
+                    if self._resource.writes[key := (worker.language, kind)] < before[key] + writes]
 
-        with contextlib.suppress(cluster.Timeout):
-            return cluster.wait_until("all work", lambda: not idle(), LIMIT, 0.1)
-        raise AssertionError(f"these get no work: {idle()}")
+        self.wait_until(lambda: f"work for {idle()}", lambda: not idle())
 
-    def disturb(self, round_number):
-        with contextlib.ExitStack() as stack:
-            for index, worker in enumerate(self._workers):
-                stack.enter_context(worker.suffering(FAULTS[(index + round_number) % len(FAULTS)]))
-            if round_number % 2:
-                leader = self._servers.leader()
-                leader.kill()
-                stack.callback(self._servers.wait_healthy)
-                stack.callback(leader.start)
+    def run_cycle(self, end):
+        """Stops after the round in which the time `end` has passed."""
+        for number in range(len(FAULTS)):
+            self._disturb({worker: FAULTS[(index + number) % len(FAULTS)] for index, worker in enumerate(self._workers)})
+            if time.monotonic() > end:
+                return
+        self._fill_the_quota()
+
+    def _disturb(self, faults):
+        faults = {worker: fault for worker, fault in faults.items() if worker.can_have(fault)}
+        server_fault = SERVER_FAULTS[self.rounds % len(SERVER_FAULTS)]
+        self.rounds += 1
+        print(f"round {self.rounds}: servers {server_fault or 'well'}", *(f"{worker.id} {fault}" for worker, fault in faults.items()),
+              sep=", ", flush=True)
+        if server_fault == "freeze":
+            self._enqueue(128)
+        # Workers that stand still are resumed first and servers next, because a burst or an exit needs them all to end.
+        with contextlib.ExitStack() as late, contextlib.ExitStack() as early:
+            early.enter_context(self._servers_suffering(server_fault))
+            for worker, fault in faults.items():
+                (late if fault in ("burst", "exit", "executor") else early).enter_context(worker.suffering(fault, self.wait_until))
             end = time.monotonic() + FAULT_SECONDS
-            while time.monotonic() < end:
-                self.keep_busy()
-                time.sleep(0.2)
+            if server_fault == "freeze":
+                # This process's own client may be at the frozen server, which would draw the round out.
+                time.sleep(FAULT_SECONDS)
+            self.wait_until("the round ends", lambda: time.monotonic() > end)
+        self.wait_until_all_work()
+        for worker in self._workers:
+            worker.ask("heal")
+
+    @contextlib.contextmanager
+    def _servers_suffering(self, fault):
+        leader = self._servers.leader()
+        if fault == "kill":
+            leader.kill()
+            yield
+            leader.start()
+        elif fault == "freeze":
+            follower = random.choice([server for server in self._servers.servers if server is not leader])
+            follower.process.send_signal(signal.SIGSTOP)
+            try:
+                yield
+            finally:
+                follower.process.send_signal(signal.SIGCONT)
+        else:
+            yield
+        self._servers.wait_healthy()
+
+    def _fill_the_quota(self):
+        print("the quota is full", flush=True)
+        self._client.put("fleet-ballast", b"x" * 1_100_000)
+        self._set_quota("1MiB")
+        self._is_quota_full = True
+        for worker in self._workers:
+            worker.ask("flood")
+        self.wait_until_all_work(["lock"], writes=15)
+        for worker in self._workers:
+            worker.ask("heal")
+        self._set_quota("2GiB")
+        self._is_quota_full = False
+        self._client.delete("fleet-ballast")
+        self.wait_until_all_work()
+
+    def _set_quota(self, size):
+        subprocess.run([self._servers.binary, "setting", "quota", size, "--endpoints", self._servers.endpoints], stdout=subprocess.DEVNULL,
+                       check=True, timeout=LIMIT)
+
+    def _keys_in_order_of_writing(self, prefix):
+        answer = subprocess.run(["etcdctl", "--endpoints", self._servers.endpoints, "--command-timeout=60s", "get", "--prefix",
+                                 "--keys-only", "-w", "json", prefix], capture_output=True, text=True, check=True, timeout=LIMIT).stdout
+        keys = sorted(json.loads(answer)["kvs"], key=lambda key: key["mod_revision"])
+        return [b64decode(key["key"]).decode().removeprefix(prefix) for key in keys]
 
     def check_results(self):
-        """Each task has exactly one result, from a visit that the resource has seen."""
+        """Each task has exactly one result, and the cluster has accepted no write of a task or lock from before its latest owner."""
         cluster.wait_until("the queue is empty", lambda: not self._client.queue_tasks("fleet-queue", limit=1), LIMIT, 0.2)
-        keys = subprocess.run(["etcdctl", "--endpoints", self._servers.endpoints, "--command-timeout=60s", "get", "--prefix", "--keys-only",
-                               "fleet-results/"], capture_output=True, text=True, check=True, timeout=LIMIT).stdout.split()
-        results = [key.split("/")[1:] for key in keys]
-        assert sorted(name for name, _ in results) == sorted(self.tasks), "some task has no result, or two"
-        assert all((f"task/{name}", int(token)) in self._resource.visitors for name, token in results)
+        results = [key.split("/") for key in self._keys_in_order_of_writing("fleet-results/")]
+        counts = collections.Counter(name for name, _ in results)
+        wrong = {name: counts[name] for name in {*self.tasks, *counts} if counts[name] != 1}
+        assert not wrong and len(results) == len(self.tasks), f"these tasks have no result, or several: {wrong}"
+        stale = [(name, token) for name, token in results if int(token) != self._resource.highest[f"task/{name}"]]
+        assert not stale, f"these results are not from the task's last visit: {stale}"
+        terms = [int(token) for token in self._keys_in_order_of_writing("fleet-terms/")]
+        assert terms == sorted(terms), "a holder of the lock has written after its successor"
         assert not self._resource.violations, self._resource.violations
 
 
-def commands(options):
-    go = current_go.find(ROOT / "clients/go")
-    go_worker = options.build.resolve() / "fleet_languages_go"
-    subprocess.run([go, "build", "-p", "2", "-o", go_worker, "./internal/fleetworker"], cwd=ROOT / "clients/go", check=True, timeout=900)
-    return {"c++": [options.native], "python": [sys.executable, ROOT / "tests/fleet/languages_worker.py"], "go": [go_worker],
-            "java": [ROOT / "clients/java/tests/run.sh", "FleetWorker"]}
+def command_of(language, options):
+    if language == "go":
+        go_worker = options.build.resolve() / "fleet_languages_go"
+        subprocess.run([current_go.find(ROOT / "clients/go"), "build", "-p", "2", "-o", go_worker, "./internal/fleetworker"],
+                       cwd=ROOT / "clients/go", check=True, timeout=900)
+        return [go_worker]
+    return {"c++": [options.native], "python": [sys.executable, ROOT / "tests/fleet/languages_worker.py"],
+            "java": [ROOT / "clients/java/tests/run.sh", "FleetWorker"]}[language]
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    cluster.add_arguments(parser)
+    parser.add_argument("--native", help="the C++ worker")
+    parser.add_argument("--build", type=pathlib.Path, required=True, help="a directory for the Go worker")
+    parser.add_argument("--without", action="append", choices=list(SICKNESSES), default=[], help="leaves a language out; may be repeated")
+    parser.add_argument("--seconds", type=float, default=0, help="adds cycles until this time has passed; the first cycle is always whole")
+    options = parser.parse_args()
+    if not options.native and "c++" not in options.without:
+        parser.error("give --native, or --without c++")
+    if len(SICKNESSES.keys() - options.without) < 2:
+        parser.error("an overlap needs two workers, so leave out two languages at most")
+    return options
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    cluster.add_arguments(parser)
-    parser.add_argument("--native", required=True, help="the C++ worker")
-    parser.add_argument("--build", type=pathlib.Path, required=True, help="a directory for the Go worker")
-    options = parser.parse_args()
+    options = parse_options()
     check_the_judge()
     try:
-        programs = commands(options)
+        programs = {language: command_of(language, options) for language in SICKNESSES if language not in options.without}
     except current_go.Missing as missing:
         print(missing)
         return SKIPPED
+    # The proxies need two descriptors for each connection of a burst.
+    _, descriptors_max = system_limits.getrlimit(system_limits.RLIMIT_NOFILE)
+    system_limits.setrlimit(system_limits.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
     resource = Resource()
     with contextlib.ExitStack() as stack:
         servers = stack.enter_context(cluster.make(options, 3))
         client = stack.enter_context(conclave.connect(servers.endpoints, ttl=LIMIT, timeout=LIMIT))
         client.create_pool("fleet-pool", shards=12)
         client.create_queue("fleet-queue", attempts=1000, backoff=0.1, backoff_max=1)
-        where = stack.enter_context(serving(resource))
-        workers = [Worker(language, command, [stack.enter_context(Proxy([server])) for server in servers.servers], where)
-                   for language, command in programs.items()]
+        where = stack.enter_context(serving(resource, cluster.HOST))
+        workers = [Worker(language, command, servers, resource, where) for language, command in programs.items()]
         for worker in workers:
-            worker.start()
             stack.callback(worker.kill)
+            worker.start()
         fleet = Fleet(servers, client, resource, workers)
         fleet.wait_until_all_work()
-        for round_number in range(len(FAULTS)):
-            fleet.disturb(round_number)
-            fleet.wait_until_all_work()
+        end = time.monotonic() + options.seconds
+        fleet.run_cycle(float("inf"))
+        while time.monotonic() < end:
+            random.shuffle(workers)
+            fleet.run_cycle(end)
         fleet.check_results()
-    print(", ".join(f"{language} {kind} {count}" for (language, kind), count in sorted(resource.writes.items())))
-    print(f"{len(resource.visitors)} visits, {resource.refused} late lines refused, {len(fleet.tasks)} tasks with one result each")
+    for worker in workers:
+        print(f"{worker.language}:", ", ".join(f"{resource.writes[worker.language, kind]} {kind} writes" for kind in KINDS), "through",
+              ", ".join(f"{fault} {count}" for fault, count in sorted(worker.suffered.items())))
+    print(f"{fleet.rounds} rounds, {len(resource.visitors)} visits, {resource.refused} late lines refused, "
+          f"{resource.stalls} stalls of the judge, {len(fleet.tasks)} tasks with one result each")
     return 0
 
 

@@ -4,15 +4,21 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cstdlib>
 #include <functional>
+#include <future>
+#include <iostream>
 #include <limits>
+#include <memory>
 #include <mutex>
 #include <set>
+#include <stdexcept>
 #include <string>
 #include <thread>
 #include <tuple>
 #include <utility>
+#include <vector>
 
 #include "conclave/client.h"
 
@@ -22,6 +28,11 @@ namespace {
 constexpr std::chrono::seconds kTtl{5};
 constexpr std::chrono::milliseconds kStep{50};
 constexpr int kSteps = 4;
+constexpr int kBurst = 1300;
+constexpr int kFloodThreads = 70;
+
+// This library leaves it to the application to stop a while before the deadline, which the others do by themselves.
+bool is_far(BootClock::time_point deadline) { return BootClock::now() + kTtl / 5 < deadline; }
 
 // A connection to the guarded resource. The process exits if it breaks.
 class Connection {
@@ -62,7 +73,9 @@ class FleetWorker {
       for (; session; std::this_thread::sleep_for(kStep)) {
         const auto held = session->lock("fleet-lock");
         if (!held) break;
-        visit("lock", held->token(), kSteps, [&] { return held->is_held(); });
+        visit("lock", held->token(), kSteps, [&] { return held->is_held() && is_far(held->deadline()); });
+        std::ignore = client_.kv().commit(
+            {.when = {held->guard()}, .puts = {{.key = "fleet-terms/" + std::to_string(held->token()), .value = id_}}});
       }
     }
   }
@@ -99,9 +112,71 @@ class FleetWorker {
     }
   }
 
+  void obey() {
+    // A watch's destructor would wait for its blocked callback.
+    std::vector<GroupWatch> watches;
+    for (std::string word; std::getline(std::cin, word);) {
+      std::string answer = word;
+      if (word == "callback" || word == "throwing") {
+        (word == "callback" ? blocks_ : throws_) = true;
+        watches.push_back(sicken());
+      } else if (word == "flood") {
+        floods_ = true;
+        for (int number = 0; number < kFloodThreads; ++number) std::thread([this, number] { flood(number); }).detach();
+      } else if (word == "heal") {
+        blocks_ = false;
+        throws_ = false;
+        floods_ = false;
+        watches.clear();
+      } else if (word == "burst") {
+        answer += " " + std::to_string(burst());
+      }
+      std::cout << answer << '\n' << std::flush;
+      // The answer must be out before the process ends.
+      if (word == "exit") exits_ = true;
+    }
+  }
+
  private:
+  // Returns once the library has called a callback that is unwell.
+  GroupWatch sicken() {
+    const auto was_called = std::make_shared<std::atomic<bool>>(false);
+    GroupWatch watch = client_.watch_group("fleet-sickness", [this, was_called](const GroupChange&) {
+      *was_called = true;
+      while (blocks_) std::this_thread::sleep_for(kStep);
+      if (throws_) throw std::runtime_error("the callback is sick");
+    });
+    while (!*was_called) std::this_thread::sleep_for(kStep);
+    return watch;
+  }
+
+  void flood(int number) {
+    // The quota is full, so this is meant to fail.
+    for (; floods_; std::this_thread::sleep_for(kStep))
+      std::ignore = client_.put_task("fleet-flood", std::to_string(number), "");
+  }
+
+  size_t burst() {
+    auto session = client_.open_session({.ttl = kTtl});
+    if (!session) return 0;
+    using Outcome = std::expected<Hold, Error>;
+    std::vector<std::future<Outcome>> outcomes;
+    for (int number = 0; number < kBurst; ++number) {
+      std::promise<Outcome> promise;
+      outcomes.push_back(promise.get_future());
+      session->lock("fleet-burst/" + id_ + "/" + std::to_string(number), {},
+                    [kept = std::move(promise)](Outcome outcome) mutable { kept.set_value(std::move(outcome)); });
+    }
+    std::vector<Hold> holds;
+    for (std::future<Outcome>& future : outcomes) {
+      if (Outcome outcome = future.get()) holds.push_back(std::move(*outcome));
+    }
+    return holds.size();
+  }
+
   // Returns whether all steps went through.
   bool visit(const std::string& subject, int64_t token, int steps, const std::function<bool()>& may_work) {
+    if (!may_work()) return false;
     const Connection connection(resource_);
     const std::string visitor = " " + std::to_string(token) + " " + id_ + " " + subject + "\n";
     bool is_welcome = connection.ask("enter" + visitor);
@@ -114,7 +189,7 @@ class FleetWorker {
 
   void keep(Worker& worker, const WorkItem& item) {
     visit("item/" + item.name, item.token, std::numeric_limits<int>::max(), [&] {
-      const bool is_owned = worker.token_of(item.name) == item.token;
+      const bool is_owned = worker.token_of(item.name) == item.token && is_far(worker.deadline());
       const std::scoped_lock guard(mutex_);
       return is_owned && !wanted_.contains({item.name, item.token});
     });
@@ -123,7 +198,10 @@ class FleetWorker {
 
   void run_tasks(Consumer& consumer) {
     while (const auto task = consumer.take()) {
-      if (visit("task/" + task->name, task->token, kSteps, [&] { return consumer.owns(*task); })) {
+      // NOLINTNEXTLINE(concurrency-mt-unsafe): only one thread gets here, and exiting beside the others is the test.
+      if (exits_.exchange(false)) std::exit(0);
+      const auto may_work = [&] { return consumer.owns(*task) && is_far(consumer.deadline()); };
+      if (visit("task/" + task->name, task->token, kSteps, may_work)) {
         std::ignore = client_.kv().commit(
             {.when = {{.key = owner_key(task->queue, task->name), .create_revision = task->token}},
              .puts = {{.key = "fleet-results/" + task->name + "/" + std::to_string(task->token), .value = id_}},
@@ -140,6 +218,10 @@ class FleetWorker {
   std::mutex mutex_;
   std::vector<WorkItem> assigned_;
   std::set<std::pair<std::string, int64_t>> wanted_;
+  std::atomic<bool> blocks_{false};
+  std::atomic<bool> throws_{false};
+  std::atomic<bool> floods_{false};
+  std::atomic<bool> exits_{false};
 };
 
 }  // namespace
@@ -152,5 +234,6 @@ int main(int argc, char** argv) {
   conclave::client::FleetWorker worker(std::move(*client), argv[2], argv[3]);
   const std::jthread serving([&] { worker.serve(); });
   const std::jthread working([&] { worker.work(); });
+  const std::jthread obeying([&] { worker.obey(); });
   worker.lock();
 }

@@ -1,5 +1,8 @@
 """The Python worker of languages_test.py, which describes it: languages_worker.py ENDPOINTS RESOURCE ID"""
+import contextlib
 import itertools
+import logging
+import os
 import socket
 import sys
 import threading
@@ -9,7 +12,19 @@ import conclave
 
 ENDPOINTS, RESOURCE, ID = sys.argv[1:]
 STEP = 0.05
+BURST = 1300
 client = conclave.connect(ENDPOINTS, ttl=5)
+sicknesses = set()
+next_task = []  # what the next tasks do instead of their work
+
+
+class SickHandler(logging.StreamHandler):
+    def emit(self, record):
+        while "log" in sicknesses:
+            time.sleep(STEP)
+        if "throwing" in sicknesses:
+            raise SystemExit("the log handler is sick")
+        super().emit(record)
 
 
 def visit(subject, held, steps):
@@ -26,18 +41,74 @@ def visit(subject, held, steps):
 
 
 def run_task(task):
-    if not visit(f"task/{task.name}", task, range(4)):
-        task.check()
+    with contextlib.suppress(IndexError):
+        if next_task.pop() == "exit":
+            os._exit(0)
+        raise RuntimeError("as told")
+    if visit(f"task/{task.name}", task, range(4)):
+        client.txn(delete=task.key, put={f"fleet-results/{task.name}/{task.token}": ID}, guard=task)
+    elif task:
         raise RuntimeError("the resource has refused the token")
-    client.txn(delete=task.key, put={f"fleet-results/{task.name}/{task.token}": ID}, guard=task)
 
 
+def start(function, *arguments):
+    thread = threading.Thread(target=function, args=arguments)
+    thread.start()
+    return thread
+
+
+def burst():
+    answered, release, granted = threading.Semaphore(0), threading.Event(), []
+
+    def hold(number):
+        with contextlib.suppress(conclave.Error), contextlib.ExitStack() as stack:
+            try:
+                granted.append(stack.enter_context(client.lock(f"fleet-burst/{ID}/{number}")))
+            finally:
+                answered.release()
+            release.wait()
+
+    threads = [start(hold, number) for number in range(BURST)]
+    for _ in threads:
+        answered.acquire()
+    release.set()
+    for thread in threads:
+        thread.join()
+    return len(granted)
+
+
+def flood(number):
+    while "flood" in sicknesses:
+        with contextlib.suppress(conclave.Error):
+            client.enqueue("fleet-flood", b"", name=str(number))
+        time.sleep(STEP)
+
+
+def obey():
+    for word in map(str.strip, sys.stdin):
+        sicknesses.add(word)
+        if word in ("log", "throwing"):
+            next_task.append(word)
+        elif word == "flood":
+            for number in range(70):
+                start(flood, number)
+        elif word == "heal":
+            sicknesses.clear()
+        print(word, burst() if word == "burst" else "", flush=True)
+        # The answer must be out before the process ends.
+        if word == "exit":
+            next_task.append(word)
+
+
+logging.getLogger("conclave").addHandler(SickHandler())
+start(obey)
 threading.Thread(target=client.serve, args=("fleet-pool", lambda item: visit(f"item/{item.name}", item, itertools.count()))).start()
 threading.Thread(target=client.work, args=("fleet-queue", run_task), kwargs={"at_once": 2}).start()
 while True:
     try:
         with client.lock("fleet-lock") as lock:
             visit("lock", lock, range(4))
+            client.put(f"fleet-terms/{lock.token}", ID, guard=lock)
     except conclave.Error as error:
         print(error, file=sys.stderr)
     time.sleep(STEP)

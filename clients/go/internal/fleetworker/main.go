@@ -1,6 +1,7 @@
 // Fleetworker is the Go worker of tests/fleet/languages_test.py: fleetworker ENDPOINTS RESOURCE ID
 //
 // Until it is killed, it competes for a lock, serves a pool and works on a queue, and shows each token to the resource.
+// Its input makes it unwell.
 package main
 
 import (
@@ -9,33 +10,107 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"math"
+	"log/slog"
 	"net"
 	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"conclave.example/conclave"
+	"conclave.example/conclave/internal/sickness"
 )
 
-const step = 50 * time.Millisecond
+const (
+	step      = 50 * time.Millisecond
+	untilTold = -1 // steps
+)
+
+var (
+	patient                        = sickness.NewPatient()
+	mustFail, mustExit, isFlooding atomic.Bool
+)
 
 func main() {
-	client, err := conclave.Connect(conclave.Config{Endpoints: os.Args[1:2], TTL: 5 * time.Second})
+	client, err := conclave.Connect(conclave.Config{Endpoints: os.Args[1:2], TTL: 5 * time.Second, Logger: slog.New(patient.LogHandler())})
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx := context.Background()
+	go obey(client)
 	go repeat(func() error {
-		return client.Serve(ctx, "fleet-pool", func(ctx context.Context, item *conclave.Item) error {
-			return visit(ctx, "item/"+item.Name(), item.Token(), math.MaxInt)
+		return client.Serve(patient.Executor(), "fleet-pool", func(ctx context.Context, item *conclave.Item) error {
+			return visit(ctx, "item/"+item.Name(), item.Token(), untilTold)
 		}, conclave.ServeOptions{})
 	})
-	go repeat(func() error { return client.Work(ctx, "fleet-queue", runTask, conclave.WorkOptions{AtOnce: 2}) })
+	go repeat(func() error {
+		return client.Work(patient.Executor(), "fleet-queue", runTask, conclave.WorkOptions{AtOnce: 2})
+	})
 	repeat(func() error {
-		return client.WithLock(ctx, "fleet-lock", func(ctx context.Context, held *conclave.Held) error {
-			return visit(ctx, "lock", held.Token(), 4)
+		return client.WithLock(context.Background(), "fleet-lock", func(ctx context.Context, held *conclave.Held) error {
+			visited := visit(ctx, "lock", held.Token(), 4)
+			_, err := held.Put(context.WithoutCancel(ctx), fmt.Sprint("fleet-terms/", held.Token()), []byte(os.Args[3]))
+			return errors.Join(visited, err)
 		})
 	})
+}
+
+func obey(client *conclave.Client) {
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		answer := lines.Text()
+		switch word := lines.Text(); word {
+		case "burst":
+			answer = fmt.Sprint(word, " ", burst(client))
+		case "flood":
+			isFlooding.Store(true)
+			for number := range 70 {
+				go flood(client, number)
+			}
+		case "exit":
+			// The answer must be out before the process ends.
+			fmt.Println(answer)
+			mustExit.Store(true)
+			continue
+		case "heal":
+			isFlooding.Store(false)
+			patient.Heal()
+		default:
+			if !patient.Sicken(client, word) {
+				log.Fatal("there is no such sickness: ", word)
+			}
+			if word == "log" || word == "throwing" {
+				mustFail.Store(true)
+			}
+		}
+		fmt.Println(answer)
+	}
+}
+
+func burst(client *conclave.Client) int32 {
+	var answered, released sync.WaitGroup
+	var granted atomic.Int32
+	const locks = 1300
+	answered.Add(locks)
+	released.Add(locks)
+	for number := range locks {
+		go func() {
+			defer released.Done()
+			held, err := client.Lock(context.Background(), fmt.Sprintf("fleet-burst/%s/%d", os.Args[3], number))
+			if answered.Done(); err == nil {
+				granted.Add(1)
+				answered.Wait()
+				_ = held.Unlock() // It guards nothing.
+			}
+		}()
+	}
+	released.Wait()
+	return granted.Load()
+}
+
+func flood(client *conclave.Client, number int) {
+	for ; isFlooding.Load(); time.Sleep(step) {
+		// The quota is full, so this is meant to fail.
+		_, _ = client.Enqueue(context.Background(), "fleet-flood", conclave.NewTask{Name: fmt.Sprint(number)})
+	}
 }
 
 func repeat(activity func() error) {
@@ -47,7 +122,15 @@ func repeat(activity func() error) {
 }
 
 func runTask(ctx context.Context, task *conclave.Task) error {
-	if err := visit(ctx, "task/"+task.Name(), task.Token(), 4); err != nil {
+	if mustExit.Load() {
+		os.Exit(0)
+	}
+	if mustFail.Swap(false) {
+		return errors.New("as told")
+	}
+	if err := visit(ctx, "task/"+task.Name(), task.Token(), 4); ctx.Err() != nil {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	result := fmt.Sprintf("fleet-results/%s/%d", task.Name(), task.Token())
@@ -70,13 +153,18 @@ func visit(ctx context.Context, subject string, token int64, steps int) error {
 		return nil
 	}
 	defer say("leave")
+	defer context.AfterFunc(ctx, patient.Callback)()
 	err = say("enter")
-	for ; err == nil && steps > 0; steps-- {
+	for done := 0; err == nil && done != steps; done++ {
 		select {
 		case <-ctx.Done():
+			return ctx.Err()
 		case <-time.After(step):
 		}
-		if err = ctx.Err(); err == nil {
+		if steps != untilTold {
+			err = ctx.Err()
+		}
+		if err == nil {
 			err = say("write")
 		}
 	}
