@@ -57,10 +57,11 @@ console-test:
 
 ## make upgrade   before a release: servers of each earlier release replaced by this build, and back, under load
 upgrade:
-	$(call release,test,conclave client_holder)
+	$(call release,test,conclave client_holder client_conformance_driver)
 	@tests/upgrade/upgrade.py
 	@tests/upgrade/upgrade.py --from 207e9a1
 	@tests/upgrade/delays.py
+	@tests/upgrade/libraries.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's
 arm64-test: build
