@@ -25,6 +25,7 @@ def main():
     parser.add_argument("--driver", required=True, help="the command that starts the library's driver")
     parser.add_argument("--old-conclave", help="the binary from which the rolling upgrade starts; by default the same as --conclave")
     suite.OPTIONS, rest = parser.parse_known_args()
+    Sickness.leave_out_what_the_language_cannot_have()
     unittest.main(argv=[sys.argv[0], *rest], verbosity=2)
 
 

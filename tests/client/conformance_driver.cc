@@ -508,7 +508,7 @@ int drive(const std::vector<std::string>& arguments) {
     std::cout << client.error().message << '\n';
     return 1;
   }
-  Driver(std::move(*client), milliseconds(std::stoi(arguments.at(2)))).read_commands();
+  Driver(std::move(*client), milliseconds(std::stoll(arguments.at(2)))).read_commands();
   return 0;
 }
 
