@@ -151,7 +151,7 @@ final class Grant {
       }
     }
     Cause ending = ending();
-    if (ending != null) {
+    if (ending != null && !wasToldToStop) {
       wasToldToStop = true;
       // The holder's own thread gets its interrupt now, and not in the middle of cleaning up.
       changed();
