@@ -12,7 +12,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -51,8 +50,9 @@ final class Grant {
   volatile Value newValue;
 
   private final boolean ridesOut;
-  private final AtomicBoolean wasInJeopardy = new AtomicBoolean();
   private final AtomicReference<Cause> loss = new AtomicReference<>();
+  /** This is no AtomicBoolean, because the first use of one allocates. Telling the listeners twice does no harm. */
+  private volatile boolean wasInJeopardy;
   private volatile Cause stop;
 
   Grant(SessionCore core, String name, long token, String ownerKey, Bytes taskKey, boolean ridesOut) {
@@ -105,10 +105,11 @@ final class Grant {
     if (core.hasEnded()) {
       return new Cause(core.endReason(), core.endMessage());
     }
-    if (!ridesOut && isInDoubt() && !wasInJeopardy.getAndSet(true)) {
+    if (!ridesOut && isInDoubt() && !wasInJeopardy) {
+      wasInJeopardy = true;
       changed();
     }
-    return wasInJeopardy.get() ? NOT_RENEWED : null;
+    return wasInJeopardy ? NOT_RENEWED : null;
   }
 
   /** Returns why the work must end, or null. It never changes back to null. */

@@ -3,7 +3,6 @@ package conclave.client;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.Executor;
-import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Interrupts the thread that works under a grant, once, when that work must stop. No interrupt arrives or remains after close(). */
 final class Interrupter {
@@ -16,7 +15,7 @@ final class Interrupter {
   private final Runnable listener = this::onChange;
   private final Runnable interrupt = this::interrupt;
   private final Executor threads;
-  private final AtomicBoolean isOnItsWay = new AtomicBoolean();
+  private volatile boolean isOnItsWay;
   private boolean hasInterrupted;
 
   private Interrupter(Grant grant, Executor threads) {
@@ -67,7 +66,8 @@ final class Interrupter {
     }
     if (thread.equals(Thread.currentThread())) {
       interrupt();
-    } else if (!isOnItsWay.getAndSet(true)) {
+    } else if (!isOnItsWay) {
+      isOnItsWay = true;
       try {
         // An interrupt closes the channel that the thread is using, and waits for that. A stuck disk must not hold up the client.
         threads.execute(interrupt);

@@ -253,7 +253,10 @@ final class Session {
 
   private void tell(Grant grant) {
     try {
-      grant.loss(); // This records a loss even if the application does not look until the session has recovered.
+      // This records a loss even if the application does not look until the session has recovered. Describing its end would allocate.
+      if (!core.hasEnded()) {
+        grant.loss();
+      }
       grant.changed();
     } catch (Error error) {
       // The other grants must hear of it all the same.

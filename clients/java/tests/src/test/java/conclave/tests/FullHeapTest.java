@@ -38,7 +38,8 @@ class FullHeapTest {
 
     public static void main(String[] arguments) throws InterruptedException {
       new Thread(Application::endWithInput).start();
-      ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(arguments[0]).ttl(Duration.ofSeconds(3)).build();
+      ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(arguments[0]).ttl(Duration.ofSeconds(5))
+          .timeout(Duration.ofMinutes(1)).build();
       Membership membership = client.join("group", "member", "");
       GroupWatch watch = client.watchGroup("group");
       List<Worker> workers = List.of(client.serve("pool", PoolOptions.defaults(), item -> item.sleep(LONG)),
@@ -48,7 +49,7 @@ class FullHeapTest {
       Sickness sickness = new Sickness();
       for (int round = 0; round < 3; round++) {
         Thread.sleep(700);
-        sickness.fillHeap(700);
+        sickness.fillHeap(300);
       }
       isBusy = false;
       for (Thread thread : busy) {

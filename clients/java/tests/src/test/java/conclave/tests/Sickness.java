@@ -24,6 +24,7 @@ final class Sickness {
   private volatile CompletableFuture<Void> healed = new CompletableFuture<>();
   private volatile ExecutorService executor = Executors.newCachedThreadPool();
   private volatile Object[] ballast;
+  private volatile long fullSince;
 
   /** Returns the executor for handlers. */
   ExecutorService executor() {
@@ -90,20 +91,21 @@ final class Sickness {
     called.acquireUninterruptibly(futures.length);
   }
 
+  /** The time counts from the moment at which the heap is full. */
   void fillHeap(long millis) {
-    long end = System.nanoTime() + millis * 1_000_000;
-    fillHeapWhile(() -> System.nanoTime() - end < 0);
+    fillHeapWhile(() -> System.nanoTime() - fullSince < millis * 1_000_000);
   }
 
   /** Leaves no room even for the smallest object. */
   void fillHeapWhile(BooleanSupplier goesOn) {
-    for (int size = 1 << 16; goesOn.getAsBoolean(); ) {
+    for (int size = 1 << 16; goesOn.getAsBoolean() || size > 1; ) {
       try {
         Object[] more = new Object[size];
         more[0] = ballast;
         ballast = more;
       } catch (OutOfMemoryError full) {
-        size = Math.max(1, size / 4);
+        fullSince = size > 1 ? System.nanoTime() : fullSince;
+        size = Math.max(1, size / 16);
       }
     }
     ballast = null;
