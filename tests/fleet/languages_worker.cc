@@ -29,6 +29,7 @@ constexpr std::chrono::seconds kTtl{5};
 constexpr std::chrono::milliseconds kStep{50};
 constexpr int kSteps = 4;
 constexpr int kBurst = 1300;
+constexpr size_t kReleaseThreads = 32;
 constexpr int kFloodThreads = 70;
 
 // This library leaves it to the application to stop a while before the deadline, which the others do by themselves.
@@ -170,6 +171,14 @@ class FleetWorker {
     std::vector<Hold> holds;
     for (std::future<Outcome>& future : outcomes) {
       if (Outcome outcome = future.get()) holds.push_back(std::move(*outcome));
+    }
+    // One release after the other would take minutes on a busy machine.
+    std::vector<std::jthread> releasing;
+    releasing.reserve(kReleaseThreads);
+    for (size_t first = 0; first < kReleaseThreads; ++first) {
+      releasing.emplace_back([&holds, first] {
+        for (size_t at = first; at < holds.size(); at += kReleaseThreads) std::ignore = holds[at].release();
+      });
     }
     return holds.size();
   }

@@ -256,13 +256,11 @@ final class FleetWorker {
     List<CompletableFuture<Held>> asked = IntStream.range(0, 1300)
         .mapToObj(number -> client.lockAsync("fleet-burst/" + id + "/" + number, LockOptions.defaults()).exceptionally(error -> null)).toList();
     List<Held> granted = asked.stream().map(CompletableFuture::join).filter(Objects::nonNull).toList();
-    for (Held held : granted) {
-      try {
-        held.close();
-      } catch (ConclaveException lost) {
-        // It guards nothing.
-      }
-    }
+    // One release after the other would take minutes on a busy machine.
+    ExecutorService releasing = Executors.newFixedThreadPool(32);
+    granted.stream().map(held -> CompletableFuture.runAsync(held::close, releasing).exceptionally(lost -> null)).toList()
+        .forEach(CompletableFuture::join);
+    releasing.shutdown();
     return granted.size();
   }
 }
