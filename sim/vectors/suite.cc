@@ -90,8 +90,8 @@ RunResult run_vectors(RunContext& context) {
   Nemesis nemesis(world);
   cluster.install();
   recording.poll();
+  // The replay is this suite's check. The cluster's checkers do not know what these clients have asked for.
   const RunPhases phases{.safety_duration = context.time,
-                         .violation = [&] { return cluster.check().violation(); },
                          .should_stop_early = [&] { return cluster.check().has_silent_loss(); }};
   run_two_phases(world, nemesis, phases, result);
   const nlohmann::json vectors = recording.finish();

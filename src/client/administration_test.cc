@@ -22,6 +22,12 @@ class AdministrationTest : public testing::Test {
 };
 
 TEST_F(AdministrationTest, AChangeWithoutAnAnswerIsUnknownAndNeverRepeated) {
+  // Each call that gets no answer sends the next one to the other server, so the client must be connected to that.
+  const auto silence_once_connected = [this] {
+    cluster.set_silent(false);
+    ASSERT_TRUE(client.describe_lock("a"));
+    cluster.set_silent(true);
+  };
   ASSERT_TRUE(client.kill_session(1)) << "the connection stands";
   cluster.set_silent(true);
   const auto killed = client.kill_session(1);
@@ -29,9 +35,12 @@ TEST_F(AdministrationTest, AChangeWithoutAnAnswerIsUnknownAndNeverRepeated) {
   EXPECT_EQ(killed.error().kind, ErrorKind::kOutcomeUnknown);
   EXPECT_EQ(killed.error().reason, "UNKNOWN_OUTCOME");
   EXPECT_EQ(asked("Sessions/Kill"), 2U);
+  silence_once_connected();
   EXPECT_EQ(client.request_release("a").error().kind, ErrorKind::kOutcomeUnknown);
   EXPECT_EQ(asked("Locks/RequestRelease"), 1U);
+  silence_once_connected();
   EXPECT_EQ(client.force_release("a", 7, {.now = true}).error().kind, ErrorKind::kOutcomeUnknown);
+  silence_once_connected();
   EXPECT_EQ(client.force_release("a", 7, {.timeout = 50ms}).error().kind, ErrorKind::kOutcomeUnknown);
   EXPECT_EQ(asked("Locks/ForceRelease"), 2U);
 }

@@ -4,8 +4,10 @@
 #include <gtest/gtest.h>
 
 #include <future>
+#include <stdexcept>
 #include <thread>
 
+#include "client/claims/held_state.h"
 #include "client/testing/fake_cluster.h"
 #include "client/testing/recorder.h"
 #include "etcd/rpc.pb.h"
@@ -127,22 +129,60 @@ TEST_F(ClientTest, ItStandsFromWhenTheKeepAliveWasSent) {
 
 // After a process was paused, is_held() must use the clock, because the client's thread has not run yet.
 TEST_F(ClientTest, WhoAsksIsAnsweredByTheClockAlone) {
+  const auto view = std::make_shared<SessionView>();
+  const HeldState held(nullptr, 1, view, {{.name = "a", .token = 2}}, {});
+  view->state = State::kSafe;
+  view->safe_until = (BootClock::now() + 1h).time_since_epoch().count();
+  EXPECT_TRUE(held.is_held());
+  view->safe_until = BootClock::now().time_since_epoch().count();
+  EXPECT_FALSE(held.is_held());
+  EXPECT_EQ(view->now(), State::kJeopardy);
+}
+
+TEST_F(ClientTest, BlockedCallbacksDelayNeitherRenewalsNorStopTokens) {
+  Recorder<std::string> called;
+  Recorder<int> go_on;
   Session session = open({.ttl = 1s});
-  auto hold = session.lock("a");
-  Recorder<int> blocked;
-  std::promise<void> go_on;
-  session.lock("b", {}, [&](std::expected<Hold, Error>) {
-    blocked.add(1);
-    go_on.get_future().wait();
+  auto first = session.lock("first");
+  auto second = session.lock("second");
+  const std::stop_callback on_stop(first->stop_token(), [&] {
+    called.add("stop");
+    (void)go_on.wait_for(1);
   });
-  EXPECT_TRUE(blocked.wait_for(1));
-  EXPECT_TRUE(hold->is_held());
+  session.lock("a", {}, [&](std::expected<Hold, Error>) {
+    called.add("a");
+    (void)go_on.wait_for(1);
+  });
+  EXPECT_TRUE(called.wait_for("a"));
+  session.lock("b", {}, [&](std::expected<Hold, Error>) { called.add("b"); });
+  cluster.lose("first", v1::Lost::DELETED);
+  EXPECT_TRUE(called.wait_for("stop"));
   const auto deadline = session.deadline();
-  EXPECT_TRUE(eventually([&] { return BootClock::now() >= deadline; }));
-  EXPECT_FALSE(hold->is_held());
-  EXPECT_EQ(session.state(), State::kJeopardy);
-  go_on.set_value();
-  EXPECT_TRUE(hold->wait_held(kWaitTimeout)) << "no server has ended it";
+  EXPECT_TRUE(eventually([&] { return session.deadline() > deadline + 1s; }));
+  cluster.lose("second", v1::Lost::DELETED);
+  EXPECT_TRUE(wait_for_stop(second->stop_token()));
+  EXPECT_EQ(called.all(), (std::vector<std::string>{"a", "stop"}));
+  go_on.add(1);
+  EXPECT_TRUE(called.wait_for("b"));
+}
+
+TEST_F(ClientTest, CallbacksOutliveAnExceptionAndEndBeforeTheirSession) {
+  Recorder<std::thread::id> threads;
+  {
+    Session session = open();
+    const auto hold = session.lock("a");
+    for (int i = 0; i < 3; ++i) {
+      session.lock("a", {}, [&](std::expected<Hold, Error>) {
+        threads.add(std::this_thread::get_id());
+        throw std::runtime_error("as told");
+      });
+    }
+    EXPECT_TRUE(session.close());
+    ASSERT_EQ(threads.all().size(), 3U);
+    EXPECT_EQ(states.all().back(), State::kClosed);
+  }
+  EXPECT_EQ(std::ranges::count(threads.all(), threads.all().front()), 3);
+  EXPECT_NE(threads.all().front(), std::this_thread::get_id());
 }
 
 TEST_F(ClientTest, JeopardyMayEndWell) {

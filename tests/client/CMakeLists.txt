@@ -71,7 +71,7 @@ if(TARGET simulate AND NOT CONCLAVE_SANITIZE)
   set_property(TEST conformance.replay.Java APPEND PROPERTY FIXTURES_REQUIRED java_client)
   set_tests_properties(conformance.replay.Java PROPERTIES RESOURCE_LOCK maven)
   add_test(NAME conformance.replay.record
-    COMMAND simulate vectors --seeds 1-16 --seconds 15 --jobs 1 --set out=${CMAKE_CURRENT_BINARY_DIR}/vectors)
+    COMMAND simulate vectors --seeds 1-24 --seconds 15 --jobs 1 --set out=${CMAKE_CURRENT_BINARY_DIR}/vectors)
   set_tests_properties(conformance.replay.record PROPERTIES FIXTURES_SETUP vectors)
   conclave_long_tests(conformance.replay.record)
 endif()

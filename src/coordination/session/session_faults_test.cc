@@ -42,10 +42,9 @@ TEST_F(SessionsTest, ASessionAtTheLimitOfClaimsExpiresWithAllItsDelays) {
       request.mutable_acquire()->set_at_once(3);
       request.mutable_acquire()->set_lock_delay_ms(1000 + number);
       send_request(request);
-      backend_.settle();
+      ASSERT_FALSE(run_until_idle().contains("error"));
     }
   }
-  ASSERT_FALSE(responses().contains("error"));
   const auto body = encode_expiry_with_lock_delay(backend_.view(), LeaseId(4));
   ASSERT_TRUE(body);
   EXPECT_LT(body->size(), kEntryBytesMax - 1024);
