@@ -132,13 +132,6 @@ class Sickness(Scenario):
         self.assertGreater(successor.expect("granted")["token"], token)
         return successor
 
-    def check_swallowed_task(self, token):
-        if language() == "Go":
-            # Its manual says that a function that returns nil has finished, even after its context has ended.
-            self.assertEqual(self.tasks(self.name), {})
-        else:
-            self.check_that_another_worker_gets_the_task(token)
-
     @needs("executor")
     def test_a_handler_swallows_the_end_of_its_executor(self):
         worker, token = self.start_task("swallow")
@@ -146,12 +139,12 @@ class Sickness(Scenario):
         worker.expect("ended")
         wait_until("the worker lets go of the task", lambda: int(self.tasks(self.name).get("t", {}).get("token", 0)) != token)
         self.finish(worker)
-        self.check_swallowed_task(token)
+        self.check_that_another_worker_gets_the_task(token)
 
     def test_a_handler_swallows_the_close_of_its_client(self):
         worker, token = self.start_task("swallow")
         self.finish(worker)
-        self.check_swallowed_task(token)
+        self.check_that_another_worker_gets_the_task(token)
 
     def test_a_handler_exits_the_process(self):
         worker, token = self.start_task("exit", ttl=SHORT_TTL)

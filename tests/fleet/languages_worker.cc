@@ -33,7 +33,9 @@ constexpr size_t kReleaseThreads = 32;
 constexpr int kFloodThreads = 70;
 
 // This library leaves it to the application to stop a while before the deadline, which the others do by themselves.
-bool is_far(BootClock::time_point deadline) { return BootClock::now() + kTtl / 5 < deadline; }
+bool is_far(BootClock::time_point deadline) {
+  return BootClock::now() + kTtl / 5 < deadline;
+}
 
 // A connection to the guarded resource. The process exits if it breaks.
 class Connection {
