@@ -59,6 +59,7 @@ final class Driver {
 
   private final ConclaveClient client;
   private final Sickness sickness = new Sickness();
+  private volatile boolean isSick;
   private volatile CompletableFuture<Void> nextUnlock = new CompletableFuture<>();
 
   private Driver(ConclaveClient client) {
@@ -114,6 +115,7 @@ final class Driver {
       case "sicken" -> sicken(command, name);
       case "heal" -> {
         sickness.heal();
+        isSick = false;
         tell("healed", name);
       }
       case "elect" -> elect(name, ElectionOptions.defaults().value(value).priority((int) command.number("priority")), isUnlocked);
@@ -147,6 +149,7 @@ final class Driver {
   }
 
   private void sicken(Message command, String name) {
+    isSick = true;
     switch (command.text("how")) {
       case "log" -> sickness.infectLog(sickness.blocking());
       case "callback" -> Sickness.infectCallbacks(client, name, sickness.blocking());
@@ -298,7 +301,7 @@ final class Driver {
   }
 
   /** It clears the interrupt status, and gets through a full heap. */
-  private static End hold(String name, Guard guard, BooleanSupplier isOver, int attempt) {
+  private End hold(String name, Guard guard, BooleanSupplier isOver, int attempt) {
     double grantedAt = monotonic();
     double believedUntil = grantedAt;
     boolean isHeld = true;
@@ -307,6 +310,10 @@ final class Driver {
     for (boolean isFirst = true; isHeld && !isTold && (isFirst || !isOver.getAsBoolean()); isFirst = false) {
       LockSupport.parkNanos(isFirst ? 0 : STEP_NANOS);
       isTold = Thread.interrupted();
+      // A check that fails interrupts the thread by itself, which would hide that the library's clock has stopped.
+      if (isSick && !isFirst) {
+        continue;
+      }
       double askedAt = monotonic();
       try {
         isHeld = guard.isHeld();

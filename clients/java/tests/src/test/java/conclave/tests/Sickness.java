@@ -98,14 +98,13 @@ final class Sickness {
 
   /** Leaves no room even for the smallest object. */
   void fillHeapWhile(BooleanSupplier goesOn) {
-    for (int size = 1 << 16; goesOn.getAsBoolean() || size > 1; ) {
+    for (int size = 1 << 18; goesOn.getAsBoolean() || size > 1; ) {
       try {
-        Object[] more = new Object[size];
-        more[0] = ballast;
-        ballast = more;
+        // The collector need not look into an array of numbers, which keeps its many runs short.
+        ballast = new Object[] {ballast, size > 1 ? new long[size] : null};
       } catch (OutOfMemoryError full) {
         fullSince = size > 1 ? System.nanoTime() : fullSince;
-        size = Math.max(1, size / 16);
+        size = Math.max(1, size / 64);
       }
     }
     ballast = null;
