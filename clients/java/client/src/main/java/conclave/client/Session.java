@@ -14,6 +14,7 @@ import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Threads;
 import conclave.client.runtime.Timer;
 import conclave.client.wire.Message;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Set;
@@ -37,8 +38,8 @@ final class Session {
 
   final SessionCore core;
   final Operations operations;
-  /** The grants in use, by their claim or by their item. */
-  final Map<Object, Grant> grants = new HashMap<>();
+  /** The grants in use, by their claim or by their item. They are also read without the monitor, at their deadline. */
+  final Map<Object, Grant> grants = Collections.synchronizedMap(new HashMap<>());
   /** This wakes after each renewal, loss and change of state. */
   final Monitor.Signal changed;
 
@@ -52,6 +53,8 @@ final class Session {
   private Status lastStatus = new Status(false, false, true);
   private Timer.Alarm alarm;
   private double alarmAt = Clock.NEVER;
+  private volatile Timer.Alarm deadlineAlarm;
+  private volatile double deadlineAt = Double.NEGATIVE_INFINITY;
 
   // These are made beforehand, because they are needed while the heap is full.
   private final BiConsumer<Object, Grant> tellGrant;
@@ -265,6 +268,7 @@ final class Session {
   }
 
   private void carryOut() {
+    watchDeadline();
     double moment = now();
     core.tick(moment);
     core.takeRequests(moment).forEach(link::send);
@@ -282,8 +286,33 @@ final class Session {
     if (status.needsServer()) {
       ringBy(Math.min(Math.min(core.nextDeadline(), moment + TIMER_INTERVAL_MAX), status.mayWork() ? core.workUntil() : Clock.NEVER));
     } else {
+      if (deadlineAlarm != null) {
+        deadlineAlarm.cancel();
+      }
       link.abandonCalls();
       engine.forget(this);
+    }
+  }
+
+  /** On a full heap each allocation waits for the collector, so the monitor can be taken for long. The work's end does not wait for it. */
+  private void watchDeadline() {
+    double until = core.workUntil();
+    if (until > deadlineAt) {
+      Timer.Alarm replaced = deadlineAlarm;
+      deadlineAlarm = engine.threads.atDeadline(until, () -> onDeadline(until));
+      deadlineAt = until;
+      if (replaced != null) {
+        replaced.cancel();
+      }
+    }
+  }
+
+  private void onDeadline(double until) {
+    if (!mayWork()) {
+      grants.forEach(tellGrant);
+    } else if (until == deadlineAt) {
+      // The session was renewed, but an Error has kept the next alarm from being set.
+      deadlineAlarm.runSoon();
     }
   }
 

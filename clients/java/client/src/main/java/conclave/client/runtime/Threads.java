@@ -35,6 +35,7 @@ public final class Threads implements Executor {
   private final ThreadPoolExecutor pool =
       new ThreadPoolExecutor(0, Integer.MAX_VALUE, 30, SECONDS, new SynchronousQueue<>(), daemons("conclave-"));
   private final Timer timer = new Timer(daemons("conclave-timer-"));
+  private final Timer deadlines = new Timer(daemons("conclave-timer-"));
 
   @Override
   public void execute(Runnable action) {
@@ -49,6 +50,11 @@ public final class Threads implements Executor {
   /** The action must not block, and is repeated if it throws. */
   public Timer.Alarm at(double deadline, Runnable action) {
     return timer.at(deadline, action);
+  }
+
+  /** Like at(), for ending work, on a thread that waits for no other action. So this one must not even take the client's monitor. */
+  public Timer.Alarm atDeadline(double deadline, Runnable action) {
+    return deadlines.at(deadline, action);
   }
 
   /** Prepares an action that must not be left undone, even if the heap is full by then. It must not block, and is repeated if it throws. */
@@ -138,6 +144,7 @@ public final class Threads implements Executor {
   /** Each thread ends as soon as it is idle. */
   public void close() {
     timer.close();
+    deadlines.close();
     pool.setKeepAliveTime(1, NANOSECONDS);
   }
 
