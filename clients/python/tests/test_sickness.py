@@ -13,7 +13,7 @@ from support import LIMIT, background, eventually, raises, run_python
 from test_aio import asynchronous, for_ever
 
 import conclave
-from conclave import _log, _runtime, _session, _workers, aio
+from conclave import _engine, _log, _runtime, _session, _workers, aio
 from conclave._assignments import Assignments
 from conclave._session_core import SessionCore
 
@@ -287,6 +287,129 @@ def test_a_worker_whose_event_loop_is_closed_keeps_no_task(site, client):
         while client.describe_queue("q").workers: time.sleep(0.01)"""
     assert run_python(program, {}) == ""
     assert site.tasks("q") == [{"task": "t"}]
+
+
+def test_a_closed_event_loop_gives_back_all_that_it_holds_or_waits_for(site, client):
+    program = """if True:
+        import asyncio, conclave, logging, os, time
+        logging.disable()
+        loop, abandoned, client = asyncio.new_event_loop(), conclave.aio.connect(ttl=3600), conclave.connect()
+        begun = []
+        async def hold(what):
+            begun.append(what)
+            await asyncio.Event().wait()
+        async def inside(block):
+            async with block as held: await hold(held)
+        client.create_pool("p"), client.put("p/i", ""), client.put("q/t", "")
+        with client.lock("taken"):
+            calls = [inside(abandoned.lock("taken")), inside(abandoned.lock("a")), inside(abandoned.join("g", "m")),
+                     abandoned.elect("e", hold), abandoned.once_per("o", 3600, hold), abandoned.serve("p", hold), abandoned.work("q", hold),
+                     abandoned.every(3600, "periodic", ""), anext(abandoned.watch_group("g"))]
+            tasks = [asyncio.ensure_future(call, loop=loop) for call in calls]
+            while len(begun) < 6 or not tasks[-1].done(): loop.run_until_complete(asyncio.sleep(0.01))
+            loop.close()
+            while abandoned._engine.get().activities: time.sleep(0.01)
+        for name in ("taken", "a", "e", "o"):
+            with client.lock(name): pass
+        print(any(begun), client.get("g/m"), client.get("o.once/last"), len(client.describe_pool("p").workers), flush=True)
+        client.close(), asyncio.run(abandoned.close())
+        os._exit(0)"""
+    assert run_python(program, {}) == "False None None 0\n"
+    assert site.tasks("q") == [{"task": "t"}] and site.sessions() == []
+
+
+# ---- Work that never begins ----
+
+@pytest.mark.parametrize("error", [RuntimeError, MemoryError])
+@pytest.mark.parametrize("kind", ["work", "serve"])
+def test_work_that_gets_no_thread_is_given_back_after_a_pause(site, client, monkeypatch, caplog, kind, error):
+    def start(thread):
+        if thread.name == "conclave q/t" and len(refused_at) < 2:
+            refused_at.append(time.monotonic())
+            raise error
+        original(thread)
+
+    original, refused_at, calls = threading.Thread.start, [], []
+    monkeypatch.setattr(threading.Thread, "start", start)
+    if kind == "serve":
+        site.create_pool("q")
+    client.put("q/t", "")
+    getattr(client, kind)("q", lambda work: client.drain() or calls.append(getattr(work, "attempt", 1)))
+    assert calls == [1] and refused_at[1] - refused_at[0] >= _engine.RESTART_DELAY
+    expect_line(caplog, "NO_THREAD")
+
+
+@asynchronous
+async def test_a_task_that_has_not_begun_within_run_max_is_given_back_and_never_begins_late(site, caplog):
+    async with aio.connect() as client:
+        calls = []
+        await client.create_queue("q")
+        working = asyncio.create_task(client.work("q", lambda task: calls.append(task.attempt), run_max=0.5))
+        await asyncio.sleep(0)
+        with conclave.connect() as other:
+            other.put("q/t", "")
+        eventually(lambda: "NOT_BEGUN" in caplog.text)  # This blocks the event loop.
+        client.drain()
+        await working
+    assert calls == [] and site.tasks("q") == [{"task": "t"}]
+
+
+# ---- Forks ----
+
+@pytest.mark.parametrize(("ending", "status"), [
+    ("sys.exit(0)", 0), ("sys.exit(7)", 7), ("client.put('k', ''), sys.exit()", 0), ("sys.stderr = sys.stdout = io.StringIO(); 1 / 0", 1)])
+def test_a_child_that_a_function_has_forked_exits_and_leaves_the_work_to_its_parent(site, ending, status):
+    program = f"""if True:
+        import conclave, io, os, signal, sys
+        client = conclave.connect(ttl=3600)
+        def function(task):
+            with client.lock("a"), client.join("g", "m"):
+                if os.fork() == 0:
+                    signal.alarm(30)
+                    {ending}
+                print(os.waitstatus_to_exitcode(os.wait()[1]), task.attempt)
+            client.drain()
+        client.put("q/t", "")
+        client.work("q", function)"""
+    assert run_python(program, {"PYTHONWARNINGS": "ignore::DeprecationWarning"}) == f"{status} 1\n"
+    assert site.tasks("q") == [] and site.sessions() == []
+
+
+def test_a_child_starts_no_thread_for_the_blocks_that_it_has_inherited(site):
+    program = """if True:
+        import conclave, contextlib, os, threading
+        client, parent = conclave.connect(ttl=3600), os.getpid()
+        def lead(_):
+            with client.lock("a"), client.join("g", "m"):
+                client.once_per("o", 3600, lambda _: os.fork() and os.wait())
+            client.close()
+        client.elect("e", lead)
+        if os.getpid() != parent: print(threading.active_count())"""
+    assert run_python(program, {"PYTHONWARNINGS": "ignore::DeprecationWarning"}) == "1\n"
+
+
+def test_a_child_of_an_async_function_does_not_wait_for_its_parents_worker(site):
+    program = """if True:
+        import asyncio, conclave, logging, os, signal, sys
+        logging.getLogger("asyncio").disabled = True
+        client, loop = conclave.aio.connect(ttl=3600), asyncio.new_event_loop()
+        async def function(task):
+            async with client.lock("a"), client.join("g", "m"):
+                if os.fork() == 0:
+                    signal.alarm(30)
+                    sys.exit(7)
+                print(os.waitstatus_to_exitcode(os.wait()[1]))
+            client.drain()
+        loop.run_until_complete(client.put("q/t", ""))
+        working = loop.create_task(client.work("q", function))
+        try:
+            loop.run_until_complete(working)
+        except SystemExit as exit:
+            working.cancel()
+            loop.run_until_complete(asyncio.wait([working]))
+            os._exit(exit.code)"""
+    assert run_python(program, {"PYTHONWARNINGS": "ignore::DeprecationWarning"}) == "7\n"
+    assert site.tasks("q") == []
 
 
 # ---- Calls that their callers give up ----

@@ -4,6 +4,7 @@ The caller creates a Claim before it waits, and always calls release(). So nothi
 interrupted at the very moment of the grant.
 """
 import asyncio
+import concurrent.futures
 import contextlib
 import math
 from collections.abc import Iterator
@@ -13,7 +14,7 @@ from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
 from ._operations import RETRY_DELAY, Ended, Operation, Stage
-from ._runtime import io_loop, now
+from ._runtime import finished, io_loop, now, submit
 from ._session import Session
 from ._turns import Turn
 from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
@@ -46,11 +47,15 @@ class Claim:
             self._withdraw()
             self._engine.remove(self)
 
+    def start_release(self) -> concurrent.futures.Future[Lost | None]:
+        """Any thread may call this. A forked child has nothing to release, and starts no thread for it."""
+        if self._engine.is_inherited:
+            return finished(self.grant.loss() if self.grant else None)
+        return submit(self.release())
+
     async def release(self) -> Lost | None:
         """Returns an error if the claim was lost while it was in use. Trouble with the release itself is no error."""
         loss = self.grant.loss() if self.grant else None
-        if self._engine.is_inherited:
-            return loss
         if self.grant:
             self.grant.lose("RELEASED", "it was released")
         try:
@@ -137,8 +142,7 @@ class LockClaim(Claim):
         try:
             return await super().release()
         finally:
-            if not self._engine.is_inherited:
-                self._end_turn()
+            self._end_turn()
 
     async def acquire(self) -> Grant:
         self._engine.check_open()

@@ -190,7 +190,7 @@ def _start_closing(engine: Engine) -> None:
 
 
 @atexit.register
-def _close_all() -> None:
+def close_all() -> None:
     closing = [submit(engine.close_and_wait_for_work()) for engine in list(_engines) if not engine.is_inherited]
     with contextlib.suppress(KeyboardInterrupt):
         concurrent.futures.wait(closing, EXIT_TIMEOUT)

@@ -34,6 +34,8 @@ class Grant:
         self.listeners: set[Callable[[], object]] = set()
         # The application has seen that it must stop, so its function may have returned with the work unfinished.
         self.was_told_to_stop = False
+        # The application's function has been called, or is about to be.
+        self.has_begun = False
         # A task's key, and whether the application is completing the task by deleting that key itself.
         self.task_key = ""
         self.is_completing = False
@@ -52,6 +54,13 @@ class Grant:
     @property
     def has_timed_out(self) -> bool:
         return self._stop is not None and self._stop[0] == "TIMED_OUT"
+
+    def begin(self) -> None:
+        """Raises Lost if it is too late to call the function. The process may have been paused or busy since the grant."""
+        # The worker stops the grant before it reads this, so it never gives back a task whose function is then called.
+        self.has_begun = True
+        if too_late := self.ending() if self.has_timed_out else self.loss():
+            raise too_late
 
     def lose(self, reason: str, message: str) -> None:
         self._loss = self._loss or (reason, message)

@@ -1,5 +1,6 @@
 """Keeps a membership alive, and follows the members of a group. The coroutines run on the IO thread."""
 import asyncio
+import concurrent.futures
 import contextlib
 import json
 import math
@@ -12,7 +13,7 @@ from ._errors import Error, Lost, Rejected
 from ._http import NoAnswer
 from ._log import log
 from ._operations import Ended, Operation, Stage
-from ._runtime import now, spawn
+from ._runtime import finished, now, spawn, submit
 from ._session import Session
 from ._wire import Message, Value, bytes_field, checked_name, encode, int_field
 
@@ -66,8 +67,12 @@ class Registration:
                 self._value = previous
                 raise
 
-    async def leave(self) -> None:
-        if not self._engine.is_inherited and (left := self._withdraw()):
+    def start_leaving(self) -> concurrent.futures.Future[None]:
+        """Any thread may call this. A forked child is no member, and starts no thread to leave."""
+        return finished(None) if self._engine.is_inherited else submit(self._leave())
+
+    async def _leave(self) -> None:
+        if left := self._withdraw():
             await asyncio.wait([left], timeout=self._engine.options.attempt_timeout)
 
     def stop(self) -> None:

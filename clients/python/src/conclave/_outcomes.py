@@ -24,6 +24,8 @@ INTERRUPTED = Outcome(was_interrupted=True)
 
 def outcome_of(key: str, grant: Grant, error: BaseException | None) -> Outcome:
     """Judges a function that has just returned or raised, and logs its failure."""
+    if grant.is_inherited:
+        return INTERRUPTED
     if error is None:
         return Outcome(was_interrupted=grant.was_told_to_stop)
     if grant.has_timed_out:

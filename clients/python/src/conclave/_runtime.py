@@ -18,6 +18,10 @@ from ._log import log
 T = TypeVar("T")
 
 
+class NoThread(OSError):
+    """A function was never called, because no thread could be started for it."""
+
+
 class Recoverable(Protocol):
     def recover(self) -> None:
         """Starts again whatever an unexpected error on the IO thread may have cut short."""
@@ -147,6 +151,12 @@ def submit(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
     return asyncio.run_coroutine_threadsafe(coroutine, io_loop())
 
 
+def finished(result: T) -> concurrent.futures.Future[T]:
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_result(result)
+    return future
+
+
 def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Starts a background task. Only the IO thread may call this."""
     task = asyncio.create_task(coroutine)
@@ -180,8 +190,8 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
     def attempt(step: Callable[[], object]) -> None:
         try:
             step()
-        except RuntimeError as error:
-            future.set_exception(OSError(f"cannot start a thread: {error}"))
+        except (RuntimeError, MemoryError) as error:
+            future.set_exception(NoThread(f"cannot start a thread: {error!r}"))
 
     # Thread.start() waits until the new thread runs. Among threads that compute, a few dozen such waits would keep the IO thread from
     # renewing its sessions, so a short-lived thread then does the waiting.

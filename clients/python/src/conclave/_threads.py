@@ -4,6 +4,7 @@ import contextlib
 import functools
 import inspect
 import math
+import os
 import threading
 import time
 from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
@@ -15,6 +16,7 @@ from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
 from ._errors import Error, Lost
+from ._forks import exit_child
 from ._grant import Grant
 from ._groups import GroupWatch, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
@@ -126,7 +128,7 @@ class Client:
         try:
             yield Held(claim.check_before_block(_run(claim.acquire())))
         finally:
-            loss = submit(claim.release()).result()
+            loss = claim.start_release().result()
         if loss:
             raise loss
 
@@ -146,6 +148,8 @@ class Client:
                 is_due = not _run(record.is_done_before_run())
                 if is_due:
                     _call(function, held, held._grant)
+                    if held._grant.is_inherited:
+                        held.check()
                     _run(record.record_success(held._grant))
                 was_called = is_due
         except Lost:
@@ -165,7 +169,7 @@ class Client:
                     with candidacy.suppress_own_loss():
                         _call(lead, Held(grant), grant)
             finally:
-                submit(candidacy.release()).result()
+                candidacy.start_release().result()
             time.sleep(TERM_PAUSE)
 
     def leader(self, name: str) -> Leader | None:
@@ -180,13 +184,14 @@ class Client:
             _run(registration.join())
             yield Membership(registration)
         finally:
-            submit(registration.leave()).result()
+            registration.start_leaving().result()
 
     def watch_group(self, group: str) -> Generator[View, None, None]:
         """Yields the current members, and then the newest ones after each change, until close()."""
-        watch, loop = GroupWatch(self._engine.get(), group), io_loop()
+        engine = self._engine.get()
+        watch, loop = GroupWatch(engine, group), io_loop()
         try:
-            while view := _run(watch.next_view()):
+            while not engine.is_inherited and (view := _run(watch.next_view())):
                 yield view
         finally:
             loop.call_soon_threadsafe(watch.stop)
@@ -297,17 +302,19 @@ def _run(coroutine: Coroutine[Any, Any, T]) -> T:
 
 
 def _run_worker(worker: Worker | Schedule) -> None:
-    running = submit(worker.run())
+    running, pid = submit(worker.run()), os.getpid()
     try:
         # A thread that is just starting can receive a signal that was meant for the main thread. Its Python handler then runs only
         # when the main thread wakes up.
         while not concurrent.futures.wait([running], SIGNAL_CHECK_INTERVAL).done:
-            pass
+            if os.getpid() != pid:
+                return  # A signal handler has forked, and the worker belongs to the parent.
         running.result()
     finally:
         # After Ctrl-C the functions are told to stop. A second Ctrl-C ends the wait for them.
-        io_loop().call_soon_threadsafe(worker.stop)
-        concurrent.futures.wait([running])
+        if os.getpid() == pid:
+            io_loop().call_soon_threadsafe(worker.stop)
+            concurrent.futures.wait([running])
 
 
 def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> StartWork:
@@ -317,8 +324,13 @@ def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> S
         try:
             _call(function, wrap(work), work.grant)
         except BaseException as error:
-            return outcome_of(work.key, work.grant, error)
-        return outcome_of(work.key, work.grant, None)
+            return conclude(work, error)
+        return conclude(work, None)
+
+    def conclude(work: Work, error: BaseException | None) -> Outcome:
+        if work.grant.is_inherited:
+            exit_child(error)
+        return outcome_of(work.key, work.grant, error)
 
     return lambda work: run_in_thread(f"conclave {work.key}", lambda: run(work))
 
@@ -329,7 +341,5 @@ def _check_function(function: object) -> None:
 
 
 def _call(function: Callable[[T], object], argument: T, grant: Grant) -> None:
-    # The process may have been paused since the grant.
-    if loss := grant.loss():
-        raise loss
+    grant.begin()
     check_finished(function(argument))

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from ._assignments import AssignmentId, Assignments
 from ._engine import Engine, Retries
-from ._errors import Error, Rejected
+from ._errors import Error, NotApplied, Rejected
 from ._failures import TASK_DELAY_MAX, report_of
 from ._grant import Grant
 from ._keys import Transaction
@@ -25,7 +25,7 @@ from ._log import log
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import Schedule
-from ._runtime import io_loop, spawn
+from ._runtime import NoThread, io_loop, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
 from ._wire import Message, Value, bytes_field, checked_count, checked_milliseconds, checked_name, encode, int_field
@@ -49,8 +49,8 @@ class Work:
         return f"{self.source}/{self.grant.name}"
 
 
-# Starts the application's function, on a new thread or on the application's event loop. It returns None if that loop is closed.
-StartWork = Callable[[Work], concurrent.futures.Future[Outcome] | None]
+# Starts the application's function, on a new thread or on the application's event loop.
+StartWork = Callable[[Work], concurrent.futures.Future[Outcome]]
 
 
 @dataclass(eq=False)
@@ -83,6 +83,7 @@ class Worker(abc.ABC):
         self._engine = engine
         self._name = _name_of_this_process() if name is None else checked_name(name)
         self._retries = Retries(activity)
+        self._start_retries = Retries(activity)
         self._start_work = start_work
         self._ride_out = ride_out
         # The cluster stops counting work that was lost, but its function may still be running.
@@ -210,10 +211,7 @@ class Worker(abc.ABC):
         grant = session.grants[job] = job.grant = self._grant_of(job)
         grant.new_value = job.new_value
         started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts")))
-        if started is None:
-            log.error("Conclave: the event loop of the worker for %r is closed, so the worker ends", job.id.source)
-            self.stop()
-        outcome = await self._outcome_of(job, grant, asyncio.wrap_future(started)) if started else INTERRUPTED
+        outcome = await self._outcome_of(job, grant, asyncio.wrap_future(started))
         del session.grants[job]
         grant.lose("RELEASED", "its function has ended")
         return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome.failure)
@@ -221,10 +219,19 @@ class Worker(abc.ABC):
     async def _outcome_of(self, job: Job, grant: Grant, result: asyncio.Future[Outcome]) -> Outcome:
         await asyncio.wait([result], timeout=self._run_max)
         if result.done():
-            # An error here means that the function could not be started or judged.
             error = result.exception()
+            if isinstance(error, NoThread):
+                # No attempt is counted, so the work would come back at once and spin without the pause.
+                await self._start_retries.pause(NotApplied("NO_THREAD", f"{error}, so the work is given back"))
+                return INTERRUPTED
+            self._start_retries.on_success()
+            # Any other error means that the function could not be judged.
             return result.result() if error is None else outcome_of(job.key, grant, error)
         grant.stop("TIMED_OUT", "it has run longer than run_max")
+        if not grant.has_begun:
+            result.cancel()
+            await self._start_retries.pause(NotApplied("NOT_BEGUN", "a function has not begun within run_max, so its task is given back"))
+            return INTERRUPTED
         log.error("Conclave: the work on %r has failed: it ran longer than run_max", job.key)
         await asyncio.wait([result], timeout=RUN_MAX_GRACE)
         if result.cancel():

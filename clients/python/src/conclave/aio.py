@@ -8,6 +8,7 @@ import contextlib
 import functools
 import inspect
 import math
+import os
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
@@ -24,6 +25,7 @@ from ._administration import (
 )
 from ._cancellations import swallows_cancellation
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
+from ._closed_loops import closed_loops
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected, Unknown
@@ -32,6 +34,7 @@ from ._grant import Grant
 from ._groups import GroupWatch, Member, Registration, View
 from ._handles import AssignedItem, AssignedTask, Guard, check_finished, grant_of
 from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
+from ._log import log
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
@@ -130,11 +133,12 @@ class Client:
         claim = LockClaim(self._engine.get(), asyncio.current_task(), name, wait=wait, shared=shared, at_once=at_once,
                           lock_delay=lock_delay, note=note, ride_out=ride_out)
         try:
-            grant = claim.check_before_block(await _run(claim.acquire()))
-            with _cancelling(grant):
-                yield Held(grant)
+            with closed_loops.guarding(claim.start_release):
+                grant = claim.check_before_block(await _run(claim.acquire()))
+                with _cancelling(grant):
+                    yield Held(grant)
         finally:
-            loss = await _run_to_end(claim.release())
+            loss = await _result_of(claim.start_release())
         if loss:
             raise loss
 
@@ -150,6 +154,8 @@ class Client:
                 if is_due:
                     if await swallows_cancellation(_await_call(function, held, held._grant)):
                         raise held._grant.ending() or Lost("CANCELLED", f"the work on {name!r} was cancelled, so it is no success")
+                    if held._grant.is_inherited:
+                        held.check()
                     await _run(record.record_success(held._grant))
                 was_called = is_due
         except Lost:
@@ -165,11 +171,12 @@ class Client:
         while not engine.is_closed and not engine.is_inherited:
             candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
             try:
-                if grant := await _run(candidacy.win()):
-                    with candidacy.suppress_own_loss():
-                        await _call(lead, Held(grant), grant)
+                with closed_loops.guarding(candidacy.start_release):
+                    if grant := await _run(candidacy.win()):
+                        with candidacy.suppress_own_loss():
+                            await _call(lead, Held(grant), grant)
             finally:
-                await _run_to_end(candidacy.release())
+                await _result_of(candidacy.start_release())
             await asyncio.sleep(TERM_PAUSE)
 
     async def leader(self, name: str) -> Leader | None:
@@ -179,16 +186,19 @@ class Client:
     async def join(self, group: str, member: str, value: Value = b"") -> AsyncIterator[Membership]:
         registration = Registration(self._engine.get(), group, member, value)
         try:
-            await _run(registration.join())
-            yield Membership(registration)
+            with closed_loops.guarding(registration.start_leaving):
+                await _run(registration.join())
+                yield Membership(registration)
         finally:
-            await _run_to_end(registration.leave())
+            await _result_of(registration.start_leaving())
 
     async def watch_group(self, group: str) -> AsyncGenerator[View, None]:
-        watch, loop = GroupWatch(self._engine.get(), group), io_loop()
+        engine = self._engine.get()
+        watch, loop = GroupWatch(engine, group), io_loop()
         try:
-            while view := await _run(watch.next_view()):
-                yield view
+            with closed_loops.guarding(watch.stop):
+                while not engine.is_inherited and (view := await _run(watch.next_view())):
+                    yield view
         finally:
             loop.call_soon_threadsafe(watch.stop)
 
@@ -256,7 +266,7 @@ class Client:
         drain_workers(self._engine.get(), keep)
 
     async def close(self) -> None:
-        await _run_to_end(self._engine.get().close())
+        await _result_of(submit(self._engine.get().close()))
 
 
 def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
@@ -264,13 +274,10 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
     return Client(endpoints, **options)
 
 
-def _call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> bool:
-    """Any thread may call this. It returns false if the application has closed the loop."""
-    try:
+def _call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    """Any thread may call this. It does nothing if the application has closed the loop."""
+    with contextlib.suppress(RuntimeError):
         loop.call_soon_threadsafe(callback)
-    except RuntimeError:
-        return False
-    return True
 
 
 def _on_this_loop(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
@@ -293,25 +300,32 @@ def _on_this_loop(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
 async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
     future = submit(coroutine)
     try:
-        return await _on_this_loop(future)
+        with closed_loops.guarding(future.cancel):
+            return await _on_this_loop(future)
     except Error as error:
         raise type(error)(error.reason, error.message) from None
     finally:
         future.cancel()
 
 
-async def _run_to_end(coroutine: Coroutine[Any, Any, T]) -> T:
-    """The coroutine continues even if the caller is cancelled."""
-    return await _on_this_loop(submit(coroutine))
+async def _result_of(future: concurrent.futures.Future[T]) -> T:
+    """The work behind the future continues even if the caller is cancelled. A forked child has no running loop to wait on."""
+    return future.result() if future.done() else await _on_this_loop(future)
 
 
 async def _run_worker(worker: Worker | Schedule) -> None:
-    running = _on_this_loop(submit(worker.run()))
+    def on_closed_loop() -> None:
+        log.error("Conclave: a worker ends and gives back its work, because its event loop was closed")
+        worker.stop()
+
+    running, pid = _on_this_loop(submit(worker.run())), os.getpid()
     try:
-        await asyncio.shield(running)
+        with closed_loops.guarding(on_closed_loop):
+            await asyncio.shield(running)
     finally:
-        io_loop().call_soon_threadsafe(worker.stop)
-        await asyncio.wait([running])
+        if os.getpid() == pid:
+            io_loop().call_soon_threadsafe(worker.stop)
+            await asyncio.wait([running])
 
 
 def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work], T]) -> StartWork:
@@ -354,11 +368,14 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
         task = loop.create_task(run(work))
         task.add_done_callback(on_end)
         # This also keeps the task alive, to which its loop refers only weakly.
-        outcome.add_done_callback(lambda outcome: outcome.cancelled() and _call_soon(loop, task.cancel))
+        outcome.add_done_callback(lambda outcome: _call_soon(loop, task.cancel) if outcome.cancelled() else None)
 
-    def start(work: Work) -> concurrent.futures.Future[Outcome] | None:
+    def start(work: Work) -> concurrent.futures.Future[Outcome]:
         outcome: concurrent.futures.Future[Outcome] = concurrent.futures.Future()
-        return outcome if _call_soon(loop, lambda: begin(work, outcome)) else None
+        closed_loops.add(outcome, loop, lambda: outcome.set_result(INTERRUPTED))
+        outcome.add_done_callback(closed_loops.discard)
+        _call_soon(loop, lambda: begin(work, outcome))
+        return outcome
 
     return start
 
@@ -369,9 +386,7 @@ async def _call(function: Callable[[T], Awaitable[object]], argument: T, grant: 
 
 
 async def _await_call(function: Callable[[T], Awaitable[object]], argument: T, grant: Grant) -> None:
-    # The event loop may have been busy for a long time since the grant.
-    if loss := grant.loss():
-        raise loss
+    grant.begin()
     # An ordinary function has done its work by the time it returns. Failing it would only repeat that work.
     result = function(argument)
     check_finished(await result if inspect.isawaitable(result) else result)
