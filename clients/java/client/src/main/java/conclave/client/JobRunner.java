@@ -22,7 +22,9 @@ import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
 
@@ -82,6 +84,8 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
 
   private final Map<String, Job> latestByKey = new HashMap<>();
   private Session session;
+  /** A call to the executor that has blocked for a whole TTL. No further one is made until it has returned. */
+  private volatile Future<?> overdueOffer = CompletableFuture.completedFuture(null);
 
   JobRunner(Engine engine, String activity, Options options, double runMax, Work<? super G, ?> work) {
     this.engine = engine;
@@ -256,19 +260,46 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     }
   }
 
-  /** An executor may block the thread that calls it, and shutdownNow() drops what is waiting in it without a word. */
+  /** An executor may block the thread that calls it, or drop work without a word. So it may keep a job as long as a dead worker could. */
   private void awaitExecutor(Job job, Bytes value) {
-    engine.threads.execute(Threads.withLoader(loader, () -> {
-      try {
-        options.executor().execute(() -> workOn(job, value));
-      } catch (RuntimeException | Error error) {
-        onNotStarted(job, error);
+    Runnable action = () -> workOn(job, value);
+    double giveUpAt = now() + engine.settings.ttl();
+    Future<?> offer = null;
+    while (!job.taken.isDone()) {
+      if (offer == null && overdueOffer.isDone()) {
+        offer = engine.threads.start(() -> offer(job, action));
       }
-    }));
-    while (!Threads.awaitUninterruptibly(job.taken, now() + LOOK_INTERVAL)) {
+      if (Threads.awaitUninterruptibly(job.taken, now() + LOOK_INTERVAL)) {
+        return;
+      }
       if (drainIfExecutorIsShutDown() || isTooLate(job)) {
         takeBack(job);
+      } else if (now() >= giveUpAt && job.taken.complete(null)) {
+        try {
+          withdraw(action, offer);
+          LOG.log(WARNING, "Conclave: the executor has not begun the work on '" + job.id.key() + "' within the TTL, so it is given back");
+        } finally {
+          job.giveBack.runNow();
+        }
       }
+    }
+  }
+
+  private void offer(Job job, Runnable action) {
+    try {
+      Threads.withLoader(loader, () -> options.executor().execute(action)).run();
+    } catch (RuntimeException | Error error) {
+      onNotStarted(job, error);
+    }
+  }
+
+  /** The job may come back after each TTL, which must pile up neither threads nor entries in the executor's queue. */
+  private void withdraw(Runnable action, Future<?> offer) {
+    if (offer != null && !offer.isDone()) {
+      overdueOffer = offer;
+    }
+    if (options.executor() instanceof ThreadPoolExecutor pool) {
+      pool.remove(action);
     }
   }
 

@@ -25,6 +25,7 @@ import java.net.SocketTimeoutException;
 import java.nio.channels.spi.AbstractInterruptibleChannel;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -32,6 +33,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -134,6 +136,65 @@ class SickProcessTest {
     client.work("dropped", QueueOptions.defaults().executor(executor), Guard::check).await();
     assertWaitsWithoutAnAttempt(client, "dropped", "a");
     assertWaitsWithoutAnAttempt(client, "dropped", "b");
+  }
+
+  private static ConclaveClient withShortTtl() {
+    return ConclaveClient.builder().environment(Map.of()).endpoints(conclave.endpoints()).ttl(Duration.ofSeconds(3)).build();
+  }
+
+  @Test
+  void workThatAnExecutorDiscardsOrHasNoThreadForUsesNoAttemptAndNeverBeginsLate() throws Exception {
+    try (ConclaveClient client = withShortTtl()) {
+      client.queues().create("discarded", QueueSettings.none().attempts(1));
+      client.enqueue("discarded", "");
+      BlockingQueue<Runnable> offered = new LinkedBlockingQueue<>();
+      AtomicInteger offers = new AtomicInteger();
+      AtomicInteger runs = new AtomicInteger();
+      client.work("discarded", QueueOptions.defaults().executor(action -> {
+        if (offers.incrementAndGet() == 1) {
+          throw new OutOfMemoryError("unable to create native thread");
+        }
+        offered.add(action);
+      }), task -> runs.incrementAndGet());
+      Runnable discarded = next(offered);
+      Runnable again = next(offered);
+      discarded.run();
+      assertEquals(0, runs.get());
+      again.run();
+      assertEquals(1, runs.get());
+      eventually(() -> client.queues().tasks("discarded").isEmpty());
+      assertEquals(0, client.queues().describe("discarded").dead());
+    }
+  }
+
+  @Test
+  void workThatComesBackDoesNotPileUpInAStuckExecutor() throws Exception {
+    CompletableFuture<Void> healed = new CompletableFuture<>();
+    ThreadPoolExecutor busy = (ThreadPoolExecutor) Executors.newFixedThreadPool(1);
+    busy.execute(healed::join);
+    AtomicInteger blockedCalls = new AtomicInteger();
+    try (ConclaveClient client = withShortTtl()) {
+      client.work("stuck-call", QueueOptions.defaults().executor(action -> {
+        blockedCalls.incrementAndGet();
+        healed.join();
+        action.run();
+      }), Guard::check);
+      client.enqueue("stuck-call", "");
+      eventually(() -> blockedCalls.get() == 1);
+      client.work("stuck-queue", QueueOptions.defaults().executor(busy), Guard::check);
+      client.enqueue("stuck-queue", "");
+      for (int round = 0; round < 2; round++) {
+        eventually(() -> !busy.getQueue().isEmpty());
+        List<Runnable> waiting = List.copyOf(busy.getQueue());
+        eventually(() -> waiting.stream().noneMatch(busy.getQueue()::contains));
+      }
+      assertEquals(1, blockedCalls.get());
+      healed.complete(null);
+      eventually(() -> client.queues().tasks("stuck-call").isEmpty() && client.queues().tasks("stuck-queue").isEmpty());
+    } finally {
+      healed.complete(null);
+      busy.shutdown();
+    }
   }
 
   @Test
