@@ -28,6 +28,7 @@ class Tls(Scenario):
     def issue(self, name, command, label):
         tls = self.cluster.tls
         key, cert = tls.directory / f"{name}.key", tls.directory / f"{name}.pem"
+        key.touch(mode=0o600)
         key.write_text(openssl(*command))
         self.assertTrue(key.read_text().startswith(f"-----BEGIN {label}-----"))
         cert.write_text(openssl("req", "-x509", "-key", key, "-subj", f"/CN={name}", "-days", "1", "-CA", tls.path("ca.pem"),

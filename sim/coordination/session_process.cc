@@ -112,9 +112,21 @@ void SessionProcess::flush_sessions() {
     again = false;
     for (const auto& owner : owners_) {
       owner->refresh_id();
+      // An operation that ends without a number lets the next one on its name go out at once. The checker must hear of
+      // the end first, or it would take that request for a retry.
+      const bool is_live = owner->core().state() < client::SessionState::kExpired;
+      const auto is_noted_first = [is_live](const client::SessionEvent& event) {
+        const auto* const ended = std::get_if<client::OperationEnded>(&event);
+        return is_live && ended != nullptr &&
+               (ended->outcome == client::Outcome::kCancelled || ended->outcome == client::Outcome::kNotApplied);
+      };
+      const std::vector<client::SessionEvent> events = owner->core().take_events();
+      for (const client::SessionEvent& event : events) {
+        if (is_noted_first(event)) context_.layers.note_received(owner->id(), event, context_.world.now());
+      }
       for (const v1::SessionRequest& request : owner->core().take_requests()) send(request);
-      for (const client::SessionEvent& event : owner->core().take_events()) {
-        context_.layers.note_received(owner->id(), event, context_.world.now());
+      for (const client::SessionEvent& event : events) {
+        if (!is_noted_first(event)) context_.layers.note_received(owner->id(), event, context_.world.now());
         owner->handle_event(event);
         again = true;
       }
