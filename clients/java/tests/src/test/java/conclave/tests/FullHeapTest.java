@@ -39,7 +39,7 @@ class FullHeapTest {
     public static void main(String[] arguments) throws InterruptedException {
       new Thread(Application::endWithInput).start();
       ConclaveClient client = ConclaveClient.builder().environment(Map.of()).endpoints(arguments[0]).ttl(Duration.ofSeconds(5))
-          .timeout(Duration.ofMinutes(1)).build();
+          .timeout(Duration.ofSeconds(20)).build();
       Membership membership = client.join("group", "member", "");
       GroupWatch watch = client.watchGroup("group");
       List<Worker> workers = List.of(client.serve("pool", PoolOptions.defaults(), item -> item.sleep(LONG)),
