@@ -321,9 +321,13 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     }
   }
 
+  private boolean isExecutorShutDown() {
+    return options.executor() instanceof ExecutorService service && service.isShutdown();
+  }
+
   /** A worker that can start nothing more would only keep work from the others. */
   private boolean drainIfExecutorIsShutDown() {
-    if (!(options.executor() instanceof ExecutorService service && service.isShutdown())) {
+    if (!isExecutorShutDown()) {
       return false;
     }
     engine.monitor.run(() -> {
@@ -369,7 +373,8 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
     }
     job.thread = null;
     limit.cancel();
-    if (watch.end()) {
+    // Nothing tells shutdownNow() from shutdown() but the interrupt, and running a task again is better than losing it.
+    if (isExecutorShutDown() ? watch.endAssumingTheWorst() : watch.end()) {
       grant.wasInterrupted = true;
     }
     while (true) {

@@ -22,6 +22,8 @@ import conclave.client.Work;
 import conclave.client.Worker;
 import conclave.junit.ConclaveExtension;
 import java.net.SocketTimeoutException;
+import java.nio.ByteBuffer;
+import java.nio.channels.Pipe;
 import java.nio.channels.spi.AbstractInterruptibleChannel;
 import java.time.Duration;
 import java.util.List;
@@ -122,6 +124,27 @@ class SickProcessTest {
     mayEnd.countDown();
     worker.await();
     assertEquals(List.of(), client.queues().tasks("graceful"));
+  }
+
+  @Test
+  void aHandlerThatUsedAChannelAndSwallowsTheEndOfItsExecutorHasNotFinished(ConclaveClient client) throws Exception {
+    String name = client.enqueue("channel", "").name();
+    ExecutorService executor = Executors.newSingleThreadExecutor();
+    CountDownLatch hasRead = new CountDownLatch(1);
+    Worker worker = client.work("channel", QueueOptions.defaults().executor(executor), task -> {
+      Pipe pipe = Pipe.open();
+      try (Pipe.SinkChannel sink = pipe.sink(); Pipe.SourceChannel source = pipe.source()) {
+        sink.write(ByteBuffer.allocate(1));
+        source.read(ByteBuffer.allocate(1));
+      }
+      hasRead.countDown();
+      assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+    });
+    hasRead.await();
+    worker.drain();
+    executor.shutdownNow();
+    worker.await();
+    assertWaitsWithoutAnAttempt(client, "channel", name);
   }
 
   @Test

@@ -42,10 +42,27 @@ public final class InterruptWatch {
     return watch;
   }
 
+  /** Like end(), but also returns true if an interrupt could have gone unnoticed. */
+  public boolean endAssumingTheWorst() {
+    if (!channel.isOpen() || Thread.currentThread().isInterrupted()) {
+      return end();
+    }
+    // If the watch still works, this interrupt closes its channel.
+    Thread.currentThread().interrupt();
+    Thread.interrupted();
+    wasInterrupted |= channel.isOpen();
+    channel.stopListening();
+    return leave();
+  }
+
   /** Returns whether the thread was interrupted since begin(). It must be called once, on the same thread. */
   public boolean end() {
     channel.stopListening();
     wasInterrupted |= !channel.isOpen() || Thread.currentThread().isInterrupted();
+    return leave();
+  }
+
+  private boolean leave() {
     INNERMOST.set(outer);
     if (outer != null) {
       outer.wasInterrupted |= wasInterrupted;
