@@ -69,7 +69,8 @@ inline constexpr char kWrongCluster[] = "WRONG_CLUSTER";
 inline constexpr char kClosed[] = "CLOSED";
 // The session was not renewed in time, and may have expired.
 inline constexpr char kInJeopardy[] = "IN_JEOPARDY";
-// The session stayed in jeopardy for longer than SessionOptions::jeopardy_max.
+// The session stayed in jeopardy for longer than SessionOptions::jeopardy_max. In Java, an Error may also have damaged
+// it.
 inline constexpr char kJeopardy[] = "JEOPARDY";
 // The id belongs to a plain lease, not to a session.
 inline constexpr char kNotASession[] = "NOT_A_SESSION";
