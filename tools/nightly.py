@@ -95,8 +95,8 @@ def all_steps() -> Iterator[Step]:
 
 def describe_compilers() -> str:
     """A new compiler can affect every step."""
-    versions = subprocess.run("echo g++ $(g++ -dumpfullversion), clang $(clang++-19 -dumpversion)", shell=True, capture_output=True, text=True, check=False)
-    return versions.stdout.strip()
+    command = "echo g++ $(g++ -dumpfullversion), clang $(clang++-19 -dumpversion)"
+    return subprocess.run(command, shell=True, capture_output=True, text=True, check=False).stdout.strip()
 
 
 def due_steps(steps: list[Step], root: pathlib.Path, compilers: str) -> list[Step]:
@@ -190,7 +190,8 @@ def run(steps: list[Step], root: pathlib.Path, compilers: str, deadline: float =
     due = due_steps(steps, root, compilers)
     if due:
         print(f"Still due: {' '.join(step.name for step in due)}")
-    print(f"nightly: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped, {len(due)} of {len(steps)} still due")
+    print(f"nightly: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped, "
+          f"{len(due)} of {len(steps)} still due")
     return 1 if counts["failed"] or counts["skipped"] else 0
 
 

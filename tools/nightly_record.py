@@ -22,7 +22,7 @@ def read(root: pathlib.Path) -> dict[str, Pass]:
     try:
         return {row["step"]: Pass(row["step"], row["commit"], row["time"], int(row["seconds"]), row["compilers"]) for row in rows}
     except (KeyError, TypeError, ValueError):
-        raise SystemExit(f"{path}, line {rows.line_num}: expected a step, a commit, a time, seconds and compilers, with tabs between") from None
+        raise SystemExit(f"{path}, line {rows.line_num}: expected step, commit, time, seconds and compilers, with tabs between") from None
 
 
 def add(root: pathlib.Path, passed: Pass) -> None:
