@@ -1,5 +1,6 @@
 """Helpers of the tests."""
 import base64
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -7,13 +8,12 @@ import pathlib
 import re
 import subprocess
 import sys
+import threading
 import urllib.error
 import urllib.request
 
 import cluster
 import pytest
-
-from conclave._runtime import run_in_thread
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 LIMIT = 60
@@ -25,7 +25,15 @@ def eventually(condition):
 
 
 def background(function, *arguments, **options):
-    return run_in_thread("test", lambda: function(*arguments, **options))
+    def run():
+        try:
+            future.set_result(function(*arguments, **options))
+        except BaseException as error:
+            future.set_exception(error)
+
+    future = concurrent.futures.Future()
+    threading.Thread(target=run, daemon=True).start()
+    return future
 
 
 @contextlib.contextmanager

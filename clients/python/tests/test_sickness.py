@@ -126,7 +126,7 @@ def test_nothing_is_logged_for_an_answer_that_outlives_its_event_loop(site, capl
     with hung_io_thread():
         assert asyncio.run(main()).cancelled()
     eventually(lambda: client._engine.get().is_closed)
-    _runtime.submit(asyncio.sleep(0.01)).result(LIMIT)
+    assert _runtime.submit(asyncio.sleep(0.01)).wait(LIMIT)
     assert caplog.records == []
 
 

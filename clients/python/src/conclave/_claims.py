@@ -4,7 +4,6 @@ The caller creates a Claim before it waits, and always calls release(). So nothi
 interrupted at the very moment of the grant.
 """
 import asyncio
-import concurrent.futures
 import contextlib
 import math
 from collections.abc import Iterator
@@ -14,7 +13,8 @@ from ._engine import FEATURE_LEVEL_TIMEOUT, Engine, Retries
 from ._errors import Error, Lost, NotAcquired, NotApplied, Rejected
 from ._grant import Grant
 from ._operations import RETRY_DELAY, Ended, Operation, Stage
-from ._runtime import finished, io_loop, now, submit
+from ._replies import Reply, finished
+from ._runtime import io_loop, now, submit
 from ._session import Session
 from ._turns import Turn
 from ._wire import Message, Value, bytes_field, checked_count, checked_name, checked_seconds, encode, int_field, shorten
@@ -38,6 +38,7 @@ class Claim:
         self._body = body
         self._ride_out = ride_out
         self._attempt: tuple[Session, Operation] | None = None
+        self._is_releasing = False
         self.grant: Grant | None = None
 
     def stop(self) -> None:
@@ -47,11 +48,17 @@ class Claim:
             self._withdraw()
             self._engine.remove(self)
 
-    def start_release(self) -> concurrent.futures.Future[Lost | None]:
-        """Any thread may call this. A forked child has nothing to release, and starts no thread for it."""
+    def start_release(self) -> Reply[Lost | None]:
+        """Any thread may call this, also twice. A forked child has nothing to release, and starts no thread for it."""
         if self._engine.is_inherited:
             return finished(self.grant.loss() if self.grant else None)
-        return submit(self.release())
+        return submit(self._release_once())
+
+    async def _release_once(self) -> Lost | None:
+        if self._is_releasing:
+            return None
+        self._is_releasing = True
+        return await self.release()
 
     async def release(self) -> Lost | None:
         """Returns an error if the claim was lost while it was in use. Trouble with the release itself is no error."""

@@ -1,7 +1,6 @@
 """The part of a client that lives on the IO thread. It owns the sessions, and knows what must end before they are closed."""
 import asyncio
 import atexit
-import concurrent.futures
 import contextlib
 import os
 import weakref
@@ -193,5 +192,7 @@ def _start_closing(engine: Engine) -> None:
 def close_all() -> None:
     closing = [submit(engine.close_and_wait_for_work()) for engine in list(_engines) if not engine.is_inherited]
     with contextlib.suppress(KeyboardInterrupt):
-        concurrent.futures.wait(closing, EXIT_TIMEOUT)
+        give_up_at = now() + EXIT_TIMEOUT
+        for closed in closing:
+            closed.wait(give_up_at - now())
         log.flush(LOG_EXIT_TIMEOUT)

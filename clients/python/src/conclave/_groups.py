@@ -1,6 +1,5 @@
 """Keeps a membership alive, and follows the members of a group. The coroutines run on the IO thread."""
 import asyncio
-import concurrent.futures
 import contextlib
 import json
 import math
@@ -13,7 +12,8 @@ from ._errors import Error, Lost, Rejected
 from ._http import NoAnswer
 from ._log import log
 from ._operations import Ended, Operation, Stage
-from ._runtime import finished, now, spawn, submit
+from ._replies import Reply, finished
+from ._runtime import now, spawn, submit
 from ._session import Session
 from ._wire import Message, Value, bytes_field, checked_name, encode, int_field
 
@@ -67,8 +67,8 @@ class Registration:
                 self._value = previous
                 raise
 
-    def start_leaving(self) -> concurrent.futures.Future[None]:
-        """Any thread may call this. A forked child is no member, and starts no thread to leave."""
+    def start_leaving(self) -> Reply[None]:
+        """Any thread may call this, also twice. A forked child is no member, and starts no thread to leave."""
         return finished(None) if self._engine.is_inherited else submit(self._leave())
 
     async def _leave(self) -> None:

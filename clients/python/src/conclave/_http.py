@@ -203,7 +203,7 @@ class ConnectionPool:
         try:
             ipaddress.ip_address(self.endpoint.host)
         except ValueError:
-            return await asyncio.wrap_future(run_in_thread("conclave-dns", look_up))
+            return await run_in_thread("conclave-dns", look_up).on_this_loop()
         return look_up()
 
     async def _connect(self, address: tuple[int, Any]) -> Connection:

@@ -14,6 +14,7 @@ from queue import SimpleQueue
 from typing import NamedTuple
 
 from ._failures import release_frames
+from ._replies import Reply
 
 # Further lines are dropped and counted while this many wait.
 LINES_MAX = 1000
@@ -41,7 +42,7 @@ class Log:
         self.reset()
 
     def reset(self) -> None:
-        self._lines: SimpleQueue[_Line | threading.Event] = SimpleQueue()
+        self._lines: SimpleQueue[_Line | Reply[None]] = SimpleQueue()
         self._dropped = 0
         self._is_started = False
 
@@ -62,7 +63,7 @@ class Log:
     def flush(self, timeout: float) -> None:
         """Waits until the lines so far are delivered."""
         if self._is_started:
-            delivered = threading.Event()
+            delivered: Reply[None] = Reply()
             self._lines.put(delivered)
             delivered.wait(timeout)
 
@@ -90,8 +91,8 @@ class Log:
             dropped, self._dropped = self._dropped, 0
             _logger.warning("Conclave: %d log lines were dropped, because the log's handlers did not keep up", dropped)
         line = self._lines.get()
-        if isinstance(line, threading.Event):
-            line.set()
+        if isinstance(line, Reply):
+            line.set_result(None)
             return
         try:
             line.context.run(_emit, line)

@@ -1,7 +1,6 @@
 """The clock, and the one thread on which all clients of a process do their IO."""
 import _thread
 import asyncio
-import concurrent.futures
 import math
 import os
 import selectors
@@ -14,6 +13,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from ._log import log
+from ._replies import Reply
 
 T = TypeVar("T")
 
@@ -39,6 +39,7 @@ RECOVERY_DELAY = 0.1
 
 _last_start_seconds = 0.0
 _loop: asyncio.AbstractEventLoop | None = None
+_io_thread_id: int | None = None
 _start_lock = threading.RLock()
 # An event loop refers to its tasks only weakly.
 _tasks: set[asyncio.Task[Any]] = set()
@@ -100,7 +101,7 @@ class Alarm:
 
 
 def io_loop() -> asyncio.AbstractEventLoop:
-    global _loop
+    global _io_thread_id, _loop
     # The IO thread calls this too, and must not wait for a lock that a thread of the application may hold.
     if _loop:
         return _loop
@@ -112,8 +113,9 @@ def io_loop() -> asyncio.AbstractEventLoop:
             # The debug mode and the default handler would log on the IO thread.
             loop.set_debug(False)
             loop.set_exception_handler(_on_unexpected_error)
-            threading.Thread(target=_run_for_ever, args=(loop,), name="conclave-io", daemon=True).start()
-            _loop = loop
+            thread = threading.Thread(target=_run_for_ever, args=(loop,), name="conclave-io", daemon=True)
+            thread.start()
+            _io_thread_id, _loop = thread.ident, loop
         return _loop
 
 
@@ -146,15 +148,36 @@ def _recover() -> None:
         asyncio.get_running_loop().call_soon(each.recover)
 
 
-def submit(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-    """Runs a coroutine on the IO thread. Any thread may call this."""
-    return asyncio.run_coroutine_threadsafe(coroutine, io_loop())
+def is_io_thread() -> bool:
+    return threading.get_ident() == _io_thread_id
 
 
-def finished(result: T) -> concurrent.futures.Future[T]:
-    future: concurrent.futures.Future[T] = concurrent.futures.Future()
-    future.set_result(result)
-    return future
+def submit(coroutine: Coroutine[Any, Any, T], reply: Reply[T] | None = None) -> Reply[T]:
+    """Runs a coroutine on the IO thread, until it ends or the reply is cancelled. Any thread may call this.
+
+    A caller that brings the reply can cancel it even if this call is interrupted.
+    """
+    reply = reply or Reply()
+    io_loop().call_soon_threadsafe(_begin, coroutine, reply)
+    return reply
+
+
+def _begin(coroutine: Coroutine[Any, Any, T], reply: Reply[T]) -> None:
+    def on_end(task: asyncio.Task[T]) -> None:
+        if task.cancelled():
+            reply.cancel()
+        elif (error := task.exception()) is not None:
+            reply.set_exception(error)
+        else:
+            reply.set_result(task.result())
+
+    try:
+        task = spawn(coroutine)
+        task.add_done_callback(on_end)
+        reply.add_done_callback(lambda _: task.get_loop().call_soon_threadsafe(task.cancel) if reply.cancelled() else None)
+    except BaseException as error:
+        reply.set_exception(error)
+        raise
 
 
 def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -165,12 +188,11 @@ def spawn(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     return task
 
 
-def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Future[T]:
+def run_in_thread(name: str, function: Callable[[], T]) -> Reply[T]:
     """Runs a function on a new thread. An executor would refuse work once the main thread has returned."""
-    future: concurrent.futures.Future[T] = concurrent.futures.Future()
-    future.set_running_or_notify_cancel()
+    future: Reply[T] = Reply()
 
-    def run(future: concurrent.futures.Future[T]) -> None:
+    def run(future: Reply[T]) -> None:
         try:
             future.set_result(function())
         except StopIteration as error:
@@ -200,8 +222,8 @@ def run_in_thread(name: str, function: Callable[[], T]) -> concurrent.futures.Fu
 
 
 def _reset_after_fork() -> None:
-    global _loop, _start_lock
-    _loop, _start_lock = None, threading.RLock()
+    global _io_thread_id, _loop, _start_lock
+    _io_thread_id, _loop, _start_lock = None, None, threading.RLock()
     recoverables.clear()
     for inherited in list(sockets):
         inherited.close()

@@ -1,5 +1,8 @@
-"""The interface for threads. Each call waits for a coroutine on the IO thread."""
-import concurrent.futures
+"""The interface for threads. Each call waits for a coroutine on the IO thread.
+
+A signal handler can raise an exception at any step, also in a `finally` clause before it has done anything. So whatever must be
+given up is given up again by an outer clause, and one exception cannot cut both short.
+"""
 import contextlib
 import functools
 import inspect
@@ -7,11 +10,12 @@ import math
 import os
 import threading
 import time
-from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Generator, Iterable, Sequence
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
 
 from . import _administration
+from ._blocks import as_block
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
 from ._engine import Engine, EngineHandle, logging_errors
 from ._enqueue import Batch, Enqueued, NewTask
@@ -24,7 +28,8 @@ from ._keys import ByKey, Expected, KeyValue, Transaction, TxnResult
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
-from ._runtime import io_loop, now, run_in_thread, submit
+from ._replies import Reply
+from ._runtime import io_loop, is_io_thread, now, run_in_thread, submit
 from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
 
@@ -115,9 +120,9 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    @contextlib.contextmanager
+    @as_block
     def lock(self, name: str, wait: float | None = None, *, shared: bool = False, at_once: int = 1, lock_delay: float = 0,
-             note: str = "", ride_out: bool = False) -> Iterator[Held]:
+             note: str = "", ride_out: bool = False) -> Generator[Held, None, None]:
         """Holds a lock for a `with` block.
 
         Raises NotAcquired if the lock is not granted within `wait` seconds, and Lost at the end of the block if the lock
@@ -126,9 +131,13 @@ class Client:
         claim = LockClaim(self._engine.get(), threading.current_thread(), name, wait=wait, shared=shared, at_once=at_once,
                           lock_delay=lock_delay, note=note, ride_out=ride_out)
         try:
-            yield Held(claim.check_before_block(_run(claim.acquire())))
-        finally:
-            loss = claim.start_release().result()
+            try:
+                yield Held(claim.check_before_block(_run(claim.acquire())))
+            finally:
+                loss = _wait_for_end(claim.start_release())
+        except BaseException:
+            claim.start_release()
+            raise
         if loss:
             raise loss
 
@@ -165,34 +174,45 @@ class Client:
         while not engine.is_closed and not engine.is_inherited:
             candidacy = Candidacy(engine, name, value=value, priority=priority, ride_out=ride_out)
             try:
-                if grant := _run(candidacy.win()):
-                    with candidacy.suppress_own_loss():
-                        _call(lead, Held(grant), grant)
-            finally:
-                candidacy.start_release().result()
+                try:
+                    if grant := _run(candidacy.win()):
+                        with candidacy.suppress_own_loss():
+                            _call(lead, Held(grant), grant)
+                finally:
+                    candidacy.start_release().result()
+            except BaseException:
+                candidacy.start_release()
+                raise
             time.sleep(TERM_PAUSE)
 
     def leader(self, name: str) -> Leader | None:
         """Returns the current leader of an election."""
         return _run(read_leader(self._engine.get(), name))
 
-    @contextlib.contextmanager
-    def join(self, group: str, member: str, value: Value = b"") -> Iterator[Membership]:
+    @as_block
+    def join(self, group: str, member: str, value: Value = b"") -> Generator[Membership, None, None]:
         """Is a member of a group for a `with` block, and joins again by itself after an outage."""
         registration = Registration(self._engine.get(), group, member, value)
         try:
-            _run(registration.join())
-            yield Membership(registration)
-        finally:
-            registration.start_leaving().result()
+            try:
+                _run(registration.join())
+                yield Membership(registration)
+            finally:
+                _wait_for_end(registration.start_leaving())
+        except BaseException:
+            registration.start_leaving()
+            raise
 
     def watch_group(self, group: str) -> Generator[View, None, None]:
         """Yields the current members, and then the newest ones after each change, until close()."""
         engine = self._engine.get()
         watch, loop = GroupWatch(engine, group), io_loop()
         try:
-            while not engine.is_inherited and (view := _run(watch.next_view())):
-                yield view
+            try:
+                while not engine.is_inherited and (view := _run(watch.next_view())):
+                    yield view
+            finally:
+                loop.call_soon_threadsafe(watch.stop)
         finally:
             loop.call_soon_threadsafe(watch.stop)
 
@@ -282,7 +302,7 @@ class Client:
     def close(self) -> None:
         """Tells all work to stop, without waiting for it. Each lock is released when its block has ended."""
         engine = self._engine.get()
-        concurrent.futures.wait([submit(engine.close())], engine.options.timeout)
+        submit(engine.close()).wait(engine.options.timeout)
 
 
 def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client:
@@ -291,22 +311,28 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
 
 
 def _run(coroutine: Coroutine[Any, Any, T]) -> T:
-    future = submit(coroutine)
+    reply: Reply[T] = Reply()
     try:
-        return future.result()
+        return submit(coroutine, reply).result()
     except Error as error:
         # The frames of the IO thread would only bury the caller's line.
         raise type(error)(error.reason, error.message) from None
     finally:
-        future.cancel()
+        reply.cancel()
+
+
+def _wait_for_end(reply: Reply[T]) -> T | None:
+    """The garbage collector can end an abandoned block on any thread, and the IO thread must not wait for itself."""
+    return None if is_io_thread() else reply.result()
 
 
 def _run_worker(worker: Worker | Schedule) -> None:
-    running, pid = submit(worker.run()), os.getpid()
+    running, pid = None, os.getpid()
     try:
+        running = submit(worker.run())
         # A thread that is just starting can receive a signal that was meant for the main thread. Its Python handler then runs only
         # when the main thread wakes up.
-        while not concurrent.futures.wait([running], SIGNAL_CHECK_INTERVAL).done:
+        while not running.wait(SIGNAL_CHECK_INTERVAL):
             if os.getpid() != pid:
                 return  # A signal handler has forked, and the worker belongs to the parent.
         running.result()
@@ -314,7 +340,8 @@ def _run_worker(worker: Worker | Schedule) -> None:
         # After Ctrl-C the functions are told to stop. A second Ctrl-C ends the wait for them.
         if os.getpid() == pid:
             io_loop().call_soon_threadsafe(worker.stop)
-            concurrent.futures.wait([running])
+            if running:
+                running.wait()
 
 
 def _in_threads(function: Callable[[T], object], wrap: Callable[[Work], T]) -> StartWork:

@@ -5,7 +5,6 @@ session returns whatever was assigned at the last moment.
 """
 import abc
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import os
@@ -25,6 +24,7 @@ from ._log import log
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import Schedule
+from ._replies import Reply
 from ._runtime import NoThread, io_loop, spawn
 from ._session import Session
 from ._starvation import StarvationWatch
@@ -50,7 +50,7 @@ class Work:
 
 
 # Starts the application's function, on a new thread or on the application's event loop.
-StartWork = Callable[[Work], concurrent.futures.Future[Outcome]]
+StartWork = Callable[[Work], Reply[Outcome]]
 
 
 @dataclass(eq=False)
@@ -211,7 +211,9 @@ class Worker(abc.ABC):
         grant = session.grants[job] = job.grant = self._grant_of(job)
         grant.new_value = job.new_value
         started = self._start_work(Work(grant, job.id.source, value, int_field(job.item, "attempts")))
-        outcome = await self._outcome_of(job, grant, asyncio.wrap_future(started))
+        result = started.on_this_loop()
+        result.add_done_callback(lambda _: started.cancel())
+        outcome = await self._outcome_of(job, grant, result)
         del session.grants[job]
         grant.lose("RELEASED", "its function has ended")
         return self._give_back(job) if outcome.was_interrupted else self._report_of(job, outcome.failure)

@@ -3,7 +3,6 @@
 Sessions are renewed on the library's own thread, so a busy event loop loses nothing. Work that must stop is cancelled.
 """
 import asyncio
-import concurrent.futures
 import contextlib
 import functools
 import inspect
@@ -38,6 +37,7 @@ from ._log import log
 from ._options import Arguments, Endpoints, read_options
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import PeriodRecord, Schedule, checked_period_ms
+from ._replies import Reply, call_soon
 from ._runtime import io_loop, now, submit
 from ._wire import Key, Value, checked_seconds, encode
 from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_workers
@@ -274,43 +274,20 @@ def connect(endpoints: Endpoints = None, **options: Unpack[Arguments]) -> Client
     return Client(endpoints, **options)
 
 
-def _call_soon(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
-    """Any thread may call this. It does nothing if the application has closed the loop."""
-    with contextlib.suppress(RuntimeError):
-        loop.call_soon_threadsafe(callback)
-
-
-def _on_this_loop(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
-    """Cancelling the result leaves the source alone. asyncio.wrap_future() would log on the IO thread if the loop is closed first."""
-    loop = asyncio.get_running_loop()
-    result: asyncio.Future[T] = loop.create_future()
-
-    def pass_on() -> None:
-        if result.done() or source.cancelled():
-            result.cancel()
-        elif (error := source.exception()) is not None:
-            result.set_exception(error)
-        else:
-            result.set_result(source.result())
-
-    source.add_done_callback(lambda _: _call_soon(loop, pass_on))
-    return result
-
-
 async def _run(coroutine: Coroutine[Any, Any, T]) -> T:
     future = submit(coroutine)
     try:
         with closed_loops.guarding(future.cancel):
-            return await _on_this_loop(future)
+            return await future.on_this_loop()
     except Error as error:
         raise type(error)(error.reason, error.message) from None
     finally:
         future.cancel()
 
 
-async def _result_of(future: concurrent.futures.Future[T]) -> T:
+async def _result_of(future: Reply[T]) -> T:
     """The work behind the future continues even if the caller is cancelled. A forked child has no running loop to wait on."""
-    return future.result() if future.done() else await _on_this_loop(future)
+    return future.result() if future.done() else await future.on_this_loop()
 
 
 async def _run_worker(worker: Worker | Schedule) -> None:
@@ -318,7 +295,7 @@ async def _run_worker(worker: Worker | Schedule) -> None:
         log.error("Conclave: a worker ends and gives back its work, because its event loop was closed")
         worker.stop()
 
-    running, pid = _on_this_loop(submit(worker.run())), os.getpid()
+    running, pid = submit(worker.run()).on_this_loop(), os.getpid()
     try:
         with closed_loops.guarding(on_closed_loop):
             await asyncio.shield(running)
@@ -357,9 +334,9 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
             return INTERRUPTED
         return outcome_of(work.key, work.grant, task.exception())
 
-    def begin(work: Work, outcome: concurrent.futures.Future[Outcome]) -> None:
+    def begin(work: Work, outcome: Reply[Outcome]) -> None:
         def on_end(task: asyncio.Task[bool]) -> None:
-            if outcome.set_running_or_notify_cancel():
+            if not outcome.done():
                 try:
                     outcome.set_result(judge(work, task))
                 except Exception as error:
@@ -368,13 +345,13 @@ def _in_tasks(function: Callable[[T], Awaitable[object]], wrap: Callable[[Work],
         task = loop.create_task(run(work))
         task.add_done_callback(on_end)
         # This also keeps the task alive, to which its loop refers only weakly.
-        outcome.add_done_callback(lambda outcome: _call_soon(loop, task.cancel) if outcome.cancelled() else None)
+        outcome.add_done_callback(lambda outcome: call_soon(loop, task.cancel) if outcome.cancelled() else None)
 
-    def start(work: Work) -> concurrent.futures.Future[Outcome]:
-        outcome: concurrent.futures.Future[Outcome] = concurrent.futures.Future()
+    def start(work: Work) -> Reply[Outcome]:
+        outcome: Reply[Outcome] = Reply()
         closed_loops.add(outcome, loop, lambda: outcome.set_result(INTERRUPTED))
         outcome.add_done_callback(closed_loops.discard)
-        _call_soon(loop, lambda: begin(work, outcome))
+        call_soon(loop, lambda: begin(work, outcome))
         return outcome
 
     return start
@@ -398,7 +375,7 @@ def _listening(grant: Grant, callback: Callable[[], object]) -> Iterator[None]:
     loop = asyncio.get_running_loop()
 
     def listener() -> None:
-        _call_soon(loop, callback)
+        call_soon(loop, callback)
 
     grant.listeners.add(listener)
     try:
