@@ -48,8 +48,7 @@ public final class InterruptWatch {
       return end();
     }
     // If the watch still works, this interrupt closes its channel.
-    Thread.currentThread().interrupt();
-    Thread.interrupted();
+    interruptFromOutside();
     wasInterrupted |= channel.isOpen();
     channel.stopListening();
     return leave();
@@ -60,6 +59,26 @@ public final class InterruptWatch {
     channel.stopListening();
     wasInterrupted |= !channel.isOpen() || Thread.currentThread().isInterrupted();
     return leave();
+  }
+
+  /** A thread that interrupts itself closes no channel. The status is clear afterwards. */
+  @SuppressWarnings("ThreadJoinLoop")
+  private static void interruptFromOutside() {
+    Thread other;
+    try {
+      other = Threads.daemon("conclave-interrupt", Thread.currentThread()::interrupt);
+      other.start();
+    } catch (OutOfMemoryError noMemoryOrThread) {
+      return;
+    }
+    while (other.isAlive()) {
+      try {
+        other.join();
+      } catch (InterruptedException | OutOfMemoryError expected) {
+        // The channel may not be closed yet.
+      }
+    }
+    Thread.interrupted();
   }
 
   private boolean leave() {
