@@ -12,6 +12,9 @@ final class Failures {
   private static final Set<String> REFUSALS =
       Set.of("CORRUPT", "NO_QUORUM", "NO_SERVER", "NO_SPACE", "NOT_YET", "OVERLOADED", "QUEUE_FULL");
 
+  /** A chain of causes can be circular, or be made up without end. */
+  private static final int CAUSES_MAX = 1000;
+
   private Failures() {}
 
   /** Returns the fields of the operation Failed. Futures and frameworks wrap exceptions, so the causes count too. */
@@ -34,17 +37,25 @@ final class Failures {
   static String describe(Throwable failure) {
     try {
       return Objects.requireNonNull(failure.toString());
-    } catch (RuntimeException | Error error) {
+    } catch (Throwable error) {
       return failure.getClass().getName();
     }
   }
 
-  /** Returns the exception and its causes. */
+  /** Returns the exception and its causes, as far as they can be read. */
   static List<Throwable> causes(Throwable failure) {
     List<Throwable> chain = new ArrayList<>();
-    for (Throwable each = failure; each != null && !chain.contains(each); each = each.getCause()) {
+    for (Throwable each = failure; each != null && chain.size() < CAUSES_MAX; each = causeOf(each)) {
       chain.add(each);
     }
     return chain;
+  }
+
+  private static Throwable causeOf(Throwable failure) {
+    try {
+      return failure.getCause();
+    } catch (Throwable error) {
+      return null;
+    }
   }
 }

@@ -36,6 +36,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -82,19 +83,64 @@ class SickProcessTest {
     }
   }
 
+  /** Each method that the client might call on it runs the application's code. */
+  private static final class IllFormedException extends Exception {
+    private static final long serialVersionUID = 1;
+    private final transient Supplier<Throwable> cause;
+
+    IllFormedException(Supplier<Throwable> cause) {
+      this.cause = cause;
+    }
+
+    @Override
+    public synchronized Throwable getCause() {
+      return cause.get();
+    }
+
+    @Override
+    public String getMessage() {
+      return throwUndeclared(new AssertionError("as told"));
+    }
+
+    @Override
+    public String toString() {
+      return throwUndeclared(new Exception("as told"));
+    }
+
+    @Override
+    public StackTraceElement[] getStackTrace() {
+      return throwUndeclared(new IllegalStateException("as told"));
+    }
+  }
+
+  /** Other languages of the JVM throw checked exceptions from any method. */
+  @SuppressWarnings({"unchecked", "TypeParameterUnusedInFormals"})
+  private static <T, E extends Throwable> T throwUndeclared(Throwable thrown) throws E {
+    throw (E) thrown;
+  }
+
+  private static Exception withEndlessCauses() {
+    return new IllFormedException(SickProcessTest::withEndlessCauses);
+  }
+
   @Test
-  void aTimeoutOrAnExceptionWithoutATextIsAFailure(ConclaveClient client) throws Exception {
+  void aTimeoutOrAnIllFormedExceptionIsOneFailure(ConclaveClient client) throws Exception {
+    Map<String, Exception> failures = Map.of(
+        "timeout", new SocketTimeoutException(),
+        "mute", new IllFormedException(() -> null),
+        "unchecked", new IllFormedException(() -> throwUndeclared(new IllegalStateException("as told"))),
+        "checked", new IllFormedException(() -> throwUndeclared(new Exception("as told"))),
+        "memory", new IllFormedException(() -> throwUndeclared(new OutOfMemoryError("as told"))),
+        "endless", withEndlessCauses());
     client.queues().create("failing", QueueSettings.none().attempts(1));
-    client.batch("failing").add(NewTask.of("").named("timeout")).add(NewTask.of("").named("mute")).commit();
+    failures.keySet().forEach(name -> client.batch("failing").add(NewTask.of("").named(name)).commit());
+    AtomicInteger runs = new AtomicInteger();
     client.work("failing", QueueOptions.defaults(), task -> {
-      throw task.name().equals("timeout") ? new SocketTimeoutException() : new IllegalStateException() {
-        @Override
-        public String getMessage() {
-          throw new AssertionError("as told");
-        }
-      };
+      runs.incrementAndGet();
+      throw failures.get(task.name());
     });
-    eventually(() -> client.queues().describe("failing").dead() == 2);
+    eventually(() -> client.queues().describe("failing").dead() == failures.size());
+    assertEquals(failures.size(), runs.get());
   }
 
   @Test
