@@ -18,6 +18,8 @@ commands_test(move move_test.py Checks)
 commands_test(move.whole move_test.py Moves Interrupted)
 commands_test(causes causes_test.py)
 set_property(TEST commands.causes APPEND PROPERTY ENVIRONMENT EACH_CALL=$<TARGET_FILE:client_each_call>)
+# Servers check passwords at a low priority, so this one needs idle time.
+set_tests_properties(commands.causes PROPERTIES PROCESSORS 3)
 commands_test(supervision.sample supervision_test.py Sample)
 commands_test(supervision.whole supervision_test.py Whole)
 conclave_long_tests(commands.causes commands.teams commands.move.whole commands.workers.many commands.controls.five_machines commands.supervision.whole)

@@ -5,21 +5,18 @@ conclave_binary(differential
     json.cc
   DEPENDS conclave_base conclave_env conclave_net conclave_proto CLI11::CLI11
   BATCHED APART json.cc)
+function(differential_test name etcd over requests)
+  add_test(NAME ${name}
+    COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/differential.py --conclave $<TARGET_FILE:conclave>
+            --driver $<TARGET_FILE:differential> --etcd ${etcd} --over ${over} --requests ${requests})
+  # The first to need a current etcd builds it.
+  set_tests_properties(${name} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 2400 SKIP_RETURN_CODE 77
+    ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
+endfunction()
 foreach(over grpc json)
-  foreach(etcd debian current)
-    set(name differential.${over})
-    set(requests 20000)
-    if(etcd STREQUAL current)
-      string(APPEND name .current)
-      set(requests 10000)
-    endif()
-    add_test(NAME ${name}
-      COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/differential.py --conclave $<TARGET_FILE:conclave>
-              --driver $<TARGET_FILE:differential> --etcd ${etcd} --over ${over} --requests ${requests})
-    # The first to need a current etcd builds it.
-    set_tests_properties(${name} PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 2400 SKIP_RETURN_CODE 77
-      ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-  endforeach()
-  conclave_long_tests(differential.${over} PROGRAMS differential)
-  conclave_nightly_tests(differential.${over}.current PROGRAMS differential)
+  differential_test(differential.${over}.short debian ${over} 5000)
+  differential_test(differential.${over} debian ${over} 20000)
+  differential_test(differential.${over}.current current ${over} 10000)
+  conclave_long_tests(differential.${over}.short PROGRAMS differential)
+  conclave_nightly_tests(differential.${over} differential.${over}.current PROGRAMS differential)
 endforeach()

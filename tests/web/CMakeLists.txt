@@ -7,9 +7,11 @@ add_test(NAME web.console_server
   COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/console_server_test.py --conclave $<TARGET_FILE:conclave>)
 set_tests_properties(web.clients web.browser web.console_server PROPERTIES LABELS interop TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-add_test(NAME web.json_http2
-  COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>
-          --driver $<TARGET_FILE:differential> --requests 20000)
-set_tests_properties(web.json_http2 PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600 SKIP_RETURN_CODE 77
+set(json_http2 /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/json_http2.py --conclave $<TARGET_FILE:conclave>
+  --driver $<TARGET_FILE:differential>)
+add_test(NAME web.json_http2.short COMMAND ${json_http2} --requests 5000)
+add_test(NAME web.json_http2 COMMAND ${json_http2} --requests 20000)
+set_tests_properties(web.json_http2.short web.json_http2 PROPERTIES LABELS interop PROCESSORS 2 TIMEOUT 600 SKIP_RETURN_CODE 77
   ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
-conclave_long_tests(web.clients web.browser web.json_http2)
+conclave_long_tests(web.clients web.browser web.json_http2.short)
+conclave_nightly_tests(web.json_http2)
