@@ -5,6 +5,7 @@ has a limit. Ports lie below the range that the kernel takes for outgoing connec
 finds its port free again.
 """
 import argparse
+import atexit
 import ctypes
 import json
 import os
@@ -40,6 +41,28 @@ class Timeout(Exception):
     """A wait exceeded its time limit."""
 
 
+RESERVED_PORTS_MAX = 200
+_reservations = []
+
+
+@atexit.register
+def _release_ports(keep=0):
+    while len(_reservations) > keep:
+        _reservations.pop(0).close()
+
+
+def _reserve(port):
+    """Keeps other tests from choosing the port while its server is down or has not started. Raises OSError if one has it already."""
+    reservation = socket.socket(socket.AF_UNIX)
+    try:
+        reservation.bind(f"\0conclave-test-port-{port}")
+    except OSError:
+        reservation.close()
+        raise
+    _reservations.append(reservation)
+    _release_ports(keep=RESERVED_PORTS_MAX)
+
+
 def free_ports(count):
     ports = []
     held = []
@@ -51,6 +74,7 @@ def free_ports(count):
             probe = socket.socket()
             try:
                 probe.bind((HOST, port))
+                _reserve(port)
             except OSError:
                 probe.close()
                 continue
