@@ -22,7 +22,7 @@ class StopRequests : public std::enable_shared_from_this<StopRequests> {
   void wait_until_fired();
   // Waits for the stop callbacks too, so one of them must not call it.
   void wait_until_idle();
-  // Returns whether the calling thread is one that runs them.
+  // Returns whether the calling thread is one that runs stop callbacks.
   [[nodiscard]] bool is_current() const;
 
  private:

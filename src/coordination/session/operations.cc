@@ -17,7 +17,7 @@ using enum keyspace::GrpcCode;
 constexpr size_t kNamesPerOperationMax = 128;
 // The first write creates revision 2, so no key has this create revision and a guard that requires it always fails.
 constexpr Revision kRevisionOfEmptyKeyspace(1);
-// It is final, because earlier libraries repeat a transient refusal under its number until no release can be sent.
+// This refusal is final. Libraries up to 0.2.0 retry a transient one for ever, which can hold up their releases.
 constexpr Refusal kTooManyClaims{kFailedPrecondition, "TOO_MANY_CLAIMS",
                                  "a session holds or waits for at most 4,000 names: release some, or use more clients"};
 

@@ -26,7 +26,7 @@ class _WatchedExit:
         if block is None:
             return self._method
         bound = functools.partial(self._method, block)
-        # A `with` statement looks before it enters. Whoever looks later says nothing about the end of the block.
+        # A `with` statement looks up `__exit__` before it calls `__enter__`. A later lookup comes from other code, and is not watched.
         if inspect.getgeneratorstate(block._generator) == inspect.GEN_CREATED:
             block._watch = weakref.ref(bound, functools.partial(_close_if_entered, block._generator))
         return bound

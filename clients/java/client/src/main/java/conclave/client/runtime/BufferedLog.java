@@ -33,7 +33,7 @@ public final class BufferedLog implements Logger {
     return "conclave";
   }
 
-  /** Even this question would run the application's code. */
+  /** Always returns true, because asking the application's logger could block. */
   @Override
   public boolean isLoggable(Level level) {
     return true;

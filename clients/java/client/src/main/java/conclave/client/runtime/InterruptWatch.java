@@ -21,7 +21,7 @@ public final class InterruptWatch {
       try {
         end(true);
       } catch (AsynchronousCloseException | OutOfMemoryError interrupted) {
-        // The channel is closed, which says the same.
+        // The caller learns of the interrupt from the closed channel.
       }
     }
 

@@ -48,7 +48,7 @@ public final class Timer {
       list(this);
     }
 
-    /** It is too late for that once the alarm's time has come. */
+    /** Keeps the action from running at its time. It has no effect once that time has come. */
     public void cancel() {
       remove(this);
     }
