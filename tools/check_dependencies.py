@@ -25,7 +25,7 @@ ALLOWED = {
     "wal": {"base", "env"},
     "access": {"base", "keyspace"},
     "coordination": {"base", "access", "calendar", "keyspace", "proto"},
-    "timeline": {"base", "access", "env", "keyspace", "coordination"},
+    "timeline": {"base", "text", "access", "env", "keyspace", "coordination"},
     "node": {"base", "env", "raft", "keyspace", "wal", "coordination"},
     "net": {"base", "env"},
     "api": {"base", "access", "diagnosis", "env", "keyspace", "coordination", "net", "node", "timeline", "proto"},

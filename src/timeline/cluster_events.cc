@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <array>
+#include <charconv>
+#include <chrono>
 #include <utility>
 
 #include <fmt/format.h>
@@ -11,6 +13,8 @@
 #include "coordination/common/timer_record.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/tables/clearance.h"
+#include "text/durations.h"
+#include "text/sizes.h"
 
 namespace conclave::timeline {
 namespace {
@@ -23,9 +27,8 @@ constexpr auto kRoutineRecords = std::to_array<std::string_view>(
      keyspace::kTokenKeyRecordPrefix, keyspace::kAccessRulesVersionKey, "lease-remaining/", "member/",
      "member-upkeep"});
 
-constexpr auto kLimitNames =
-    std::to_array<std::string_view>({"stored bytes", "write rate", "sessions", "leases", "watches", "waiters", "pools",
-                                     "queues", "read rate", "schedules"});
+constexpr auto kLimitNames = std::to_array<std::string_view>(
+    {"quota", "write rate", "sessions", "leases", "watches", "waiters", "pools", "queues", "read rate", "schedules"});
 static_assert(kLimitNames.size() == keyspace::kLimitCount);
 
 bool is_routine(ByteView key) {
@@ -45,13 +48,42 @@ std::string describe_setting(ByteView value) {
   return std::string(is_text ? value : "");
 }
 
+// Returns nullopt unless the whole text is a number.
+std::optional<uint64_t> number_in(ByteView text, int base = 10) {
+  uint64_t number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number, base);
+  return error == std::errc() && end == text.data() + text.size() ? std::optional(number) : std::nullopt;
+}
+
+std::string describe_size_setting(ByteView value) {
+  const std::optional<uint64_t> bytes = number_in(value);
+  if (!bytes) return describe_setting(value);
+  return *bytes == 0 ? "none" : format_size_flag(*bytes);
+}
+
+std::string describe_duration_setting(ByteView value) {
+  const std::optional<uint64_t> ms = number_in(value);
+  constexpr uint64_t kMsMax = kTypedDurationMax / std::chrono::milliseconds(1);
+  if (!ms || *ms > kMsMax) return describe_setting(value);
+  return *ms == 0 ? "none" : format_duration_flag(std::chrono::milliseconds(*ms));
+}
+
+std::string describe_limit(keyspace::Limit limit, uint64_t amount) {
+  if (limit == keyspace::Limit::kStoredBytes) return format_size_flag(amount);
+  if (limit == keyspace::Limit::kWriteRate || limit == keyspace::Limit::kReadRate)
+    return format_size_flag(amount) + "/s";
+  return std::to_string(amount);
+}
+
 std::string describe_namespace(ByteView value) {
   keyspace::NamespaceRecord record;
   if (!decode(value, record)) return {};
   std::string text = fmt::format("prefix {}{}", record.prefix, record.is_closed ? ", closed" : "");
   if (record.move != keyspace::MoveRecord()) text += ", moving or moved";
   for (size_t at = 0; at < keyspace::kLimitCount; ++at) {
-    if (record.limits.at(at) != 0) text += fmt::format(", {} {}", kLimitNames.at(at), record.limits.at(at));
+    if (record.limits.at(at) == 0) continue;
+    text += fmt::format(", {} {}", kLimitNames.at(at),
+                        describe_limit(static_cast<keyspace::Limit>(at), record.limits.at(at)));
   }
   return text;
 }
@@ -71,12 +103,25 @@ std::string describe_role(ByteView value) {
   return fmt::format("{} permission{}", role.permissions.size(), role.permissions.size() == 1 ? "" : "s");
 }
 
+// The values are those of node/membership/placement.h.
+std::string describe_mark(ByteView value) {
+  return value == "\2" ? "marked as a spare" : "marked as a replica";
+}
+
 struct KnownRecord {
   std::string_view prefix;
   Kind kind;
   std::string (*describe)(ByteView value);
+  std::string_view name{};  // if that is not the rest of the key
 };
+// The first that matches counts.
 constexpr auto kKnownRecords = std::to_array<KnownRecord>({
+    {"member-replica/", Kind::kServer, describe_mark},
+    {"member-place/", Kind::kServer, [](ByteView) { return std::string("new zone or leader priority"); }},
+    {"member-moved/", Kind::kServer, [](ByteView) { return std::string("new peer address"); }},
+    {"setting/quota-bytes", Kind::kSetting, describe_size_setting, "quota"},
+    {"setting/election-timeout", Kind::kSetting, describe_duration_setting, "election-timeout"},
+    {"setting/replace-after", Kind::kSetting, describe_duration_setting, "replace-after"},
     {"setting/", Kind::kSetting, describe_setting},
     {keyspace::kNamespaceRecordPrefix, Kind::kNamespace, describe_namespace},
     {access::kUserRecordPrefix, Kind::kUser, describe_user},
@@ -145,11 +190,16 @@ std::optional<ClusterEvent> RecordEvents::on_change(const keyspace::Keyspace& ke
     event.kind = Kind::kSetting;
     event.detail = std::to_string(ByteReader(record->value).varint());
   }
-  for (const KnownRecord& known : kKnownRecords) {
-    if (!change.key.starts_with(known.prefix)) continue;
-    event.kind = known.kind;
-    event.name.erase(0, known.prefix.size());
-    if (record != nullptr) event.detail = known.describe(record->value).substr(0, kDetailBytesMax);
+  const auto* const known =
+      std::ranges::find_if(kKnownRecords, [&](const KnownRecord& each) { return change.key.starts_with(each.prefix); });
+  if (known == kKnownRecords.end()) return event;
+  event.kind = known->kind;
+  event.name = known->name.empty() ? change.key.substr(known->prefix.size()) : std::string(known->name);
+  if (record != nullptr) event.detail = known->describe(record->value).substr(0, kDetailBytesMax);
+  if (event.kind == Kind::kServer) {
+    // These go when a server is promoted or removed, which has its own event, or when it has confirmed its address.
+    if (record == nullptr) return std::nullopt;
+    event.server = NodeId(number_in(std::exchange(event.name, {}), 16).value_or(0));
   }
   return event;
 }

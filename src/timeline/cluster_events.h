@@ -28,7 +28,7 @@ class RecordEvents {
  public:
   void load(const keyspace::Keyspace& keyspace);
   // Returns nullopt for the records of sessions and of clients' work. A kind of record that is not known here gives an
-  // event without its value.
+  // event without its value. The name of a server is left empty.
   [[nodiscard]] std::optional<ClusterEvent> on_change(const keyspace::Keyspace& keyspace,
                                                       const keyspace::RecordChange& change);
 

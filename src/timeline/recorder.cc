@@ -255,10 +255,11 @@ void Recorder::on_record(const keyspace::RecordChange& change) {
     if (task != nullptr && find_queue(name->queue) != nullptr) ready_since_[task->key] = exact_now();
   } else if (change.deleted && change.key.starts_with(coordination::kTaskRecordPrefix)) {
     on_failures_erased(change.key);
-  } else if (const std::optional<ClusterEvent> event = record_events_.on_change(*keyspace_, change)) {
+  } else if (std::optional<ClusterEvent> event = record_events_.on_change(*keyspace_, change)) {
+    if (event->kind == Kind::kServer) event->name = options_.name_of_server(event->server);
     // A server's own alarms and records look like an operator's commands, but have no author.
-    const bool is_asked_for =
-        keyspace_->effects().leases_ended.empty() && event->kind != Kind::kAlarm && event->kind != Kind::kSystem;
+    const bool is_asked_for = keyspace_->effects().leases_ended.empty() && event->kind != Kind::kAlarm &&
+                              event->kind != Kind::kSystem && event->kind != Kind::kServer;
     write_cluster_event(*event, is_asked_for || header_.user != 0 ? author() : "");
   }
 }
@@ -544,7 +545,7 @@ void Recorder::on_declaration(const Version& event) {
                .cause = event.is_tombstone() ? Cause::kDeleted : Cause::kChanged,
                .name = name,
                .by = by,
-               .detail = event.value()});
+               .detail = event.value() == "{}" ? "default settings" : event.value()});
 }
 
 void Recorder::on_tasks(uint64_t first_event) {

@@ -2,6 +2,7 @@
 """`conclave history` on real servers: what it says of each kind of grant, to whom, and after restarts and damage."""
 import json
 import shutil
+from unittest.mock import ANY
 
 from harness import shell, suite
 from harness.calls import encoded, fetch
@@ -127,6 +128,17 @@ class OneServer(Case):
         self.assertEqual(self.records("emails/"), self.records("emails"))
         self.assertEqual(len(self.records("--holder", "puts emails/t")), 4)
         self.assertIn("without .dead", self.refusal("history", "emails.dead/t", code=FALSE))
+
+    def test_settings_and_limits_read_as_they_are_typed(self):
+        settings = [("quota", "1GiB"), ("quota", "none"), ("election-timeout", "1500ms"),
+                    ("replace-after", "5m"), ("replace-after", "none")]
+        for name, value in settings:
+            self.conclave("setting", name, value)
+        self.expect(["--kind", "setting"], ["name", "detail"], [("feature-level", ANY), *settings])
+        self.conclave("namespace", "create", "shop", "--quota", "100MiB", "--write-rate", "2MiB/s", "--sessions", "9")
+        self.expect(["--kind", "namespace"], ["detail"], [("prefix shop/, quota 100MiB, write rate 2MiB/s, sessions 9",)])
+        self.conclave("queue", "create", "plain")
+        self.expect(["plain"], ["kind", "detail"], [("queue", "default settings")])
 
     def take(self):
         return self.json("queue", "take", "emails", "--for", "10m", "--wait", "100s")["ticket"]

@@ -3,6 +3,7 @@
 
 spares_test.py [--conclave BINARY] [unittest's arguments]
 """
+import re
 import signal
 
 from advice import Advice
@@ -66,6 +67,9 @@ class Spares(Upkeep):
             wait_until(f"r1 is a {role}", lambda role=role: self.roles()["r1"] == role)
         wait_until("r1 votes", lambda: self.conclave("member", "promote", "r1", code=None) or self.roles()["r1"] == "voter")
         self.assertEqual(self.roles()["r1"], "voter")
+        history = self.conclave("history", "--kind", "cluster")
+        self.assertEqual(re.findall(r"server r1 +marked as a (\w+)", history), ["replica", "spare", "replica", "spare"], history)
+        self.assertNotIn("member-", history)
 
 
 class Permits(Upkeep):
