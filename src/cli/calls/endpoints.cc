@@ -46,11 +46,11 @@ Failure access_failure(std::string_view reason, std::string message) {
   if (reason == client::reason::kNamespaceClosed) {
     return {kPermission, std::move(message), "Ask the cluster's operator. If it has moved, change the endpoints."};
   }
-  return {
-      kPermission, std::move(message),
-      reason == client::reason::kUnauthenticated
-          ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password."
-          : "`conclave user get USER` shows a user's roles, and `conclave auth why USER ACTION KEY` what they allow."};
+  return {kPermission, std::move(message),
+          reason == client::reason::kUnauthenticated
+              ? "Access control is enabled: give --user NAME (or CONCLAVE_USER) and that user's password."
+              : "`conclave auth why USER ACTION KEY` shows what a user's roles allow. The server logs its refusals "
+                "with the user and the key, as event=audit."};
 }
 
 Endpoints::Endpoints(std::vector<Endpoint> endpoints, Duration timeout)
