@@ -178,14 +178,14 @@ class ByFetchContent(Installed):
             include(FetchContent)
             FetchContent_Declare(Conclave GIT_REPOSITORY {repository.as_uri()} GIT_TAG main)
             FetchContent_MakeAvailable(Conclave)
-            add_executable(session examples/session.cc)
-            target_link_libraries(session Conclave::client)
+            add_executable(lock examples/lock.cc)
+            target_link_libraries(lock Conclave::client)
         """)
         run("cmake", "-S", cls.directory, "-B", cls.programs, "-G", "Ninja", f"-DCMAKE_CXX_COMPILER={OPTIONS.compiler}")
         run("cmake", "--build", cls.programs, "-j", "2")
 
-    def test_the_program_runs(self):
-        self.assertIn("after closing: gone", run(self.programs / "session", self.cluster.endpoints))
+    def test_the_program_takes_a_lock(self):
+        self.assertEqual(len(run(self.programs / "lock", self.cluster.endpoints, "3").splitlines()), 3)
 
 
 def main():

@@ -9,6 +9,7 @@ import packaged
 import roots
 from packaged import package, run
 
+from harness import ROOT
 from harness.suite import OPTIONS
 
 FIRST_LOCK_SECONDS_MAX = 60
@@ -75,6 +76,13 @@ class FirstLock(packaged.Case):
         token = run(*self.machine.inside(*conclave, "lock", "first", "--", "/bin/sh", "-c", "echo $CONCLAVE_TOKEN"))
         self.check_time_since(start)
         self.assertGreater(int(token), 0)
+
+    def test_the_demo_needs_nothing_of_the_checkout(self):
+        demo = shutil.copy(ROOT / "tools/demo.sh", self.directory)
+        conclave = self.unpack_tarball() / "bin/conclave"
+        output = run(*self.machine.inside("env", "-i", "-C", self.directory, "PATH=/usr/bin:/bin", f"CONCLAVE={conclave}", demo))
+        for step in "third job: token", "host-b leads with token", "task to-bob, attempt 2: exit code 0", f"{conclave} dev":
+            self.assertIn(step, output)
 
     def test_in_an_empty_root(self):
         start = time.monotonic()
