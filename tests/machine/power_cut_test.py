@@ -42,7 +42,7 @@ WRITES_PER_HALF = 400
 BACKUPS_PER_HALF = 4
 
 # How the first block of each activity's file begins (docs/internals/formats). A manifest is written when a segment begins or is recycled.
-FIRST_BLOCKS = {"snapshot": re.compile(rb"Clws\x01\0\0\0"), "backup": re.compile(rb"\x01.\x01\0\0\0.*slot/", re.DOTALL),
+FIRST_BLOCKS = {"snapshot": re.compile(rb"Clws\x01\0\0\0"), "backup": re.compile(rb"\x01.\x01\0\0\0.*receipt/", re.DOTALL),
                 "turnover": re.compile(rb"Clwm\x01\0\0\0")}
 # What an unfinished activity leaves in the output of SURVEY.
 TRACES = {"snapshot": ".writing\n", "backup": ".part\n", "turnover": "manifests differ"}
