@@ -278,6 +278,18 @@ bool FormationOperator::has_prepared_majority() {
          world_.machine(first).directory.cluster == world_.machine(second).directory.cluster;
 }
 
+// A cluster with one voter keeps its leader while its learners are restored, and they must not begin beside it.
+bool FormationOperator::is_restore_blocked_by_leader() {
+  const FormationProcess* const leader = world_.leader();
+  return leader != nullptr && std::ranges::any_of(all_machines(), [&](size_t machine) {
+           const Membership& members = leader->raft()->membership();
+           FormationProcess* const process = world_.machine(machine).process.get();
+           return process != nullptr &&
+                  (members.contains(id_by_name(machine)) || members.contains(id_by_address(machine))) &&
+                  process->formation().waits_for(world_.surroundings().now) == StartupWait::kOldClusterStop;
+         });
+}
+
 void FormationOperator::follow_advice_of(size_t machine) {
   FormationWorld::Machine& asked = world_.machine(machine);
   if (asked.directory.origin.kind == Kind::kSuperseded) {
@@ -317,7 +329,9 @@ std::string FormationOperator::follow_advice() {
     world_.run_for(kPatience);
     if (is_healthy()) return "";
     say("follows the advice");
-    if (has_prepared_majority()) return "a prepared majority has not begun a generation:" + describe_servers();
+    if (has_prepared_majority() && !is_restore_blocked_by_leader()) {
+      return "a prepared majority has not begun a generation:" + describe_servers();
+    }
     for (const size_t machine : all_machines()) follow_advice_of(machine);
     // Without a quorum the advice is to restore, or to init if nothing was ever saved. That is no excuse for a member
     // of a cluster that has a leader.

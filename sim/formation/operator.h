@@ -49,6 +49,7 @@ class FormationOperator {
 
   void follow_advice_of(size_t machine);
   [[nodiscard]] bool has_prepared_majority();
+  [[nodiscard]] bool is_restore_blocked_by_leader();
   [[nodiscard]] std::string describe_servers();
   [[nodiscard]] bool is_healthy();
 
