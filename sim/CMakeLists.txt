@@ -142,6 +142,7 @@ simulation(node.upkeep node-upkeep)
 simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
 # Spares replace dead voters, while scripts reboot all machines with permits.
 simulated_range(spares spares "--seeds;1-3;--seconds;90" "--seeds;1-150;--seconds;180;--coverage")
+simulation(spares.swap_in_a_snapshot spares --seed 1000429 --seconds 120)
 simulation(spares.twice spares --seeds 1-1 --seconds 30 --twice)
 # Without faults, leases must expire on time as seen by their holders.
 simulation(node.calm node --seeds 1-2 --seconds 60 --set calm=1)

@@ -18,6 +18,10 @@ constexpr Duration kSilenceSlack = std::chrono::milliseconds(2500);
 // An answer of a machine can arrive this long after its death.
 constexpr Duration kAnswerDelayMax = std::chrono::milliseconds(20);
 
+Membership target_of(const Membership& membership) {
+  return membership.is_joint() ? membership.leave_joint() : membership;
+}
+
 }  // namespace
 
 SparesCheck::SparesCheck(World& world, NodeCluster& cluster, const NodeKnobs& knobs, const Rules& rules,
@@ -45,15 +49,26 @@ void SparesCheck::poll() {
       leaders_membership_ = raft.membership();
       membership_changed_at_ = world_.now();
     }
-    // A change is judged when its leader proposes it, whether or not it is committed later.
-    const Position last = raft.status().last;
-    const LogIndex first = std::max(raft.log().first_index(), checked_up_to_[raft.term()].next());
-    for (LogIndex at = first; at <= last.index; at = at.next()) {
-      if (raft.log().position_at(at).term != raft.term() || raft.entry(at).type != EntryType::kConfiguration) continue;
-      if (raft.membership_at(at).is_joint()) check_change(raft.membership_at(at));
-    }
-    checked_up_to_[raft.term()] = last.index;
+    check_new_entries(raft);
   }
+}
+
+// A change is judged when its leader proposes it, whether or not it is committed later.
+void SparesCheck::check_new_entries(const raft::Raft& leader) {
+  CheckedLog& checked = checked_[leader.term()];
+  const LogIndex first = std::max(leader.log().first_index(), checked.index.next());
+  // A snapshot can replace a change's entry between two polls.
+  if (!checked.target.empty() && first > checked.index.next()) {
+    const Membership target = target_of(leader.membership_at(first.prev()));
+    if (target != checked.target) check_change(checked.target.joint_with_target(target));
+  }
+  const LogIndex last = leader.status().last.index;
+  for (LogIndex at = first; at <= last; at = at.next()) {
+    if (leader.log().position_at(at).term != leader.term() || leader.entry(at).type != EntryType::kConfiguration)
+      continue;
+    if (leader.membership_at(at).is_joint()) check_change(leader.membership_at(at));
+  }
+  checked = {.index = last, .target = target_of(leader.membership())};
 }
 
 void SparesCheck::check_change(const Membership& joint) {

@@ -39,6 +39,10 @@ class SparesCheck {
   [[nodiscard]] bool was_removed(size_t node) const { return machines_[node].was_removed; }
 
  private:
+  struct CheckedLog {
+    LogIndex index;
+    Membership target;  // the configuration there, or its new half
+  };
   struct MachineState {
     Instant troubled_until{};
     Instant last_healthy_at{};  // it had then been free of trouble for long enough to have caught up
@@ -51,6 +55,7 @@ class SparesCheck {
     bool was_removed = false;
   };
   [[nodiscard]] bool is_connected(size_t node) const;
+  void check_new_entries(const raft::Raft& leader);
   void check_change(const Membership& joint);
   void check_member(const Member& member);
 
@@ -60,7 +65,7 @@ class SparesCheck {
   const Rules rules_;
   RunResult& result_;
   std::vector<MachineState> machines_;
-  std::map<Term, LogIndex> checked_up_to_;
+  std::map<Term, CheckedLog> checked_;
   Membership leaders_membership_;
   Instant membership_changed_at_{};
 };
