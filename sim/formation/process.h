@@ -38,6 +38,7 @@ class FormationProcess final : private server::FormationHost {
     size_t machine = 0;
     std::optional<BootNumber> connected_boot;  // of the process at the other end
     Instant next_dial_at{};
+    Instant refused_until{};  // Before then, it dials only with a greeting.
     std::deque<Frame> frames;
   };
 

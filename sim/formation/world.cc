@@ -12,6 +12,7 @@ constexpr Duration kStep = milliseconds(10);
 // These are net/peer/peer_sender.cc's.
 constexpr Duration kBackoffMax = milliseconds(1000);
 constexpr Duration kRefusedBackoff = milliseconds(5000);
+constexpr Duration kGreetingPollInterval = kBackoffMax / 2;
 
 bool is_member_with_leader(const raft::Raft* raft, NodeId self) {
   return raft != nullptr && raft->membership().contains(self) && raft->membership().contains(raft->leader());
@@ -90,6 +91,11 @@ void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& 
   }
   if (!link.connected_boot) {
     if (surroundings_.now < link.next_dial_at || sender.is_dead()) return;
+    if (surroundings_.now < link.refused_until && sender.formation().greeting(to).empty()) {
+      link.next_dial_at = surroundings_.now + kGreetingPollInterval;
+      return;
+    }
+    link.refused_until = {};
     link.next_dial_at = surroundings_.now + surroundings_.random.between(kBackoffMax / 2, kBackoffMax - kStep);
     if (receiver == nullptr) return;
     dial(sender, to, link);
@@ -110,7 +116,8 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
   std::string greeting = sender.formation().greeting(to);
   if (receiver.directory().cluster != cluster || receiver.directory().node != to) {
     if (greeting.empty()) {
-      link.next_dial_at = surroundings_.now + kRefusedBackoff;
+      link.refused_until = surroundings_.now + kRefusedBackoff;
+      link.next_dial_at = surroundings_.now + kGreetingPollInterval;
     } else {
       receiver.formation().on_refused_greeting(surroundings_.now, cluster, to, greeting);
     }
@@ -126,7 +133,7 @@ void FormationWorld::dial(FormationProcess& sender, NodeId to, FormationProcess:
   if (!greeting.empty()) link.frames.push_front({.bytes = std::move(greeting)});
   receiver.formation().on_incoming_link(sender.directory().node, true);
   if (const auto back = receiver.links().find(sender.directory().node); back != receiver.links().end()) {
-    back->second.next_dial_at = surroundings_.now;
+    back->second.next_dial_at = back->second.refused_until = surroundings_.now;
   }
   sender.on_link_up(to);
 }
@@ -165,15 +172,10 @@ void FormationWorld::check_claim(size_t from, size_t to) {
     return;
   }
   const Instant now = surroundings_.now;
-  claim.since = std::min(claim.since, now);
   const FormationProcess* const member = reachable(from, to);
   const bool is_elsewhere = member != nullptr && member->directory().cluster != claimant->directory().cluster;
   claim.reachable_since = is_elsewhere ? std::min(claim.reachable_since, now) : kNever;
-  // A claimant that was refused before it had anything to claim waits longer before it dials again.
-  if (!is_elsewhere || now - claim.reachable_since < kBackoffMax + 10 * kStep ||
-      now - claim.since < kRefusedBackoff + 2 * kBackoffMax) {
-    return;
-  }
+  if (!is_elsewhere || now - claim.reachable_since < kBackoffMax + 10 * kStep) return;
   if (member->is_founding()) {
     surroundings_.check.violate(fmt::format("{} founded a second cluster, although {} had reached it as a member",
                                             machine_name(to), machine_name(from)));

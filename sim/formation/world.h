@@ -35,7 +35,6 @@ class FormationWorld {
  private:
   // One machine's server counts another's as a member of a different cluster.
   struct StandingClaim {
-    Instant since = kNever;
     Instant reachable_since = kNever;
   };
 

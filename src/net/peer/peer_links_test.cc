@@ -461,6 +461,39 @@ TEST_F(PeerLinksTest, ARefusedLinkDeliversOnlyItsGreeting) {
   EXPECT_TRUE(one.recorder.frames.empty());
 }
 
+TEST_F(PeerLinksTest, AGreetingEndsTheLongWaitAfterARefusal) {
+  std::string greeting;
+  std::string received;
+  int times_asked = 0;
+  machines[1].links = PeerLinks::listen(loop, machines[1].recorder,
+                                        {.cluster = ClusterId(78),
+                                         .self = NodeId(1),
+                                         .boot = BootNumber(1),
+                                         .greeting =
+                                             [&](NodeId) {
+                                               ++times_asked;
+                                               return greeting;
+                                             }})
+                          .value();
+  machines[2].links =
+      PeerLinks::listen(loop, machines[2].recorder,
+                        {.cluster = kCluster,
+                         .self = NodeId(2),
+                         .boot = BootNumber(1),
+                         .on_refused_greeting = [&](const PeerHello&, ByteView text) { received = text; }})
+          .value();
+  configure_peers(1, {2});
+  ASSERT_TRUE(run_until([&] { return state(1, 2).refusals > 0; }));
+  greeting = "you are ours";
+  times_asked = 0;
+  // Timers fire in their order, however slow the machine is.
+  std::optional<int> asked_within_a_second;
+  loop.call_at(loop.now() + std::chrono::seconds(1), [&] { asked_within_a_second = times_asked; });
+  ASSERT_TRUE(run_until([&] { return asked_within_a_second && !received.empty(); }));
+  EXPECT_GT(asked_within_a_second, 0);
+  EXPECT_EQ(received, greeting);
+}
+
 TEST_F(PeerLinksTest, AnInvalidHelloClosesTheLink) {
   Machine& one = start(1);
   std::string damaged = hello(2, 1);

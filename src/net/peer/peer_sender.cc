@@ -20,6 +20,8 @@ constexpr Duration kBackoffMin = std::chrono::milliseconds(10);
 constexpr Duration kBackoffMax = std::chrono::seconds(1);
 // The backoff after a permanent refusal, such as a wrong address or cluster.
 constexpr Duration kRefusedBackoff = std::chrono::seconds(5);
+// How often that backoff looks for a greeting, which ends it.
+constexpr Duration kGreetingPollInterval = kBackoffMax / 2;
 constexpr Duration kConnectTimeout = std::chrono::seconds(2);
 // The connect timeout is extended up to this many times during a DNS lookup, which a dead name server can slow down.
 constexpr int kTimeoutExtensionsMax = 15;
@@ -187,9 +189,19 @@ void PeerSender::refuse(PeerVerdict verdict) {
   // The three verdicts below are temporary, so retry soon. For example, a lagging peer learns of a new member late.
   const bool for_long = verdict != PeerVerdict::kTooManyLinks && verdict != PeerVerdict::kStaleBoot &&
                         verdict != PeerVerdict::kUnknownMember;
-  // A greeting must soon reach a server that is started there with an empty directory.
-  const bool has_greeting = self_.greeting && !self_.greeting(address_.id).empty();
-  reconnect_after(for_long && !address_.alternate_address && !has_greeting ? kRefusedBackoff : next_backoff());
+  if (!for_long || address_.alternate_address || has_greeting()) return reconnect_after(next_backoff());
+  refused_until_ = loop_.now() + kRefusedBackoff;
+  reconnect_after(kGreetingPollInterval, &PeerSender::connect_if_due);
+}
+
+bool PeerSender::has_greeting() const {
+  return self_.greeting && !self_.greeting(address_.id).empty();
+}
+
+// A server that is started there, empty or restored, listens only briefly before it begins a cluster of its own.
+void PeerSender::connect_if_due() {
+  if (has_greeting() || loop_.now() >= refused_until_) return connect();
+  set_timer(kGreetingPollInterval, &PeerSender::connect_if_due);
 }
 
 void PeerSender::on_closed(CloseReason end) {
@@ -206,7 +218,7 @@ void PeerSender::on_closed(CloseReason end) {
   if (was_established || gone) receiver_.on_link_broken(address_.id);
 }
 
-void PeerSender::reconnect_after(Duration wait) {
+void PeerSender::reconnect_after(Duration wait, void (PeerSender::*attempt)()) {
   if (phase_ == Phase::kEstablished) {
     ++link_state_.break_count;
   } else if (address_.alternate_address) {
@@ -216,7 +228,7 @@ void PeerSender::reconnect_after(Duration wait) {
   link_just_broke_ = false;
   socket_->close();
   drop_queued_frames();
-  set_timer(wait, &PeerSender::connect);
+  set_timer(wait, attempt);
   finish_check(false);
 }
 

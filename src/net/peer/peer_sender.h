@@ -66,11 +66,13 @@ class PeerSender final : public TcpEvents {
   };
 
   void connect();
+  void connect_if_due();
+  [[nodiscard]] bool has_greeting() const;
   void on_peer_hello(const PeerHello& hello);
   void refuse(PeerVerdict verdict);
   void finish_check(bool is_same_process);
   // Closes the socket and reconnects after `wait`.
-  void reconnect_after(Duration wait);
+  void reconnect_after(Duration wait, void (PeerSender::*attempt)() = &PeerSender::connect);
   void drop_queued_frames();
   void fill_batch();
   [[nodiscard]] bool write_batch();
@@ -95,6 +97,7 @@ class PeerSender final : public TcpEvents {
   TimerId timer_ = 0;             // either the backoff or the connect timeout
   int timeout_extensions_ = 0;    // how often the connect timeout was extended for a slow DNS lookup
   Duration backoff_{};
+  Instant refused_until_{};
   BootNumber contested_boot_;     // the last newer boot for which the peer's address was dialled again
   bool is_checking_ = false;      // That attempt has not finished.
   bool link_just_broke_ = false;  // An established link broke, and no attempt has finished since.
