@@ -198,7 +198,7 @@ bool PeerSender::has_greeting() const {
   return self_.greeting && !self_.greeting(address_.id).empty();
 }
 
-// A server that is started there, empty or restored, listens only briefly before it begins a cluster of its own.
+// An empty or restored server at the peer's address listens only briefly before it begins a cluster of its own.
 void PeerSender::connect_if_due() {
   if (has_greeting() || loop_.now() >= refused_until_) return connect();
   set_timer(kGreetingPollInterval, &PeerSender::connect_if_due);
