@@ -131,7 +131,7 @@ asan tsan: setup
 	@tools/configure.sh $@
 	cmake --build build/$@ -j $(JOBS) --target $(if $(FOLDER),$(FOLDER)/all,all) $(if $(filter-out tests,$(FOLDER)),,conclave long_test_programs nightly_test_programs)
 	cd build/$@/$(FOLDER) && CONCLAVE_KEYSPACE_STEPS=50000 CONCLAVE_WAL_DAMAGES=2000 CONCLAVE_NODE_CRASH_STRIDE=10 \
-	  "$(CURDIR)/tools/sanitized.sh" ctest --output-on-failure -j $(JOBS) $(CTEST)
+	  "$(CURDIR)/tools/sanitized.sh" ctest --output-on-failure --no-tests=error -j $(JOBS) $(CTEST)
 
 ## make tidy      clang-format and clang-tidy on the C++ files that are new since the rule began, or since BASE
 tidy:

@@ -64,8 +64,9 @@ def code_below(folder: str) -> tuple[str, ...]:
 
 
 def sanitizer_steps(preset: str) -> Iterator[Step]:
-    # The simulator and the fuzzers have one thread, so the thread sanitizer's build leaves them out.
-    folders = {f"src/{path.parent.name}": code_below(path.parent.name) for path in sorted(ROOT.glob("src/*/CMakeLists.txt"))}
+    # The thread sanitizer's build has tests only for the code that starts threads (cmake/Conclave.cmake).
+    tested = [path.parent.name for path in sorted(ROOT.glob("src/*/CMakeLists.txt")) if "conclave_test(" in path.read_text()]
+    folders = {f"src/{name}": code_below(name) for name in (tested if preset == "asan" else ("cli", "client", "net", "server"))}
     if preset == "asan":
         folders |= {"sim": code_below("sim"), "fuzz": (*code_below("server"), "fuzz/")}
     for folder, inputs in folders.items():
