@@ -39,11 +39,9 @@ inline bool planted(int number) {
 """
 
 
-def load(only: str | None) -> list[dict[str, Any]]:
+def load() -> list[dict[str, Any]]:
     bugs = []
     for path in sorted((ROOT / "tests" / "planted").glob("*.toml")):
-        if only and path.stem != only:
-            continue
         data = tomllib.loads(path.read_text())
         for bug in data["bug"]:
             bug["group"] = path.stem
@@ -156,13 +154,15 @@ def main() -> int:
     parser.add_argument("--most", type=int, default=200, help="seeds tried for that")
     parser.add_argument("--check", action="store_true", help="only whether all can be planted")
     arguments = parser.parse_args()
-    bugs = load(arguments.only)
+    every_bug = load()
     if arguments.check:
-        edited(bugs)
+        edited(every_bug)
         return 0
-    make_copy(bugs)
-    if arguments.bug:
-        bugs = [bug for bug in bugs if bug["number"] == arguments.bug]
+    bugs = [bug for bug in every_bug if arguments.only in (None, bug["group"]) and arguments.bug in (None, bug["number"])]
+    if not bugs:
+        parser.error("tests/planted has no such group or bug")
+    # The copy has them all, whichever are chosen, so that one group after another needs only one build.
+    make_copy(every_bug)
     if arguments.seeds_needed:
         build({"simulate"}, arguments.jobs)
         with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
