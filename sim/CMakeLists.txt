@@ -180,6 +180,7 @@ simulation(formation.interrupted_readmission formation --seed 1000722 --seconds 
 simulation(formation.old_disk_after_init formation --seed 1001776 --seconds 120)
 simulation(formation.restored_learners formation --seed 1010205 --seconds 120)
 simulation(formation.restore_before_first_election formation --seed 1016013 --seconds 120)
+simulation(formation.leader_not_in_the_list formation --seed 1020206 --seconds 120)
 simulation(formation.twice formation --seeds 1-2 --seconds 120 --twice)
 simulated_range(recovery recovery "--seeds;1-4;--seconds;60" "--seeds;1-100;--seconds;120;--coverage")
 simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)

@@ -220,6 +220,9 @@ void FormationProcess::update_links() {
       if (!accepts_unlisted && std::ranges::find(command_.join, machine) == command_.join.end()) continue;
       wanted.insert(wanted.end(), {id_by_name(machine), id_by_address(machine)});
     }
+    for (const Member& member : announced_members_.members()) wanted.push_back(member.id);
+  } else {
+    announced_members_ = {};
   }
   std::erase_if(links_, [&](const auto& link) { return std::ranges::find(wanted, link.first) == wanted.end(); });
   for (const NodeId id : wanted) {

@@ -51,6 +51,7 @@ class FormationProcess final : private server::FormationHost {
   void on_link_up(NodeId peer);
   void on_link_broken(NodeId peer);
   void on_frame(NodeId from, const Frame& frame);
+  void on_members_announced(const Membership& members) { announced_members_ = members; }
 
   [[nodiscard]] server::Formation& formation() { return *formation_; }
   [[nodiscard]] const raft::Raft* raft() const { return raft_.get(); }  // null until the replica starts
@@ -97,6 +98,7 @@ class FormationProcess final : private server::FormationHost {
   bool has_adopted_ids_ = false;
   bool is_writing_first_entry_ = false;
   bool is_dead_ = false;
+  Membership announced_members_;
   std::map<NodeId, Link> links_;
   std::unique_ptr<server::Formation> formation_;
   std::unique_ptr<raft::Raft> raft_;

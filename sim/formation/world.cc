@@ -102,6 +102,11 @@ void FormationWorld::serve_link(size_t from, NodeId to, FormationProcess::Link& 
     if (!link.connected_boot) return;
     incoming_ids_.at(link.machine).at(from) = sender.directory().node;
   }
+  // Like server::PeerNetwork, which tells a server without a leader where the members are.
+  if (is_member_with_leader(sender.raft(), sender.directory().node) &&
+      !is_member_with_leader(receiver->raft(), receiver->directory().node)) {
+    receiver->on_members_announced(sender.raft()->membership());
+  }
   // Frames stay in order, but some wait for a later step.
   while (!link.frames.empty() && !receiver->is_dead() && surroundings_.random.chance(9, 10)) {
     const FormationProcess::Frame frame = std::move(link.frames.front());
