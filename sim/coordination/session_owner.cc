@@ -354,7 +354,8 @@ void SessionOwner::on_operation_ended(const client::OperationEnded& ended) {
     for (const client::HeldClaim& claim : ended.claims) {
       hold(claim.name, {.token = claim.token, .is_election = spec.kind == OperationSpec::Kind::kCampaign});
     }
-  } else if (spec.kind == OperationSpec::Kind::kTransfer && ended.outcome != Outcome::kDone && !is_over()) {
+  } else if (spec.kind == OperationSpec::Kind::kTransfer && ended.outcome != Outcome::kDone &&
+             ended.outcome != Outcome::kUnknown && !is_over()) {
     // The transfer did not succeed, so the session still leads.
     hold(spec.names.front(), {.token = spec.token, .is_election = true});
   } else if (spec.creates_claim() && context_.in_liveness_phase && operations_.empty()) {

@@ -587,6 +587,22 @@ TEST_F(ClientTest, ATermThatIsTransferredIsNotHeldFromTheAskingOn) {
   EXPECT_TRUE(next->is_held());
 }
 
+TEST_F(ClientTest, ATermEndsIfItsTransferStaysInDoubt) {
+  Session session = open();
+  Session other = open();
+  auto term = session.campaign("e", "first");
+  cluster.leave_transfers_in_doubt();
+  auto transferred = std::async(std::launch::async, [&] { return term->transfer(other.id()); });
+  // The session gives the transfer up only when later operations need its sequence number.
+  while (transferred.wait_for(5ms) != std::future_status::ready) EXPECT_TRUE(session.lock("busy"));
+
+  EXPECT_EQ(transferred.get().error().kind, ErrorKind::kOutcomeUnknown);
+  EXPECT_FALSE(term->is_held());
+  EXPECT_EQ(term->wait_held(1ms).error().kind, ErrorKind::kLost);
+  EXPECT_TRUE(other.campaign("e", "second", {.timeout = 20s})) << "the claim was not released";
+  EXPECT_TRUE(term->stop_token().stop_requested());
+}
+
 TEST_F(ClientTest, ACampaignTimesOut) {
   Session session = open();
   Session other = open();

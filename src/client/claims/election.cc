@@ -39,11 +39,13 @@ std::expected<void, Error> Term::transfer(int64_t to) {
         [held, promise = std::move(promise)](OperationEnded&& ended) mutable {
           if (ended.outcome == Outcome::kDone) {
             held->lose(HeldState::EndCause::kResigned, reason::kTransferred, "it was transferred");
+          } else if (ended.outcome == Outcome::kUnknown) {
+            held->lose(HeldState::EndCause::kLost, reason::kUnknownOutcome, "its transfer may have taken effect");
           }
           promise.set_value(result_of(ended));
         });
   });
-  // The term continues if the transfer was definitely not applied. An unknown outcome means that the session has ended.
+  // The term continues if the transfer was definitely not applied.
   const auto is_refusal = [](const Error& error) {
     return error.kind == ErrorKind::kRejected || error.kind == ErrorKind::kNotApplied;
   };

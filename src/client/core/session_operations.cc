@@ -633,7 +633,10 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
   if (session_status_.has_ended()) return;
   // The names stay reserved after a grant, and after a refused transfer.
   bool keeps = operation.claims && outcome == Outcome::kDone;
-  if (operation.transferred_token != 0 && outcome != Outcome::kDone) {
+  if (operation.transferred_token != 0 && outcome == Outcome::kUnknown) {
+    // The transfer may still take effect, so the term is over. In case it does not, nobody must be left waiting.
+    release_orphaned_claim(now, operation.names[0], operation.transferred_token);
+  } else if (operation.transferred_token != 0 && outcome != Outcome::kDone) {
     if (operation.lost) {
       outbox_.events.emplace_back(*operation.lost);
     } else {

@@ -91,7 +91,7 @@ class SessionOperations {
     OperationId cancel_target = 0;
     bool suppress_outcome = false;  // The outcome is not reported to the caller.
     // For a transfer, the token being given up. It is restored if the transfer is refused, unless the claim was lost in
-    // the meantime.
+    // the meantime. If the outcome stays unknown, it is released.
     int64_t transferred_token = 0;
     std::optional<ClaimLost> lost;
     std::vector<v1::EnqueueResult> enqueue_results;

@@ -69,6 +69,10 @@ class FakeCluster {
   void set_renewing(bool renewing) {
     run_on_loop([&] { renews_sessions_ = renewing; });
   }
+  // The first attempt of a transfer stays in doubt, and each further one is refused as OVERLOADED.
+  void leave_transfers_in_doubt() {
+    run_on_loop([&] { leaves_transfers_in_doubt_ = true; });
+  }
   void end_streams() {
     run_on_loop([&] {
       for (const auto& server : servers_) {
@@ -382,6 +386,8 @@ class FakeCluster {
       set_revision_of(response);
       stream.send(response);
       return forget(request.session());
+    } else if (request.has_transfer() && leaves_transfers_in_doubt_) {
+      refuse(response, request.again() ? 8 : 14, request.again() ? "OVERLOADED" : "UNKNOWN_OUTCOME");
     } else if (const auto before = session.responses_by_sequence.find(request.sequence());
                before != session.responses_by_sequence.end()) {
       response = before->second;
@@ -539,6 +545,7 @@ class FakeCluster {
   int64_t revision_ = 1;
   bool renews_sessions_ = true;
   bool has_corrupt_alarm_ = false;
+  bool leaves_transfers_in_doubt_ = false;
   bool delays_keep_alives_ = false;
   std::vector<std::pair<Stream*, v1::SessionResponse>> delayed_keep_alives_;
   bool delays_transactions_ = false;

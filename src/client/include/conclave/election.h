@@ -28,7 +28,8 @@ class [[nodiscard]] Term : public Held {
   [[nodiscard]] std::expected<void, Error> proclaim(std::string value);
   [[nodiscard]] HeldEnd resign() { return end(); }
   // Resigns in favour of the candidate with session id `to`. If this fails with kRejected (FOREIGN_WAITERS,
-  // NO_CANDIDATE), the term continues.
+  // NO_CANDIDATE), the term continues. If the outcome is unknown, the term ends, and any candidate may be next.
+  // Stop acting as the leader before the call, because the successor may begin before it returns.
   [[nodiscard]] std::expected<void, Error> transfer(int64_t to);
 
  private:
