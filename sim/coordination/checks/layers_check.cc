@@ -480,8 +480,7 @@ void LayersCheck::on_operation_ended(int64_t id, const client::OperationEnded& e
   operation.outcome = ended.outcome;
   const OperationSpec& spec = operation.spec;
   if (spec.kind == Kind::kMember) return;
-  const bool may_be_applied = ended.outcome == Outcome::kDone || ended.outcome == Outcome::kUnknown;
-  if (spec.kind == Kind::kTransfer && !may_be_applied && !session.client_knows_ended) {
+  if (spec.kind == Kind::kTransfer && ended.outcome != Outcome::kDone && !session.client_knows_ended) {
     session.held[spec.names.front()] = spec.token;
     holders_by_name_[spec.names.front()].insert(id);
   }

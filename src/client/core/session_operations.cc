@@ -634,7 +634,7 @@ void SessionOperations::finish_operation(Instant now, OperationId id, Outcome ou
   // The names stay reserved after a grant, and after a refused transfer.
   bool keeps = operation.claims && outcome == Outcome::kDone;
   if (operation.transferred_token != 0 && outcome == Outcome::kUnknown) {
-    // The transfer may still take effect, so the term is over. In case it does not, nobody must be left waiting.
+    // The transfer may still take effect, so the term is over. The release frees the election if it never does.
     release_orphaned_claim(now, operation.names[0], operation.transferred_token);
   } else if (operation.transferred_token != 0 && outcome != Outcome::kDone) {
     if (operation.lost) {
