@@ -126,7 +126,8 @@ def expected_seconds(step: Step, root: pathlib.Path) -> int:
 
 def execute(step: Step, root: pathlib.Path, log: pathlib.Path, limit: float) -> Outcome:
     # make hands its variables down, and those of `make nightly` mean something else to the targets of the steps.
-    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "ONLY", "FOR")}
+    # With MAKELEVEL, a step's last line would name a directory instead of the exit code that is read below.
+    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "ONLY", "FOR")}
     with log.open("w") as output, subprocess.Popen(step.command, shell=True, cwd=root, env=environment, stdin=subprocess.DEVNULL,
                                                    stdout=output, stderr=subprocess.STDOUT, start_new_session=True) as process:
         try:

@@ -80,6 +80,7 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.started(one="false", exit_code=1), ["one"])
 
     def test_a_skipped_step_fails_the_run_and_stays_due(self):
+        self.enterContext(unittest.mock.patch.dict("os.environ", MAKELEVEL="1"))  # as under `make nightly`
         self.started(one="make skip", exit_code=1)
         self.assertIn("no API server", self.output)
         self.assertIn("Still due: one\nnightly: 1 passed, 0 failed, 1 skipped", self.output)
