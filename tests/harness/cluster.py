@@ -119,7 +119,8 @@ class Server:
     def start(self):
         assert not self.running()
         with open(self.log, "ab") as log, open(self.out, "wb") as out:
-            self.process = popen(self.cluster.command(self), stdin=subprocess.DEVNULL, stdout=out, stderr=log)
+            self.process = popen(self.cluster.command(self), stdin=subprocess.DEVNULL, stdout=out, stderr=log,
+                                 env=os.environ | self.cluster.environment)
 
     def listening(self):
         if not self.running():

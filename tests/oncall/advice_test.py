@@ -5,6 +5,7 @@ advice_test.py [--conclave BINARY] [unittest's arguments]
 """
 import concurrent.futures
 import contextlib
+import os
 import re
 import shutil
 import signal
@@ -195,7 +196,9 @@ class Limits(Advice):
         self.wait_healed("quota_exceeds_memory")
 
     def test_advice_for_memory_short(self):
-        server = self.start_alone("--memory-mib", "256")
+        # By default AddressSanitizer keeps the last 256 MiB that were freed.
+        frees_at_once = {"ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=0"}
+        server = self.start_alone("--memory-mib", "256", environment=frees_at_once)
         with self.assertRaises(Refused):
             for number in range(400):
                 self.put(server, f"large/{number}", 1_000_000)
