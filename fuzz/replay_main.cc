@@ -41,8 +41,8 @@ size_t held_max = 0;
 
 }  // namespace
 
-// The array and nothrow forms call these operators. ThreadSanitizer does not allow replacing them, so memory is not
-// counted there.
+// The array forms call these operators. AddressSanitizer has a nothrow form of its own, whose memory would be freed
+// here, so that is replaced too. ThreadSanitizer does not allow replacing them, so memory is not counted there.
 #if defined(__has_feature)
 #if __has_feature(thread_sanitizer)
 #define CONCLAVE_COUNTS_NOTHING
@@ -50,6 +50,9 @@ size_t held_max = 0;
 #endif
 #ifndef CONCLAVE_COUNTS_NOTHING
 void* operator new(size_t bytes) {
+  return take(bytes);
+}
+void* operator new(size_t bytes, const std::nothrow_t&) noexcept {
   return take(bytes);
 }
 void operator delete(void* memory) noexcept {
