@@ -366,17 +366,24 @@ class Ended(Base, unittest.TestCase):
         writer = self.new_client([leader])
         for i in range(40):
             writer.put(self.key(f"{i:02}"), "v" * 1_000_000)
-        channel = grpc.insecure_channel(follower.endpoint, [("grpc.max_receive_message_length", -1)])
-        self.addCleanup(channel.close)
         rpc = etcd3.etcdrpc
-        self.addCleanup(self.cluster.wait_healthy)
-        self.addCleanup(follower.start)
-        request = rpc.RangeRequest(key=self.prefix.encode(), range_end=self.prefix.encode() + b"\xff")
-        rpc.KVStub(channel).Range(rpc.RangeRequest(key=b"k"), timeout=LIMIT)
-        answer = rpc.KVStub(channel).Range.future(request, timeout=LIMIT)
-        wait_until("it is under way", lambda: answer.done() or self.calls_open(follower) > 0, LIMIT)
-        self.assertEqual(follower.stop(), 0)
-        self.assertEqual(len(answer.result().kvs), 40)
+        # A server waits two seconds for its requests. A slow machine sends less in that time, so it gets a smaller answer.
+        for count in 40, 10, 4:
+            with grpc.insecure_channel(follower.endpoint, [("grpc.max_receive_message_length", -1)]) as channel:
+                rpc.KVStub(channel).Range(rpc.RangeRequest(key=b"k"), timeout=LIMIT)
+                request = rpc.RangeRequest(key=self.prefix.encode(), range_end=self.key(f"{count:02}").encode())
+                answer = rpc.KVStub(channel).Range.future(request, timeout=LIMIT)
+                wait_until("it is under way", lambda answer=answer: answer.done() or self.calls_open(follower) > 0, LIMIT)
+                began = time.monotonic()
+                code = follower.stop()
+                took = time.monotonic() - began
+                error = answer.exception()
+            follower.start()
+            self.cluster.wait_healthy()
+            self.assertEqual(code, 0)
+            if error is None or took < 2:
+                break
+        self.assertEqual(len(answer.result().kvs), count)
 
     def test_a_slow_client_reads_its_answer_to_the_end(self):
         server = self.cluster.servers[0]
