@@ -168,39 +168,33 @@ final class Http {
   }
 
   private void serve(WakingThread thread) {
-    boolean isDamaged = false;
+    Throwable damage = null;
     boolean isReported = false;
     while (true) {
       try {
-        if (isDamaged) {
+        if (damage != null) {
+          Threads.waitForMemory();
+          thread.wakeCallers();
+          if (!isReported) {
+            isReported = true;
+            LOG.log(Level.ERROR, "Conclave: the connections have failed, and are made again", damage);
+          }
           dropEverything();
-          isDamaged = false;
+          damage = null;
           thread.wakeCallers();
         }
         if (stopIfDone()) {
           dropEverything();
+          thread.wakeCallers();
           return;
         }
         turn(thread);
+        thread.wakeCallers();
         isReported = false;
       } catch (IOException | RuntimeException | Error error) {
-        isDamaged = true;
-        if (!isReported) {
-          isReported = true;
-          report(error);
-        }
-        Threads.waitForMemory();
-      } finally {
-        thread.wakeCallers();
+        // Nothing is called here. On a full heap any call can fail, and the client has no other thread for its connections.
+        damage = error;
       }
-    }
-  }
-
-  private static void report(Throwable error) {
-    try {
-      LOG.log(Level.ERROR, "Conclave: the connections have failed, and are made again", error);
-    } catch (OutOfMemoryError full) {
-      // Even the first use of a constant needs memory.
     }
   }
 
