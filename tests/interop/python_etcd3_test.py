@@ -9,6 +9,7 @@ import functools
 import hashlib
 import io
 import json
+import os
 import queue
 import socket
 import subprocess
@@ -367,8 +368,8 @@ class Ended(Base, unittest.TestCase):
         for i in range(40):
             writer.put(self.key(f"{i:02}"), "v" * 1_000_000)
         rpc = etcd3.etcdrpc
-        # A server waits two seconds for its requests. A slow machine sends less in that time, so it gets a smaller answer.
-        for count in 40, 10, 4:
+        # A server waits two seconds for its requests. Under tools/sanitized.sh it may send less in that time.
+        for count in (40, 10, 4) if "TSAN_OPTIONS" in os.environ else (40,):
             with grpc.insecure_channel(follower.endpoint, [("grpc.max_receive_message_length", -1)]) as channel:
                 rpc.KVStub(channel).Range(rpc.RangeRequest(key=b"k"), timeout=LIMIT)
                 request = rpc.RangeRequest(key=self.prefix.encode(), range_end=self.key(f"{count:02}").encode())
