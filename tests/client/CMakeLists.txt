@@ -35,6 +35,7 @@ if(install_tests)
   conclave_long_tests(client.install.ByCMake client.install.ByPkgConfig)
   # This one compiles the whole library again.
   conclave_nightly_tests(client.install.ByFetchContent)
+  set_tests_properties(client.install.ByFetchContent PROPERTIES TIMEOUT 2400)
 endif()
 
 # The Python client. Under a sanitizer only the server is instrumented, and one run of the faults is enough for that.

@@ -19,8 +19,8 @@ EXAMPLES = {"session": "session.cc", "lock": "lock.cc", "election": "election.cc
 STALE = 3
 
 
-def run(*command, **more):
-    done = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=600, check=False, **more)
+def run(*command, timeout=600, **more):
+    done = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=timeout, check=False, **more)
     if done.returncode != 0:
         raise AssertionError(f"{command}: {done.returncode}\n{done.stdout[-3000:]}{done.stderr[-3000:]}")
     return done.stdout
@@ -182,7 +182,8 @@ class ByFetchContent(Installed):
             target_link_libraries(lock Conclave::client)
         """)
         run("cmake", "-S", cls.directory, "-B", cls.programs, "-G", "Ninja", f"-DCMAKE_CXX_COMPILER={OPTIONS.compiler}")
-        run("cmake", "--build", cls.programs, "-j", "2")
+        # This compiles the whole library, while the other nightly tests compile etcd and CoreDNS on the same cores.
+        run("cmake", "--build", cls.programs, "-j", "2", timeout=1800)
 
     def test_the_program_takes_a_lock(self):
         self.assertEqual(len(run(self.programs / "lock", self.cluster.endpoints, "3").splitlines()), 3)
