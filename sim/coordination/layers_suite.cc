@@ -95,6 +95,8 @@ void add_layers_suite() {
   suite.rare_coverage_marks = {"candidate_has_a_key", "client_claim_lost_while_away", "client_orphan_released",
                                "pool_item_not_given_back", "queue_task_buried", "session_attached_after_large_entry",
                                "session_operation_again", "session_refused_before",
+                               // This suite has no schedules. The schedules suite demands these marks.
+                               "schedule_fired", "schedule_reset", "schedule_waits_for_clocks",
                                // This suite moves no namespace.
                                "move_holder_asked", "move_waiter_ended", "move_waits_for_pool_delay"};
   suite.default_last_seed = 60;

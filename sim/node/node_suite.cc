@@ -185,6 +185,8 @@ void add_node_suite() {
   suite.rare_coverage_marks = {"change_queue_full", "change_passed_by", "leader_disk_full", "leader_unwilling_again",
                                // This suite moves no namespace.
                                "move_renewal_refused",
+                               // Only schedules need the wall clocks, and the schedules suite demands this mark.
+                               "leader_hands_over_for_its_clock",
                                // This suite has no sessions, long leases or API-only reads. The layers suite and
                                // node_test cover them.
                                "lingering_end_again", "long_lease_renewed", "read_here_without_leader",
