@@ -30,7 +30,8 @@ from soak import seconds
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BUILD_FILES = ("CMakeLists.txt", "CMakePresets.json", "Makefile", "cmake/", "proto/", "tools/configure.sh")
 ALL_CODE = (*BUILD_FILES, "clients/", "deploy/", "examples/", "packaging/", "sim/", "src/", "tests/", "tools/")
-# The tests of tests/ take about an hour under a sanitizer. They run in slices, so that an interruption loses little.
+# The full ranges of seeds, and the tests of tests/ under a sanitizer, each take about an hour. They run in slices, so that
+# an interruption or a failure loses little.
 SLICES = 8
 LOG_LINES_SHOWN = 30
 # A step that is stopped has this long to end its servers, before it is killed.
@@ -76,7 +77,8 @@ def sanitizer_steps(preset: str) -> Iterator[Step]:
 
 
 def all_steps() -> Iterator[Step]:
-    yield Step("tests.seeds", "./test --nightly --no-skips -R '^simulate'", code_below("sim"))
+    for number in range(1, SLICES + 1):
+        yield Step(f"tests.seeds.{number}", f"./test --nightly --no-skips -R '^simulate' -I {number},,{SLICES}", code_below("sim"))
     yield Step("tests.others", "./test --nightly --no-skips -E '^simulate'", ALL_CODE)
     yield Step("tidy", "make tidy", (*ALL_CODE, "bench/", "fuzz/", ".clang-format", ".clang-tidy"))
     yield from sanitizer_steps("asan")
