@@ -210,8 +210,7 @@ TEST_F(ServerTest, AConnectionThatBreaksEndsItsCallsAndTheNextCallMakesAnother) 
   std::vector<Answer> answers(3);
   for (Answer& answer : answers) call(*channel, "/test.Echo/Never", "x", answer);
   EXPECT_TRUE(run_until([&] { return service.counts.half_closed == 3; }));
-  const uint16_t port = server->port();
-  server.reset();
+  const uint16_t port = stop_listening(server);
   EXPECT_EQ(service.counts.cancelled, 3U);
   EXPECT_EQ(service.counts.destroyed, 3U);
   EXPECT_TRUE(run_until([&] { return answers[0].done && answers[1].done && answers[2].done; }));

@@ -2,7 +2,6 @@
 
 #include <netinet/in.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <cstdlib>
 #include <filesystem>
@@ -22,16 +21,18 @@ namespace {
 
 using namespace std::chrono_literals;
 
-// Returns an unused loopback port.
+// Returns an unused loopback port. The socket stays open so that the kernel gives the port to no other process. A server
+// of this test can still listen there.
 uint16_t free_port() {
   const int socket = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  const int yes = 1;
+  EXPECT_EQ(setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes)), 0);
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   socklen_t size = sizeof(address);
   EXPECT_EQ(bind(socket, reinterpret_cast<sockaddr*>(&address), size), 0);
   EXPECT_EQ(getsockname(socket, reinterpret_cast<sockaddr*>(&address), &size), 0);
-  close(socket);
   return ntohs(address.sin_port);
 }
 

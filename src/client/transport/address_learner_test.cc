@@ -157,7 +157,7 @@ TEST_F(AddressLearnerTest, ALearnedAddressIsALastResortAndIsCheckedFirst) {
   ASSERT_TRUE(read());
   EXPECT_EQ(servers[2].calls, Lines());
 
-  servers[0].port.reset();
+  stop_listening(servers[0].port);
   ASSERT_TRUE(read());
   EXPECT_EQ(servers[2].calls.front(), "Identify  c-1");
   EXPECT_EQ(servers[2].count("Read t c-1"), 1);
@@ -177,7 +177,7 @@ TEST_F(AddressLearnerTest, AClientThatLeavesALearnedAddressBeginsWithTheGivenOne
   ASSERT_EQ(servers.at(used).count("Read"), 1);
 
   servers[0].is_silent = false;
-  servers.at(used).port.reset();
+  stop_listening(servers.at(used).port);
   ASSERT_TRUE(read());
   EXPECT_EQ(servers.at(3 - used).count("Read"), 0);
 }
@@ -186,10 +186,10 @@ TEST_F(AddressLearnerTest, AnAddressThatHasGoneToAnotherGenerationGetsNothing) {
   list({1});
   ASSERT_TRUE(read());
   ASSERT_TRUE(has_learned({1}));
-  servers[0].port.reset();
+  stop_listening(servers[0].port);
   ASSERT_TRUE(read());
 
-  servers[1].port.reset();
+  stop_listening(servers[1].port);
   servers[1].generation = "2";
   servers[1].calls.clear();
   listen(servers[1]);
@@ -201,13 +201,13 @@ TEST_F(AddressLearnerTest, AnIdleClientFollowsOneReplacementAfterAnother) {
   list({0, 1});
   ASSERT_TRUE(read());
   ASSERT_TRUE(has_learned({1}));
-  servers[0].port.reset();
+  stop_listening(servers[0].port);
   list({2});
   ASSERT_TRUE(has_learned({2}));
-  servers[1].port.reset();
+  stop_listening(servers[1].port);
   list({3});
   ASSERT_TRUE(has_learned({3}));
-  servers[2].port.reset();
+  stop_listening(servers[2].port);
   EXPECT_TRUE(read());
 }
 

@@ -206,8 +206,7 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
   configure_peers(1, {2});
   configure_peers(2, {1});
   EXPECT_TRUE(run_until([&] { return is_established(1, 2) && is_established(2, 1); }));
-  const uint16_t port = machines[2].links->port();
-  machines[2].links.reset();
+  const uint16_t port = stop_listening(machines[2].links);
   const Instant before = clock.now();
   // Expect three breaks: one for each direction, and one for the refused reconnect.
   EXPECT_TRUE(run_until([&] { return machines[1].recorder.broken_links[NodeId(2)] >= 3; }));
@@ -229,8 +228,7 @@ TEST_F(PeerLinksTest, ABrokenLinkIsReportedAndReconnected) {
 TEST_F(PeerLinksTest, AnIncomingLinkSkipsTheBackoff) {
   start(1);
   start(2);
-  const uint16_t port = machines[2].links->port();
-  machines[2].links.reset();
+  const uint16_t port = stop_listening(machines[2].links);
   machines[1].links->set_peers({{.id = NodeId(2), .host = "127.0.0.1", .port = port}});
   // Let the backoff grow.
   run_for(milliseconds(1500));
@@ -436,7 +434,7 @@ TEST_F(PeerLinksTest, ANewerBootIsRefusedWhileTheOlderAnswersAtItsAddress) {
     EXPECT_TRUE(run_until([&] { return is_established(1, 2); }));
   }
   EXPECT_EQ(one.recorder.broken_links[NodeId(2)], 0);
-  machines[2].links.reset();
+  stop_listening(machines[2].links);
   EXPECT_TRUE(run_until([&] { return !is_established(1, 2); }));
   EXPECT_EQ(verdict_for_clone(), PeerVerdict::kAccepted) << "it may be the same server, moved";
 }

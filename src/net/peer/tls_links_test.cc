@@ -323,7 +323,7 @@ TEST_F(TlsPeersTest, ACloseIsReportedAtOnce) {
   start(2, issue(2));
   configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));
-  machines[2].links.reset();
+  stop_listening(machines[2].links);
   EXPECT_TRUE(run_until([&] { return machines[1].receiver.broken_links > 0; }, seconds(1)));
 }
 
@@ -384,7 +384,7 @@ TEST_F(TlsPeersTest, AReloadIsForNewLinks) {
   EXPECT_TRUE(run_until([&] { return machines[2].receiver.frames == 1; }));
   EXPECT_EQ(machines[1].receiver.broken_links + machines[2].receiver.broken_links, 0);
   // A new link uses the reloaded certificates.
-  machines[2].links.reset();
+  stop_listening(machines[2].links);
   start(2, load_tls(TlsRole::kPeer, next.issue(CertificateUse::kPeer, "n2")));
   configure_both_peers();
   EXPECT_TRUE(run_until([&] { return state(1).connected && state(2).connected; }));

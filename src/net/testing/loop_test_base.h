@@ -4,9 +4,12 @@
 #include <gtest/gtest.h>
 
 #include <functional>
+#include <memory>
+#include <vector>
 
 #include "env/posix/clock.h"
 #include "net/loop/loop.h"
+#include "net/tcp/tcp.h"
 
 namespace conclave::net {
 
@@ -57,12 +60,22 @@ class LoopTest : public testing::Test {
   void run_for(Duration time) {
     (void)run_until([] { return false; }, time);
   }
+  // Destroys a listener and returns its port, which stays reserved until the test ends. Otherwise the kernel could give
+  // it to another process, which would answer this test's calls or keep it from listening there again.
+  template <class Listener>
+  uint16_t stop_listening(std::unique_ptr<Listener>& listener) {
+    const uint16_t port = listener->port();
+    listener.reset();
+    reservations_.push_back(PortReservation::take(loop, "127.0.0.1", port).value());
+    return port;
+  }
 
   ShiftedClock clock;
   Loop loop{clock};
 
  private:
   std::function<bool()> stop_condition_;
+  std::vector<std::unique_ptr<PortReservation>> reservations_;
 };
 
 }  // namespace conclave::net
