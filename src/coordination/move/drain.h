@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "base/time.h"
 #include "conclave/v1/move.pb.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/move/owned_scan.h"
