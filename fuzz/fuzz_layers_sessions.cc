@@ -13,6 +13,8 @@
 #include "coordination/queue/queue_settings.h"
 #include "coordination/testing/etcd_writes.h"
 #include "coordination/testing/fake_backend.h"
+#include "coordination/work/balance_records.h"
+#include "coordination/work/failure_streak.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/commands/purpose.h"
@@ -45,6 +47,9 @@ void check_records(ByteView bytes) {
   check_record<EnqueueResults>(bytes);
   check_record<LossRecord>(bytes);
   check_record<ReleaseRecord>(bytes);
+  check_record<WeightRecord>(bytes);
+  check_record<BalanceRecord>(bytes);
+  check_record<FailureStreak>(bytes);
   if (const auto timer = decode_timer(bytes)) require(decode_timer(encode(*timer)) == timer);
   if (const auto reading = decode_clock(bytes)) require(decode_clock(encode_clock(*reading)) == reading);
   if (const auto mark = decode_unique_mark(bytes)) require(decode_unique_mark(encode_unique_mark(*mark)) == mark);

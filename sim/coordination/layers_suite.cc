@@ -94,7 +94,7 @@ void add_layers_suite() {
   suite.coverage_mark_files = {"src/coordination/", "src/client/"};
   suite.rare_coverage_marks = {"candidate_has_a_key", "client_claim_lost_while_away", "client_orphan_released",
                                "pool_item_not_given_back", "queue_task_buried", "session_attached_after_large_entry",
-                               "session_operation_again", "session_refused_before",
+                               "session_operation_again", "session_refused_before", "pool_worker_probed",
                                // This suite has no schedules. The schedules suite demands these marks.
                                "schedule_fired", "schedule_reset", "schedule_waits_for_clocks",
                                // This suite moves no namespace.

@@ -76,8 +76,19 @@ void PoolOperator::create_pool(size_t node, const std::string& pool) {
   context_.cluster.call(node, "/conclave.v1.Pools/Create", request);
 }
 
+void PoolOperator::tune_pool(size_t node, const std::string& pool) {
+  v1::TunePool request;
+  request.set_pool(pool);
+  if (random_.chance(1, 4)) request.set_moves_per_minute(random_.coin() ? 0 : 600);
+  v1::ItemWeight& weight = *request.add_weights();
+  weight.set_item(fmt::format("i{}", random_.below(context_.knobs.items)));
+  weight.set_weight(1 + static_cast<uint32_t>(random_.below(8)));
+  context_.cluster.call(node, "/conclave.v1.Pools/Tune", request);
+}
+
 void PoolOperator::update_pool(size_t node, const std::string& pool) {
   if (!context_.knobs.changes_settings) return;
+  if (random_.coin()) return tune_pool(node, pool);
   v1::UpdatePool request;
   request.set_name(pool);
   if (random_.coin()) request.set_delay_ms(random_.chance(1, 4) ? 0 : static_cast<uint32_t>(random_.below(6000)));

@@ -18,6 +18,7 @@ class PoolOperator {
  private:
   void do_random_action();
   void create_pool(size_t node, const std::string& pool);
+  void tune_pool(size_t node, const std::string& pool);
   void update_pool(size_t node, const std::string& pool);
 
   SessionContext& context_;

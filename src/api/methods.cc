@@ -248,6 +248,8 @@ std::vector<Method> make_methods() {
        kCoordination},
       {"/conclave.v1.Pools/Update", inspection<coordination::kUpdatePool>, needs::write_below<&v1::UpdatePool::name>,
        kCoordination},
+      {"/conclave.v1.Pools/Tune", inspection<coordination::kTunePool>, needs::write_below<&v1::TunePool::pool>,
+       kCoordination},
       {"/conclave.v1.Pools/Retry", inspection<coordination::kRetryItems>, needs::write_below<&v1::RetryItems::pool>,
        kCoordination},
       {"/conclave.v1.Pools/Delete", inspection<coordination::kDeletePool>, needs::write_below<&v1::DeletePool::name>,

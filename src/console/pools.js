@@ -11,7 +11,7 @@ import { table } from './table.js';
 import { timelinePanel } from './timeline.js';
 import {
 	answered, badges, detailPanel, figures, listAndDetail, mark, muted, nameColumn, quietZero, remainder, sessionLink, subheading,
-	warnUnlessZero,
+	troubleSection, warnUnlessZero,
 } from './widgets.js';
 
 const UNSETTLED_ROWS_MAX = 10;
@@ -19,11 +19,11 @@ const UNSETTLED_ROWS_MAX = 10;
 /** @type {Record<string, string>} */
 const WHY_UNSERVED = {
 	NO_WORKERS: 'the pool has no workers',
-	NO_ROOM: 'all workers are at capacity',
+	NO_ROOM: 'all workers are full or set aside',
 	BEING_PLACED: 'an owner is being assigned',
 	DELAYED: 'waiting for the pool’s delay',
 	KEPT: 'reserved for its previous worker',
-	HELD_BACK: 'held back after three workers in a row died with it',
+	HELD_BACK: 'held back after three failures in a row',
 	NOT_SERVABLE: 'invalid name, or too many items',
 	BEING_LOOKED_AT: 'this server is still loading the pool',
 };
@@ -57,8 +57,10 @@ export function unowned({ unserved = [] }) {
 function poolState(pool) {
 	if (pool.settings?.ends) return mark('note', 'being deleted');
 	if (!pool.items) return mark('note', 'no items');
-	const moving = pool.asked_back && `, ${count(pool.asked_back)} moving`;
-	return unowned(pool) ? mark('warning', [`${count(unowned(pool))} unassigned`, moving]) : mark('good', ['all assigned', moving]);
+	return mark(unowned(pool) || pool.set_aside || pool.late ? 'warning' : 'good', [
+		unowned(pool) ? `${count(unowned(pool))} unassigned` : 'all assigned', pool.asked_back && `, ${count(pool.asked_back)} moving`,
+		pool.set_aside && ', workers set aside', pool.late && ', workers late',
+	]);
 }
 
 /** @param {string} name @param {Query} query */
@@ -78,7 +80,10 @@ async function poolDetail(name, query) {
 			Workers: count(pool.workers?.length),
 			Moving: quietZero(pool.asked_back),
 			Unassigned: warnUnlessZero(unowned(pool)),
+			Pace: pool.moves_per_minute ? `${plural(pool.moves_per_minute, 'move')}/min` : undefined,
 		}),
+		troubleSection('Workers set aside', pool.set_aside, 'Items failed in a row', 'Last item'),
+		troubleSection('Late workers', pool.late, 'Items not given back', 'Last item'),
 		h('div.map', shardMap(pool, all?.next ? undefined : all?.rows)),
 		unsettled && answered(unsettled, ({ items: rows = [] }) => [
 			subheading('Moving or unassigned'), table(rows, 'item', itemColumns(pool)), remainder(rows.length, unsettledCount),
@@ -104,6 +109,7 @@ function shardMap(pool, items) {
 			['Worker', (worker) => (worker.name ? workerName(worker) : mark('warning', 'unassigned')), 'name', ({ name }) => name],
 			['Owns', (worker) => [count(worker.items), worker.name && muted(` of ${count(worker.capacity)}`)], 'number',
 				(worker) => toNumber(worker.items)],
+			['Load', (worker) => pool.weighted_items && worker.name && count(worker.load), 'number', (worker) => toNumber(worker.load)],
 			['Items', (worker) => [cellsOf(pool, worker, items), !worker.name && reasons(pool)], 'wrap'],
 			['Actions', (worker) => mayDrain && !worker.has_left
 				&& actionButton(worker.is_drained ? 'Undo drain…' : 'Drain…', worker.name, () => drain(pool, worker)), 'actions'],
@@ -144,6 +150,7 @@ function itemColumns(pool) {
 		['Item', 'item', 'name'],
 		['Owner', 'worker'],
 		['State', itemState, 'wrap', ({ why, next }) => why ?? (next ? 'moving' : 'served')],
+		['Weight', ({ weight = 1 }) => pool.weighted_items && count(weight), 'number', ({ weight = 1 }) => weight],
 		['Age', (item) => item.worker && age(item), 'number', (item) => toNumber(item.age_ms)],
 		['Token', 'token', 'number'],
 		['Actions', moveButton, 'actions'],

@@ -11,7 +11,7 @@ import { breakable } from './table.js';
 import { timelinePanel } from './timeline.js';
 import {
 	answered, detailPanel, facts, figures, link, listAndDetail, mark, muted, nameColumn, quietZero, sessionLink, subheading,
-	warnUnlessZero,
+	troubleSection, warnUnlessZero,
 } from './widgets.js';
 
 const TOTALLED_STATES = /** @type {const} */ (['waiting', 'running', 'dead']);
@@ -60,6 +60,7 @@ function oldest(queue) {
 
 /** @param {Queue} queue */
 function workers(queue) {
+	if (queue.set_aside) return mark('warning', count(queue.workers));
 	return queue.waiting && !queue.workers ? mark('warning', '0') : quietZero(queue.workers);
 }
 
@@ -81,6 +82,7 @@ async function queueDetail(name, query) {
 			Dead: warnUnlessZero(queue.dead),
 			Workers: workers(queue),
 		}),
+		troubleSection('Workers set aside', queue.set_aside, 'Attempts failed in a row', 'Last task'),
 		subheading('Settings', mayChange(name) && [
 			actionButton(isPaused ? 'Resume' : 'Pause', name, () => setPaused(name, !isPaused)),
 			(queue.dead || queue.later) && actionButton('Retry all…', name, () => retry(queue)),

@@ -4,7 +4,7 @@ import { ApiError } from './api.js';
 import { preview } from './bytes.js';
 import { h } from './dom.js';
 import { count, hex, toNumber } from './format.js';
-import { breakable } from './table.js';
+import { breakable, table } from './table.js';
 
 const TYPING_PAUSE_MS = 200;
 let typingTimer = 0;
@@ -100,6 +100,18 @@ export function facts(values, selector = 'dl.facts') {
 /** @param {Record<string, Content>} values */
 export function figures(values) {
 	return facts(values, 'dl.figures');
+}
+
+/**
+ * Names the workers that fail or hang.
+ * @param {string} title @param {WorkerTrouble[] | undefined} troubles @param {string} countHead @param {string} lastHead
+ */
+export function troubleSection(title, troubles, countHead, lastHead) {
+	return troubles && [subheading(title), table(troubles, 'session', [
+		['Worker', ({ session, worker }) => mark('warning', sessionLink(session, worker)), 'name'],
+		[countHead, (trouble) => count(trouble.count), 'number'],
+		[lastHead, 'last', 'wrap'],
+	])];
 }
 
 /** @param {(string | false | undefined)[]} lines */

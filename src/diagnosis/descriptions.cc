@@ -18,18 +18,30 @@ std::string describe_workers_without_permission(const std::string& queue, int64_
                      format_count(workers, "worker"));
 }
 
+std::string describe_trouble(Trouble trouble, const std::string& name, const std::string& worker, int64_t count,
+                             const std::string& last) {
+  if (trouble == Trouble::kKeepsItems) {
+    return fmt::format("the worker {} of the pool '{}' has not given back {} for more than a minute, such as '{}'",
+                       worker, name, format_count(count, "recalled item"), last);
+  }
+  const bool is_queue = trouble == Trouble::kFailsTasks;
+  return fmt::format("the worker {} of the {} '{}' is set aside: it has failed {} in a row, the last one {}'{}'",
+                     worker, is_queue ? "queue" : "pool", name, format_count(count, is_queue ? "attempt" : "item"),
+                     is_queue ? "at " : "", last);
+}
+
 std::string describe_unserved(v1::Unserved why) {
   switch (why) {
     case v1::NO_WORKERS:
       return "no worker serves the pool";
     case v1::NO_ROOM:
-      return "all workers are full";
+      return "all workers are full or set aside";
     case v1::DELAYED:
       return "waiting for the pool's delay";
     case v1::KEPT:
       return "reserved for a worker that may return";
     case v1::HELD_BACK:
-      return "held back after three workers were lost";
+      return "held back after three failures in a row";
     case v1::NOT_SERVABLE:
       return "invalid name, or too many items";
     default:

@@ -17,4 +17,13 @@ namespace conclave::diagnosis {
 inline constexpr const char* kWorkersLackPermission = "no worker has the permission to serve the pool";
 [[nodiscard]] std::string describe_workers_without_permission(const std::string& queue, int64_t workers);
 
+enum class Trouble : uint8_t { kFailsItems, kKeepsItems, kFailsTasks };
+// `name` is that of the pool or queue, and `count` and `last` are as in v1::WorkerTrouble.
+[[nodiscard]] std::string describe_trouble(Trouble trouble, const std::string& name, const std::string& worker,
+                                           int64_t count, const std::string& last);
+[[nodiscard]] inline std::string describe_trouble(Trouble trouble, const std::string& name,
+                                                  const v1::WorkerTrouble& of) {
+  return describe_trouble(trouble, name, of.worker(), of.count(), of.last());
+}
+
 }  // namespace conclave::diagnosis

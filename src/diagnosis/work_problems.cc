@@ -51,6 +51,18 @@ Problems pool_problems(const v1::PoolDescription& pool) {
   const Subject subject{.kind = "pool", .name = pool.name()};
   const bool has_workers = !std::ranges::all_of(pool.workers(), &v1::WorkerDescription::has_left);
   Problems problems;
+  for (const v1::WorkerTrouble& worker : pool.set_aside()) {
+    problems.push_back(make_problem(
+        subject, kWarning, "worker_set_aside", describe_trouble(Trouble::kFailsItems, pool.name(), worker),
+        fmt::format("Look at that worker's log. Once the cause is fixed, restart it, wait for its next probe, or run "
+                    "`conclave pool retry --all {}`.",
+                    quote_final_argument(pool.name()))));
+  }
+  for (const v1::WorkerTrouble& worker : pool.late()) {
+    problems.push_back(make_problem(
+        subject, kWarning, "worker_keeps_items", describe_trouble(Trouble::kKeepsItems, pool.name(), worker),
+        "The cluster never takes an item from a live worker. If the worker hangs, end its process."));
+  }
   for (const v1::UnservedCount& count : pool.unserved()) {
     const v1::Unserved why = count.why();
     if (why == v1::BEING_PLACED || why == v1::BEING_LOOKED_AT) continue;
@@ -73,6 +85,11 @@ Problems pool_problems(const v1::PoolDescription& pool) {
 Problems queue_problems(const v1::QueueDescription& queue, int64_t long_wait_ms) {
   const Subject subject{.kind = "queue", .name = queue.name()};
   Problems problems;
+  for (const v1::WorkerTrouble& worker : queue.set_aside()) {
+    problems.push_back(make_problem(subject, kWarning, "worker_set_aside",
+                                    describe_trouble(Trouble::kFailsTasks, queue.name(), worker),
+                                    "Look at that worker's log, and fix or stop it. Its next success clears it."));
+  }
   if (queue.dead() > 0) {
     problems.push_back(make_problem(
         subject, kWarning, "dead_tasks",

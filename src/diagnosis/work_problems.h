@@ -1,4 +1,4 @@
-// Finds pool items without an owner, and tasks that are dead or wait too long.
+// Finds pool items without an owner, tasks that are dead or wait too long, and workers that fail or hang.
 #pragma once
 
 #include <cstdint>

@@ -283,6 +283,7 @@ ROWS = [
     row(SEE, "v1.Pools/Describe", lambda c: {"name": pool(c)}),
     list_row(SEE, "v1.Pools/List", pool, "pools", "name"),
     row(SEE, "v1.Pools/Items", lambda c: {"pool": pool(c)}),
+    row(WRITE, "v1.Pools/Tune", lambda c: {"pool": pool(c), "moves_per_minute": 5}),
     row(WRITE, "v1.Pools/Move", lambda c: {"pool": pool(c), "item": "i", "to": "w"}),
     row(WRITE, "v1.Pools/Drain", lambda c: {"pool": pool(c), "worker": "w"}),
 

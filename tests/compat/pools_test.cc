@@ -1,6 +1,8 @@
-// The keys and records of pools, as frozen with feature level 3.
+// The keys and records of pools, as frozen with feature levels 3 and 9.
 #include <gtest/gtest.h>
 
+#include "coordination/work/balance_records.h"
+#include "coordination/work/failure_streak.h"
 #include "coordination/work/pool_records.h"
 #include "tests/compat/golden.h"
 
@@ -45,6 +47,38 @@ TEST(Pools, WhatWasWrittenIsRead) {
   const coordination::OwnerValue owner = coordination::owner_value_of(golden.at("owner-asked"));
   EXPECT_EQ(owner.worker, "w1");
   EXPECT_EQ(owner.next, "w2");
+}
+
+const std::string kBalance = "9/pools.txt";
+const coordination::WeightRecord kWeight{.weight = 1'000'000, .created = Revision(300)};
+const coordination::BalanceRecord kPace{.moves_per_minute = 600};
+const coordination::FailureStreak kStreak{.count = 5, .last = "17"};
+
+TEST(Pools, WeightsDrainsAndStreaksAreWrittenAsTheyWere) {
+  expect_golden_text(
+      kBalance, "Records of weights, paces, drains and failing workers: docs/internals/coordination.md",
+      {{"weight-key", coordination::weight_record_key("orders", "17")},
+       {"weight", encode(kWeight)},
+       {"balance-key", coordination::balance_record_key("orders")},
+       {"balance", encode(kPace)},
+       {"drain-key", coordination::part_record_key(coordination::kDrainMarkPrefix, "orders", "w1")},
+       {"drain-timer-key", coordination::part_record_key(coordination::kDrainTimerPrefix, "orders", "w1")},
+       {"failing-key", coordination::failing_record_key({.name = "orders", .lease = LeaseId(0x7e57)})},
+       {"failing", encode(kStreak)}});
+}
+
+TEST(Pools, WeightsAndStreaksThatWereWrittenAreRead) {
+  const auto golden = read_golden_text(kBalance);
+  const auto expect_read = [&]<class Record>(const char* name, const Record& expected) {
+    Record record;
+    std::string bytes = golden.at(name);
+    EXPECT_TRUE(decode(bytes, record) && record == expected) << name;
+    bytes[0] = 2;
+    EXPECT_FALSE(decode(bytes, record)) << name << " of a later version";
+  };
+  expect_read("weight", kWeight);
+  expect_read("balance", kPace);
+  expect_read("failing", kStreak);
 }
 
 }  // namespace

@@ -146,7 +146,7 @@ actionTest('a term is handed to the chosen candidate', async (page) => {
 });
 
 actionTest('an item is moved, and a worker is drained and brought back', async (page) => {
-  await makePool(cluster, 'parts', numbered('p', 4), [2, 2]);
+  await makePool(cluster, 'parts', numbered('p', 4), [3, 3]);
   const firstItem = async () => (await cluster.call('/v1/pool/items', { pool: 'parts' })).items[0];
   const firstWorker = async () => (await cluster.call('/v1/pool/describe', { name: 'parts' })).workers[0];
   const target = (await firstItem()).worker === 'w1' ? 'w2' : 'w1';

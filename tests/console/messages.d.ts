@@ -76,15 +76,16 @@ interface Group extends Named { members?: string }
 
 interface PoolWorker extends Named {
   session: string; items?: string; asked_back?: string; capacity?: number; weight?: number; is_drained?: boolean;
-  has_left?: boolean; lacks_permission?: boolean;
+  has_left?: boolean; lacks_permission?: boolean; load?: string;
 }
+interface WorkerTrouble { worker?: string; session: string; count: string; last: string }
 interface Pool extends Named {
   settings?: { ends?: boolean }; items?: string; asked_back?: string; unserved?: { why: string; items: string }[];
-  workers?: PoolWorker[];
+  workers?: PoolWorker[]; set_aside?: WorkerTrouble[]; late?: WorkerTrouble[]; moves_per_minute?: number; weighted_items?: string;
 }
 interface PoolList extends Paged { pools?: Pool[] }
 interface Item extends Aged {
-  item: string; worker?: string; token?: string; next?: string; why?: string; for_ms?: string; late?: boolean;
+  item: string; worker?: string; token?: string; next?: string; why?: string; for_ms?: string; late?: boolean; weight?: number;
 }
 
 interface Task {
@@ -93,7 +94,7 @@ interface Task {
 }
 interface TaskList extends Paged { tasks?: Task[] }
 interface Queue extends Named {
-  waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string;
+  waiting?: string; running?: string; later?: string; dead?: string; workers?: string; oldest_ms?: string; set_aside?: WorkerTrouble[];
   settings?: {
     attempts?: number; backoff_ms?: string; backoff_max_ms?: string; running_max?: number; starts_per_second?: number;
     running_per_key_max?: number; unique_for_ms?: string; paused?: boolean;

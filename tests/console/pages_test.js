@@ -63,7 +63,8 @@ pageTest('a pool has a cell for each item, and says why an item has no owner', a
   assert.deepEqual(await Promise.all(cells), [253, 1, 2]);
   await eventually(async () => {
     const states = await rowsOf(tableAfter(page, 'Moving or unassigned'), 'State');
-    assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(), [...Array(2).fill('all workers are at capacity'), 'moving to w3']);
+    assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(),
+      [...Array(2).fill('all workers are full or set aside'), 'moving to w3']);
   });
 
   const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });
@@ -339,4 +340,70 @@ pageTest('markup in names is shown as typed, and commands quote it', async (page
   }
   await open(page, `#/locks?name=${long}`);
   await expectNoSidewaysScrolling(page);
+});
+
+const MARKUP = '<img>&amp;';
+
+pageTest('a pool shows loads, weights and a pace only if it has them', async (page) => {
+  await open(page, '#/pools?name=tenants');
+  assert.equal(await page.locator('.detail').getByText(/^(Load|Weight|Pace)$/).count(), 0);
+  await cluster.call('/v1/pool/tune', { pool: 'tenants', weights: [{ item: 'acme', weight: 1200 }], moves_per_minute: 30 });
+  await expectFacts(page, { Pace: '30 moves/min' });
+  await expectRows(page.locator('.map'), ['Worker', 'Load'], [['w1', '1,202']]);
+  await expectRows(tableAfter(page, 'Items'), ['Item', 'Weight'], [['acme', '1,200'], ['globex', '1'], ['initech', '1']]);
+  await expectReadable(page, '#/pools?name=tenants');
+});
+
+pageTest('a pool names the workers that are set aside or late', async (page) => {
+  const pool = 'troubled';
+  await makePool(cluster, pool, [], []);
+  const bad = await cluster.openSession('bad');
+  await bad.serve(pool, MARKUP, 10);
+  await cluster.putMany(numbered(`${pool}/${MARKUP}`, 3));
+  const items = await eventually(async () => {
+    const listed = (await cluster.call('/v1/pool/items', { pool })).items;
+    assert.equal(listed.filter(({ worker }) => worker).length, 3);
+    return listed;
+  });
+  // The good worker comes afterwards, because an item that was recalled for it would not count as failed.
+  const good = await cluster.openSession('good');
+  for (const { item, token } of items) await bad.call('/v1/pool/give_back', { give_back: { pool, item, token } });
+  await good.serve(pool, 'good', 10);
+  // A real worker would take a minute to be late.
+  await page.route('**/v1/pool/describe', async (route) => {
+    const late = [{ worker: `late${MARKUP}`, session: good.id, count: '1200', last: 'x'.repeat(200) }];
+    await route.fulfill({ json: { ...await cluster.call('/v1/pool/describe', { name: pool }), late } });
+  });
+  await open(page, `#/pools?name=${pool}`);
+  await expectRows(tableAfter(page, 'Workers set aside'), ['Worker', 'Items failed in a row', 'Last item'], [[MARKUP, '3', `${MARKUP}2`]]);
+  await expectRows(tableAfter(page, 'Late workers'), ['Worker', 'Items not given back', 'Last item'],
+    [[`late${MARKUP}`, '1,200', 'x'.repeat(200)]]);
+  assert.equal(await page.locator('main img').count(), 0);
+  await expectReadable(page, `#/pools?name=${pool}`);
+  await open(page, '#/pools');
+  await expectText(page.getByRole('row', { name: pool }), 'workers set aside');
+});
+
+pageTest('a queue names the workers that are set aside', async (page) => {
+  const queue = 'spoilt';
+  const [bad, busy] = await Promise.all(['bad', 'busy'].map((description) => cluster.openSession(description)));
+  const runningOn = (worker, task) => eventually(async () => {
+    const described = await cluster.call('/v1/queue/task', { queue, task });
+    assert.equal(described.worker, worker);
+    return described;
+  });
+  await busy.enqueue(queue, 'long');
+  await busy.call('/v1/queue/consume', { consume: { queues: [queue], capacity: 1, worker: 'busy' } });
+  await runningOn('busy', 'long');
+  await bad.call('/v1/queue/consume', { consume: { queues: [queue], capacity: 1, worker: MARKUP } });
+  for (const task of numbered(MARKUP, 5)) {
+    await bad.enqueue(queue, task);
+    const { token } = await runningOn(MARKUP, task);
+    await bad.call('/v1/queue/failed', { failed: { queue, task, token, error: 'broken', retry_after_ms: 3_600_000 } });
+  }
+  await open(page, `#/queues?name=${queue}`);
+  await expectRows(tableAfter(page, 'Workers set aside'), ['Worker', 'Attempts failed in a row', 'Last task'],
+    [[MARKUP, '5', `${MARKUP}4`]]);
+  assert.equal(await page.locator('main img').count(), 0);
+  await expectReadable(page, `#/queues?name=${queue}`);
 });

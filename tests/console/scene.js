@@ -6,12 +6,14 @@ export function numbered(prefix, total) {
   return Array.from({ length: total }, (_, index) => prefix + String(index).padStart(String(total).length, '0'));
 }
 
-/** The workers come before the items, because they would not give any back to make the shares even. */
+/** The workers come before the items, because they would not give any back to make the shares even. Returns their sessions. */
 export async function makePool(cluster, name, items, capacities) {
   await cluster.call('/v1/pool/create', { name });
+  const sessions = [];
   for (const [index, capacity] of capacities.entries()) {
     const worker = await cluster.openSession(`worker-${index + 1} pid ${700 + index}: serve-${name}`);
     await worker.serve(name, `w${index + 1}`, capacity);
+    sessions.push(worker);
   }
   await cluster.putMany(items.map((item) => `${name}/${item}`));
   const served = Math.min(items.length, capacities.reduce((sum, capacity) => sum + capacity, 0));
@@ -19,6 +21,18 @@ export async function makePool(cluster, name, items, capacities) {
     const { workers = [] } = await cluster.call('/v1/pool/describe', { name });
     assert.equal(workers.reduce((sum, worker) => sum + Number(worker.items ?? 0), 0), served);
   });
+  return sessions;
+}
+
+/** A move needs room, so it begins before the last items fill the pool. */
+async function makeShards(cluster) {
+  const shards = numbered('', 256);
+  const expectPool = (check) => eventually(async () => check(await cluster.call('/v1/pool/describe', { name: 'shards' })));
+  const [, , third] = await makePool(cluster, 'shards', shards.slice(0, 253), [64, 64, 62, 63]);
+  await third.serve('shards', 'w3', 63);
+  await expectPool((pool) => assert.equal(pool.asked_back, '1'));
+  await cluster.putMany(shards.slice(253).map((item) => `shards/${item}`));
+  await expectPool((pool) => assert.deepEqual(pool.unserved, [{ why: 'NO_ROOM', items: '2' }]));
 }
 
 async function makeLocks(cluster, { report, billing, exporter, scheduler }) {
@@ -65,9 +79,7 @@ export async function makeScene(cluster) {
   }
   await scheduler.join('cache', 'cache-1', '10.0.0.4:6379');
 
-  await makePool(cluster, 'shards', numbered('', 256), [64, 64, 63, 63]);
-  const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });
-  await cluster.call('/v1/pool/move', { pool: 'shards', item: items.find(({ worker }) => worker === 'w2').item, to: 'w3' });
+  await makeShards(cluster);
   await makePool(cluster, 'tenants', ['acme', 'globex', 'initech'], [10]);
   await makeQueues(cluster);
 

@@ -286,6 +286,19 @@ class Work(Advice):
         self.type_in_background(serve, COMMAND="sleep 600")
         self.wait_healed("items_without_owner")
 
+    def test_advice_for_worker_set_aside(self) -> None:
+        server = self.start_alone()
+        repaired = server.data.parent / "repaired"
+        self.conclave("pool", "create", "shards", "--shards", "10")
+        self.start("pool", "serve", "shards", "--name", "good", "--", "sleep", "600")
+        self.start("pool", "serve", "shards", "--name", "bad", "--", "sh", "-c", 'test -e "$0" && exec sleep 600', str(repaired))
+        retry, = self.advice_for("worker_set_aside")
+        repaired.touch()
+        self.type(retry)
+        # A probe would bring it only one item.
+        wait_until("it has its share", lambda: [int(each["items"]) for each in self.json("pool", "status", "shards")["workers"]] == [5, 5])
+        self.wait_healed("worker_set_aside")
+
     def test_advice_for_tasks_wait(self):
         self.start_alone()
         self.conclave("queue", "put", "emails", "text")

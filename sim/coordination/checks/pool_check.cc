@@ -14,6 +14,7 @@ using std::chrono::seconds;
 constexpr Duration kQuickLossWindow = seconds(62);
 constexpr uint32_t kHeldBackLosses = 3;
 constexpr uint32_t kOwnerLossesMax = 5;
+constexpr size_t kSetAsideFailures = 3;
 
 }  // namespace
 
@@ -22,6 +23,10 @@ constexpr uint32_t kOwnerLossesMax = 5;
 void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
   current_command_ = command;
   for (const NodeCheck::RecordChange& change : command.records) {
+    if (const auto item = coordination::parse_part_record_key(coordination::kWeightRecordPrefix, change.key)) {
+      coordination::WeightRecord& weight = weights_[{std::string(item->pool), std::string(item->item)}];
+      if (!change.is_put || !coordination::decode(change.value, weight)) weight = {};
+    }
     const std::optional<coordination::WorkerName> worker = coordination::parse_worker_record_key(change.key);
     if (!worker) continue;
     const Name name{std::string(worker->pool), std::string(worker->worker)};
@@ -129,7 +134,21 @@ void PoolCheck::check_ended_ownerships() {
     const bool was_asked = !coordination::owner_value_of(owner.value).next.empty();
     const bool is_soon = current_command_.now < owner.granted_at + kQuickLossWindow;
     quick_loss_counts_[name] = is_soon && !was_asked ? quick_loss_counts_[name] + 1 : 0;
+    if (was_asked || (is_returned && asked->second.keep_ms() > 0)) continue;
+    on_failure(name.first, owner, false);
+    items_returned_unasked_.insert(name);
   }
+}
+
+void PoolCheck::on_failure(const std::string& pool, const Owner& owner, bool is_crash) {
+  auto& failures = failures_[{pool, std::string(coordination::owner_value_of(owner.value).worker)}];
+  failures.emplace(owner.lease, is_crash ? 0 : static_cast<int64_t>(failures.size()) + 1);
+}
+
+// A server that lags or restarts sees a late failure as an early one, so all of them count here.
+bool PoolCheck::may_be_set_aside(const Name& worker) const {
+  const auto failures = failures_.find(worker);
+  return failures != failures_.end() && failures->second.size() >= kSetAsideFailures;
 }
 
 void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
@@ -144,6 +163,7 @@ void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
     const bool is_soon = current_command_.now < at->second.granted_at + kQuickLossWindow;
     quick_loss_counts_[at->first] = is_soon ? quick_loss_counts_[at->first] + 1 : 0;
     if (expired) on_item_freed(at->first, at->second, {});
+    if (expired) on_failure(at->first.first, at->second, true);
     at = ended_ownerships_.erase(at);
   }
 }
@@ -164,7 +184,7 @@ bool PoolCheck::can_be_granted(const Name& item) const {
   const auto losses = quick_loss_counts_.find(item);
   if (losses != quick_loss_counts_.end() && losses->second >= kHeldBackLosses) return false;
   return std::ranges::any_of(worker_leases_, [&](const auto& worker) {
-    if (worker.first.first != item.first || !worker.second.is_set()) return false;
+    if (worker.first.first != item.first || !worker.second.is_set() || may_be_set_aside(worker.first)) return false;
     const auto load = std::ranges::count_if(owners_, [&](const auto& owned) {
       return owned.first.first == item.first &&
              (owned.second.lease == worker.second ||
@@ -221,6 +241,37 @@ void PoolCheck::note_write(const std::string& pool, const std::string& item, int
 
 // ---- End-of-run checks ----
 
+uint64_t PoolCheck::weight_of(const Name& item) const {
+  const auto weight = weights_.find(item);
+  const auto created = item_create_revisions_.find(item);
+  const bool applies = weight != weights_.end() && created != item_create_revisions_.end() &&
+                       weight->second.created.value() == created->second;
+  return applies ? weight->second.weight : 1;
+}
+
+// Describes an item whose move would lower the load per weight of the `higher` worker.
+std::string PoolCheck::describe_imbalance(const Name& lower, const Name& higher) const {
+  const LeaseId to = worker_leases_.at(lower);
+  const LeaseId from = worker_leases_.at(higher);
+  std::map<LeaseId, uint64_t> loads;
+  uint64_t lightest = 0;
+  for (const auto& [item, owner] : owners_) {
+    if (item.first != lower.first) continue;
+    loads[owner.lease] += weight_of(item);
+    if (owner.lease == from) lightest = lightest == 0 ? weight_of(item) : std::min(lightest, weight_of(item));
+    // The planner offers items to one worker at a time, and waits for a minute if that has just failed them.
+    if (owner.lease == from && items_returned_unasked_.contains(item)) return {};
+  }
+  // With both kinds of weights, the worker that is best for a light item need not be best for a heavy one.
+  if (lightest > 1 && std::ranges::any_of(workers_, [](const auto& each) { return each.second.weight > 1; })) return {};
+  if (lightest == 0 || may_be_set_aside(higher) ||
+      loads[from] * workers_.at(lower).weight <= (loads[to] + lightest) * workers_.at(higher).weight) {
+    return {};
+  }
+  return fmt::format("workers {} and {} of {} have loads of {} and {}", lower.second, higher.second, lower.first,
+                     loads[to], loads[from]);
+}
+
 std::string PoolCheck::describe_pending_assignment() const {
   // Maps each pool to its active workers and the number of items that each of them owns.
   std::map<std::string, std::vector<std::pair<Name, size_t>>> serving;
@@ -239,8 +290,7 @@ std::string PoolCheck::describe_pending_assignment() const {
   }
   for (const auto& [pool, workers] : serving) {
     for (const auto& [worker, held] : workers) {
-      const uint64_t weight = workers_.at(worker).weight;
-      if (held >= capacity_of(worker)) continue;
+      if (held >= capacity_of(worker) || may_be_set_aside(worker)) continue;
       for (const auto& [item, revision] : item_create_revisions_) {
         const auto losses = quick_loss_counts_.find(item);
         if (item.first != pool || owners_.contains(item)) continue;
@@ -248,9 +298,7 @@ std::string PoolCheck::describe_pending_assignment() const {
         return fmt::format("{} of {} has no owner, and worker {} has room", item.second, pool, worker.second);
       }
       for (const auto& [other, others] : workers) {
-        if (others * weight <= (held + 1) * workers_.at(other).weight) continue;
-        return fmt::format("workers {} and {} of {} have {} and {} items", worker.second, other.second, pool, held,
-                           others);
+        if (std::string why = describe_imbalance(worker, other); !why.empty()) return why;
       }
     }
   }

@@ -3,7 +3,7 @@
 // - A worker loses an item only by returning it or losing its session. PoolDelayCheck judges what follows.
 // - Two workers never both believe they own an item, unless a session was revoked or killed.
 // - A resource that checks fencing tokens accepts no write from a previous owner.
-// - In the end all items are assigned and balanced.
+// - In the end all items are assigned and balanced, except for workers that have failed items (suite `workers`).
 #pragma once
 
 #include <cstdint>
@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "conclave/v1/session.pb.h"
+#include "coordination/work/balance_records.h"
 #include "coordination/work/pool_records.h"
 #include "sim/coordination/checks/ownership_beliefs.h"
 #include "sim/coordination/checks/pool_delay_check.h"
@@ -69,6 +70,10 @@ class PoolCheck final : public NodeCheck::Observer {
   void check_ended_ownerships();
   void on_item_freed(const Name& name, const Owner& owner, Duration keep);
   [[nodiscard]] bool can_be_granted(const Name& item) const;
+  void on_failure(const std::string& pool, const Owner& owner, bool is_crash);
+  [[nodiscard]] bool may_be_set_aside(const Name& worker) const;
+  [[nodiscard]] uint64_t weight_of(const Name& item) const;
+  [[nodiscard]] std::string describe_imbalance(const Name& lower, const Name& higher) const;
   [[nodiscard]] uint32_t capacity_of(const Name& worker) const;
   [[nodiscard]] size_t count_owned_by(const std::string& pool, LeaseId lease) const;
 
@@ -82,6 +87,11 @@ class PoolCheck final : public NodeCheck::Observer {
   std::map<Name, LeaseId> worker_leases_;
   std::map<Name, Owner> ended_ownerships_;  // ownerships that the last command ended and that are still to be checked
   std::map<Name, uint32_t> quick_loss_counts_;
+  // The sessions of each worker's name that have failed, with a number for each return. A crash has zero, and counts
+  // once.
+  std::map<Name, std::set<std::pair<LeaseId, int64_t>>> failures_;
+  std::set<Name> items_returned_unasked_;
+  std::map<Name, coordination::WeightRecord> weights_;
   std::set<LeaseId> revoked_leases_;  // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, v1::GiveBack> pending_returns_;
   OwnershipBeliefs beliefs_;

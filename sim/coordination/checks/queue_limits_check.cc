@@ -32,10 +32,30 @@ void QueueLimitsCheck::on_step(const QueueHistory::Step& step) {
     }
     check_running_limits(name);
     check_rate(name, step.command.now);
-    if (const auto task = history_.tasks().find(name); task != history_.tasks().end()) check_order(name, task->second);
+    if (const auto task = history_.tasks().find(name); task != history_.tasks().end())
+      check_order(name, task->second, owner.lease);
   }
   if (!step.assigned.empty()) last_assignment_at_ = step.command.index;
   update_lines(step);
+  count_failures(step);
+}
+
+void QueueLimitsCheck::count_failures(const QueueHistory::Step& step) {
+  for (const auto& [lease, consumer] : history_.consumers()) worker_names_[lease] = consumer.worker;
+  for (const auto& [name, owner] : step.released) {
+    const bool has_failed = step.request != nullptr && step.request->has_failed();
+    if (has_failed || step.ended_leases.contains(owner.lease)) ++failures_[{name.first, worker_names_[owner.lease]}];
+  }
+}
+
+bool QueueLimitsCheck::may_pass_over(LeaseId lease, const Name& name) const {
+  const BlameCheck::Attempts attempts = blame_.attempts_of(name);
+  const bool may_be_retry = attempts.possible() + attempts.losses_in_company > 0 || attempts.excused_in_term ||
+                            history_.tasks().at(name).is_legacy;
+  const auto consumer = history_.consumers().find(lease);
+  if (consumer == history_.consumers().end()) return false;
+  const auto failures = failures_.find({name.first, consumer->second.worker});
+  return may_be_retry && failures != failures_.end() && failures->second >= 2;
 }
 
 void QueueLimitsCheck::check_running_limits(const Name& name) const {
@@ -70,7 +90,7 @@ void QueueLimitsCheck::check_rate(const Name& name, Instant now) {
   starts.push_back(now);
 }
 
-void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& task) const {
+void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease) const {
   const double per_key = history_.settings(name.first).get("running_per_key_max");
   // A task that was lost repeatedly goes to the next worker with little else to do, whether that is earlier or later.
   const auto may_be_suspect = [this](const Name& one) { return blame_.attempts_of(one).losses_in_company > 1; };
@@ -80,7 +100,7 @@ void QueueLimitsCheck::check_order(const Name& name, const QueueHistory::Task& t
     if (per_key == 0 ? other.first != name.first : !have_same_key(other, name)) continue;
     const auto elder = history_.tasks().find(other);
     if (since > known_to_leader || elder == history_.tasks().end() || history_.owners().contains(other)) continue;
-    if (per_key == 0 && (may_be_suspect(name) || may_be_suspect(other))) continue;
+    if (per_key != 1 && (may_be_suspect(name) || may_be_suspect(other) || may_pass_over(lease, other))) continue;
     if (!is_older(other, elder->second, name, task)) continue;
     history_.report(name, fmt::format("was handed out before {}, which is older", other.second));
   }
@@ -124,6 +144,12 @@ std::string QueueLimitsCheck::describe_pending_assignment() const {
     for (const auto& [name, since] : ready_since_) {
       if (std::ranges::count(consumer.queues, name.first) == 0 || is_held_back(name, history_.tasks().at(name)))
         continue;
+      // A retry may wait for a worker that has not failed, but only while that one is full.
+      const auto is_other_taker = [&](const auto& other) {
+        return other.first != lease && std::ranges::count(other.second.queues, name.first) > 0 &&
+               history_.count_owned_by(other.first) >= other.second.capacity;
+      };
+      if (std::ranges::any_of(history_.consumers(), is_other_taker) && may_pass_over(lease, name)) continue;
       return fmt::format("{} of {} waits, and session {:x} has room", name.second, name.first, lease.value());
     }
   }

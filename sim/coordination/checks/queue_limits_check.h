@@ -1,7 +1,7 @@
 // Checks which task starts when, under the settings that are in force at that moment:
 // - No task starts in a paused queue, or beyond the limits on running tasks, tasks per key and starts per second.
 // - Older tasks start first. With a limit per key that holds within each key, and with a limit of 1 also across
-// retries.
+// retries. Otherwise a worker that has failed twice may pass over retries.
 // - In the end no task waits while it may start and a consumer has spare capacity.
 #pragma once
 
@@ -32,7 +32,9 @@ class QueueLimitsCheck {
   using Name = QueueHistory::Name;
   void check_running_limits(const Name& name) const;
   void check_rate(const Name& name, Instant now);
-  void check_order(const Name& name, const QueueHistory::Task& task) const;
+  void check_order(const Name& name, const QueueHistory::Task& task, LeaseId lease) const;
+  void count_failures(const QueueHistory::Step& step);
+  [[nodiscard]] bool may_pass_over(LeaseId lease, const Name& name) const;
   void update_lines(const QueueHistory::Step& step);
   [[nodiscard]] bool is_held_back(const Name& name, const QueueHistory::Task& task) const;
 
@@ -44,6 +46,9 @@ class QueueLimitsCheck {
   // The entry since which a task has been ready to start, and since which it has been ready, running or failed.
   std::map<Name, LogIndex> ready_since_;
   std::map<Name, LogIndex> in_line_since_;
+  // By queue and the worker's name. Successes are left out, so this is at least the streak of any of its sessions.
+  std::map<Name, uint32_t> failures_;
+  std::map<LeaseId, std::string> worker_names_;
   LogIndex last_assignment_at_;
   uint64_t limited_start_count_ = 0;
 };

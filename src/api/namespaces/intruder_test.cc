@@ -86,6 +86,8 @@ const std::vector<Case> kNativeCases = {
     {"Pools/Describe", "name: '$name'"},
     {"Pools/List", ""},
     {"Pools/Items", "pool: '$name'"},
+    {"Pools/Tune", "pool: '$name' moves_per_minute: 5"},
+    {"Pools/Tune", "pool: '$name' weights { item: '$leaf' weight: 2 }"},
     {"Pools/Move", "pool: '$name' item: '$leaf' to: 't'"},
     {"Pools/Drain", "pool: '$name' worker: '$leaf'"},
     {"Queues/Describe", "name: '$name'"},

@@ -1,6 +1,7 @@
 // Tests of pools through the API, for workers and for operators.
 #include "api/testing/sessions.h"
 #include "conclave/v1/pool.pb.h"
+#include "etcd/rpc.pb.h"
 
 namespace conclave::api {
 namespace {
@@ -56,6 +57,22 @@ class PoolsTest : public ::testing::Test {
     request.set_item(item);
     request.set_to(to);
     return cluster_.call("/conclave.v1.Pools/Move", request)->outcome();
+  }
+
+  std::string tune(const std::map<std::string, uint32_t>& weights, std::optional<uint32_t> pace = {}) {
+    v1::TunePool request;
+    request.set_pool("orders");
+    for (const auto& [item, weight] : weights) {
+      v1::ItemWeight& added = *request.add_weights();
+      added.set_item(item);
+      added.set_weight(weight);
+    }
+    if (pace) request.set_moves_per_minute(*pace);
+    return cluster_.call("/conclave.v1.Pools/Tune", request)->outcome();
+  }
+  bool has_record(std::string_view prefix) {
+    const auto& records = cluster_.keyspace().tables().records();
+    return std::ranges::any_of(records, [&](const auto& record) { return record.first.starts_with(prefix); });
   }
 
   Cluster cluster_;
@@ -126,6 +143,75 @@ TEST_F(PoolsTest, OperatorsMoveDrainAndDelete) {
   gone.set_name("orders");
   EXPECT_TRUE(cluster_.call("/conclave.v1.Pools/Describe", gone)->outcome().find("NO_POOL") != std::string::npos);
   EXPECT_TRUE(cluster_.call("/conclave.v1.Pools/Delete", end)->outcome().find("NO_POOL") != std::string::npos);
+}
+
+TEST_F(PoolsTest, AMoveThatCannotBeMadeIsRefusedWithItsCause) {
+  EXPECT_EQ(create("orders")->outcome(), "OK");
+  EXPECT_EQ(serve(calls_, "w1"), "OK");
+  for (const char* const item : {"a", "b"}) cluster_.put(fmt::format("orders/{}", item), "");
+  EXPECT_EQ(tune({}, 1), "OK");
+  EXPECT_EQ(other_client_.open(), "OK");
+  EXPECT_EQ(serve(other_client_, "w2", 0), "OK");
+  EXPECT_TRUE(move("a", "w2").contains("WORKER_HAS_NO_ROOM: the worker w2 of orders has a capacity of 0"))
+      << move("a", "w2");
+  EXPECT_EQ(serve(other_client_, "w2", 1), "OK");
+  EXPECT_EQ(move("a", "w2"), "OK");
+  EXPECT_EQ(move("a", "w2"), "OK") << "the room is this item's";
+  EXPECT_TRUE(move("b", "w2").contains("is full")) << "an item that is on its way takes room";
+  v1::DrainWorker drain;
+  drain.set_pool("orders");
+  drain.set_worker("w2");
+  EXPECT_EQ(cluster_.call("/conclave.v1.Pools/Drain", drain)->outcome(), "OK");
+  EXPECT_TRUE(move("b", "w2").contains("is drained"));
+  EXPECT_EQ(items().items(1).next(), "") << "a refused move stops nothing";
+}
+
+TEST_F(PoolsTest, WeightsAndThePaceEndWithTheirItemAndPool) {
+  EXPECT_EQ(create("orders")->outcome(), "OK");
+  for (const char* const item : {"a", "b"}) cluster_.put(fmt::format("orders/{}", item), "");
+  EXPECT_EQ(serve(calls_, "w1"), "OK");
+  EXPECT_TRUE(tune({{"a", 5}, {"missing", 2}}).contains("NO_ITEM"));
+  EXPECT_TRUE(tune({{"a", 0}}).contains("INVALID_REQUEST"));
+  EXPECT_TRUE(tune({{"a", 1'000'001}}).contains("INVALID_REQUEST"));
+  EXPECT_TRUE(tune({}, 100'001).contains("INVALID_REQUEST"));
+  EXPECT_EQ(describe().weighted_items(), 0);
+  EXPECT_EQ(tune({{"a", 5}, {"b", 7}}, 30), "OK");
+  EXPECT_TRUE(create("orders")->answer<v1::PoolCreated>().existed()) << "a program may declare the pool again";
+  cluster_.put("orders/a", "a checkpoint");
+  cluster_.settle();
+  EXPECT_EQ(describe().workers(0).load(), 12);
+  EXPECT_EQ(describe().moves_per_minute(), 30U);
+
+  etcdserverpb::DeleteRangeRequest erase;
+  erase.set_key("orders/a");
+  EXPECT_EQ(cluster_.call("/etcdserverpb.KV/DeleteRange", erase)->outcome(), "OK");
+  cluster_.put("orders/a", "");
+  cluster_.settle();
+  EXPECT_EQ(items().items(0).weight(), 0U) << "it is another item of that name";
+  EXPECT_FALSE(has_record(std::string("weight/orders\0a", 15)));
+  EXPECT_EQ(items().items(1).weight(), 7U);
+
+  v1::DeletePool end;
+  end.set_name("orders");
+  EXPECT_EQ(cluster_.call("/conclave.v1.Pools/Delete", end)->outcome(), "OK");
+  EXPECT_TRUE(tune({{"a", 2}}).contains("NO_POOL"));
+  const v1::ItemList owned = items();
+  for (const v1::PoolItem& item : owned.items()) EXPECT_EQ(give_back(calls_, item.item(), item.token()), "OK");
+  cluster_.settle();
+  EXPECT_FALSE(has_record("weight/") || has_record("balance/"));
+}
+
+TEST_F(PoolsTest, AtMostAThousandItemsHaveAWeight) {
+  EXPECT_EQ(create("orders")->outcome(), "OK");
+  std::map<std::string, uint32_t> weights;
+  for (int i = 0; i <= 1001; ++i) cluster_.put(fmt::format("orders/{}", i), "");
+  for (int i = 0; i < 1000; ++i) weights[std::to_string(i)] = 2;
+  EXPECT_EQ(tune(weights), "OK");
+  EXPECT_TRUE(tune({{"1000", 2}}).contains("TOO_MANY_WEIGHTS"));
+  EXPECT_EQ(tune({{"0", 9}}), "OK");
+  EXPECT_EQ(tune({{"1", 1}, {"1000", 2}}), "OK");
+  cluster_.settle();
+  EXPECT_EQ(describe().weighted_items(), 1000);
 }
 
 TEST_F(PoolsTest, WhatNobodyServesIsCounted) {

@@ -234,8 +234,16 @@ Row item_row(const v1::PoolItem& item) {
   std::string state = item.worker().empty() ? diagnosis::describe_unserved(item.why()) : "owned";
   if (!item.next().empty()) state = item.next() == "-" ? "recalled" : "moving to " + item.next();
   if (item.late()) state += ", for more than a minute";
-  return {text_field("item", item.item()), text_field("worker", item.worker()), token_field(item.token()),
-          age_field(item.age_ms(), item.age_at_least()), text_field("state", state)};
+  return {text_field("item", item.item()), text_field("worker", item.worker()),
+          token_field(item.token()),       age_field(item.age_ms(), item.age_at_least()),
+          text_field("state", state),      only_in_json(number_field("weight", std::max<uint32_t>(item.weight(), 1)))};
+}
+
+void remark_on_workers(const v1::PoolDescription& pool, Listing& listing) {
+  for (const v1::WorkerTrouble& worker : pool.set_aside())
+    listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kFailsItems, pool.name(), worker));
+  for (const v1::WorkerTrouble& worker : pool.late())
+    listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kKeepsItems, pool.name(), worker));
 }
 
 Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Query& query) {
@@ -256,13 +264,17 @@ Outcome<Listing> query_pool(Endpoints& cluster, const std::string& name, const Q
   const RemainingTtls times(cluster, std::move(leases));
   Section workers{.name = "workers"};
   for (const v1::WorkerDescription& worker : pool.workers()) {
-    const char* const state = worker.lacks_permission() ? "no permission" : worker.is_drained() ? "drained" : "serving";
+    const char* state = worker.lacks_permission() ? "no permission" : worker.is_drained() ? "drained" : "serving";
+    if (std::ranges::count(pool.set_aside(), worker.session(), &v1::WorkerTrouble::session) > 0) state = "set aside";
     workers.rows.push_back({text_field("worker", worker.name()), number_field("items", worker.items()),
                             number_field("capacity", worker.capacity()), number_field("weight", worker.weight()),
                             times.field(worker.session()), id_field("session", worker.session()),
-                            text_field("state", worker.has_left() ? "left" : state)});
+                            text_field("state", worker.has_left() ? "left" : state),
+                            only_in_json(number_field("load", worker.load()))});
   }
-  return Listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, item_row)}};
+  Listing listing{.summary = pool_row(pool), .sections = {std::move(workers), section_of("items", items, item_row)}};
+  remark_on_workers(pool, listing);
+  return listing;
 }
 
 Row queue_row(const v1::QueueDescription& queue) {
@@ -278,6 +290,8 @@ Row queue_row(const v1::QueueDescription& queue) {
 }
 
 void remark_on_workers(const v1::QueueDescription& queue, Listing& listing) {
+  for (const v1::WorkerTrouble& worker : queue.set_aside())
+    listing.remarks.push_back(describe_trouble(diagnosis::Trouble::kFailsTasks, queue.name(), worker));
   if (queue.workers_without_permission() == 0) return;
   listing.remarks.push_back(
       diagnosis::describe_workers_without_permission(queue.name(), queue.workers_without_permission()));
@@ -510,7 +524,9 @@ Outcome<Listing> query_groups(Endpoints& cluster, const Query& query) {
 Outcome<Listing> query_pools(Endpoints& cluster, const Query& query) {
   if (query.name) return query_pool(cluster, strip_trailing_slashes(*query.name), query);
   ASSIGN_OR_RETURN(const auto pools, list_pools(cluster, query));
-  return filtered_listing_of(cluster, section_of("pools", pools, pool_row), query);
+  Listing listing = filtered_listing_of(cluster, section_of("pools", pools, pool_row), query);
+  for (const v1::PoolDescription& pool : pools.entries) remark_on_workers(pool, listing);
+  return listing;
 }
 
 Outcome<Listing> query_queues(Endpoints& cluster, const Query& query) {

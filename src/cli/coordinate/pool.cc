@@ -1,5 +1,6 @@
 // Implements `conclave pool`, apart from the worker in pool_serve.cc.
 #include <algorithm>
+#include <charconv>
 #include <map>
 #include <memory>
 #include <optional>
@@ -14,11 +15,13 @@
 #include "cli/calls/with_client.h"
 #include "cli/commands.h"
 #include "cli/coordinate/pool_serve.h"
+#include "cli/coordinate/worker_troubles.h"
 #include "cli/framework/common.h"
 #include "cli/framework/durations.h"
 #include "cli/framework/exit_code.h"
 #include "cli/output/json.h"
 #include "cli/output/table.h"
+#include "client/core/limits.h"
 #include "diagnosis/descriptions.h"
 #include "text/durations.h"
 #include "text/plural.h"
@@ -40,6 +43,8 @@ struct Arguments {
   client::PoolOptions options;
   Duration delay{-1};  // negative if the flag was not given
   Duration rejoin{-1};
+  int64_t moves_per_minute = -1;
+  std::vector<std::string> weights;  // as ITEM=WEIGHT
   bool undo = false;
   bool all = false;
   bool json = false;
@@ -53,7 +58,7 @@ int with_pool(const Arguments& arguments, Use use) {
   return with_client(arguments.common, arguments.common.timeout, use);
 }
 
-// ---- create, set, delete, move, retry, drain ----
+// ---- create, set, weigh, delete, move, retry, drain ----
 
 Outcome<client::PoolChanges> settings_of(const Arguments& arguments) {
   if (arguments.delay > kDelayMax) return failed(kUsage, "--delay must be at most 1m");
@@ -85,12 +90,68 @@ int run_create(const Arguments& arguments) {
 int run_set(const Arguments& arguments) {
   const auto changes = settings_of(arguments);
   if (!changes) return report(changes.error());
-  if (!changes->delay && !changes->rejoin) return report({kUsage, "give --delay or --rejoin", ""});
+  const bool has_pace = arguments.moves_per_minute >= 0;
+  if (!changes->delay && !changes->rejoin && !has_pace)
+    return report({kUsage, "give --delay, --rejoin or --moves-per-minute", ""});
   return with_pool(arguments, [&](client::Client& client) {
+    // The pace comes first, because an older cluster refuses it, and nothing should have changed then.
+    if (has_pace) {
+      const auto paced = client.set_pool_pace(arguments.pool, static_cast<uint32_t>(arguments.moves_per_minute));
+      if (!paced) return report_pool_error(paced.error());
+    }
     const auto pool = client.update_pool(arguments.pool, *changes);
     if (!pool) return report_pool_error(pool.error());
-    fmt::print("updated pool '{}': --delay {} --rejoin {}\n", escape_controls(arguments.pool),
-               format_duration_flag(pool->delay), format_duration_flag(pool->rejoin));
+    fmt::print("updated pool '{}': --delay {} --rejoin {}{}\n", escape_controls(arguments.pool),
+               format_duration_flag(pool->delay), format_duration_flag(pool->rejoin),
+               has_pace ? fmt::format(" --moves-per-minute {}", arguments.moves_per_minute) : "");
+    return static_cast<int>(kOk);
+  });
+}
+
+// An item's name may have an equals sign too, so the last one counts.
+Outcome<std::map<std::string, uint32_t>> parse_weights(const std::vector<std::string>& words) {
+  std::map<std::string, uint32_t> weights;
+  for (const std::string& word : words) {
+    const size_t sign = word.rfind('=');
+    if (sign == std::string::npos || sign == 0 || !is_utf8(word))
+      return failed(kUsage, fmt::format("'{}' is not ITEM=WEIGHT, such as acme=20", escape_controls(word)));
+    const std::string item = word.substr(0, sign);
+    uint32_t weight = 0;
+    const char* const end = word.data() + word.size();
+    if (std::from_chars(word.data() + sign + 1, end, weight).ptr != end || weight == 0 ||
+        weight > client::limits::kItemWeightMax) {
+      return failed(kUsage,
+                    fmt::format("the weight of '{}' must be a whole number from 1 to 1000000", escape_controls(item)));
+    }
+    if (!weights.emplace(item, weight).second)
+      return failed(kUsage, fmt::format("the item '{}' is named twice", escape_controls(item)));
+  }
+  return weights;
+}
+
+int list_weights(const Arguments& arguments, client::Client& client) {
+  const auto weights = client.item_weights(arguments.pool);
+  if (!weights) return report_pool_error(weights.error());
+  if (arguments.json) {
+    print_json(json_array(*weights, [](const auto& each) {
+      return Json::object({json_bytes("item", each.first), {"weight", json_number(each.second)}});
+    }));
+    return kOk;
+  }
+  Table table({"ITEM", ">WEIGHT"});
+  for (const auto& [item, weight] : *weights) table.add({item, fmt::format("{}", weight)});
+  fmt::print("{}", weights->empty() ? "all items have the weight 1\n" : table.text());
+  return kOk;
+}
+
+int run_weigh(const Arguments& arguments) {
+  const auto weights = parse_weights(arguments.weights);
+  if (!weights) return report(weights.error());
+  return with_pool(arguments, [&](client::Client& client) {
+    if (weights->empty()) return list_weights(arguments, client);
+    if (const auto set = client.set_item_weights(arguments.pool, *weights); !set) return report_pool_error(set.error());
+    if (arguments.json) return list_weights(arguments, client);
+    fmt::print("weighed {}\n", format_count(weights->size(), "item"));
     return static_cast<int>(kOk);
   });
 }
@@ -155,11 +216,11 @@ int run_drain(const Arguments& arguments) {
 std::string reason_text(const std::string& reason) {
   static const std::map<std::string, std::string> texts{
       {"NO_WORKERS", "no worker serves the pool"},
-      {"NO_ROOM", "all workers are full"},
+      {"NO_ROOM", "all workers are full or set aside"},
       {"BEING_PLACED", "being assigned"},
       {"DELAYED", "its worker was lost; waiting for the pool's delay"},
       {"KEPT", "reserved for its previous worker (--rejoin or --keep)"},
-      {"HELD_BACK", "held back: three workers in a row were lost or released it soon after getting it"},
+      {"HELD_BACK", "held back: three times in a row, its worker failed it or was lost within a minute"},
       {"NOT_SERVABLE", "its name is not UTF-8 or is too long, or the pool has more than 100,000 items"},
       {"BEING_LOOKED_AT", "the server is still loading the pool"}};
   const auto found = texts.find(reason);
@@ -175,7 +236,8 @@ Json worker_json(const client::PoolWorker& worker) {
                        {"weight", json_number(worker.weight)},
                        {"is_drained", worker.is_drained},
                        {"has_left", worker.has_left},
-                       {"lacks_permission", worker.lacks_permission}});
+                       {"lacks_permission", worker.lacks_permission},
+                       {"load", json_number(worker.load)}});
 }
 
 Json pool_json(const client::PoolDescription& pool) {
@@ -188,6 +250,10 @@ Json pool_json(const client::PoolDescription& pool) {
                        {"items", json_number(pool.items)},
                        {"asked_back", json_number(pool.asked_back)},
                        {"unserved", unserved},
+                       {"moves_per_minute", json_number(pool.moves_per_minute)},
+                       {"weighted_items", json_number(pool.weighted_items)},
+                       {"set_aside", troubles_json(pool.set_aside)},
+                       {"late", troubles_json(pool.late)},
                        {"workers", json_array(pool.workers, worker_json)}});
 }
 
@@ -198,13 +264,20 @@ Json item_json(const client::PoolItemStanding& item) {
                        {"token", json_number(item.token)},
                        json_bytes("reason", item.reason),
                        {"left_ms", json_number(item.left.count())},
-                       {"is_late", item.is_late}});
+                       {"is_late", item.is_late},
+                       {"weight", json_number(item.weight)}});
 }
 
 int64_t count_unserved(const client::PoolDescription& pool) {
   int64_t items = 0;
   for (const auto& [reason, count] : pool.unserved) items += count;
   return items;
+}
+
+const char* note_on(const client::PoolDescription& pool) {
+  if (pool.ends) return "being deleted";
+  if (!pool.set_aside.empty()) return "workers are set aside";
+  return pool.late.empty() ? "" : "workers do not give items back";
 }
 
 int list(const Arguments& arguments, client::Client& client) {
@@ -218,7 +291,7 @@ int list(const Arguments& arguments, client::Client& client) {
   Table table({"POOL", ">ITEMS", ">UNASSIGNED", ">RECALLED", ""});
   for (const client::PoolDescription& pool : *pools) {
     table.add({pool.name, fmt::format("{}", pool.items), fmt::format("{}", count_unserved(pool)),
-               fmt::format("{}", pool.asked_back), pool.ends ? "being deleted" : ""});
+               fmt::format("{}", pool.asked_back), note_on(pool)});
   }
   fmt::print("{}", table.text());
   return kOk;
@@ -226,13 +299,22 @@ int list(const Arguments& arguments, client::Client& client) {
 
 void print_workers(const client::PoolDescription& pool) {
   if (pool.workers.empty()) return;
-  Table table({"WORKER", ">ITEMS", ">RECALLED", ">CAPACITY", ">WEIGHT", ""});
+  const bool has_weights = pool.weighted_items > 0;
+  Table table = has_weights ? Table({"WORKER", ">ITEMS", ">LOAD", ">RECALLED", ">CAPACITY", ">WEIGHT", ""})
+                            : Table({"WORKER", ">ITEMS", ">RECALLED", ">CAPACITY", ">WEIGHT", ""});
   for (const client::PoolWorker& worker : pool.workers) {
     std::string note = worker.is_drained ? "drained" : "";
+    if (std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0) note = "set aside";
     if (worker.lacks_permission) note = "no permission";
     if (worker.has_left) note = "left, but still has items";
-    table.add({worker.name, fmt::format("{}", worker.items), fmt::format("{}", worker.asked_back),
-               worker.has_left ? "-" : fmt::format("{}", worker.capacity), fmt::format("{}", worker.weight), note});
+    std::vector<std::string> row{worker.name,
+                                 fmt::format("{}", worker.items),
+                                 fmt::format("{}", worker.asked_back),
+                                 worker.has_left ? "-" : fmt::format("{}", worker.capacity),
+                                 fmt::format("{}", worker.weight),
+                                 note};
+    if (has_weights) row.insert(row.begin() + 2, fmt::format("{}", worker.load));
+    table.add(std::move(row));
   }
   fmt::print("\n{}", table.text());
 }
@@ -257,6 +339,9 @@ int run_status(const Arguments& arguments) {
       fmt::print("settings: delay {}, rejoin {}\n", format_duration_flag(pool->delay),
                  format_duration_flag(pool->rejoin));
     }
+    if (pool->moves_per_minute > 0) fmt::print("pace: {} per minute\n", format_count(pool->moves_per_minute, "move"));
+    print_troubles(diagnosis::Trouble::kFailsItems, pool->name, pool->set_aside);
+    print_troubles(diagnosis::Trouble::kKeepsItems, pool->name, pool->late);
     print_workers(*pool);
     if (items->empty()) return static_cast<int>(kOk);
     const bool is_staffed = !std::ranges::all_of(pool->workers, &client::PoolWorker::has_left);
@@ -334,7 +419,13 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
                       "how long a lost worker's items are reserved for a worker of the same name" + fallback);
   };
   add_settings(create, " (default 0s)");
-  add_settings(add("set", "change a pool's settings, even while workers are running", &run_set), "");
+  const Command set = add("set", "change a pool's settings, even while workers are running", &run_set);
+  add_settings(set, "");
+  set.add_bounded("--moves-per-minute", arguments->moves_per_minute, {0, client::limits::kMovesPerMinuteMax},
+                  "the most items that are moved in a minute to even out the loads; 0 for no limit");
+  const Command weigh = add("weigh", "give items a weight other than 1; without items, list the weights", &run_weigh);
+  weigh.add_string_list("ITEM=WEIGHT", arguments->weights, "an item's name and its weight, from 1 to 1000000");
+  add_output_flag(weigh, arguments->json);
   add_serve(pool, std::move(after_dashes));
   add_output_flag(
       add("status", "show the workers and explain unassigned items; without POOL, list all pools", &run_status, false),
@@ -344,7 +435,8 @@ void add_pool(const Command& top, std::vector<std::string> after_dashes) {
   move.add_required("WORKER", arguments->worker, "the worker that gets the item");
   const Command retry = add("retry", "release items that are held back", &run_retry);
   retry.add_string("ITEM", "TEXT", arguments->item, "the item's name, without the pool prefix");
-  retry.add_switch("--all", arguments->all, "release all items that are held back");
+  retry.add_switch("--all", arguments->all,
+                   "release all items that are held back, and clear the workers that are set aside");
   const Command drain = add("drain", "recall all items of a worker, and assign it no more", &run_drain);
   drain.add_required("WORKER", arguments->worker, "the worker's name");
   drain.add_switch("--undo", arguments->undo, "assign items to the worker again");

@@ -7,6 +7,7 @@
 #include "cli/calls/cluster_queries.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/coordinate/queue_work.h"
+#include "cli/coordinate/worker_troubles.h"
 #include "cli/framework/durations.h"
 #include "cli/output/json.h"
 #include "cli/output/listing_format.h"
@@ -62,6 +63,7 @@ Json queue_json(const client::QueueDescription& queue) {
                               {"dead", json_number(queue.dead)},
                               {"workers", json_number(queue.workers)},
                               {"workers_without_permission", json_number(queue.workers_without_permission)},
+                              {"set_aside", troubles_json(queue.set_aside)},
                               {"oldest_ms", json_number(queue.oldest.count())},
                               {"paused", is_paused(queue)},
                               {"settings", settings_json(queue.settings)}});
@@ -71,6 +73,7 @@ Json queue_json(const client::QueueDescription& queue) {
 
 const char* note_on(const client::QueueDescription& queue) {
   if (is_paused(queue)) return "paused";
+  if (!queue.set_aside.empty()) return "workers are set aside";
   return queue.workers_without_permission > 0 ? "workers lack permission" : "";
 }
 
@@ -112,6 +115,7 @@ int run_status(const Arguments& arguments, client::Client& client) {
     fmt::print("{}\n", escape_controls(diagnosis::describe_workers_without_permission(
                            queue->name, queue->workers_without_permission)));
   }
+  print_troubles(diagnosis::Trouble::kFailsTasks, queue->name, queue->set_aside);
   if (is_paused(*queue)) fmt::print("the queue is paused\n");
   if (const std::string settings = describe_settings(queue->settings); !settings.empty())
     fmt::print("settings: {}\n", settings);

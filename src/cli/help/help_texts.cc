@@ -51,6 +51,8 @@ constexpr Example kExamples[] = {
     {"group wait", "Wait for three members", "conclave group wait web --members 3 --wait 1m"},
     {"pool create", "Create a pool of 16 shards, named 00 to 15", "conclave pool create shards --shards 16"},
     {"pool set", "Give a lost worker half a minute to come back", "conclave pool set shards --rejoin 30s"},
+    {"pool set", "Spare cold caches when a worker joins", "conclave pool set shards --moves-per-minute 6"},
+    {"pool weigh", "Count item 07 as twenty ordinary ones", "conclave pool weigh shards 07=20"},
     {"pool serve", "Run a process for each shard of this worker",
      "conclave pool serve shards -- sh -c 'exec ./index \"$CONCLAVE_ITEM\"'"},
     {"pool serve", "Get the same shards back after a restart",

@@ -8,6 +8,7 @@
 
 #include "cli/namespace/survey.h"
 #include "conclave/v1/move.pb.h"
+#include "conclave/v1/pool.pb.h"
 #include "text/short_duration.h"
 #include "text/sizes.h"
 
@@ -54,6 +55,28 @@ Outcome<> check_room(ImportConnection& destination, const Space& space, const st
       fmt::format("the namespace has {}, which does not fit into the destination's quota: {}",
                   describe_size(space.usage().stored_bytes()), describe_size_of(status.usage().memory_bytes(), quota)),
       "Raise it there with `conclave setting quota SIZE`.");
+}
+
+// The destination would refuse the weights and the pace only after the namespace has been closed.
+Outcome<> check_feature_level(ImportConnection& source, ImportConnection& destination, const Space& space) {
+  constexpr uint64_t kWeightsFeatureLevel = 9;
+  ASSIGN_OR_RETURN(const auto settings, destination.call<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings",
+                                                                               v1::GetSettingsRequest()));
+  v1::ListPools request;
+  for (bool has_more = settings.feature_level() < kWeightsFeatureLevel; has_more;) {
+    ASSIGN_OR_RETURN(const auto page, source.call<v1::PoolList>("/conclave.v1.Pools/List", request));
+    for (const v1::PoolDescription& pool : page.pools()) {
+      request.set_after(pool.name());
+      if (!(pool.name() + '/').starts_with(space.prefix())) continue;
+      if (pool.weighted_items() == 0 && pool.moves_per_minute() == 0) continue;
+      return failed(kNegativeResult,
+                    fmt::format("{}: NOT_YET: the pool {} has weights or a pace, which need feature level 9",
+                                destination.name(), pool.name()),
+                    "Upgrade all servers of the destination first.");
+    }
+    has_more = page.more();
+  }
+  return {};
 }
 
 Outcome<bool> is_prefix_empty(ImportConnection& cluster, const std::string& prefix) {
@@ -116,6 +139,7 @@ Outcome<> check_holders(ImportConnection& source, const std::string& name, Durat
 Outcome<> prepare_destination(ImportConnection& source, ImportConnection& destination, const std::string& name) {
   ASSIGN_OR_RETURN(const std::optional<Space> space, find_namespace(source, name));
   if (!space) return failed(kNegativeResult, fmt::format("the source has no namespace {}", name));
+  RETURN_IF_ERROR(check_feature_level(source, destination, *space));
   RETURN_IF_ERROR(check_destination(destination, *space));
   v1::CreateNamespace request;
   request.set_name(name);

@@ -21,6 +21,8 @@ inline constexpr uint32_t kScheduleNameBytesMax = 128;  // the bytes of a schedu
 inline constexpr uint32_t kShardsMax = 100000;  // the shards of a new pool
 inline constexpr uint32_t kItemsPerWorkerMax = 4000;  // the items of a worker
 inline constexpr uint32_t kWeightMax = 1000;  // the weight of a worker
+inline constexpr uint32_t kItemWeightMax = 1000000;  // the weight of an item
+inline constexpr uint32_t kMovesPerMinuteMax = 100000;  // a pool's moves per minute
 inline constexpr std::chrono::milliseconds kPoolDelayMax{60000};  // a pool's delay
 inline constexpr std::chrono::milliseconds kPoolRejoinMax{600000};  // the time for which items are kept for a worker
 inline constexpr uint32_t kTasksPerEnqueueMax = 128;  // the tasks of one enqueue

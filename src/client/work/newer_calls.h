@@ -1,4 +1,4 @@
-// Makes the calls that came with feature level 6, which a cluster may not know yet.
+// Makes the calls that came with feature level 6 or later, which a cluster may not know yet.
 #pragma once
 
 #include <chrono>

@@ -14,6 +14,7 @@
 #include "client/session/session_view.h"
 #include "client/transport/unary.h"
 #include "client/work/newer_calls.h"
+#include "client/work/worker_troubles.h"
 #include "conclave/client.h"
 #include "conclave/v1/pool.pb.h"
 
@@ -34,7 +35,11 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
                       .delay = std::chrono::milliseconds(pool.settings().delay_ms()),
                       .rejoin = std::chrono::milliseconds(pool.settings().rejoin_ms()),
                       .items = pool.items(),
-                      .asked_back = pool.asked_back()};
+                      .asked_back = pool.asked_back(),
+                      .set_aside = troubles_of(pool.set_aside()),
+                      .late = troubles_of(pool.late()),
+                      .moves_per_minute = pool.moves_per_minute(),
+                      .weighted_items = pool.weighted_items()};
   for (const v1::UnservedCount& count : pool.unserved()) {
     out.unserved.emplace_back(v1::Unserved_Name(count.why()), count.items());
   }
@@ -47,7 +52,8 @@ PoolDescription description_of(const v1::PoolDescription& pool) {
                            .weight = worker.weight(),
                            .is_drained = worker.is_drained(),
                            .has_left = worker.has_left(),
-                           .lacks_permission = worker.lacks_permission()});
+                           .lacks_permission = worker.lacks_permission(),
+                           .load = worker.load()});
   }
   return out;
 }
@@ -157,6 +163,34 @@ Error with_missing_shards(Error error) {
   return error;
 }
 
+std::expected<std::vector<PoolItemStanding>, Error> list_items(Io& io, v1::ListItems request) {
+  std::vector<PoolItemStanding> out;
+  while (true) {
+    const auto page =
+        call_unary<v1::ItemList>(io, "/conclave.v1.Pools/Items", request, UnaryCaller::RetryPolicy::kIdempotent);
+    if (!page) return std::unexpected(page.error());
+    for (const v1::PoolItem& item : page->items()) {
+      out.push_back({.name = item.item(),
+                     .worker = item.worker(),
+                     .reason = item.worker().empty() ? v1::Unserved_Name(item.why()) : "",
+                     .next = item.next(),
+                     .token = item.token(),
+                     .left = std::chrono::milliseconds(item.for_ms()),
+                     .is_late = item.late(),
+                     .weight = std::max<uint32_t>(item.weight(), 1)});
+    }
+    if (!page->more() || page->items().empty()) return out;
+    request.set_after(out.back().name);
+  }
+}
+
+std::expected<void, Error> tune(Io& io, const v1::TunePool& request) {
+  const auto tuned =
+      call_newer<v1::PoolTuned>(io, "/conclave.v1.Pools/Tune", request, UnaryCaller::RetryPolicy::kIdempotentWrite);
+  if (!tuned) return std::unexpected(tuned.error());
+  return {};
+}
+
 }  // namespace
 
 std::expected<bool, Error> Client::create_pool(const std::string& pool, const PoolOptions& options) {
@@ -247,26 +281,43 @@ std::expected<std::vector<PoolDescription>, Error> Client::list_pools() {
 }
 
 std::expected<std::vector<PoolItemStanding>, Error> Client::pool_items(const std::string& pool, bool unsettled) {
-  std::vector<PoolItemStanding> out;
   v1::ListItems request;
   request.set_pool(pool);
   request.set_unsettled(unsettled);
-  while (true) {
-    const auto page =
-        call_unary<v1::ItemList>(*io_, "/conclave.v1.Pools/Items", request, UnaryCaller::RetryPolicy::kIdempotent);
-    if (!page) return std::unexpected(page.error());
-    for (const v1::PoolItem& item : page->items()) {
-      out.push_back({.name = item.item(),
-                     .worker = item.worker(),
-                     .reason = item.worker().empty() ? v1::Unserved_Name(item.why()) : "",
-                     .next = item.next(),
-                     .token = item.token(),
-                     .left = std::chrono::milliseconds(item.for_ms()),
-                     .is_late = item.late()});
-    }
-    if (!page->more() || page->items().empty()) return out;
-    request.set_after(out.back().name);
+  return list_items(*io_, std::move(request));
+}
+
+std::expected<std::map<std::string, uint32_t>, Error> Client::item_weights(const std::string& pool) {
+  v1::ListItems request;
+  request.set_pool(pool);
+  request.set_weighted(true);
+  const auto items = list_items(*io_, std::move(request));
+  if (!items) return std::unexpected(items.error());
+  std::map<std::string, uint32_t> weights;
+  // An older server lists all items.
+  for (const PoolItemStanding& item : *items) {
+    if (item.weight != 1) weights[item.name] = item.weight;
   }
+  return weights;
+}
+
+std::expected<void, Error> Client::set_item_weights(const std::string& pool,
+                                                    const std::map<std::string, uint32_t>& weights) {
+  v1::TunePool request;
+  request.set_pool(pool);
+  for (const auto& [item, weight] : weights) {
+    v1::ItemWeight& added = *request.add_weights();
+    added.set_item(item);
+    added.set_weight(weight);
+  }
+  return tune(*io_, request);
+}
+
+std::expected<void, Error> Client::set_pool_pace(const std::string& pool, uint32_t moves_per_minute) {
+  v1::TunePool request;
+  request.set_pool(pool);
+  request.set_moves_per_minute(moves_per_minute);
+  return tune(*io_, request);
 }
 
 std::expected<std::string, Error> Client::move_item(const std::string& pool, const std::string& item,

@@ -5,6 +5,7 @@
 
 #include "client/transport/unary.h"
 #include "client/work/newer_calls.h"
+#include "client/work/worker_troubles.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
 
@@ -69,7 +70,8 @@ QueueDescription description_of(const v1::QueueDescription& queue) {
                        .oldest = std::chrono::milliseconds(queue.oldest_ms()),
                        .longest = std::nullopt,
                        .settings = settings_of(queue.settings()),
-                       .workers_without_permission = queue.workers_without_permission()};
+                       .workers_without_permission = queue.workers_without_permission(),
+                       .set_aside = troubles_of(queue.set_aside())};
   if (queue.has_longest()) out.longest = description_of(queue.longest());
   return out;
 }

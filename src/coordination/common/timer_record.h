@@ -3,6 +3,7 @@
 //   timer/task/QUEUE\0TASK  delays a task
 //   timer/done/QUEUE\0TASK  remembers a unique task that is done
 //   timer/item/POOL\0ITEM   says when an item lost its owner
+//   timer/drain/POOL\0NAME  remembers the drain of an absent worker
 //   timer/lock/HEX          ends a lock delay: it is attached to the lease of the delayed claims, which ends with it
 //   clock                   the replicated clock, which exists while a timer does
 #pragma once

@@ -85,6 +85,7 @@ class WriteCopyCall final : public MoveCall<v1::WriteCopyPage> {
     const uint64_t written = pages_written(view(), space.name);
     if (request().page() < written) return end_with(v1::CopyPageWritten());
     if (request().page() > written) return refuse(invalid_request("an earlier page is missing"));
+    if (const auto refusal = refusal_of_level(host().feature_level(), request().facts())) return refuse(*refusal);
     const std::string counter = pages_record_key(space.name);
     const keyspace::Record* const before = view().system_record(counter);
     CommandBuilder command = command_of_move();

@@ -8,6 +8,7 @@
 #include "coordination/queue/queue_settings.h"
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
+#include "coordination/work/balance_records.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -57,9 +58,24 @@ v1::Fact fact_of_task(const keyspace::View& state, const OwnedScan::Entry& entry
   return fact;
 }
 
+v1::Fact fact_of_balance(const keyspace::View& state, const OwnedScan::Entry& entry) {
+  v1::Fact fact;
+  if (const auto settings = pool_settings(state, entry.name()); !settings || settings->ends()) return fact;
+  if (const std::optional<PoolItemName> name = parse_part_record_key(kWeightRecordPrefix, entry.key)) {
+    fact.set_task(std::string(name->item));
+    if (const uint32_t weight = weight_of(state, name->pool, name->item); weight != 1) fact.set_item_weight(weight);
+  } else if (const uint32_t pace = balance_of(state, entry.name()).moves_per_minute; pace != 0) {
+    fact.set_moves_per_minute(pace);
+  }
+  return fact;
+}
+
 // `timer_ms` is the time that the entry has left, if it is a timer.
 std::optional<v1::Fact> fact_of(const keyspace::View& state, const OwnedScan::Entry& entry, uint64_t timer_ms) {
-  v1::Fact fact = entry.is_record ? fact_of_task(state, entry, timer_ms) : declaration_of(state, entry);
+  const bool is_balance = entry.kind == kWeightRecordPrefix || entry.kind == kBalanceRecordPrefix;
+  v1::Fact fact = is_balance        ? fact_of_balance(state, entry)
+                  : entry.is_record ? fact_of_task(state, entry, timer_ms)
+                                    : declaration_of(state, entry);
   if (fact.fact_case() == v1::Fact::FACT_NOT_SET) return std::nullopt;
   fact.set_name(std::string(entry.name()));
   return fact;
@@ -95,6 +111,23 @@ std::string_view add_moved_schedule(uint64_t feature_level, const v1::Fact& fact
   return validate_schedule_name(fact.name());
 }
 
+std::string_view add_fact_of_balance(const keyspace::View& state, const v1::Fact& fact, CommandBuilder& command) {
+  if (const std::optional<std::string_view> fault = validate_pool_name(fact.name())) return *fault;
+  if (fact.has_moves_per_minute()) {
+    command.put_record(balance_record_key(fact.name()), encode(BalanceRecord{fact.moves_per_minute()}), {});
+    return fact.moves_per_minute() <= kMovesPerMinuteMax ? "" : "the pace of a pool is out of range";
+  }
+  const WeightRecord record{.weight = fact.item_weight(), .created = item_created_at(state, fact.name(), fact.task())};
+  if (record.created == Revision() || !is_item_name(fact.task()) || fact.task().contains('/'))
+    return "a fact is about an item that does not exist";
+  command.put_record(weight_record_key(fact.name(), fact.task()), encode(record), {});
+  return record.weight > 1 && record.weight <= kItemWeightMax ? "" : "the weight of an item is out of range";
+}
+
+bool is_of_balance(const v1::Fact& fact) {
+  return fact.has_item_weight() || fact.has_moves_per_minute();
+}
+
 std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_level, const v1::Fact& fact,
                                   CommandBuilder& command) {
   const TaskName name{.queue = fact.name(), .task = fact.task()};
@@ -128,10 +161,10 @@ std::string_view add_fact_of_task(const keyspace::View& state, uint64_t feature_
 }  // namespace
 
 // Marks come before the timers that they turn into. Queues come last, because the index of a queue that exists does
-// not notice a new timer.
+// not notice a new timer. A new kind goes to the end, so that a cursor means the same to the servers of older releases.
 std::vector<keyspace::OwnedRange> fact_ranges_of(const keyspace::Namespace& space) {
   return ranges_of(space, {kTaskRecordPrefix, kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, kPoolKeyPrefix,
-                           kQueueKeyPrefix, kScheduleKeyPrefix});
+                           kQueueKeyPrefix, kScheduleKeyPrefix, kBalanceRecordPrefix, kWeightRecordPrefix});
 }
 
 std::optional<v1::Fact> lasting_fact_of(const keyspace::View& view, const OwnedScan::Entry& entry) {
@@ -162,9 +195,15 @@ bool read_facts(InspectionHost& host, OwnedScan& scan, Facts& page) {
   return are_timers_loaded;
 }
 
+std::optional<Refusal> refusal_of_level(uint64_t feature_level, const Facts& facts) {
+  if (feature_level >= kBalanceFeatureLevel || std::ranges::none_of(facts, is_of_balance)) return std::nullopt;
+  return kBalanceNotEnabled;
+}
+
 std::string_view add_fact(InspectionHost& host, const v1::Fact& fact, CommandBuilder& command) {
   const keyspace::KeyspaceView view(host.keyspace());
   if (fact.has_schedule()) return add_moved_schedule(host.feature_level(), fact, command);
+  if (is_of_balance(fact)) return add_fact_of_balance(view, fact, command);
   if (fact.has_pool() || fact.has_queue()) return add_declaration(view, fact, command);
   return add_fact_of_task(view, host.feature_level(), fact, command);
 }

@@ -9,6 +9,7 @@
 #include "coordination/move/facts.h"
 #include "coordination/move/move_calls.h"
 #include "coordination/move/old_marker.h"
+#include "coordination/work/balance_records.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -159,6 +160,10 @@ class ImportFactsCall final : public PrefixWriteCall<v1::ImportFacts> {
                                   "at most 128 facts fit into one call");
   }
   bool run_move_step(uint32_t& /*units*/) override {
+    if (const auto refusal = refusal_of_level(host().feature_level(), request().facts())) {
+      fail(native_error(*refusal));
+      return true;
+    }
     CommandBuilder command = fenced_command();
     for (const v1::Fact& fact : request().facts()) {
       const std::string_view fault = add_fact(host(), fact, command);
@@ -179,10 +184,11 @@ class ClearFactsCall final : public PrefixWriteCall<v1::ClearFacts> {
     const std::string_view fault = fault_of_prefix(request().prefix());
     if (!check_fence() || !check(fault.empty(), fault)) return false;
     // Marks come before the timers that they turn into.
-    scan_.emplace(ranges_of(owner_of_prefix(request().prefix()),
-                            {kQueueKeyPrefix, kPoolKeyPrefix, kPoolSequencerRecordPrefix, kLossTimerPrefix,
-                             kTaskRecordPrefix, kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix,
-                             keyspace::kScheduleProgressKind, keyspace::kSchedulesKind}));
+    scan_.emplace(ranges_of(
+        owner_of_prefix(request().prefix()),
+        {kQueueKeyPrefix, kPoolKeyPrefix, kPoolSequencerRecordPrefix, kLossTimerPrefix, kTaskRecordPrefix,
+         kTaskTimerPrefix, kUniqueMarkPrefix, kDoneTimerPrefix, keyspace::kScheduleProgressKind,
+         keyspace::kSchedulesKind, kBalanceRecordPrefix, kWeightRecordPrefix, kDrainMarkPrefix, kDrainTimerPrefix}));
     return true;
   }
   bool run_move_step(uint32_t& units) override {

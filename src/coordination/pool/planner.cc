@@ -1,39 +1,13 @@
 #include "coordination/pool/planner.h"
 
 #include <algorithm>
+#include <numeric>
 
 #include "base/assert.h"
 #include "base/mark.h"
 #include "coordination/work/pool_records.h"
-#include "keyspace/common/digest.h"
 
 namespace conclave::coordination {
-namespace {
-
-using std::chrono::seconds;
-
-// A recall that the worker does not answer in time is cancelled, and is tried again only after a back-off.
-constexpr Duration kRecallTimeout = seconds(60);
-constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
-// An item that repeatedly loses its owner soon after the grant may be crashing workers, so it is withheld for a while.
-constexpr uint32_t kEarlyLossSeconds = 60;
-constexpr uint32_t kEarlyOwnerLossesMax = 3;
-constexpr Duration kCrashLoopBackoffInitial = seconds(10);
-constexpr Duration kCrashLoopBackoffMax = std::chrono::minutes(10);
-// At most a tenth of the items are recalled at a time, but that limit is never lower than this number.
-constexpr size_t kConcurrentMovesMin = 16;
-// When choosing an item to move, the planner samples this many of the worker's items and takes the longest-owned one.
-constexpr size_t kItemSampleSize = 8;
-
-uint32_t seconds_of(Instant now) {
-  return static_cast<uint32_t>(std::chrono::duration_cast<seconds>(now.time_since_epoch()).count()) + 1;
-}
-
-bool is_early_loss(Instant now, uint32_t granted_at_seconds) {
-  return granted_at_seconds != 0 && seconds_of(now) - granted_at_seconds < kEarlyLossSeconds;
-}
-
-}  // namespace
 
 // ---- Items by name ----
 
@@ -60,6 +34,34 @@ void Planner::Items::erase(const Entry& entry) {
   --size_;
 }
 
+// ---- Items by state ----
+
+void Planner::ItemList::add(Entry& entry) {
+  if (entry.second.weight > 1) {
+    heavy[{entry.second.weight, entry.first}] = &entry;
+    return;
+  }
+  entry.second.at = static_cast<uint32_t>(light.size());
+  light.push_back(&entry);
+}
+
+void Planner::ItemList::remove(const Entry& entry) {
+  const Item& item = entry.second;
+  if (item.weight > 1) {
+    heavy.erase({item.weight, entry.first});
+    return;
+  }
+  light[item.at] = light.back();
+  light[item.at]->second.at = item.at;
+  light.pop_back();
+}
+
+bool Planner::ItemList::contains(const Entry& entry) const {
+  const Item& item = entry.second;
+  if (item.weight > 1) return heavy.contains({item.weight, entry.first});
+  return item.at < light.size() && light[item.at] == &entry;
+}
+
 // ---- Workers ----
 
 Planner::WorkerState& Planner::worker_state_of(LeaseId lease, ByteView name) {
@@ -76,27 +78,39 @@ Planner::WorkerState* Planner::find_serving_worker(std::string_view name) const 
   return found == serving_workers_.end() ? nullptr : found->second;
 }
 
-Planner::WorkerState* Planner::least_loaded_worker() {
-  return available_workers_.empty() ? nullptr : &workers_.at(available_workers_.begin()->lease);
+Planner::Room Planner::room_of(const WorkerState& member) const {
+  const uint32_t taken = member.owned_items + member.incoming_items;
+  if (member.takes_no_more || taken - member.promised_items >= capacity_of(member)) return Room::kNone;
+  return taken < capacity_of(member) ? Room::kSpare : Room::kPromised;
+}
+
+Planner::Filing Planner::filing_of(const WorkerState& member) const {
+  const bool has_movable_items = !member.movable_items.empty();
+  // Moving a probe away would keep its worker from ever being cleared.
+  const bool is_being_probed = member.is_set_aside && !member.young_items.empty();
+  return {.rank = {.load = member.load, .weight = member.weight, .lease = member.lease},
+          .room = member.is_set_aside ? Room::kNone : room_of(member),
+          .is_donor = has_movable_items && !is_being_probed,
+          .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) &&
+                              (has_movable_items || member.items_in_backoff > 0),
+          .is_active = is_active(member)};
 }
 
 void Planner::reindex_worker(WorkerState* member) {
-  const LoadRank rank{.items = member->load(), .weight = member->weight, .lease = member->lease};
-  const bool has_spare_capacity = has_room(*member);
-  const bool has_movable_items = !member->movable_items.empty();
-  const bool is_over_capacity = member->owned_items - member->outgoing_items > capacity_of(*member) &&
-                                (has_movable_items || member->items_in_backoff > 0);
-  const bool moved = rank != member->rank;
-  if (member->has_spare_capacity && (!has_spare_capacity || moved)) available_workers_.erase(member->rank);
-  if (member->has_movable_items && (!has_movable_items || moved)) donor_workers_.erase(member->rank);
-  if (has_spare_capacity && (!member->has_spare_capacity || moved)) available_workers_.insert(rank);
-  if (has_movable_items && (!member->has_movable_items || moved)) donor_workers_.insert(rank);
-  if (is_over_capacity && !member->is_over_capacity) over_capacity_workers_.insert(member->lease);
-  if (!is_over_capacity && member->is_over_capacity) over_capacity_workers_.erase(member->lease);
-  member->rank = rank;
-  member->has_spare_capacity = has_spare_capacity;
-  member->has_movable_items = has_movable_items;
-  member->is_over_capacity = is_over_capacity;
+  const Filing filing = filing_of(*member);
+  const Filing was = std::exchange(member->filed, filing);
+  const bool moved = filing.rank != was.rank;
+  const auto refile = [&](auto& ranking, bool was_in, bool is_in) {
+    if (was_in && (!is_in || moved)) ranking.erase(was.rank);
+    if (is_in && (!was_in || moved)) ranking.insert(filing.rank);
+  };
+  refile(available_workers_, was.room == Room::kSpare, filing.room == Room::kSpare);
+  refile(promised_workers_, was.room == Room::kPromised, filing.room == Room::kPromised);
+  refile(donor_workers_, was.is_donor, filing.is_donor);
+  if (filing.is_over_capacity && !was.is_over_capacity) over_capacity_workers_.insert(member->lease);
+  if (!filing.is_over_capacity && was.is_over_capacity) over_capacity_workers_.erase(member->lease);
+  if (filing.is_active && !was.is_active) ++active_count_;
+  if (!filing.is_active && was.is_active) --active_count_;
   if (!member->is_registered && member->owned_items == 0 && member->incoming_items == 0) workers_.erase(member->lease);
 }
 
@@ -115,41 +129,49 @@ void Planner::set_settings(Instant now, const Settings& settings) {
   std::vector<WorkerState*> all;
   for (auto& [lease, member] : workers_) all.push_back(&member);
   for (WorkerState* const member : all) reindex_worker(member);
+  review_workers();
 }
 
 void Planner::set_worker(Instant now, const std::string& name, const WorkerRegistration& serving) {
   WorkerState* const before = find_serving_worker(name);
   WorkerState& member = worker_state_of(serving.lease, name);
   if (member.is_registered && member.name != name) serving_workers_.erase(member.name);
+  const bool had_room = member.filed.room != Room::kNone;
   member.name = name;
   member.record_written_at = serving.record_written_at;
   member.capacity = serving.capacity;
   member.takes_no_more = serving.takes_no_more;
+  member.is_drained = serving.is_drained;
   member.weight = serving.weight;
   member.outage_grace = serving.outage_grace;
   member.is_registered = true;
   serving_workers_[name] = &member;
+  const bool is_new = before != &member;
+  if (is_new) member.is_set_aside = false;
   reindex_worker(&member);
-  if (before == &member) return;
-  if (before != nullptr) {
+  if (is_new && before != nullptr) {
     // A new session has taken over the worker's name, so the old session's items are recalled.
     REACHED(pool_worker_replaced);
     before->is_registered = false;
     reindex_worker(before);
   }
-  // Items that were reserved for a worker of this name can now be granted.
-  std::vector<Entry*> kept;
+  // A restart may have mended a worker that gave its items back. It is no news about one that crashes.
+  const auto failures = worker_failures_.find(name);
+  if (is_new && failures != worker_failures_.end() && !failures->second.was_crash) worker_failures_.erase(failures);
+  review_workers();
+  const bool has_gained_room = !had_room && member.filed.room != Room::kNone;
+  if (!is_new && !has_gained_room) return;
+  // The worker can take the items that were reserved for its name, and those that only one or two others have failed.
+  std::vector<Entry*> freed;
   for (const auto& [deadline, item] : item_deadlines_) {
     Entry& entry = *items_.find(item);
     if (entry.second.state != ItemState::kWithheld) continue;
     const ItemHistory& history = histories_.at(&entry);
-    if (history.why == v1::KEPT && history.previous_owner == name) kept.push_back(&entry);
+    const bool was_kept = is_new && history.why == v1::KEPT && history.previous_owner == name;
+    if (was_kept || (has_gained_room && history.why == v1::HELD_BACK && !is_held_back(now, history)))
+      freed.push_back(&entry);
   }
-  for (Entry* const entry : kept) {
-    leave_state(*entry);
-    mark_item_free(now, *entry);
-  }
-  reindex_worker(&member);
+  for (Entry* const entry : freed) reconsider_withheld_item(now, *entry);
 }
 
 void Planner::remove_worker(const std::string& name) {
@@ -159,9 +181,13 @@ void Planner::remove_worker(const std::string& name) {
   serving_workers_.erase(found);
   member->is_registered = false;
   reindex_worker(member);
+  review_workers();
 }
 
 void Planner::on_outage(Instant at) {
+  outage_at_ = std::max(outage_at_, at);
+  // The previous leader may just have moved an item.
+  last_paced_move_at_ = std::max(last_paced_move_at_, at);
   for (auto& [lease, member] : workers_) member.excused_until = at + member.outage_grace;
 }
 
@@ -188,12 +214,9 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
   switch (state) {
     case ItemState::kFree:
     case ItemState::kOwned:
-    case ItemState::kStale: {
-      ItemList& list = list_of(item);
-      item.at = static_cast<uint32_t>(list.size());
-      list.push_back(&entry);
+    case ItemState::kStale:
+      list_of(item).add(entry);
       break;
-    }
     case ItemState::kWithheld:
       set_deadline(entry, deadline);
       ++withheld_counts_[histories_.at(&entry).why];
@@ -213,8 +236,14 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
     case ItemState::kUntracked:
       return;
   }
-  if (item.next != nullptr) ++item.next->incoming_items;
+  if (item.weight > 1) ++weighted_count_;
+  if (item.next != nullptr) {
+    ++item.next->incoming_items;
+    item.next->load += item.weight;
+    if (state == ItemState::kRecalling) ++item.next->promised_items;
+  }
   if (item.owner != nullptr) {
+    if (state != ItemState::kRecalling) item.owner->load += item.weight;
     ++item.owner->owned_items;
     ++owned_count_;
   }
@@ -227,13 +256,9 @@ void Planner::leave_state(Entry& entry) {
       return;
     case ItemState::kFree:
     case ItemState::kOwned:
-    case ItemState::kStale: {
-      ItemList& list = list_of(item);
-      list[item.at] = list.back();
-      list[item.at]->second.at = item.at;
-      list.pop_back();
+    case ItemState::kStale:
+      list_of(item).remove(entry);
       break;
-    }
     case ItemState::kGranting:
       --grants_in_flight_;
       break;
@@ -251,8 +276,14 @@ void Planner::leave_state(Entry& entry) {
       break;
     }
   }
-  if (item.next != nullptr) --item.next->incoming_items;
+  if (item.weight > 1) --weighted_count_;
+  if (item.next != nullptr) {
+    --item.next->incoming_items;
+    item.next->load -= item.weight;
+    if (item.state == ItemState::kRecalling) --item.next->promised_items;
+  }
   if (item.owner != nullptr) {
+    if (item.state != ItemState::kRecalling) item.owner->load -= item.weight;
     --item.owner->owned_items;
     --owned_count_;
   }
@@ -265,7 +296,7 @@ bool Planner::has_item(ByteView name, Revision created) const {
 }
 
 void Planner::set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
-                       const std::optional<Loss>& recorded) {
+                       const std::optional<Loss>& recorded, uint32_t weight) {
   Entry* found = items_.find(name);
   if (found == nullptr) {
     if (const auto ignored = ignored_items_.find(name); ignored != ignored_items_.end()) ignored_items_.erase(ignored);
@@ -284,21 +315,27 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   const Instant due_before = history == histories_.end() ? kNever : history->second.deadline;
   leave_state(entry);
   item.created = created;
+  item.weight = weight;
   item.next = nullptr;
+  if (before.owner != nullptr && (!owner || owner->token != before.token)) end_ownership(now, before);
   unrecorded_losses_.erase(entry.first);
   if (owner) {
     // Only the leader ends an item's wait, so a follower learns of that here.
     if (history != histories_.end()) {
       history->second = {.deadline = history->second.deadline,
-                         .early_owner_losses = history->second.early_owner_losses};
+                         .early_owner_losses = history->second.early_owner_losses,
+                         .failed_on = std::move(history->second.failed_on)};
     }
     const bool is_same = before.token == owner->token;
     item.owner = &worker_state_of(owner->lease, owner->worker);
     item.token = owner->token;
     if (!is_same) item.granted_at_seconds = cause == Cause::kLoadedAtRebuild ? 0 : seconds_of(now);
+    if (!is_same && item.granted_at_seconds != 0) ++item.owner->young_items[item.granted_at_seconds];
     const bool was_asked = before.state == ItemState::kRecalling && !before.is_unconfirmed;
     if (!owner->next.empty()) {
       item.next = owner->next == kNoNextOwner ? nullptr : find_serving_worker(owner->next);
+      // A recall for a worker that is already set aside is a probe, or an operator's move.
+      if (item.next != nullptr && item.next != before.next) item.is_probe = item.next->is_set_aside;
       enter_state(entry, ItemState::kRecalling, is_same && was_asked ? due_before : now + kRecallTimeout);
     } else if (created == Revision() || created > owner->token) {
       enter_state(entry, ItemState::kStale);
@@ -324,12 +361,14 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
       record_owner_loss(now, entry, before, owner_before, cause);
     // A restart is no loss. It ends a row of losses as any other return does, if the item was asked for or has lasted.
     if (is_for_restart && before.token != Revision() &&
-        (before.state == ItemState::kRecalling || !is_early_loss(now, before.granted_at_seconds))) {
+        (before.state == ItemState::kRecalling || !is_young(now, before.granted_at_seconds))) {
       histories_[&entry].early_owner_losses = 0;
+      histories_[&entry].failed_on.clear();
     }
     apply_recorded_loss(entry, recorded);
     if (created != Revision() || is_delayed(now, entry)) mark_item_free(now, entry);
   }
+  if (item.next == nullptr) item.is_probe = false;
   std::array<WorkerState*, 4> touched{before.owner, before.next, item.owner, item.next};
   std::ranges::sort(touched);
   const auto repeated = std::ranges::unique(touched);
@@ -340,34 +379,6 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
   for (auto at = touched.begin(); at != repeated.begin(); ++at) {
     if (*at != nullptr) reindex_worker(*at);
   }
-}
-
-// Records that the item's owner expired or released it.
-void Planner::record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause) {
-  entry.second.next = before.next;
-  if (before.state == ItemState::kRecalling && cause != Cause::kExpired) {
-    histories_.erase(&entry);
-    return;
-  }
-  ItemHistory& history = histories_[&entry];
-  const bool is_soon = is_early_loss(now, before.granted_at_seconds);
-  const bool is_excused = before.owner != nullptr && now < before.owner->excused_until;
-  if (!is_excused) history.early_owner_losses = is_soon ? history.early_owner_losses + 1 : 0;
-  if (history.early_owner_losses >= kEarlyOwnerLossesMax && !is_excused) {
-    REACHED(pool_item_held_back);
-    const uint32_t doubled = std::min<uint32_t>(history.early_owner_losses - kEarlyOwnerLossesMax, 6);
-    Duration backoff = std::min<Duration>(kCrashLoopBackoffInitial * (1 << doubled), kCrashLoopBackoffMax);
-    // Items that were lost together return at different times. Those that then last a minute are cleared, and only the
-    // culprit stays held back.
-    const uint64_t draw = keyspace::hash_bytes(entry.first, history.early_owner_losses) % 1024;
-    if (doubled > 0) backoff -= backoff / 2048 * static_cast<int64_t>(draw);
-    history.withheld_until = now + backoff;
-  }
-  if (cause != Cause::kExpired) return;
-  history.owner_lost_at = now;
-  history.previous_owner = owner;
-  history.kept_for = {};
-  history.previous_lease = {};
 }
 
 // The recorded time and this server's own are both no earlier than the loss, so the earlier one is better.
@@ -394,6 +405,7 @@ void Planner::release_held_back(Instant now, ByteView name, std::string_view to)
   std::vector<Entry*> entries;
   if (Entry* const named = name.empty() ? nullptr : items_.find(name)) entries.push_back(named);
   if (name.empty()) {
+    while (!worker_failures_.empty()) clear_streak(std::string(worker_failures_.begin()->first));
     for (const auto& [deadline, item] : item_deadlines_) entries.push_back(items_.find(item));
   }
   for (Entry* const entry : entries) {
@@ -407,6 +419,7 @@ void Planner::release_held_back(Instant now, ByteView name, std::string_view to)
     if (wanted == nullptr || item.state != ItemState::kFree) continue;
     leave_state(*entry);
     WorkerState* const before = std::exchange(item.next, wanted);
+    item.is_probe = true;
     enter_state(*entry, ItemState::kFree);
     reindex_worker(wanted);
     if (before != nullptr && before != wanted) reindex_worker(before);
@@ -449,7 +462,7 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   if (is_delayed(now, entry)) {
     history.why = item.created == Revision() ? v1::SERVED : v1::DELAYED;
     until = history.owner_lost_at + settings_.delay;
-  } else if (now < history.withheld_until) {
+  } else if (is_held_back(now, history)) {
     history.why = v1::HELD_BACK;
     until = history.withheld_until;
   } else if (was_lost && heir == nullptr && !history.previous_owner.empty() && now < history.owner_lost_at + kept_for) {
@@ -466,7 +479,8 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   history.owner_lost_at = Instant::min();
   history.previous_owner.clear();
   history.kept_for = {};
-  if (history.early_owner_losses == 0) histories_.erase(found);
+  history.withheld_until = Instant::min();
+  if (history.early_owner_losses == 0 && history.failed_on.empty()) histories_.erase(found);
   enter_state(entry, ItemState::kFree);
 }
 
@@ -486,14 +500,23 @@ void Planner::process_deadlines(Instant now) {
       set_deadline(entry, kNever);
       const bool is_stale = item.created == Revision() || item.created > item.token;
       const bool is_to_go = is_stale || owner->owned_items > capacity_of(*owner);
-      if (!is_to_go) timed_out_recalls_.insert(entry.first);
+      if (!is_to_go) {
+        timed_out_recalls_.insert(entry.first);
+      } else if (WorkerState* const next = item.next) {
+        // The item may never come, so it must not keep other items from the worker that it was promised to.
+        leave_state(entry);
+        item.next = nullptr;
+        item.is_probe = false;
+        enter_state(entry, ItemState::kRecalling, kNever);
+        reindex_worker(next);
+      }
     }
   }
 }
 
 // Makes the worker's items movable again, even those in back-off after an unanswered recall.
 void Planner::clear_recall_backoff(const WorkerState& member) {
-  ItemList items_in_backoff;
+  std::vector<Entry*> items_in_backoff;
   for (const auto& [deadline, name] : item_deadlines_) {
     Entry& entry = *items_.find(name);
     if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member)
@@ -503,19 +526,6 @@ void Planner::clear_recall_backoff(const WorkerState& member) {
     leave_state(*entry);
     enter_state(*entry, ItemState::kOwned);
   }
-}
-
-// ---- Planning ----
-
-std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
-  std::vector<Step> steps;
-  process_deadlines(now);
-  grant_free_items(steps, steps_max);
-  while (steps.size() < steps_max && !stale_items_.empty()) recall(now, *stale_items_.back(), nullptr, steps);
-  cancel_timed_out_recalls(now, steps, steps_max);
-  recall_excess_items(now, steps, steps_max);
-  rebalance(now, steps, steps_max);
-  return steps;
 }
 
 std::vector<std::pair<std::string, Planner::Loss>> Planner::take_unrecorded_losses(size_t count_max) {
@@ -534,114 +544,6 @@ std::vector<std::pair<std::string, Planner::Loss>> Planner::take_unrecorded_loss
   return losses;
 }
 
-void Planner::grant(Entry& entry, WorkerState& to, std::vector<Step>& steps) {
-  leave_state(entry);
-  entry.second.next = &to;
-  enter_state(entry, ItemState::kGranting);
-  entry.second.is_unconfirmed = true;
-  steps.push_back(
-      {.kind = Step::Kind::kGrant, .item = entry.first, .created = entry.second.created, .token = {}, .worker = &to});
-  reindex_worker(&to);
-}
-
-void Planner::grant_free_items(std::vector<Step>& steps, size_t steps_max) {
-  while (steps.size() < steps_max && !reserved_items_.empty()) {
-    Entry& entry = *reserved_items_.back();
-    WorkerState& next = *entry.second.next;
-    leave_state(entry);
-    const bool has_spare_capacity = has_room(next);
-    entry.second.next = nullptr;
-    enter_state(entry, ItemState::kFree);
-    if (has_spare_capacity) {
-      grant(entry, next, steps);
-    } else {
-      reindex_worker(&next);
-    }
-  }
-  while (steps.size() < steps_max && !free_items_.empty() && !available_workers_.empty())
-    grant(*free_items_.back(), *least_loaded_worker(), steps);
-}
-
-void Planner::recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps) {
-  WorkerState* const owner = entry.second.owner;
-  leave_state(entry);
-  entry.second.next = next;
-  enter_state(entry, ItemState::kRecalling, now + kRecallTimeout);
-  entry.second.is_unconfirmed = true;
-  steps.push_back({.kind = Step::Kind::kRecall,
-                   .item = entry.first,
-                   .created = entry.second.created,
-                   .token = entry.second.token,
-                   .worker = owner,
-                   .next = next});
-  reindex_worker(owner);
-  if (next != nullptr) reindex_worker(next);
-}
-
-void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  while (steps.size() < steps_max && !timed_out_recalls_.empty()) {
-    Entry* const found = items_.find(*timed_out_recalls_.begin());
-    timed_out_recalls_.erase(timed_out_recalls_.begin());
-    if (found == nullptr || found->second.state != ItemState::kRecalling) continue;
-    Entry& entry = *found;
-    Item& item = entry.second;
-    // Skip an item that has been released and recalled again since the timeout.
-    if (histories_.at(&entry).deadline != kNever) continue;
-    WorkerState* const next = item.next;
-    leave_state(entry);
-    item.next = nullptr;
-    enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
-    item.is_unconfirmed = true;
-    steps.push_back({.kind = Step::Kind::kCancelRecall,
-                     .item = entry.first,
-                     .created = item.created,
-                     .token = item.token,
-                     .worker = item.owner});
-    reindex_worker(item.owner);
-    if (next != nullptr) reindex_worker(next);
-  }
-}
-
-// Recalls items from workers that exceed their capacity because they are draining, were replaced or have left.
-void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
-  while (steps.size() < steps_max && recalled_count_ < moving_max && !over_capacity_workers_.empty()) {
-    WorkerState& member = workers_.at(*over_capacity_workers_.begin());
-    if (member.movable_items.empty()) clear_recall_backoff(member);
-    if (!member.is_registered) leavers_return_by_ = now + kRecallTimeout;
-    WorkerState* const heir = find_serving_worker(member.name);
-    const bool inherits = heir != nullptr && heir != &member && has_room(*heir);
-    recall(now, *member.movable_items.back(), inherits ? heir : least_loaded_worker(), steps);
-  }
-}
-
-// Prefers an item that has not moved recently, so that its clients are not redirected twice in a row.
-Planner::Entry* Planner::pick_item_to_move(const WorkerState& member) {
-  const size_t step = std::max<size_t>(1, member.movable_items.size() / kItemSampleSize);
-  Entry* longest = member.movable_items.front();
-  for (size_t at = 0; at < member.movable_items.size(); at += step) {
-    if (member.movable_items[at]->second.token < longest->second.token) longest = member.movable_items[at];
-  }
-  return longest;
-}
-
-void Planner::rebalance(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  if (!over_capacity_workers_.empty() || !free_items_.empty() || !reserved_items_.empty()) return;
-  // A worker that leaves for a restart keeps its items from the workers that they are counted for. Until it has
-  // returned them all, the loads only look uneven.
-  const auto has_left = [](const auto& each) { return !each.second.is_registered && each.second.owned_items > 0; };
-  if (now < leavers_return_by_ && std::ranges::any_of(workers_, has_left)) return;
-  const size_t moving_max = std::max(kConcurrentMovesMin, items_.size() / 10);
-  while (steps.size() < steps_max && recalled_count_ < moving_max && !available_workers_.empty() &&
-         !donor_workers_.empty()) {
-    const LoadRank& to = *available_workers_.begin();
-    const LoadRank& from = *donor_workers_.begin();
-    if ((to.items + 1) * from.weight >= from.items * to.weight) return;
-    WorkerState& giver = workers_.at(from.lease);
-    recall(now, *pick_item_to_move(giver), &workers_.at(to.lease), steps);
-  }
-}
-
 // ---- Status and metrics ----
 
 std::optional<Planner::Summary> Planner::summary(ByteView name) const {
@@ -650,14 +552,14 @@ std::optional<Planner::Summary> Planner::summary(ByteView name) const {
   const auto history = histories_.find(found);
   switch (found->second.state) {
     case ItemState::kFree:
-      if (found->second.next != nullptr || !available_workers_.empty()) return Summary{.why = v1::BEING_PLACED};
+      if (found->second.next != nullptr || has_room_anywhere()) return Summary{.why = v1::BEING_PLACED};
       return Summary{.why = why_no_worker_is_available()};
     case ItemState::kGranting:
       return Summary{.why = v1::BEING_PLACED};
     case ItemState::kWithheld:
       return Summary{.why = history->second.why, .until = history->second.deadline};
     case ItemState::kRecalling:
-      return Summary{.is_recall_overdue = history->second.deadline == kNever};
+      return Summary{.until = history->second.deadline, .is_recall_overdue = history->second.deadline == kNever};
     default:
       return Summary();
   }
@@ -673,7 +575,7 @@ Planner::UnservedCounts Planner::unserved() const {
   UnservedCounts counts = withheld_counts_;
   counts[v1::SERVED] = 0;  // this slot counted deleted items, which are not reported
   counts[v1::BEING_PLACED] += reserved_items_.size() + grants_in_flight_;
-  if (!available_workers_.empty()) {
+  if (has_room_anywhere()) {
     counts[v1::BEING_PLACED] += free_items_.size();
   } else {
     counts[why_no_worker_is_available()] += free_items_.size();
@@ -683,6 +585,24 @@ Planner::UnservedCounts Planner::unserved() const {
 
 void Planner::for_each_worker(const std::function<void(const Worker&)>& visit) const {
   for (const auto& [lease, member] : workers_) visit(member);
+}
+
+WorkerTroubles Planner::late_workers(Instant now) const {
+  const size_t withheld = std::reduce(withheld_counts_.begin(), withheld_counts_.end());
+  if (item_deadlines_.size() == withheld) return {};
+  StreaksBySession late;
+  for (const auto& [deadline, name] : item_deadlines_) {
+    const Item& item = items_.find(name)->second;
+    const bool is_overdue = item.state == ItemState::kRecalling && (deadline <= now || deadline == kNever);
+    const bool was_cancelled = item.state == ItemState::kRecallBackoff && now < deadline;
+    if (!is_overdue && !was_cancelled) continue;
+    FailureStreak& items = late[item.owner->lease];
+    ++items.count;
+    items.last = name;
+  }
+  WorkerTroubles troubles;
+  for (const auto& [lease, items] : late) troubles.push_back(trouble_of(workers_.at(lease).name, lease, items));
+  return troubles;
 }
 
 }  // namespace conclave::coordination

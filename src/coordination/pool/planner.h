@@ -3,8 +3,11 @@
 //
 // A pool is balanced when moving any one item would not lower the highest load per weight. This is the D'Hondt method
 // of apportionment. With it, a new worker receives its share and no other item moves.
+//
+// planner.cc keeps the index, placement.cc chooses the steps, and failures.cc tells bad workers from bad items.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <deque>
@@ -12,6 +15,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <string_view>
 #include <unordered_map>
@@ -22,6 +26,7 @@
 #include "base/time.h"
 #include "base/types.h"
 #include "conclave/v1/pool.pb.h"
+#include "coordination/work/failure_streak.h"
 
 namespace conclave::coordination {
 
@@ -34,6 +39,7 @@ class Planner {
     Duration delay{};               // how long an item stays unassigned after its owner's session expires
     Duration rejoin_window{};       // how long an item is reserved for a returning worker of the same name
     bool is_being_deleted = false;  // the pool is being deleted, so all items are recalled
+    uint32_t moves_per_minute = 0;  // the pace of rebalancing; zero means no limit
   };
   // A session that serves the pool or still owns some of its items.
   struct Worker {
@@ -44,13 +50,16 @@ class Planner {
     uint32_t weight = 1;
     bool is_registered = false;              // the worker's record exists
     bool takes_no_more = false;              // it lacks the permission, so it gets no new items
+    bool is_drained = false;                 // its capacity is zero, but not by its own wish
+    bool is_set_aside = false;               // it fails its items, so it gets only probes
     uint32_t owned_items = 0;                // the number of items that the worker owns
     uint32_t outgoing_items = 0;             // owned items that are being recalled
     uint32_t items_in_backoff = 0;           // owned items whose recall timed out and is in back-off
     uint32_t incoming_items = 0;             // items that are on their way to this worker
+    uint32_t promised_items = 0;             // the incoming items that another worker still owns
+    uint64_t load = 0;                       // the weights of its owned and incoming items, without the outgoing ones
     Duration outage_grace{};                 // see outage.h
     Instant excused_until = Instant::min();  // an outage explains the loss of its items until then
-    [[nodiscard]] uint32_t load() const { return owned_items - outgoing_items + incoming_items; }
   };
   // The decoded ownership key of an item.
   struct Owner {
@@ -87,6 +96,7 @@ class Planner {
     uint32_t weight = 1;
     Duration outage_grace{};
     bool takes_no_more = false;
+    bool is_drained = false;
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
   void remove_worker(const std::string& name);
@@ -94,13 +104,16 @@ class Planner {
   [[nodiscard]] const Worker* find_worker(std::string_view name) const { return find_serving_worker(name); }
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
   void set_item(Instant now, ByteView name, Revision created, const std::optional<Owner>& owner, Cause cause,
-                const std::optional<Loss>& recorded = std::nullopt);
+                const std::optional<Loss>& recorded = std::nullopt, uint32_t weight = 1);
   // Returns an item that was ignored because the pool was full, if there is room for it now. Pass it to set_item().
   [[nodiscard]] std::optional<std::string> take_ignored_item();
   // The workers that exist now are not to blame for what they lose soon after `at`.
   void on_outage(Instant at);
-  // Forgets the early losses of the item, or of all items if the name is empty. `to` names the preferred worker.
+  // Forgets the early losses of the item or, if the name is empty, all failures of items and workers. `to` names the
+  // preferred worker.
   void release_held_back(Instant now, ByteView name, std::string_view to);
+  // Takes over what the leader has recorded about a worker. A count of zero says that it is failing no more.
+  void set_recorded_streak(Instant now, LeaseId lease, const FailureStreak& streak);
   [[nodiscard]] bool has_item(ByteView name, Revision created) const;
   // Call this once all existing items and workers have been loaded.
   void finish_loading(Instant now) { loaded_at_ = now; }
@@ -126,30 +139,40 @@ class Planner {
   [[nodiscard]] std::vector<std::pair<std::string, Loss>> take_unrecorded_losses(size_t count_max);
   // Returns when a timer next produces steps, even if the state does not change.
   [[nodiscard]] Instant next_deadline() const {
-    return item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first;
+    return std::min(plan_again_at_, item_deadlines_.empty() ? kNever : item_deadlines_.begin()->first);
   }
+  // Returns the workers whose streaks are long enough to set them aside, even if all others fail too.
+  [[nodiscard]] StreaksBySession failing_workers() const;
 
   // ---- Status and metrics ----
   [[nodiscard]] size_t items() const { return items_.size(); }
   [[nodiscard]] size_t owned() const { return owned_count_; }
   [[nodiscard]] size_t recalled_count() const { return recalled_count_; }
+  [[nodiscard]] size_t weighted_items() const { return weighted_count_; }
   // Counts the items that were ignored because the pool exceeded items_max.
   [[nodiscard]] size_t ignored_items() const { return ignored_items_.size(); }
   struct Summary {
     v1::Unserved why = v1::SERVED;
-    Instant until = kNever;          // when the item's delay or back-off ends
-    bool is_recall_overdue = false;  // the owner has ignored a recall for a minute
+    Instant until = kNever;          // when the item's delay, back-off or recall ends
+    bool is_recall_overdue = false;  // the leader has seen that the owner ignored a recall for a minute
   };
   // Returns nullopt for an unknown item.
   [[nodiscard]] std::optional<Summary> summary(ByteView name) const;
   using UnservedCounts = std::array<size_t, v1::Unserved_ARRAYSIZE>;
   [[nodiscard]] UnservedCounts unserved() const;
   void for_each_worker(const std::function<void(const Worker&)>& visit) const;
+  // Only the leader acts on deadlines, so these compare them with `now` themselves.
+  [[nodiscard]] WorkerTroubles workers_set_aside(Instant now) const;
+  [[nodiscard]] WorkerTroubles late_workers(Instant now) const;
 
   // `in_flight` has the items that the command in flight changes.
   void check_state(StateCheck& check, const std::string& pool, const std::vector<std::string>& in_flight) const;
 
  private:
+  // A recall that the worker does not answer in time is cancelled, and is tried again only after a back-off.
+  static constexpr Duration kRecallTimeout = std::chrono::seconds(60);
+  static constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
+
   struct WorkerState;
   enum class ItemState : uint8_t {
     kUntracked,
@@ -168,11 +191,25 @@ class Planner {
     WorkerState* next = nullptr;
     uint32_t at = 0;                  // the item's index in the list for its state
     uint32_t granted_at_seconds = 0;  // in seconds; zero if unknown
+    uint32_t weight = 1;
     ItemState state = ItemState::kUntracked;
     bool is_unconfirmed = false;  // take_steps() set this state, and the keyspace has not confirmed it yet
+    bool is_probe = false;        // it is meant for `next`, although that worker is set aside
   };
   using Entry = std::pair<const std::string, Item>;
-  using ItemList = std::deque<Entry*>;
+  // The items of one state. Those of weight 1 are in no order, and take constant time.
+  struct ItemList {
+    std::deque<Entry*> light;
+    std::map<std::pair<uint32_t, std::string_view>, Entry*> heavy;  // by weight and name
+
+    void add(Entry& entry);
+    void remove(const Entry& entry);
+    [[nodiscard]] bool contains(const Entry& entry) const;
+    [[nodiscard]] size_t size() const { return light.size() + heavy.size(); }
+    [[nodiscard]] bool empty() const { return size() == 0; }
+    // Placing the heaviest first lets the light ones fill the gaps.
+    [[nodiscard]] Entry& heaviest() const { return heavy.empty() ? *light.back() : *heavy.rbegin()->second; }
+  };
   struct Hash {
     using is_transparent = void;
     size_t operator()(std::string_view name) const { return std::hash<std::string_view>()(name); }
@@ -202,6 +239,7 @@ class Planner {
     Instant owner_lost_at = Instant::min();
     Instant withheld_until = Instant::min();
     uint32_t early_owner_losses = 0;  // counts consecutive owners that were lost soon after the grant
+    std::vector<LeaseId> failed_on;   // the last few sessions that failed it, the latest at the end
     v1::Unserved why = v1::SERVED;
     std::string previous_owner;  // the name of the previous owner
     Duration kept_for{};         // as in Loss
@@ -209,7 +247,7 @@ class Planner {
     bool is_loss_recorded = false;
   };
   struct LoadRank {
-    uint64_t items = 0;
+    uint64_t load = 0;
     uint64_t weight = 1;
     LeaseId lease;
     friend bool operator==(const LoadRank&, const LoadRank&) = default;
@@ -217,36 +255,65 @@ class Planner {
   // Orders workers by the load per weight that they would have with one more item, lowest first.
   struct LeastLoadedFirst {
     bool operator()(const LoadRank& a, const LoadRank& b) const {
-      const uint64_t left = (a.items + 1) * b.weight;
-      const uint64_t right = (b.items + 1) * a.weight;
+      const uint64_t left = (a.load + 1) * b.weight;
+      const uint64_t right = (b.load + 1) * a.weight;
       return left != right ? left < right : a.lease < b.lease;
     }
   };
   struct MostLoadedFirst {
     bool operator()(const LoadRank& a, const LoadRank& b) const {
-      const uint64_t left = a.items * b.weight;
-      const uint64_t right = b.items * a.weight;
+      const uint64_t left = a.load * b.weight;
+      const uint64_t right = b.load * a.weight;
       return left != right ? left > right : a.lease < b.lease;
     }
   };
+  enum class Room : uint8_t {
+    kNone,
+    kPromised,  // only for an item without an owner, because the rest is promised to items that are being recalled
+    kSpare,
+  };
+  // How a worker is filed in the planner's ordered sets and counters.
+  struct Filing {
+    LoadRank rank{};
+    Room room = Room::kNone;
+    bool is_donor = false;
+    bool is_over_capacity = false;
+    bool is_active = false;
+    friend bool operator==(const Filing&, const Filing&) = default;
+  };
   struct WorkerState : Worker {
     ItemList movable_items;
-    // These fields record how the worker is currently filed in the planner's ordered sets.
-    LoadRank rank{};
-    bool has_spare_capacity = false;
-    bool has_movable_items = false;
-    bool is_over_capacity = false;
+    std::map<uint32_t, uint32_t> young_items;  // counts its items by granted_at_seconds, until they have lasted
+    Filing filed;
   };
+  // What the sessions of one worker's name have failed since one of them last kept an item.
+  struct WorkerFailures {
+    FailureStreak streak;
+    LeaseId lease;           // the session that failed last
+    bool was_crash = false;  // that session expired, so the streak passes on to the next
+    uint32_t probes = 0;
+    Instant at{};  // of the last failure or probe
+  };
+  // The load per weight that the workers will have once the pool is balanced.
+  struct Level {
+    uint64_t load = 0;
+    uint64_t weight = 0;
+  };
+  using Ranking = std::set<LoadRank, LeastLoadedFirst>;
 
+  // ---- planner.cc ----
   [[nodiscard]] WorkerState& worker_state_of(LeaseId lease, ByteView name);
   [[nodiscard]] WorkerState* find_serving_worker(std::string_view name) const;
-  [[nodiscard]] WorkerState* least_loaded_worker();
   [[nodiscard]] uint32_t capacity_of(const WorkerState& member) const {
     return member.is_registered && !settings_.is_being_deleted ? member.capacity : 0;
   }
-  [[nodiscard]] bool has_room(const WorkerState& member) const {
-    return !member.takes_no_more && member.owned_items + member.incoming_items < capacity_of(member);
+  [[nodiscard]] bool is_active(const WorkerState& member) const {
+    return capacity_of(member) > 0 && !member.takes_no_more;
   }
+  // Leaves out of account whether the worker is set aside.
+  [[nodiscard]] Room room_of(const WorkerState& member) const;
+  [[nodiscard]] Filing filing_of(const WorkerState& member) const;
+  [[nodiscard]] bool has_room_anywhere() const { return !available_workers_.empty() || !promised_workers_.empty(); }
   [[nodiscard]] v1::Unserved why_no_worker_is_available() const;
   // Updates the ordered sets after the worker's counts changed. Erases a worker that has left and owns nothing.
   void reindex_worker(WorkerState* member);
@@ -257,18 +324,42 @@ class Planner {
   void set_deadline(Entry& entry, Instant deadline);
   void mark_item_free(Instant now, Entry& entry);
   [[nodiscard]] bool is_delayed(Instant now, const Entry& entry) const;
-  void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
   void apply_recorded_loss(Entry& entry, const std::optional<Loss>& recorded);
   void reconsider_withheld_item(Instant now, Entry& entry);
   void process_deadlines(Instant now);
   void clear_recall_backoff(const WorkerState& member);
 
+  // ---- failures.cc ----
+  [[nodiscard]] static uint32_t seconds_of(Instant now);
+  [[nodiscard]] static bool is_young(Instant now, uint32_t granted_at_seconds);
+  [[nodiscard]] static Instant first_item_lasts_at(const WorkerState& member);
+  // Call this when an ownership ends, before the loss is recorded.
+  void end_ownership(Instant now, const Item& before);
+  void clear_streak_if_an_item_lasted(Instant now, WorkerState& member);
+  void record_owner_loss(Instant now, Entry& entry, const Item& before, const std::string& owner, Cause cause);
+  void count_failure(Instant now, const WorkerState& member, const std::string& item, bool is_crash);
+  void clear_streak(const std::string& worker);
+  // Decides anew which workers are set aside.
+  void review_workers();
+  // Returns the sessions that should not get the item. An owner that has kept it for a minute has cleared it.
+  [[nodiscard]] std::span<const LeaseId> failed_on(Instant now, const Entry& entry) const;
+  [[nodiscard]] bool is_held_back(Instant now, const ItemHistory& history) const;
+  void probe_workers(Instant now, std::vector<Step>& steps, size_t steps_max);
+  [[nodiscard]] Entry* pick_probe(Instant now, const WorkerState& member);
+
+  // ---- placement.cc ----
+  void plan_again_at(Instant at) { plan_again_at_ = std::min(plan_again_at_, at); }
+  [[nodiscard]] WorkerState* choose_worker(Instant now, const Entry& entry, Room room_min);
   void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
   void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
-  void grant_free_items(std::vector<Step>& steps, size_t steps_max);
+  void grant_free_items(Instant now, std::vector<Step>& steps, size_t steps_max);
   void cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max);
+  [[nodiscard]] size_t moving_max() const;
   void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
-  [[nodiscard]] static Entry* pick_item_to_move(const WorkerState& member);
+  [[nodiscard]] Level level_beside(const LoadRank& donor) const;
+  [[nodiscard]] static Entry* pick_light_item(const ItemList& items, const std::function<bool(const Entry&)>& may_move);
+  [[nodiscard]] Entry* pick_item_to_move(Instant now, const LoadRank& from, const LoadRank& to, uint64_t wanted_weight);
+  [[nodiscard]] bool take_paced_move(Instant now);
   void rebalance(Instant now, std::vector<Step>& steps, size_t steps_max);
 
   // ---- pool_state_check.cc ----
@@ -280,6 +371,9 @@ class Planner {
   Settings settings_;
   Instant loaded_at_{};
   Instant leavers_return_by_{};  // when the last recall from a worker that has left times out
+  Instant outage_at_{};
+  Instant last_paced_move_at_ = Instant::min();
+  Instant plan_again_at_ = kNever;  // for a probe, or a move that had to wait
   Items items_;
   std::unordered_map<const Entry*, ItemHistory> histories_;
   ItemList free_items_;
@@ -292,10 +386,14 @@ class Planner {
 
   std::map<LeaseId, WorkerState> workers_;
   std::map<std::string, WorkerState*, std::less<>> serving_workers_;
-  std::set<LoadRank, LeastLoadedFirst> available_workers_;
+  Ranking available_workers_;  // those with Room::kSpare
+  Ranking promised_workers_;   // those with Room::kPromised
   std::set<LoadRank, MostLoadedFirst> donor_workers_;
   std::set<LeaseId> over_capacity_workers_;
+  std::map<std::string, WorkerFailures, std::less<>> worker_failures_;  // by name
 
+  size_t active_count_ = 0;
+  size_t weighted_count_ = 0;
   size_t owned_count_ = 0;
   size_t grants_in_flight_ = 0;
   size_t recalled_count_ = 0;

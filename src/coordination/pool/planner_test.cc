@@ -5,124 +5,14 @@
 #include <fmt/format.h>
 
 #include "base/random.h"
+#include "coordination/testing/planner_world.h"
 
 namespace conclave::coordination {
 namespace {
 
 using namespace std::chrono_literals;
 
-// A fake keyspace that applies the planner's steps immediately. Workers release items only when the test says so.
-class World {
- public:
-  explicit World(const Planner::Settings& settings = {}) : planner(settings) {}
-
-  void worker(const std::string& name, int64_t lease, uint32_t capacity = 4000, uint32_t weight = 1) {
-    planner.set_worker(now, name,
-                       {.lease = LeaseId(lease), .record_written_at = {}, .capacity = capacity, .weight = weight});
-    leases[name] = lease;
-  }
-  void make(size_t items) {
-    for (size_t i = 0; i < items; ++i) make(fmt::format("i{:04}", i));
-  }
-  void make(const std::string& item) {
-    created[item] = ++revision;
-    refresh_item(item);
-  }
-  void end(const std::string& item) {
-    created.erase(item);
-    refresh_item(item);
-  }
-  void refresh_item(const std::string& item, Planner::Cause cause = Planner::Cause::kOrdinaryChange) {
-    std::optional<Planner::Owner> owner;
-    const auto owned = owners.find(item);
-    if (owned != owners.end()) {
-      const Ownership& by = owned->second;
-      owner = {.token = Revision(by.token), .lease = LeaseId(by.lease), .worker = by.worker, .next = by.next};
-    }
-    const auto made = created.find(item);
-    planner.set_item(now, item, Revision(made == created.end() ? 0 : made->second), owner, cause);
-  }
-  // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, "-ITEM<WORKER>NEXT" a recall, and "~ITEM" a
-  // cancelled recall.
-  std::string turn(size_t steps_max = 10'000) {
-    std::string out;
-    std::vector<std::string> items;
-    for (const Planner::Step& step : planner.take_steps(now, steps_max)) {
-      const std::string item(step.item);
-      const std::string next = step.next == nullptr ? "-" : step.next->name;
-      items.push_back(item);
-      ++steps;
-      if (!out.empty()) out += ' ';
-      if (step.kind == Planner::Step::Kind::kGrant) {
-        EXPECT_FALSE(owners.contains(item));
-        owners[item] = {.token = ++revision, .lease = step.worker->lease.value(), .worker = step.worker->name};
-        out += fmt::format("+{}>{}", item, step.worker->name);
-      } else if (step.kind == Planner::Step::Kind::kRecall) {
-        EXPECT_EQ(owners.at(item).token, step.token.value());
-        owners.at(item).next = next;
-        ++recall_count;
-        out += fmt::format("-{}<{}>{}", item, step.worker->name, next);
-      } else {
-        owners.at(item).next.clear();
-        out += fmt::format("~{}", item);
-      }
-    }
-    for (const std::string& item : items) refresh_item(item);
-    return out;
-  }
-  // Makes the workers release all recalled items.
-  bool answer() {
-    std::vector<std::string> back;
-    for (const auto& [item, owned] : owners) {
-      if (!owned.next.empty()) back.push_back(item);
-    }
-    for (const std::string& item : back) {
-      owners.erase(item);
-      refresh_item(item);
-    }
-    return !back.empty();
-  }
-  void settle() {
-    for (int left = 10'000; !turn().empty() || answer(); --left) {
-      if (left == 0) return ADD_FAILURE() << "it does not come to rest";
-    }
-  }
-  void expire(const std::string& worker) {
-    const int64_t lease = leases.at(worker);
-    planner.remove_worker(worker);
-    std::vector<std::string> lost;
-    for (const auto& [item, owned] : owners) {
-      if (owned.lease == lease) lost.push_back(item);
-    }
-    for (const std::string& item : lost) {
-      owners.erase(item);
-      refresh_item(item, Planner::Cause::kExpired);
-    }
-  }
-  size_t count(const std::string& worker) const {
-    return static_cast<size_t>(
-        std::ranges::count_if(owners, [&](const auto& each) { return each.second.worker == worker; }));
-  }
-  std::string why(const std::string& item) const {
-    const auto summary = planner.summary(item);
-    return summary ? v1::Unserved_Name(summary->why) : "unknown";
-  }
-
-  struct Ownership {
-    int64_t token = 0;
-    int64_t lease = 0;
-    std::string worker;
-    std::string next;
-  };
-  Planner planner;
-  Instant now{1h};
-  int64_t revision = 1;
-  std::map<std::string, int64_t> created;
-  std::map<std::string, Ownership> owners;
-  std::map<std::string, int64_t> leases;
-  size_t steps = 0;
-  size_t recall_count = 0;
-};
+using World = PlannerWorld;
 
 TEST(PlannerTest, ItemsAreSpreadEvenlyAndStayWhereTheyAre) {
   World world;

@@ -11,8 +11,8 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/inspection/declared_list_call.h"
-#include "coordination/pool/pool_commands.h"
-#include "coordination/pool/pools.h"
+#include "coordination/pool/pool_call.h"
+#include "coordination/work/balance_records.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/queue_refusals.h"
@@ -29,11 +29,11 @@ constexpr Duration kFeatureLevelPollInterval = std::chrono::milliseconds(50);
 constexpr uint32_t kKeysPerStep = 128;
 constexpr uint32_t kWorkUnitsPerItem = 4;
 
-v1::Error pool_not_found_error(const std::string& name) {
-  return native_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("there is no pool {}", name));
-}
-
-void add_counts(const Planner& planner, v1::PoolDescription& out) {
+void add_counts(Instant now, const Planner& planner, size_t troubles_max, v1::PoolDescription& out) {
+  add_troubles(planner.workers_set_aside(now), troubles_max, *out.mutable_set_aside());
+  add_troubles(planner.late_workers(now), troubles_max, *out.mutable_late());
+  out.set_moves_per_minute(planner.settings().moves_per_minute);
+  out.set_weighted_items(static_cast<int64_t>(planner.weighted_items()));
   out.set_items(static_cast<int64_t>(planner.items()));
   out.set_asked_back(static_cast<int64_t>(planner.recalled_count()));
   const Planner::UnservedCounts counts = planner.unserved();
@@ -46,58 +46,6 @@ void add_counts(const Planner& planner, v1::PoolDescription& out) {
     count.set_items(static_cast<int64_t>(items));
   }
 }
-
-// The base of calls whose request names one pool.
-template <class Request>
-class PoolCall : public ReadModifyWriteCall {
- public:
-  using ReadModifyWriteCall::ReadModifyWriteCall;
-
- protected:
-  void on_request(ByteView message) final {
-    if (!parse_request(message, request_)) return;
-    const std::optional<std::string_view> why = validate_pool_name(pool());
-    if (why) return fail(native_error(GrpcCode::kInvalidArgument, kInvalidNameReason, *why));
-    if (validate_request()) read();
-  }
-  // Validates the rest of the request. If it returns false, it must have ended the call.
-  [[nodiscard]] virtual bool validate_request() { return true; }
-  bool run_step(uint32_t& units) final {
-    const std::optional<v1::PoolSettings> settings = pool_settings(view(), pool());
-    if (!settings && needs_pool()) {
-      fail(pool_not_found_error(pool()));
-      return true;
-    }
-    return run_pool_step(units, settings.value_or(v1::PoolSettings()));
-  }
-  [[nodiscard]] virtual bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) = 0;
-  [[nodiscard]] virtual bool needs_pool() const { return true; }
-
-  [[nodiscard]] const Request& request() const { return request_; }
-  [[nodiscard]] const std::string& pool() const {
-    if constexpr (requires { request_.pool(); }) {
-      return request_.pool();
-    } else {
-      return request_.name();
-    }
-  }
-  // Returns null while this server is still loading the pool.
-  [[nodiscard]] const Planner* planner() const { return host().pools().find(pool()); }
-  [[nodiscard]] const Pools& pools() const { return host().pools(); }
-  [[nodiscard]] bool check_waits(uint32_t delay_ms, uint32_t rejoin_ms) {
-    return check(delay_ms <= kPoolDelayMsMax, "a delay is at most a minute") &&
-           check(rejoin_ms <= kPoolRejoinMsMax, "rejoin is at most ten minutes");
-  }
-  // Only the leader knows for sure. Another server may have started after the losses, and then expects a grant.
-  [[nodiscard]] bool may_be_held_back(const std::string& item) {
-    const std::optional<Planner::Summary> summary = planner() == nullptr ? std::nullopt : planner()->summary(item);
-    if (!summary || owner_of_item(view(), pool(), item)) return false;
-    return summary->why == v1::HELD_BACK || summary->why == v1::BEING_PLACED || summary->until <= host().now();
-  }
-
- private:
-  Request request_;
-};
 
 class CreatePoolCall final : public PoolCall<v1::CreatePool> {
  public:
@@ -156,7 +104,7 @@ class UpdatePoolCall final : public PoolCall<v1::UpdatePool> {
     if (request().has_delay_ms()) changed.set_delay_ms(request().delay_ms());
     if (request().has_rejoin_ms()) changed.set_rejoin_ms(request().rejoin_ms());
     if (settings.ends()) {
-      fail(native_error(GrpcCode::kNotFound, "NO_POOL", fmt::format("the pool {} is being deleted", pool())));
+      fail_as_deleted();
     } else if (encode(changed) == encode(settings)) {
       done();
     } else {
@@ -228,9 +176,12 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     v1::PoolDescription out;
     out.set_name(pool());
     *out.mutable_settings() = settings;
-    add_counts(*known, out);
+    add_counts(host().now(), *known, kTroublesDescribedMax, out);
     std::vector<v1::WorkerDescription> workers;
-    known->for_each_worker([&](const Planner::Worker& worker) { workers.push_back(describe(worker)); });
+    known->for_each_worker([&](const Planner::Worker& worker) {
+      // The planner also remembers a worker that has left while items were on their way to it.
+      if (worker.is_registered || worker.owned_items > 0) workers.push_back(describe(worker));
+    });
     std::ranges::sort(workers, {}, &v1::WorkerDescription::name);
     for (v1::WorkerDescription& worker : workers) *out.add_workers() = std::move(worker);
     answer(out.SerializeAsString());
@@ -245,6 +196,7 @@ class DescribePoolCall final : public PoolCall<v1::DescribePool> {
     out.set_items(worker.owned_items);
     out.set_asked_back(worker.outgoing_items);
     out.set_weight(worker.weight);
+    out.set_load(static_cast<int64_t>(worker.load));
     out.set_has_left(!worker.is_registered);
     if (!worker.is_registered) return out;
     out.set_lacks_permission(worker.takes_no_more);
@@ -288,7 +240,10 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
  private:
   // Adds an item to the page. Returns false if the page is already full.
   [[nodiscard]] bool add_to_page(const keyspace::KeyspaceView& state, ByteView item) {
+    const uint32_t weight = weight_of(state, pool(), item);
+    if (request().weighted() && weight == 1) return true;
     v1::PoolItem out;
+    if (weight != 1) out.set_weight(weight);
     out.set_item(std::string(is_utf8(item) ? item : "(no text)"));
     const std::optional<OwnedItem> owner = owner_of_item(state, pool(), item);
     const Planner* const known = planner();
@@ -299,7 +254,8 @@ class ListItemsCall final : public PoolCall<v1::ListItems> {
       out.set_token(owner->token.value());
       host().ages().of_revision(host().now(), owner->token).write_to(out);
       out.set_next(owner->next);
-      out.set_late(summary && summary->is_recall_overdue);
+      const Planner::Summary recall = summary.value_or(Planner::Summary());
+      out.set_late(recall.is_recall_overdue || recall.until <= host().now());
     } else if (known == nullptr) {
       out.set_why(v1::BEING_LOOKED_AT);
     } else if (!summary) {
@@ -329,28 +285,52 @@ class MoveItemCall final : public PoolCall<v1::MoveItem> {
   using PoolCall::PoolCall;
 
  protected:
-  bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
+  bool run_pool_step(uint32_t& units, const v1::PoolSettings& settings) override {
+    if (planner() == nullptr || !pools().is_current()) {
+      spend_budget(units, units);
+      return false;  // the workers' room is not known yet, so try again in the next turn
+    }
     const std::string& item = request().item();
     const std::optional<OwnedItem> owner = owner_of_item(view(), pool(), item);
-    if (!is_worker(view(), pool(), request().to())) {
+    const Planner::Worker* const to = planner()->find_worker(request().to());
+    const bool is_release = may_be_held_back(item) && host().feature_level() >= kTimersFeatureLevel;
+    move_response_.set_from(owner ? owner->worker : "");
+    if (to == nullptr) {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER",
                         fmt::format("nobody serves {} as {}", pool(), request().to())));
-    } else if (may_be_held_back(item) && host().feature_level() >= kTimersFeatureLevel) {
-      write_command(encode_item_release(view(), pool(), item, request().to()));
-    } else if (!owner) {
+    } else if (!owner && !is_release) {
       fail(native_error(GrpcCode::kFailedPrecondition, "NOT_OWNED",
                         fmt::format("{} of {} has no owner to recall it from", item, pool())));
-    } else if (move_response_.set_from(owner->worker);
-               owner->worker == request().to() || owner->next == request().to()) {
+    } else if (owner && owner->worker == request().to() && owner->next.empty()) {
+      done();
+    } else if (settings.ends()) {
+      fail_as_deleted();
+    } else if (owner && (item_created_at(view(), pool(), item) == Revision())) {
+      fail(native_error(GrpcCode::kNotFound, "NO_ITEM", fmt::format("{} of {} has been deleted", item, pool())));
+    } else if (const std::string why = why_no_room(*to, owner); !why.empty()) {
+      fail(native_error(GrpcCode::kFailedPrecondition, "WORKER_HAS_NO_ROOM",
+                        fmt::format("the worker {} of {} {}", to->name, pool(), why)));
+    } else if (!owner) {
+      write_command(encode_item_release(view(), pool(), item, request().to()));
+    } else if (owner->next == request().to()) {
       done();
     } else {
-      write_command(encode_move(*owner, request().to()));
+      write_command(encode_move(view(), pool(), *owner, request().to()));
     }
     return true;
   }
   void done() override { answer(move_response_.SerializeAsString()); }
 
  private:
+  [[nodiscard]] static std::string why_no_room(const Planner::Worker& to, const std::optional<OwnedItem>& owner) {
+    if (to.takes_no_more) return "lacks the permission to serve it";
+    if (to.is_drained) return "is drained";
+    if (to.capacity == 0) return "has a capacity of 0, as it does while it ends";
+    const bool is_counted_already = owner && (owner->lease == to.lease || owner->next == to.name);
+    if (is_counted_already || to.owned_items + to.incoming_items < to.capacity) return {};
+    return fmt::format("is full: its capacity is {}", to.capacity);
+  }
+
   v1::ItemMoved move_response_;
 };
 
@@ -361,7 +341,7 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
  protected:
   bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& worker = request().worker();
-    if (const auto command = encode_drain(view(), pool(), worker, request().undo())) {
+    if (const auto command = encode_drain(view(), host().feature_level(), pool(), worker, request().undo())) {
       write_command(*command);
     } else {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));
@@ -388,7 +368,8 @@ class ListPoolsCall final : public DeclaredListCall<v1::ListPools, v1::PoolList>
     v1::PoolDescription& pool = *list.add_pools();
     pool.set_name(name);
     *pool.mutable_settings() = pool_settings(view(), name).value_or(v1::PoolSettings());
-    if (const Planner* const planner = host().pools().find(name)) add_counts(*planner, pool);
+    if (const Planner* const planner = host().pools().find(name))
+      add_counts(host().now(), *planner, kTroublesListedMax, pool);
   }
 };
 

@@ -7,6 +7,7 @@ namespace conclave::coordination {
 
 extern const InspectionFactory kCreatePool;
 extern const InspectionFactory kUpdatePool;
+extern const InspectionFactory kTunePool;
 extern const InspectionFactory kRetryItems;
 extern const InspectionFactory kDeletePool;
 extern const InspectionFactory kDescribePool;

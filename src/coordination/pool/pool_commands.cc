@@ -1,6 +1,7 @@
 #include "coordination/pool/pool_commands.h"
 
 #include "coordination/common/command_builder.h"
+#include "coordination/pool/pool_upkeep.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -59,27 +60,36 @@ std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool
                    .next = std::string(value.next)};
 }
 
-std::string encode_move(const OwnedItem& owner, ByteView to) {
+std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedItem& owner, ByteView to) {
+  const std::string key = worker_record_key(pool, to);
+  const keyspace::Record& worker = *view.system_record(key);
+  // Rewriting the worker's record keeps two moves from counting on the same room.
   return CommandBuilder()
       .if_create_revision(owner.key, owner.token)
+      .if_record_written_at(key, worker.last_write_index)
+      .put_record(key, worker.value, worker.lease)
       .put(owner.key, encode_owner(owner.worker, to), owner.lease)
       .build();
 }
 
-bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker) {
-  return view.system_record(worker_record_key(pool, worker)) != nullptr;
-}
-
-std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker, bool undo) {
+std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t feature_level, ByteView pool,
+                                        ByteView worker, bool undo) {
   const std::string key = worker_record_key(pool, worker);
   const keyspace::Record* const found = view.system_record(key);
-  WorkerRecord record;
-  if (found == nullptr || !decode(found->value, record)) return std::nullopt;
-  record.is_drained = !undo;
-  return CommandBuilder()
-      .if_record_written_at(key, found->last_write_index)
-      .put_record(key, encode(record), found->lease)
-      .build();
+  CommandBuilder command;
+  command.if_record_written_at(key, written_at(view, key));
+  if (WorkerRecord record; found != nullptr && decode(found->value, record)) {
+    record.is_drained = !undo;
+    command.put_record(key, encode(record), found->lease);
+  } else if (!undo || !is_drain_remembered(view, {pool, worker})) {
+    return std::nullopt;
+  }
+  // A pool that is being deleted erases its records, and must not gain one behind that.
+  const std::optional<keyspace::KeyValue> settings = view.get(pool_key(pool));
+  const bool may_remember = feature_level >= kBalanceFeatureLevel && settings && !pool_settings(view, pool)->ends();
+  if (may_remember) command.if_mod_revision(pool_key(pool), settings->mod);
+  add_drain_mark(view, {pool, worker}, !undo && may_remember, command);
+  return command.build();
 }
 
 }  // namespace conclave::coordination

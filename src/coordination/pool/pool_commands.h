@@ -29,16 +29,15 @@ struct OwnedItem {
   std::string next;
 };
 [[nodiscard]] std::optional<OwnedItem> owner_of_item(const keyspace::View& view, ByteView pool, ByteView item);
-// Builds a command that recalls the item from its owner so that the worker `to` gets it.
-[[nodiscard]] std::string encode_move(const OwnedItem& owner, ByteView to);
+// Builds a command that recalls the item from its owner so that the worker `to` gets it, which must exist.
+[[nodiscard]] std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedItem& owner, ByteView to);
 
 // Releases the held-back item, preferably for the worker `to`, or all such items if `item` is empty. The pool must
 // exist.
 [[nodiscard]] std::string encode_item_release(const keyspace::View& view, ByteView pool, ByteView item, ByteView to);
 
-[[nodiscard]] bool is_worker(const keyspace::View& view, ByteView pool, ByteView worker);
-// Returns nullopt if no worker of that name serves the pool.
-[[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, ByteView pool, ByteView worker,
-                                                      bool undo);
+// Returns nullopt if no worker of that name serves the pool and, for `undo`, no drain of one is remembered.
+[[nodiscard]] std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t feature_level, ByteView pool,
+                                                      ByteView worker, bool undo);
 
 }  // namespace conclave::coordination

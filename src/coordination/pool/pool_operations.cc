@@ -6,6 +6,7 @@
 #include "coordination/common/recipe.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/group/group_operations.h"
+#include "coordination/pool/pool_upkeep.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -104,14 +105,20 @@ Plan ServeOperation::plan(const OperationContext& context) {
   WorkerRecord record = record_of(serve);
   WorkerRecord before;
   const keyspace::Record* const known = view.system_record(record_key);
-  // A drain by an operator stays in effect as long as the same session has the worker's name.
+  // An operator's drain stays in effect until the worker starts anew. One that has only lost its session says
+  // `if_free`.
+  const WorkerName name{.pool = serve.pool(), .worker = serve.worker()};
+  const bool stays_drained = (is_own_worker || serve.if_free()) && is_drain_remembered(view, name);
   if (is_own_worker && known != nullptr && decode(known->value, before)) record.is_drained = before.is_drained;
+  if (stays_drained) record.is_drained = true;
   CommandBuilder command;
   if (own) {
     command.if_attached_to_lease(key, own->lease);
   } else {
     command.if_create_revision(key, Revision());
   }
+  command.if_record_written_at(record_key, written_at(view, record_key));
+  add_drain_mark(view, name, stays_drained, command);
   command.put(key, serve.address(), lease).put_record(record_key, encode(record), lease);
   return command;
 }

@@ -74,7 +74,7 @@ void PoolPrimitive::work(Instant now) {
 }
 
 // Only the leader reports pool metrics, so that summing over all servers gives the right value.
-void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant /*now*/, std::string& out) const {
+void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant now, std::string& out) const {
   if (pools_.term() == Term()) return;
   const auto add = [&](std::string_view name, std::string_view help, auto lines) {
     out += fmt::format("# HELP conclave_pool_{0} {1}\n# TYPE conclave_pool_{0} gauge\n", name, help);
@@ -97,6 +97,16 @@ void PoolPrimitive::add_metrics(const keyspace::Store& /*store*/, Instant /*now*
       out += fmt::format("conclave_pool_items_unserved{{pool=\"{}\",reason=\"{}\"}} {}\n", pool, reason, counts[why]);
     }
   });
+  add("worker_failures", "Items that a worker which is set aside has failed in a row.",
+      [&](const std::string& pool, const Planner& planner) {
+        add_trouble_metrics(planner.workers_set_aside(now),
+                            fmt::format("conclave_pool_worker_failures{{pool=\"{}\"", pool), out);
+      });
+  add("worker_late_items", "Items that a worker was asked for more than a minute ago and has not given back.",
+      [&](const std::string& pool, const Planner& planner) {
+        add_trouble_metrics(planner.late_workers(now),
+                            fmt::format("conclave_pool_worker_late_items{{pool=\"{}\"", pool), out);
+      });
 }
 
 }  // namespace conclave::coordination

@@ -4,6 +4,7 @@
 #include "coordination/common/state_check.h"
 #include "coordination/common/timer_record.h"
 #include "coordination/pool/pools.h"
+#include "coordination/work/balance_records.h"
 #include "coordination/work/session_items.h"
 #include "keyspace/tables/clearance.h"
 
@@ -25,13 +26,20 @@ void Pools::check_state(StateCheck& check) const {
     const Planner::Settings& settings = pool.planner.settings();
     check.expect(settings.delay == with_drift_margin(std::chrono::milliseconds(written->delay_ms())) &&
                      settings.rejoin_window == with_drift_margin(std::chrono::milliseconds(written->rejoin_ms())) &&
-                     settings.is_being_deleted == written->ends(),
+                     settings.is_being_deleted == written->ends() &&
+                     settings.moves_per_minute == balance_of(check.view(), name).moves_per_minute,
                  "its settings differ from its key");
     check.expect(pool.has_command_in_flight || pool.items.empty(), "it has items in flight without a command");
     if (pool.deadline != kNever) {
       ++deadlines;
       check.expect(pool_deadlines_.contains({pool.deadline, found->first}), "its deadline is not scheduled");
     }
+    const std::string weights = weight_record_key(name, {});
+    check.for_each_record(weights, [&](ByteView key, const keyspace::Record&) {
+      const ByteView item = key.substr(weights.size());
+      check.expect(pool.ended_weights.contains(item) == (weight_of(check.view(), name, item) == 1),
+                   "the index is wrong about whether the weight of {} has ended", item);
+    });
     check_workers(check, found->first, pool.planner);
     pool.planner.check_state(check, found->first, pool.items);
   });
@@ -80,13 +88,17 @@ struct Planner::Totals {
     uint32_t incoming = 0;
     uint32_t outgoing = 0;
     uint32_t in_backoff = 0;
+    uint32_t promised = 0;
+    uint64_t load = 0;
     size_t movable = 0;
+    std::map<uint32_t, uint32_t> granted_at;
   };
   std::map<const WorkerState*, OfWorker> workers;
   std::map<ItemState, size_t> states;
   UnservedCounts withheld{};
   size_t items = 0;
   size_t owned = 0;
+  size_t weighted = 0;
   size_t reserved = 0;
   size_t histories = 0;
   size_t deadlines = 0;
@@ -123,6 +135,7 @@ void Planner::check_state(StateCheck& check, const std::string& pool, const std:
   check.expect_count("items", items_.size(), totals.items);
   check.expect_count("ignored items", ignored_items_.size(), ignored);
   check.expect_count("owned items", owned_count_, totals.owned);
+  check.expect_count("weighted items", weighted_count_, totals.weighted);
   check.expect_count("recalled items", recalled_count_, totals.states[ItemState::kRecalling]);
   check.expect_count("grants in flight", grants_in_flight_, totals.states[ItemState::kGranting]);
   check.expect_count("free items", free_items_.size(), totals.states[ItemState::kFree] - totals.reserved);
@@ -141,6 +154,7 @@ void Planner::check_item_against_keys(StateCheck& check, const std::string& pool
   const std::optional<keyspace::KeyValue> owner = check.view().get(ownership_key(pool, name));
   check.expect(item.created == (key && !key->lease.is_set() ? key->create : Revision()), "item {} differs from its key",
                name);
+  check.expect(item.weight == weight_of(check.view(), pool, name), "item {} differs from its weight", name);
   check.expect(is_in_flight || (!item.is_unconfirmed && item.state != ItemState::kGranting),
                "item {} waits for a command that is not in flight", name);
   const bool has_unowned_state =
@@ -167,12 +181,20 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
   const auto& [name, item] = entry;
   ++totals.items;
   ++totals.states[item.state];
-  if (item.next != nullptr) ++totals.workers[item.next].incoming;
+  if (item.weight > 1) ++totals.weighted;
+  if (item.next != nullptr) {
+    Totals::OfWorker& next = totals.workers[item.next];
+    ++next.incoming;
+    next.load += item.weight;
+    if (item.owner != nullptr) ++next.promised;
+  }
   const ItemList* list = nullptr;
   if (item.owner != nullptr) {
     ++totals.owned;
     Totals::OfWorker& owner = totals.workers[item.owner];
     ++owner.owned;
+    ++owner.granted_at[item.granted_at_seconds];
+    if (item.state != ItemState::kRecalling) owner.load += item.weight;
     if (item.state == ItemState::kRecalling) ++owner.outgoing;
     if (item.state == ItemState::kRecallBackoff) ++owner.in_backoff;
     if (item.state == ItemState::kOwned) {
@@ -186,7 +208,7 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
   const auto history = histories_.find(&entry);
   if (history != histories_.end()) ++totals.histories;
   if (list != nullptr) {
-    check.expect(item.at < list->size() && (*list)[item.at] == &entry, "item {} is not in its list", name);
+    check.expect(list->contains(entry), "item {} is not in its list", name);
   } else if (item.state != ItemState::kGranting) {
     ++totals.deadlines;
     const bool is_scheduled = history != histories_.end() && item_deadlines_.contains({history->second.deadline, name});
@@ -198,32 +220,41 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
 void Planner::check_workers(StateCheck& check, Totals& totals) const {
   size_t serving = 0;
   size_t available = 0;
+  size_t promised = 0;
+  size_t active = 0;
   size_t donors = 0;
   size_t over_capacity = 0;
+  const StreaksBySession failing = failing_workers();
+  const bool has_sound = std::ranges::any_of(
+      workers_, [&](const auto& each) { return is_active(each.second) && !failing.contains(each.first); });
   for (const auto& [lease, worker] : workers_) {
     const Totals::OfWorker& counted = totals.workers[&worker];
     check.expect(worker.owned_items == counted.owned && worker.incoming_items == counted.incoming &&
                      worker.outgoing_items == counted.outgoing && worker.items_in_backoff == counted.in_backoff &&
-                     worker.movable_items.size() == counted.movable,
+                     worker.movable_items.size() == counted.movable && worker.promised_items == counted.promised &&
+                     worker.load == counted.load && std::ranges::includes(counted.granted_at, worker.young_items),
                  "the counts of worker {} differ from its items", worker.name);
     check.expect(worker.is_registered || counted.owned + counted.incoming > 0, "worker {} is left over", worker.name);
     check.expect(worker.is_registered == (find_serving_worker(worker.name) == &worker),
                  "worker {} is filed wrongly by name", worker.name);
-    const LoadRank rank{.items = worker.load(), .weight = worker.weight, .lease = lease};
-    const bool is_available = has_room(worker);
-    const bool is_donor = counted.movable > 0;
-    const bool is_over_capacity =
-        counted.owned - counted.outgoing > capacity_of(worker) && (is_donor || counted.in_backoff > 0);
-    check.expect(worker.rank == rank && worker.has_spare_capacity == is_available &&
-                     worker.has_movable_items == is_donor && worker.is_over_capacity == is_over_capacity &&
-                     available_workers_.contains(rank) == is_available && donor_workers_.contains(rank) == is_donor &&
-                     over_capacity_workers_.contains(lease) == is_over_capacity,
+    const Filing filing = filing_of(worker);
+    check.expect(worker.filed == filing && available_workers_.contains(filing.rank) == (filing.room == Room::kSpare) &&
+                     promised_workers_.contains(filing.rank) == (filing.room == Room::kPromised) &&
+                     donor_workers_.contains(filing.rank) == filing.is_donor &&
+                     over_capacity_workers_.contains(lease) == filing.is_over_capacity,
                  "worker {} is filed wrongly by load", worker.name);
+    check.expect(
+        !worker.is_registered || worker.is_set_aside == (filing.is_active && failing.contains(lease) && has_sound),
+        "the index is wrong about whether worker {} is set aside", worker.name);
     if (worker.is_registered) ++serving;
-    if (is_available) ++available;
-    if (is_donor) ++donors;
-    if (is_over_capacity) ++over_capacity;
+    if (filing.room == Room::kSpare) ++available;
+    if (filing.room == Room::kPromised) ++promised;
+    if (filing.is_active) ++active;
+    if (filing.is_donor) ++donors;
+    if (filing.is_over_capacity) ++over_capacity;
   }
+  check.expect_count("workers whose room is promised", promised_workers_.size(), promised);
+  check.expect_count("active workers", active_count_, active);
   check.expect_count("serving workers", serving_workers_.size(), serving);
   check.expect_count("available workers", available_workers_.size(), available);
   check.expect_count("workers with movable items", donor_workers_.size(), donors);

@@ -7,7 +7,9 @@
 #include "coordination/common/command_builder.h"
 #include "coordination/common/outage.h"
 #include "coordination/common/recipe.h"
+#include "coordination/pool/pool_upkeep.h"
 #include "coordination/timer/timers.h"
+#include "coordination/work/balance_records.h"
 #include "keyspace/tables/clearance.h"
 
 namespace conclave::coordination {
@@ -21,16 +23,11 @@ constexpr size_t kStepsPerCommandMax = keyspace::kQueuedRevisionEventsMax;
 // A failed proposal is planned again after this delay.
 constexpr Duration kRetryDelay = milliseconds(100);
 
-Planner::Settings settings_of(const v1::PoolSettings& settings) {
+Planner::Settings settings_of(const v1::PoolSettings& settings, const BalanceRecord& balance) {
   return {.delay = with_drift_margin(milliseconds(settings.delay_ms())),
           .rejoin_window = with_drift_margin(milliseconds(settings.rejoin_ms())),
-          .is_being_deleted = settings.ends()};
-}
-
-// Returns the item's create revision, or zero if there is no item. A key with a lease is a claim or a member, not an
-// item.
-Revision create_revision_of(const std::optional<keyspace::KeyValue>& item) {
-  return item && !item->lease.is_set() ? item->create : Revision();
+          .is_being_deleted = settings.ends(),
+          .moves_per_minute = balance.moves_per_minute};
 }
 
 }  // namespace
@@ -80,9 +77,31 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
     REACHED(pool_items_released);
     found->second->planner.release_held_back(now, release.item, release.to);
     pools_to_plan_.insert(found->first);
+  } else if (const std::optional<PoolItemName> item = parse_part_record_key(kWeightRecordPrefix, key)) {
+    refresh_weight(*item);
+  } else if (key.starts_with(kBalanceRecordPrefix)) {
+    pending_changes_.push_back({.pool = std::string(key.substr(kBalanceRecordPrefix.size())), .item = {}});
+  } else if (const std::optional<FailingRecordKey> failing = parse_failing_record_key(key)) {
+    refresh_streak(now, view, *failing);
   } else {
     refresh_worker(now, view, key);
   }
+}
+
+void Pools::refresh_weight(const PoolItemName& item) {
+  const auto found = pools_.find(item.pool);
+  if (found == pools_.end()) return;
+  found->second->has_had_weights = true;
+  pending_changes_.push_back({.pool = found->first, .item = std::string(item.item)});
+}
+
+void Pools::refresh_streak(Instant now, const keyspace::View& view, const FailingRecordKey& key) {
+  const auto found = pools_.find(key.name);
+  if (found == pools_.end()) return;
+  pools_to_plan_.insert(found->first);
+  // The leader knows better than its own record, and the end of a session does not end a streak of crashes.
+  if (leader_term_ != Term() || !view.lease(key.lease)) return;
+  found->second->planner.set_recorded_streak(now, key.lease, recorded_streak(view, key));
 }
 
 void Pools::on_outage(Instant now) {
@@ -120,6 +139,7 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
     return;
   }
   const bool is_allowed = may_work_(record->lease, name.pool);
+  const bool wants_items = decoded.capacity > 0;
   // A session from before access control has no user until its client has logged in, which must not cost it its items.
   if (!is_allowed && view.system_record(keyspace::session_user_key(session_of(record->lease))) != nullptr) {
     decoded.capacity = 0;
@@ -130,7 +150,8 @@ void Pools::read_worker(Instant now, const keyspace::View& view, ByteView key, c
                       .capacity = decoded.is_drained ? 0 : decoded.capacity,
                       .weight = decoded.weight,
                       .outage_grace = outage_grace_of(view, record->lease),
-                      .takes_no_more = !is_allowed});
+                      .takes_no_more = !is_allowed,
+                      .is_drained = wants_items && (decoded.is_drained || decoded.capacity == 0)});
 }
 
 void Pools::begin_load_phase(LoadPhase phase) {
@@ -152,11 +173,11 @@ void Pools::refresh_settings(Instant now, const keyspace::View& view, const std:
     return;
   }
   if (found != pools_.end()) {
-    found->second->planner.set_settings(now, settings_of(*settings));
+    found->second->planner.set_settings(now, settings_of(*settings, balance_of(view, name)));
     pools_to_plan_.insert(name);
     return;
   }
-  auto pool = std::make_unique<Pool>(settings_of(*settings));
+  auto pool = std::make_unique<Pool>(settings_of(*settings, balance_of(view, name)));
   pool->number = ++last_pool_number_;
   pool->steps_max = kStepsPerCommandMax;
   pools_.emplace(name, std::move(pool));
@@ -171,7 +192,7 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
   const auto found = pools_.find(changed.pool);
   if (found == pools_.end()) return;
   pools_to_plan_.insert(found->first);
-  const Revision created = create_revision_of(view.get(item_key(changed.pool, changed.item)));
+  const Revision created = item_created_at(view, changed.pool, changed.item);
   std::optional<Planner::Owner> owner;
   const std::optional<keyspace::KeyValue> owned = view.get(ownership_key(changed.pool, changed.item));
   if (owned) {
@@ -181,8 +202,17 @@ void Pools::refresh_item(Instant now, const keyspace::View& view, const PendingC
   // While the pool is loading, the cause of a change is unknown unless we saw the session expire.
   const bool is_known = found->second->is_loaded || cause == Planner::Cause::kExpired;
   Planner& planner = found->second->planner;
+  uint32_t weight = 1;
+  if (found->second->has_had_weights) {
+    weight = weight_of(view, changed.pool, changed.item);
+    if (weight == 1 && view.system_record(weight_record_key(changed.pool, changed.item)) != nullptr) {
+      found->second->ended_weights.insert(changed.item);
+    } else {
+      found->second->ended_weights.erase(changed.item);
+    }
+  }
   planner.set_item(now, changed.item, created, owner, is_known ? cause : Planner::Cause::kLoadedAtRebuild,
-                   owner ? std::nullopt : recorded_loss(now, view, changed));
+                   owner ? std::nullopt : recorded_loss(now, view, changed), weight);
   if (std::optional<std::string> ignored = planner.take_ignored_item()) {
     pending_changes_.push_back({.pool = found->first, .item = std::move(*ignored)});
   }
@@ -260,6 +290,16 @@ void Pools::list_pools(Instant now, const keyspace::View& view, size_t keys_max)
   if (next) next_key_to_list_ = *next;
 }
 
+// There are at most a thousand weights, and a streak for each worker.
+void Pools::load_records(Instant now, const keyspace::View& view, const std::string& name, Pool& pool) {
+  const std::string prefix = weight_record_key(name, {});
+  view.scan_records(prefix, {}, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
+    refresh_weight({.pool = name, .item = key.substr(prefix.size())});
+    return true;
+  });
+  for (const auto& [lease, streak] : recorded_streaks(view, name)) pool.planner.set_recorded_streak(now, lease, streak);
+}
+
 // Loads a batch of the next pool: first its workers, then its items, then the owners and timers of deleted items.
 void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys_max) {
   const std::string name = pools_to_load_.front();
@@ -272,7 +312,10 @@ void Pools::load_next_batch(Instant now, const keyspace::View& view, size_t keys
                         return true;
                       });
     for (const std::string& record : records) refresh_worker(now, view, record);
-    if (records.size() < keys_max) return begin_load_phase(LoadPhase::kItems);
+    if (records.size() < keys_max) {
+      load_records(now, view, name, pool);
+      return begin_load_phase(LoadPhase::kItems);
+    }
     next_key_to_load_ = records.back() + '\0';
     return;
   }
@@ -327,7 +370,7 @@ void Pools::set_deadline(const std::string& name, Pool& pool, Instant deadline) 
 
 std::optional<Pools::Decision> Pools::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
   // Plan only when the index has caught up with all changes.
-  if (leader_term_ == Term() || !expired_items_.empty() || !pending_changes_.empty()) return std::nullopt;
+  if (leader_term_ == Term() || !is_current()) return std::nullopt;
   while (!pool_deadlines_.empty() && pool_deadlines_.begin()->first <= now) {
     const std::string name = pool_deadlines_.begin()->second;
     set_deadline(name, *pools_.find(name)->second, kNever);
@@ -361,7 +404,13 @@ std::optional<std::string> Pools::build_next_command(Instant now, const keyspace
   if (feature_level >= kTimersFeatureLevel && !pool.planner.settings().is_being_deleted) {
     add_losses(now, name, pool, pool.steps_max - steps.size(), command);
   }
-  if (!pool.items.empty()) {
+  bool has_upkeep = false;
+  if (feature_level >= kBalanceFeatureLevel && !pool.planner.settings().is_being_deleted) {
+    has_upkeep = add_failing_records(view, name, pool.planner.failing_workers(), command);
+    has_upkeep |= add_timers_of_absent_drains(view, name, command);
+    has_upkeep |= add_erasures_of_weights(view, name, pool.ended_weights, command);
+  }
+  if (!pool.items.empty() || has_upkeep) {
     command.put_record(decided, "\1", {});
     return command.build();
   }
@@ -370,13 +419,7 @@ std::optional<std::string> Pools::build_next_command(Instant now, const keyspace
   const std::optional<keyspace::KeyValue> settings = view.get(key);
   if (!settings) return std::nullopt;
   command.if_create_revision(key, settings->create);
-  size_t timers = 0;
-  view.scan_records(loss_timer_key(name, {}), {}, kStepsPerCommandMax, [&](ByteView timer, const keyspace::Record&) {
-    command.erase_record(timer);
-    ++timers;
-    return true;
-  });
-  if (timers == kStepsPerCommandMax) return command.build();
+  if (!add_erasures_of_pool(view, name, command)) return command.build();
   REACHED(pool_deleted);
   return command.erase(key).erase_record(decided).build();
 }

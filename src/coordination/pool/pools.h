@@ -74,6 +74,8 @@ class Pools {
   // ---- Status and metrics ----
   // Returns null if the pool does not exist or is still being loaded.
   [[nodiscard]] const Planner* find(std::string_view pool) const;
+  // Returns whether the planners have seen all entries that were applied.
+  [[nodiscard]] bool is_current() const { return expired_items_.empty() && pending_changes_.empty(); }
   void for_each(const std::function<void(const std::string& name, const Planner& planner)>& visit) const;
   void check_state(StateCheck& check) const;
 
@@ -87,6 +89,8 @@ class Pools {
     std::vector<std::string> items;      // the items that the command in flight changes
     size_t steps_max = 0;                // the maximum number of steps in the next command
     Instant deadline = kNever;           // the pool's deadline in pool_deadlines_
+    bool has_had_weights = false;        // other pools need not look for the weight of each item
+    std::set<std::string, std::less<>> ended_weights;  // items that are gone, but whose weight is still stored
   };
   struct PendingChange {
     std::string pool;
@@ -98,6 +102,8 @@ class Pools {
   // Returns the number of changes processed.
   size_t process_changes(Instant now, const keyspace::View& view, size_t keys_max);
   void refresh_item(Instant now, const keyspace::View& view, const PendingChange& changed, Planner::Cause cause);
+  void refresh_weight(const PoolItemName& item);
+  void refresh_streak(Instant now, const keyspace::View& view, const FailingRecordKey& key);
   void refresh_worker(Instant now, const keyspace::View& view, ByteView key);
   void read_worker(Instant now, const keyspace::View& view, ByteView key, const WorkerName& name, Planner& planner);
   [[nodiscard]] std::optional<Planner::Loss> recorded_loss(Instant now, const keyspace::View& view,
@@ -108,6 +114,7 @@ class Pools {
   void refresh_settings(Instant now, const keyspace::View& view, const std::string& name);
   void list_pools(Instant now, const keyspace::View& view, size_t keys_max);
   void begin_load_phase(LoadPhase phase);
+  void load_records(Instant now, const keyspace::View& view, const std::string& name, Pool& pool);
   void load_next_batch(Instant now, const keyspace::View& view, size_t keys_max);
   [[nodiscard]] std::optional<std::string> build_next_command(Instant now, const keyspace::View& view,
                                                               uint64_t feature_level, const std::string& name,

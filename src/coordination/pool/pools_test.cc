@@ -119,7 +119,7 @@ TEST_F(PoolsTest, ARepeatedGiveBackLeavesANewGrantOfTheItemAlone) {
 TEST_F(PoolsTest, ASessionWithTwoNamesGoesOnServingWhenItLosesOne) {
   stream_.send_request(serve_of(1, 1, "w1"));
   (void)round_trip(serve_of(1, 2, "w2"));
-  ASSERT_TRUE(is_worker(backend_.view(), "p", "w1") && is_worker(backend_.view(), "p", "w2"));
+  for (const char* const name : {"w1", "w2"}) ASSERT_TRUE(backend_.view().system_record(worker_record_key("p", name)));
   (void)round_trip(serve_of(2, 1, "w2", 0));
   make("a");
   EXPECT_EQ(owner_of("a"), "w1 on 1");
@@ -387,6 +387,85 @@ TEST_F(PoolsTest, BadRequestsAreRefused) {
   EXPECT_EQ(round_trip(serve_of(1, 5, "v")), "1#5 error ALREADY_SERVES") << "it has an item under the other name";
   (void)give_back(1, 6, "a", token_of("a"));
   EXPECT_TRUE(round_trip(serve_of(1, 7, "v")).starts_with("1#7 joined"));
+}
+
+TEST_F(PoolsTest, ADrainOutlastsASessionButNotANewStartOrADay) {
+  backend_.level = kBalanceFeatureLevel;
+  const auto drain = [&](bool undo) {
+    const auto command = encode_drain(backend_.view(), backend_.level, "p", "w", undo);
+    if (command) backend_.apply({.kind = keyspace::CommandKind::kInternal}, *command);
+    backend_.settle();
+    return command.has_value();
+  };
+  int64_t session = 10;
+  const auto come_back = [&](bool if_free) {
+    stream_.open(++session);
+    (void)round_trip(serve_of(session, 1, "w", {}, if_free));
+    const bool is_served = owner_of("a") != "none";
+    if (is_served) (void)give_back(session, 2, "a", token_of("a"));
+    return is_served;
+  };
+  // Jumping spares the clock's ticks.
+  const auto pass = [&](Duration time) {
+    backend_.now += time;
+    backend_.advance(1s);
+  };
+  const auto lose_session = [&] {
+    backend_.expire(session);
+    backend_.advance(2min);
+  };
+  (void)come_back(false);
+  ASSERT_TRUE(drain(false));
+  make("a");
+  lose_session();
+  pass(23h);
+  EXPECT_FALSE(come_back(true));
+  lose_session();
+  backend_.restart();
+  pass(23h);
+  EXPECT_FALSE(come_back(true)) << "each absence has a day of its own";
+  lose_session();
+  EXPECT_TRUE(come_back(false)) << "a new start";
+
+  ASSERT_TRUE(drain(false));
+  lose_session();
+  EXPECT_TRUE(drain(true)) << "an absent worker's drain can be undone";
+  EXPECT_FALSE(drain(true));
+  EXPECT_TRUE(come_back(true));
+
+  ASSERT_TRUE(drain(false));
+  lose_session();
+  pass(25h);
+  EXPECT_EQ(backend_.record_keys().find("drain"), std::string::npos);
+  EXPECT_TRUE(come_back(true));
+}
+
+TEST_F(PoolsTest, BeforeLevel9ADrainWritesNoNewRecord) {
+  (void)round_trip(serve_of(1, 1, "w"));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal}, *encode_drain(backend_.view(), 8, "p", "w", false));
+  make("a");
+  EXPECT_EQ(owner_of("a"), "none");
+  EXPECT_EQ(backend_.record_keys().find("drain"), std::string::npos);
+}
+
+TEST_F(PoolsTest, AServerThatStartsKnowsWhoIsSetAside) {
+  backend_.level = kBalanceFeatureLevel;
+  for (int i = 0; i < 10; ++i) make(fmt::format("i{}", i));
+  (void)round_trip(serve_of(1, 1, "broken"));
+  (void)round_trip(serve_of(2, 1, "good", 1));
+  uint64_t sequence = 1;
+  for (int i = 0; i < 10; ++i) {
+    const std::string item = fmt::format("i{}", i);
+    if (owner_of(item).starts_with("broken")) (void)give_back(1, ++sequence, item, token_of(item));
+  }
+  const auto set_aside = [&] { return backend_.coordinator().pools().find("p")->workers_set_aside(backend_.now); };
+  ASSERT_EQ(set_aside().size(), 1U);
+  backend_.restart();
+  ASSERT_EQ(set_aside().size(), 1U);
+  EXPECT_EQ(set_aside().front().worker(), "broken");
+  backend_.advance(72s);
+  EXPECT_TRUE(set_aside().empty()) << "it has kept its probe";
+  EXPECT_EQ(backend_.record_keys().find("failing/"), std::string::npos);
 }
 
 }  // namespace

@@ -15,6 +15,8 @@ namespace {
 
 // Moving a task to the dead-letter queue copies its payload, so it counts as many events to keep commands small.
 constexpr size_t kDeadLetterEventCost = keyspace::kQueuedRevisionEventsMax / 4;
+// If a whole fleet fails, each retry would otherwise be offered to every consumer in search of a better one.
+constexpr size_t kBetterConsumersSoughtMax = 64;
 
 }  // namespace
 
@@ -27,13 +29,17 @@ struct Queues::Command {
   size_t events_left = 0;               // the number of events that still fit
   std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
   std::set<std::string> dead_letters;   // the keys that the command writes in dead-letter queues
+  std::map<const Queue*, uint32_t> shortest_streaks;  // of each queue's consumers, once that was needed
 };
 
 void Queues::set_leader_term(Term term) {
   if (leader_term_ == term) return;
   leader_term_ = term;
   may_have_no_queue_ = true;
-  for (const auto& [name, queue] : queues_) queues_to_plan_.insert(name);
+  for (const auto& [name, queue] : queues_) {
+    queues_to_plan_.insert(name);
+    streaks_to_record_.insert(name);
+  }
 }
 
 Instant Queues::next_deadline() const {
@@ -84,8 +90,18 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   queues_to_plan_.merge(queues_behind_suspects_);
   queues_behind_suspects_.clear();
   assign_in_turns(command);
-  if (in_flight_changes_.empty()) return std::nullopt;
+  if (!record_streaks(command) && in_flight_changes_.empty()) return std::nullopt;
   return command.builder.build();
+}
+
+// A queue stays listed until its records need no change, so a command that fails is made again.
+bool Queues::record_streaks(Command& out) {
+  if (out.feature_level < kBalanceFeatureLevel) streaks_to_record_.clear();
+  for (; !streaks_to_record_.empty(); streaks_to_record_.erase(streaks_to_record_.begin())) {
+    const auto& [name, queue] = *queues_.find(*streaks_to_record_.begin());
+    if (add_failing_records(out.view, name, queue.failures.failing(), out.builder)) return true;
+  }
+  return false;
 }
 
 // Namespaces take turns task by task, however many queues each has.
@@ -126,7 +142,7 @@ void Queues::clean_up_owners(Command& out) {
 bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
   const auto& [name, queue] = entry;
   if (!queue.is_loaded || queue.settings.paused()) return false;
-  if (queue.waiting.next_ordinary() == nullptr && queue.waiting.next_suspect() == nullptr) return false;
+  if (!queue.waiting.has_next()) return false;
   const size_t running_max = queue.settings.running_max();
   if (running_max > 0 && queue.running.size() + queue.starts_in_flight >= running_max) return false;
   const Instant opens_at = queue.starts.opens_at(queue.starts_in_flight);
@@ -136,19 +152,57 @@ bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
   return false;
 }
 
+ConsumerFailures::Trust Queues::trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) const {
+  const auto& [name, queue] = entry;
+  if (queue.failures.count_of(lease) == 0) return ConsumerFailures::Trust::kFull;
+  const auto [shortest, is_new] = out.shortest_streaks.try_emplace(&queue);
+  if (is_new) shortest->second = queue.failures.shortest_among(consumers_.all_for(name));
+  return queue.failures.trust_in(lease, shortest->second, attempts_max_of(queue.settings));
+}
+
+// A failed attempt delays its task, so such a consumer gets only what the others have no room for, and a fresh task as
+// a probe. A retry serves as the probe only if there is no fresh task.
+Queues::Choice Queues::choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry) {
+  using enum Backlog::Kind;
+  const Queue& queue = entry.second;
+  const Instant probe_at = queue.failures.next_probe_at(lease);
+  const bool is_due = probe_at <= now;
+  const uint32_t streak = queue.failures.count_of(lease);
+  if (const Task* const fresh = queue.waiting.next(kFresh, kFresh).task)
+    return {.queue = &entry, .task = fresh, .reluctance = is_due ? 0 : streak, .is_probe = true};
+  const Task* const retry = queue.waiting.next(kRetry, kRetry).task;
+  if (retry != nullptr && is_due) return {.queue = &entry, .task = retry, .reluctance = streak, .is_probe = true};
+  if (retry != nullptr) rate_deadlines_.emplace(probe_at, entry.first);
+  return {};
+}
+
 // Takes from the consumer's highest-priority queue that has a task for it. If a suspect needs a worker with fewer
 // tasks, the least loaded consumer gets nothing, so that it drains while the others go on.
-Queues::Choice Queues::choose_task(Instant now, LeaseId lease) {
+Queues::Choice Queues::choose_task(LeaseId lease, Command& out) {
+  using enum Backlog::Kind;
+  using Trust = ConsumerFailures::Trust;
   const Consumers::Consumer& consumer = consumers_.at(lease);
   for (const std::string& name : consumer.record.queues) {
     const auto found = queues_.find(name);
-    if (found == queues_.end() || !may_start(now, *found)) continue;
-    const Backlog& waiting = found->second.waiting;
-    if (const Task* const suspect = waiting.next_suspect()) {
-      if (consumer.tasks < waiting.runs_among_max_of(*suspect)) return {.queue = &*found, .task = suspect};
-      if (consumers_.available_for(name)->begin()->second == lease) return {};
+    if (found == queues_.end() || !may_start(out.now, *found)) continue;
+    const Trust trust = trust_in(lease, *found, out);
+    if (trust == Trust::kSetAside) {
+      if (const Choice choice = choose_for_set_aside(out.now, lease, *found); choice.task != nullptr) return choice;
+      continue;
     }
-    if (const Task* const task = waiting.next_ordinary()) return {.queue = &*found, .task = task};
+    const Backlog& waiting = found->second.waiting;
+    if (const Task* const suspect = waiting.next(kSuspect, kSuspect).task) {
+      if (consumer.tasks < waiting.runs_among_max_of(*suspect)) return {.queue = &*found, .task = suspect};
+      const auto may_run_it = [&](const auto& other) {
+        return trust_in(other.second, *found, out) != Trust::kSetAside;
+      };
+      if (std::ranges::find_if(*consumers_.available_for(name), may_run_it)->second == lease) return {};
+    }
+    const Backlog::Next next = waiting.next(kFresh, trust == Trust::kFull ? kLateRetry : kRetry);
+    if (next.task == nullptr) continue;
+    // A retry had better go to a consumer that has not just failed, if one has room.
+    const uint32_t reluctance = next.kind == kFresh ? 0 : found->second.failures.count_of(lease);
+    return {.queue = &*found, .task = next.task, .reluctance = reluctance};
   }
   return {};
 }
@@ -157,15 +211,26 @@ bool Queues::assign_next(const std::string& name, Command& out) {
   const Consumers::Available* const available = consumers_.available_for(name);
   const auto found = queues_.find(name);
   if (available == nullptr || found == queues_.end() || !may_start(out.now, *found)) return false;
+  const bool has_ordinary =
+      found->second.waiting.next(Backlog::Kind::kFresh, Backlog::Kind::kLateRetry).task != nullptr;
+  Choice best;
+  LeaseId best_lease;
+  size_t sought = 0;
   for (const auto& [tasks, lease] : *available) {
-    if (const Choice choice = choose_task(out.now, lease); choice.task != nullptr) {
-      assign(choice, lease, out);
-      return true;
+    const Choice choice = choose_task(lease, out);
+    if (choice.task != nullptr && (best.task == nullptr || choice.reluctance < best.reluctance)) {
+      best = choice;
+      best_lease = lease;
     }
+    if (best.task != nullptr && (best.reluctance == 0 || ++sought > kBetterConsumersSoughtMax)) break;
+    if (choice.task != nullptr || trust_in(lease, *found, out) == ConsumerFailures::Trust::kSetAside) continue;
     queues_behind_suspects_.insert(name);
-    if (found->second.waiting.next_ordinary() == nullptr) break;
+    if (!has_ordinary) break;
   }
-  return false;
+  if (best.task == nullptr) return false;
+  if (best.is_probe) best.queue->second.failures.on_probe(out.now, best_lease);
+  assign(best, best_lease, out);
+  return true;
 }
 
 void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {

@@ -1,14 +1,31 @@
 #include "coordination/queue/backlog.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "coordination/common/garbage.h"
 
 namespace conclave::coordination {
 
-std::string_view Backlog::line_key_of(std::string_view task, bool is_suspect) const {
-  if (running_per_key_max_ > 0) return task.substr(0, task.find(':'));
-  return is_suspect ? "suspects" : "";
+std::string_view Backlog::line_key_of(std::string_view task) const {
+  return running_per_key_max_ > 0 ? task.substr(0, task.find(':')) : std::string_view();
+}
+
+const Backlog::Task* Backlog::first_of(const Line& line, Kind kind) {
+  // Most lines have only fresh tasks, and need no search.
+  if (line.waiting.empty() || std::get<Kind>(*line.waiting.rbegin()) < kind) return nullptr;
+  auto first = line.waiting.begin();
+  if (std::get<Kind>(*first) < kind) first = line.waiting.lower_bound(std::tuple(kind, Task()));
+  return std::get<Kind>(*first) == kind ? &std::get<Task>(*first) : nullptr;
+}
+
+Backlog::Waiting::const_iterator Backlog::find_in(const Line& line, const Task& task) {
+  for (uint8_t number = 0; number < kKindCount && !line.waiting.empty(); ++number) {
+    const auto kind = static_cast<Kind>(number);
+    if (std::get<Kind>(*line.waiting.rbegin()) < kind) break;
+    if (const auto found = line.waiting.find(std::tie(kind, task)); found != line.waiting.end()) return found;
+  }
+  return line.waiting.end();
 }
 
 Backlog::Lines::iterator Backlog::find_or_add_line(std::string_view key) {
@@ -21,38 +38,70 @@ uint32_t Backlog::runs_among_max_of(const Task& task) const {
   return found == suspects_.end() ? 0 : found->second;
 }
 
-void Backlog::add(const Task& task, uint32_t runs_among_max) {
-  if (runs_among_max != runs_among_max_of(task)) remove(task);
-  if (runs_among_max > 0) suspects_[task] = runs_among_max;
-  const auto at = find_or_add_line(line_key_of(task.name, runs_among_max > 0));
+Backlog::Next Backlog::next(Kind first, Kind last) const {
+  Next best;
+  const Turns::key_type* best_turn = nullptr;
+  for (auto number = static_cast<size_t>(first); number <= static_cast<size_t>(last); ++number) {
+    if (turns_[number].empty()) continue;
+    const auto& [turn, line] = *turns_[number].begin();
+    const auto kind = static_cast<Kind>(number);
+    const Task* const task = first_of(*line, kind);
+    if (best_turn != nullptr && std::tie(*best_turn, *best.task) < std::tie(turn, *task)) continue;
+    best = {.task = task, .kind = kind};
+    best_turn = &turn;
+  }
+  return best;
+}
+
+bool Backlog::has_next() const {
+  return !std::ranges::all_of(turns_, &Turns::empty);
+}
+
+void Backlog::add(const Task& task, Kind kind, uint32_t runs_among_max) {
+  const auto at = find_or_add_line(line_key_of(task.name));
   Line& line = at->second;
   line.retrying.erase(task);
   size_ -= line.waiting.size();
-  // The task is usually the newest, so the end is a good insertion hint.
-  line.waiting.insert(line.waiting.end(), task);
+  // The task is usually the newest, so it needs no search, and the end is a good insertion hint.
+  const bool is_newest = !line.waiting.empty() && std::get<Kind>(*line.waiting.rbegin()) == Kind::kFresh &&
+                         std::get<Task>(*line.waiting.rbegin()) < task;
+  if (const auto known = is_newest ? line.waiting.end() : find_in(line, task); known != line.waiting.end())
+    line.waiting.erase(known);
+  line.waiting.emplace_hint(line.waiting.end(), kind, task);
   size_ += line.waiting.size();
+  if (runs_among_max > 0) {
+    suspects_[task] = runs_among_max;
+  } else {
+    suspects_.erase(task);
+  }
   refile(at);
 }
 
 void Backlog::add_retrying(const Task& task) {
   remove(task);
   if (running_per_key_max_ != 1) return;
-  const auto at = find_or_add_line(line_key_of(task.name, false));
+  const auto at = find_or_add_line(line_key_of(task.name));
   at->second.retrying.insert(task);
   refile(at);
 }
 
 void Backlog::remove(const Task& task) {
-  const auto at = lines_.find(line_key_of(task.name, suspects_.erase(task) > 0));
+  const auto at = lines_.find(line_key_of(task.name));
   if (at == lines_.end()) return;
-  const size_t erased = at->second.waiting.erase(task);
-  size_ -= erased;
-  if (erased > 0 || at->second.retrying.erase(task) > 0) refile(at);
+  Line& line = at->second;
+  if (const auto known = find_in(line, task); known != line.waiting.end()) {
+    suspects_.erase(task);
+    line.waiting.erase(known);
+    --size_;
+  } else if (line.retrying.erase(task) == 0) {
+    return;
+  }
+  refile(at);
 }
 
 void Backlog::on_started(std::string_view task, Revision revision) {
   if (running_per_key_max_ == 0) return;
-  const auto at = find_or_add_line(line_key_of(task, false));
+  const auto at = find_or_add_line(line_key_of(task));
   Line& line = at->second;
   ++line.running;
   if (revision >= line.last_start) {
@@ -64,45 +113,54 @@ void Backlog::on_started(std::string_view task, Revision revision) {
 
 void Backlog::on_stopped(std::string_view task) {
   if (running_per_key_max_ == 0) return;
-  const auto at = lines_.find(line_key_of(task, false));
+  const auto at = lines_.find(line_key_of(task));
   --at->second.running;
   refile(at);
 }
 
-bool Backlog::may_start(const Line& line) const {
-  if (line.waiting.empty() || (running_per_key_max_ > 0 && line.running >= running_per_key_max_)) return false;
-  return line.retrying.empty() || *line.waiting.begin() < *line.retrying.begin();
+Backlog::Offers Backlog::offers_of(const Line& line) const {
+  std::array<const Task*, kKindCount> firsts{};
+  const Task* oldest = nullptr;
+  for (size_t kind = 0; kind < kKindCount; ++kind) {
+    firsts[kind] = first_of(line, static_cast<Kind>(kind));
+    if (firsts[kind] != nullptr && (oldest == nullptr || *firsts[kind] < *oldest)) oldest = firsts[kind];
+  }
+  if (oldest == nullptr) return {};
+  Offers offers{.head = oldest->created};
+  if (running_per_key_max_ > 0 && line.running >= running_per_key_max_) return offers;
+  const bool may_start = line.retrying.empty() || *oldest < *line.retrying.begin();
+  for (size_t kind = 0; kind < kKindCount && may_start; ++kind) {
+    const Task* const first = firsts[kind];
+    if (first == nullptr || (running_per_key_max_ == 1 && first != oldest)) continue;
+    offers.turns[kind] = {.revision = std::max(first->created, line.last_start),
+                          .start_number = first->created > line.last_start ? 0 : line.last_start_number};
+  }
+  return offers;
 }
 
 void Backlog::refile(Lines::iterator at) {
   Line& line = at->second;
-  const Revision head = line.waiting.empty() ? Revision() : line.waiting.begin()->created;
-  if (head != line.head) {
+  const Offers offers = offers_of(line);
+  if (offers.head != line.head) {
     if (line.head != Revision()) heads_.erase(heads_.find(line.head));
-    if (head != Revision()) heads_.insert(head);
-    line.head = head;
+    if (offers.head != Revision()) heads_.insert(offers.head);
+    line.head = offers.head;
   }
-  std::optional<Turn> turn;
-  if (may_start(line)) {
-    turn = Turn{.revision = std::max(head, line.last_start),
-                .start_number = head > line.last_start ? 0 : line.last_start_number,
-                .key = at->first};
-  }
-  const bool is_suspect = turn && suspects_.contains(*line.waiting.begin());
-  if (turn != line.turn || is_suspect != line.is_suspect) {
-    if (line.turn) (line.is_suspect ? suspect_turns_ : ordinary_turns_).erase(*line.turn);
-    if (turn) (is_suspect ? suspect_turns_ : ordinary_turns_).emplace(*turn, &line);
-    line.turn = turn;
-    line.is_suspect = is_suspect;
+  for (size_t kind = 0; kind < kKindCount; ++kind) {
+    const Turn turn = offers.turns[kind];
+    const Turn was = std::exchange(line.turns[kind], turn);
+    if (turn == was) continue;
+    if (was != Turn()) turns_[kind].erase({was, at->first});
+    if (turn != Turn()) turns_[kind].emplace(Turns::key_type(turn, at->first), &line);
   }
   if (line.waiting.empty() && line.retrying.empty() && line.running == 0) lines_.erase(at);
 }
 
 bool erase_some(Backlog& backlog, size_t& count) {
-  if (!erase_some(backlog.ordinary_turns_, count) || !erase_some(backlog.suspect_turns_, count) ||
-      !erase_some(backlog.heads_, count) || !erase_some(backlog.suspects_, count)) {
-    return false;
+  for (Backlog::Turns& turns : backlog.turns_) {
+    if (!erase_some(turns, count)) return false;
   }
+  if (!erase_some(backlog.heads_, count) || !erase_some(backlog.suspects_, count)) return false;
   while (!backlog.lines_.empty()) {
     Backlog::Line& line = backlog.lines_.begin()->second;
     if (!erase_some(line.waiting, count) || !erase_some(line.retrying, count) || count == 0) return false;

@@ -1,9 +1,13 @@
 // Orders the waiting tasks of one queue. Each operation takes logarithmic time, however the tasks are spread over keys.
 //
 // Tasks wait in *lines*, oldest first. With a limit per key, each key has a line, and the lines that are below the
-// limit take turns. Without one, there is one line for ordinary tasks and one for suspects.
+// limit take turns. Without one, there is a single line.
+//
+// Not every worker may take every *kind* of task, and a task that waits for the right worker must block no other. So a
+// line offers the oldest task of each kind, unless a limit of 1 per key demands the order of the whole line.
 #pragma once
 
+#include <array>
 #include <compare>
 #include <cstddef>
 #include <cstdint>
@@ -13,6 +17,7 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <vector>
 
 #include "base/types.h"
@@ -29,12 +34,20 @@ class Backlog {
     friend auto operator<=>(const Task&, const Task&) = default;
   };
 
+  enum class Kind : uint8_t {
+    kFresh,  // no attempt has failed
+    kRetry,
+    kLateRetry,  // it has few attempts left (consumer_failures.h)
+    kSuspect,    // it has a `runs_among_max`, and so needs a worker that is nearly idle
+  };
+  static constexpr size_t kKindCount = 4;
+
   // Zero means that tasks have no keys.
   explicit Backlog(uint32_t running_per_key_max = 0) : running_per_key_max_(running_per_key_max) {}
   [[nodiscard]] uint32_t running_per_key_max() const { return running_per_key_max_; }
 
-  // A *suspect* has a `runs_among_max`, and so needs a worker that is nearly idle. Other tasks have zero.
-  void add(const Task& task, uint32_t runs_among_max);
+  // `runs_among_max` is zero unless the task is a suspect.
+  void add(const Task& task, Kind kind, uint32_t runs_among_max);
   // Adds a task that waits for its retry. It cannot start, but with a limit of 1 it holds back the younger ones of its
   // key.
   void add_retrying(const Task& task);
@@ -44,9 +57,13 @@ class Backlog {
   void on_started(std::string_view task, Revision revision);
   void on_stopped(std::string_view task);
 
-  // These return null if no such task may start. The pointers are valid until the next change.
-  [[nodiscard]] const Task* next_ordinary() const { return first_of(ordinary_turns_); }
-  [[nodiscard]] const Task* next_suspect() const { return first_of(suspect_turns_); }
+  struct Next {
+    const Task* task = nullptr;  // null if no such task may start; valid until the next change
+    Kind kind = Kind::kFresh;
+  };
+  // Returns the task whose turn it is, among the kinds from `first` to `last`.
+  [[nodiscard]] Next next(Kind first, Kind last) const;
+  [[nodiscard]] bool has_next() const;
   [[nodiscard]] uint32_t runs_among_max_of(const Task& task) const;
 
   [[nodiscard]] size_t size() const { return size_; }
@@ -55,7 +72,8 @@ class Backlog {
   // ---- For tests (queue_state_check.cc) ----
   // `running` has a name for each call of on_started() that on_stopped() has not undone.
   void check_state(StateCheck& check, const std::vector<std::string_view>& running) const;
-  [[nodiscard]] bool is_waiting(const Task& task) const;
+  // Returns nullopt unless the task is waiting.
+  [[nodiscard]] std::optional<Kind> kind_of(const Task& task) const;
   [[nodiscard]] bool is_retrying(const Task& task) const;
   [[nodiscard]] size_t retrying_count() const;
 
@@ -67,38 +85,39 @@ class Backlog {
   struct Line;
   // A line's turn comes after those of the lines whose first task is older than its own last start.
   struct Turn {
-    Revision revision;
+    Revision revision;  // zero if the line offers no such task
     uint64_t start_number = 0;
-    std::string_view key;
     friend auto operator<=>(const Turn&, const Turn&) = default;
   };
-  using Turns = std::map<Turn, const Line*>;
+  using Turns = std::map<std::pair<Turn, std::string_view>, const Line*>;  // by turn and key
+  using Waiting = std::set<std::tuple<Kind, Task>, std::less<>>;
   struct Line {
-    std::set<Task> waiting;
+    Waiting waiting;
     std::set<Task> retrying;
     uint32_t running = 0;
     Revision last_start;
     uint64_t last_start_number = 0;
-    // These say how the line is filed in heads_ and in the turns.
+    // These say how the line is filed in heads_ and in the turns of each kind.
     Revision head;
-    std::optional<Turn> turn;
-    bool is_suspect = false;
+    std::array<Turn, kKindCount> turns{};
   };
   using Lines = std::map<std::string, Line, std::less<>>;
+  struct Offers {
+    Revision head;
+    std::array<Turn, kKindCount> turns{};
+  };
 
-  [[nodiscard]] static const Task* first_of(const Turns& turns) {
-    return turns.empty() ? nullptr : &*turns.begin()->second->waiting.begin();
-  }
-  [[nodiscard]] std::string_view line_key_of(std::string_view task, bool is_suspect) const;
+  [[nodiscard]] static const Task* first_of(const Line& line, Kind kind);
+  [[nodiscard]] static Waiting::const_iterator find_in(const Line& line, const Task& task);
+  [[nodiscard]] std::string_view line_key_of(std::string_view task) const;
   [[nodiscard]] Lines::iterator find_or_add_line(std::string_view key);
-  [[nodiscard]] bool may_start(const Line& line) const;
+  [[nodiscard]] Offers offers_of(const Line& line) const;
   // Files the line again after a change, or erases it if it is empty.
   void refile(Lines::iterator at);
 
   uint32_t running_per_key_max_;
   Lines lines_;
-  Turns ordinary_turns_;
-  Turns suspect_turns_;
+  std::array<Turns, kKindCount> turns_;
   std::multiset<Revision> heads_;      // the create revision of each line's first waiting task
   std::map<Task, uint32_t> suspects_;  // with their runs_among_max
   size_t size_ = 0;

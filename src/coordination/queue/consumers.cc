@@ -16,7 +16,7 @@ constexpr Duration kTakeRemovalGrace = std::chrono::milliseconds(250);
 void Consumers::clear() {
   consumers_.clear();
   available_.clear();
-  counts_.clear();
+  by_queue_.clear();
   forbidden_counts_.clear();
   take_deadlines_.clear();
 }
@@ -34,13 +34,13 @@ void Consumers::set_record(Instant now, const keyspace::View& view, LeaseId leas
   Consumer& consumer = find_or_add(view, lease, loaded);
   remove_from_available(lease, consumer);
   for (const std::string& queue : consumer.record.queues) {
-    const auto count = counts_.find(queue);
-    if (--count->second == 0) counts_.erase(count);
+    const auto all = by_queue_.find(queue);
+    if (all != by_queue_.end() && all->second.erase(lease) > 0 && all->second.empty()) by_queue_.erase(all);
     // A suspect may have been waiting for this consumer to drain.
     queues_to_plan_.insert(queue);
   }
   consumer.record = std::move(record);
-  for (const std::string& queue : consumer.record.queues) ++counts_[queue];
+  for (const std::string& queue : consumer.record.queues) by_queue_[queue].insert(lease);
   for (const std::string& queue : std::exchange(consumer.forbidden_queues, std::move(forbidden_queues))) {
     const auto count = forbidden_counts_.find(queue);
     if (--count->second == 0) forbidden_counts_.erase(count);
@@ -92,9 +92,10 @@ const Consumers::Available* Consumers::available_for(const std::string& queue) c
   return found == available_.end() ? nullptr : &found->second;
 }
 
-size_t Consumers::count_for(const std::string& queue) const {
-  const auto found = counts_.find(queue);
-  return found == counts_.end() ? 0 : found->second;
+const std::set<LeaseId>& Consumers::all_for(std::string_view queue) const {
+  static const std::set<LeaseId> kNone;
+  const auto found = by_queue_.find(queue);
+  return found == by_queue_.end() ? kNone : found->second;
 }
 
 size_t Consumers::count_forbidden_for(const std::string& queue) const {

@@ -8,6 +8,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -51,7 +52,8 @@ class Consumers {
   [[nodiscard]] const Consumer& at(LeaseId lease) const { return consumers_.at(lease); }
   // Returns null if no consumer of the queue has room.
   [[nodiscard]] const Available* available_for(const std::string& queue) const;
-  [[nodiscard]] size_t count_for(const std::string& queue) const;
+  // Returns the sessions that take tasks from the queue, with or without room.
+  [[nodiscard]] const std::set<LeaseId>& all_for(std::string_view queue) const;
   [[nodiscard]] size_t count_forbidden_for(const std::string& queue) const;
   // Returns whether the session's tasks are not to blame if it has ended now.
   [[nodiscard]] bool is_excused(Instant now, LeaseId lease) const;
@@ -72,7 +74,7 @@ class Consumers {
   std::set<std::string>& queues_to_plan_;
   std::map<LeaseId, Consumer> consumers_;
   std::map<std::string, Available, std::less<>> available_;
-  std::map<std::string, size_t, std::less<>> counts_;
+  std::map<std::string, std::set<LeaseId>, std::less<>> by_queue_;
   std::map<std::string, size_t, std::less<>> forbidden_counts_;
   Deadlines take_deadlines_;
   Instant outage_at_ = Instant::min();

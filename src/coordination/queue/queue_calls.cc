@@ -28,7 +28,7 @@ constexpr int kSettingsLevelPollsMax = 10;
 constexpr Duration kQueueLevelPollInterval = std::chrono::milliseconds(50);
 
 v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView& view, Instant now,
-                              const std::string& name) {
+                              const std::string& name, size_t troubles_max) {
   v1::QueueDescription out;
   out.set_name(name);
   *out.mutable_settings() = queues.settings_of(view, name);
@@ -43,6 +43,7 @@ v1::QueueDescription describe(const Queues& queues, const keyspace::KeyspaceView
   out.set_later(static_cast<int64_t>(summary->delayed));
   out.set_workers(static_cast<int64_t>(summary->workers));
   out.set_workers_without_permission(static_cast<int64_t>(summary->workers_without_permission));
+  add_troubles(queues.workers_set_aside(name), troubles_max, *out.mutable_set_aside());
   if (summary->oldest != Revision()) out.set_oldest_ms(to_milliseconds(queues.age_of(now, summary->oldest)));
   const std::string owned = ownership_key(name, summary->longest_running_task);
   const auto owner = summary->longest_running_task.empty() ? std::nullopt : view.get(owned);
@@ -168,7 +169,7 @@ class DescribeQueueCall final : public QueueCall<v1::DescribeQueue> {
       spend_budget(units, units);
       return false;  // the queue is still loading, so try again in the next turn
     }
-    answer(describe(queues(), view(), host().now(), queue()).SerializeAsString());
+    answer(describe(queues(), view(), host().now(), queue(), kTroublesDescribedMax).SerializeAsString());
     return true;
   }
 };
@@ -203,7 +204,7 @@ class ListQueuesCall final : public DeclaredListCall<v1::ListQueues, v1::QueueLi
 
  protected:
   void add(const std::string& name, v1::QueueList& list) override {
-    *list.add_queues() = describe(host().queues(), view(), host().now(), name);
+    *list.add_queues() = describe(host().queues(), view(), host().now(), name, kTroublesListedMax);
   }
 };
 

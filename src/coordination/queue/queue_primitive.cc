@@ -119,6 +119,12 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   add("workers", "Sessions that take tasks from a queue.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_workers{{queue=\"{}\"}} {}\n", queue, standing.workers);
   });
+  add("worker_failures", "Attempts that a worker which is set aside has failed in a row.",
+      [](const std::string& /*queue*/, const Summary& /*standing*/) {});
+  queues_.for_each([&](const std::string& queue, const Summary&) {
+    add_trouble_metrics(queues_.workers_set_aside(queue),
+                        fmt::format("conclave_queue_worker_failures{{queue=\"{}\"", escape_label(queue)), out);
+  });
   add("paused", "Whether a queue is paused.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_paused{{queue=\"{}\"}} {}\n", queue, standing.is_paused ? 1 : 0);
   });

@@ -3,6 +3,7 @@
 
 #include "coordination/common/state_check.h"
 #include "coordination/queue/blame.h"
+#include "coordination/queue/queue_settings.h"
 #include "coordination/queue/queues.h"
 #include "coordination/work/pool_records.h"
 
@@ -51,6 +52,9 @@ void Queues::check_state(StateCheck& check) const {
     const auto found = queues_.find(queue);
     check.expect(found != queues_.end() && found->second.running.contains(task), "the clean-up of {}/{} is left over",
                  queue, task);
+  }
+  for (const std::string& queue : streaks_to_record_) {
+    check.expect(queues_.contains(queue), "the streaks of {} are left over", queue);
   }
   for (const InFlightChange& change : in_flight_changes_) {
     check.expect(!change.is_counted || queues_.contains(change.queue), "a start in {} is left over", change.queue);
@@ -103,12 +107,13 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
       if (queue.waiting.running_per_key_max() != 1 || !find_task_record(view, entry.first, key)) return;
       ++retrying;
       check.expect(queue.waiting.is_retrying(task), "task {} does not hold back its key", name);
-    } else if (queue.waiting.is_waiting(task)) {
+    } else if (const std::optional<Backlog::Kind> kind = queue.waiting.kind_of(task)) {
       ++waiting;
       TaskRecord record = task_record(view, entry.first, key);
       if (loss != queue.losses.end()) record = record_after_loss(std::move(record), loss->second.tasks);
       check.expect(queue.waiting.runs_among_max_of(task) == enforced_runs_among_max(record),
                    "the index is wrong about whether {} is a suspect", name);
+      check.expect(kind == kind_of_task(record, attempts_max_of(queue.settings)), "task {} is of the wrong kind", name);
     } else {
       check.expect(is_in_flight(entry.first, name), "task {} is not in the index", name);
     }
@@ -121,13 +126,15 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
 
 // ---- The backlog of one queue ----
 
-bool Backlog::is_waiting(const Task& task) const {
-  const auto line = lines_.find(line_key_of(task.name, suspects_.contains(task)));
-  return line != lines_.end() && line->second.waiting.contains(task);
+std::optional<Backlog::Kind> Backlog::kind_of(const Task& task) const {
+  const auto line = lines_.find(line_key_of(task.name));
+  if (line == lines_.end()) return std::nullopt;
+  const auto found = find_in(line->second, task);
+  return found == line->second.waiting.end() ? std::nullopt : std::optional(std::get<Kind>(*found));
 }
 
 bool Backlog::is_retrying(const Task& task) const {
-  const auto line = lines_.find(line_key_of(task.name, false));
+  const auto line = lines_.find(line_key_of(task.name));
   return line != lines_.end() && line->second.retrying.contains(task);
 }
 
@@ -140,7 +147,7 @@ size_t Backlog::retrying_count() const {
 void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>& running) const {
   std::map<std::string_view, uint32_t> running_by_key;
   if (running_per_key_max_ > 0) {
-    for (const std::string_view task : running) ++running_by_key[line_key_of(task, false)];
+    for (const std::string_view task : running) ++running_by_key[line_key_of(task)];
   }
   std::multiset<Revision> heads;
   size_t waiting = 0;
@@ -150,24 +157,24 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
     check.expect(line.running == (counted ? counted.mapped() : 0), "line '{}' miscounts its running tasks", key);
     check.expect(!line.waiting.empty() || !line.retrying.empty() || line.running > 0, "line '{}' is left over", key);
     waiting += line.waiting.size();
-    const Revision head = line.waiting.empty() ? Revision() : line.waiting.begin()->created;
-    if (head != Revision()) heads.insert(head);
-    if (!check.expect(line.head == head && line.turn.has_value() == may_start(line), "line '{}' is filed wrongly", key))
-      continue;
-    if (!line.turn) continue;
-    ++turns;
-    const Turns& expected = suspects_.contains(*line.waiting.begin()) ? suspect_turns_ : ordinary_turns_;
-    const auto turn = expected.find(*line.turn);
-    check.expect(turn != expected.end() && turn->second == &line && line.is_suspect == (&expected == &suspect_turns_) &&
-                     turn->first.revision == std::max(head, line.last_start),
-                 "line '{}' has the wrong turn", key);
+    const Offers offers = offers_of(line);
+    if (offers.head != Revision()) heads.insert(offers.head);
+    check.expect(line.head == offers.head && line.turns == offers.turns, "line '{}' is filed wrongly", key);
+    for (size_t kind = 0; kind < kKindCount; ++kind) {
+      if (line.turns[kind] == Turn()) continue;
+      ++turns;
+      const auto turn = turns_[kind].find({line.turns[kind], key});
+      check.expect(turn != turns_[kind].end() && turn->second == &line, "line '{}' has the wrong turn", key);
+    }
   }
   for (const auto& [task, runs_among_max] : suspects_) {
-    check.expect(is_waiting(task), "the suspect {} is left over", task.name);
+    check.expect(kind_of(task) == Kind::kSuspect, "the suspect {} is left over", task.name);
   }
   check.expect_count("keys that run tasks and have no line", running_by_key.size(), 0);
   check.expect_count("tasks in lines", size_, waiting);
-  check.expect_count("turns", ordinary_turns_.size() + suspect_turns_.size(), turns);
+  size_t filed_turns = 0;
+  for (const Turns& of_kind : turns_) filed_turns += of_kind.size();
+  check.expect_count("turns", filed_turns, turns);
   check.expect(heads == heads_, "the oldest tasks of the lines are wrong");
 }
 
@@ -195,7 +202,7 @@ void Consumers::check_state(StateCheck& check, const WorkerPermissionCheck& may_
   }
 
   decltype(available_) available;
-  decltype(counts_) counts;
+  decltype(by_queue_) by_queue;
   decltype(forbidden_counts_) forbidden_counts;
   Deadlines take_deadlines;
   for (const auto& [lease, should] : expected) {
@@ -212,7 +219,7 @@ void Consumers::check_state(StateCheck& check, const WorkerPermissionCheck& may_
     check.expect(consumer.rank == (has_room ? std::optional(should.tasks) : std::nullopt),
                  "session {} has the wrong rank", lease.value());
     for (const std::string& queue : should.record.queues) {
-      ++counts[queue];
+      by_queue[queue].insert(lease);
       if (has_room) available[queue].emplace(should.tasks, lease);
     }
     for (const std::string& queue : should.forbidden_queues) ++forbidden_counts[queue];
@@ -221,7 +228,7 @@ void Consumers::check_state(StateCheck& check, const WorkerPermissionCheck& may_
   }
   check.expect_count("consumers", consumers_.size(), expected.size());
   check.expect(available_ == available, "the lists of those with room are wrong");
-  check.expect(counts_ == counts && forbidden_counts_ == forbidden_counts, "their counts by queue are wrong");
+  check.expect(by_queue_ == by_queue && forbidden_counts_ == forbidden_counts, "their counts by queue are wrong");
   check.expect(take_deadlines_ == take_deadlines, "the deadlines of Takes are wrong");
 }
 

@@ -21,6 +21,7 @@ void Queues::begin_rebuild() {
   queues_to_plan_.clear();
   queues_behind_suspects_.clear();
   rate_deadlines_.clear();
+  streaks_to_record_.clear();
   queues_to_load_.clear();
   in_flight_changes_.clear();
   pacer_.forget();
@@ -40,6 +41,7 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   const bool is_owner = key.starts_with(kOwnershipKeyPrefix);
   const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
+  if (!is_owner && !event.is_tombstone() && name->pool.ends_with(keyspace::kDeadSide)) note_dead_letter(*name);
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
   PendingChange changed{.queue = found->first, .task = std::string(name->item), .created = {}};
@@ -52,8 +54,17 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
     REACHED(queue_task_lost);
     Loss& loss = found->second.losses[changed.task] = {.token = Revision(before->create)};
     losses_in_entry_[LeaseId(before->lease())].push_back(&loss);
+    found->second.failures.on_crash(LeaseId(before->lease()), before->value(), changed.task);
   }
   queue_change(std::move(changed));
+}
+
+// A task that has died is gone from its queue, like one that is done.
+void Queues::note_dead_letter(const PoolItemName& name) {
+  const auto origin = queues_.find(name.pool.substr(0, name.pool.size() - keyspace::kDeadSide.size()));
+  if (origin == queues_.end()) return;
+  const auto running = origin->second.running.find(std::string(name.item));
+  if (running != origin->second.running.end()) running->second.is_buried = true;
 }
 
 // Completing a task deletes two keys. Merging consecutive changes avoids reading the task twice.
@@ -75,6 +86,15 @@ void Queues::on_record(Instant now, const keyspace::View& view, ByteView key) {
   if (const std::optional<LeaseId> lease = parse_consumer_record_key(key)) {
     return refresh_consumer(now, view, *lease, is_listing_queues_);
   }
+  if (const std::optional<FailingRecordKey> failing = parse_failing_record_key(key)) {
+    const auto found = queues_.find(failing->name);
+    if (found == queues_.end()) return;
+    streaks_to_record_.insert(found->first);
+    // The leader knows better than its own record.
+    if (leader_term_ == Term())
+      found->second.failures.set_recorded_streak(failing->lease, recorded_streak(view, *failing));
+    return;
+  }
   std::optional<TaskName> name = parse_task_record_key(key, kTaskRecordPrefix);
   if (!name) name = parse_task_record_key(key, kDelayRecordPrefix);
   // Writing a timer delays no task by itself: the same command puts or releases the task, or the timer existed.
@@ -94,6 +114,12 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
     } else if (decoded.capacity > 0) {
       forbidden.push_back(std::move(queue));
     }
+  }
+  for (const std::string& queue : decoded.queues) {
+    const auto found = queues_.find(queue);
+    if (found == queues_.end() || consumers_.all_for(queue).contains(lease)) continue;
+    found->second.failures.on_new_consumer(view, lease, decoded.worker);
+    note_streaks(*found);
   }
   consumers_.set_record(now, view, lease, std::move(decoded), std::move(forbidden),
                         record == nullptr ? LogIndex() : record->last_write_index, loaded);
@@ -136,12 +162,16 @@ void Queues::declare_queue(Instant now, ByteView name, ByteView settings) {
   Queue& queue = found->second;
   if (!is_new && queue.settings_text == settings) return;
   queue.settings_text = settings;
+  const uint32_t attempts_before = attempts_max_of(queue.settings);
   queue.settings = decode_queue_settings(settings);
   queue.starts.set_rate(queue.settings.starts_per_second());
   if (is_new && is_listing_queues_) queue.starts.assume_full(now);
   queues_to_plan_.insert(found->first);
-  if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max()) return;
-  // The tasks are sorted into other lines by loading them again, in slices.
+  if (!is_new && queue.settings.running_per_key_max() == queue.waiting.running_per_key_max() &&
+      attempts_max_of(queue.settings) == attempts_before) {
+    return;
+  }
+  // The tasks are sorted into other lines and kinds by loading them again, in slices.
   discard_tasks(*found);
   queue.waiting = Backlog(queue.settings.running_per_key_max());
   for (const auto& [token, task] : queue.running_by_token) queue.waiting.on_started(task, token);
@@ -157,6 +187,7 @@ void Queues::forget_queue(ByteView name) {
   // Only a leader drains these two, so a follower would keep the names for ever.
   std::erase_if(owners_to_clean_up_, [&](const auto& owner) { return owner.first == name; });
   queues_to_plan_.erase(found->first);
+  streaks_to_record_.erase(found->first);
   queues_.erase(found);
   may_have_no_queue_ = true;
   if (!is_loading()) is_fully_loaded_ = true;
@@ -221,7 +252,7 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
     queue.delayed.erase(name);
     TaskRecord record = task_record(view, changed.queue, *task);
     if (loss != queue.losses.end()) record = record_after_loss(std::move(record), loss->second.tasks);
-    queue.waiting.add(listed, enforced_runs_among_max(record));
+    queue.waiting.add(listed, kind_of_task(record, attempts_max_of(queue.settings)), enforced_runs_among_max(record));
   }
 }
 
@@ -231,11 +262,19 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
   Queue& queue = entry.second;
   const auto had = queue.running.find(name);
   const bool is_known = had != queue.running.end() && owner && had->second.token == owner->create;
-  if (had != queue.running.end() && !is_known) remove_running_task(queue, had);
+  if (had != queue.running.end() && !is_known) {
+    count_outcome(view, entry, *had, task);
+    remove_running_task(queue, had);
+  }
   if (owner && !is_known) {
-    const uint32_t limit = task ? enforced_runs_among_max(task_record(view, entry.first, *task)) : 0;
-    const RunningTask running{.lease = owner->lease, .token = owner->create, .runs_among_max = limit};
-    const auto added = queue.running.emplace(name, running).first;
+    const TaskRecord record = task ? task_record(view, entry.first, *task) : TaskRecord();
+    const uint32_t limit = enforced_runs_among_max(record);
+    RunningTask running{.lease = owner->lease,
+                        .token = owner->create,
+                        .runs_among_max = limit,
+                        .attempts = record.attempts,
+                        .worker = std::string(owner->value)};
+    const auto added = queue.running.emplace(name, std::move(running)).first;
     added->second.by_token =
         queue.running_by_token.emplace_hint(queue.running_by_token.end(), owner->create, added->first);
     queue.waiting.on_started(name, owner->create);
@@ -247,6 +286,26 @@ void Queues::refresh_owner(const keyspace::View& view, QueueMap::value_type& ent
   } else if (!owners_to_clean_up_.empty()) {
     owners_to_clean_up_.erase({entry.first, name});
   }
+}
+
+// A task that was given back, or whose failure cost no attempt, counts neither way.
+void Queues::count_outcome(const keyspace::View& view, QueueMap::value_type& entry,
+                           const RunningTasks::value_type& ended, const std::optional<keyspace::KeyValue>& task) {
+  const auto& [name, running] = ended;
+  ConsumerFailures& failures = entry.second.failures;
+  // A handler may put its own task again, for the next run.
+  const bool is_over = !task || task->mod > running.token;
+  if (is_over && !running.is_buried) {
+    failures.on_success(running.lease, running.worker, consumers_.all_for(entry.first));
+  } else if (is_over || (!entry.second.losses.contains(name) &&
+                         task_record(view, entry.first, *task).attempts > running.attempts)) {
+    failures.on_failure(view, running.lease, running.worker, name);
+  }
+  note_streaks(entry);
+}
+
+void Queues::note_streaks(QueueMap::value_type& entry) {
+  if (entry.second.failures.take_change()) streaks_to_record_.insert(entry.first);
 }
 
 void Queues::remove_running_task(Queue& queue, RunningTasks::iterator task) {
@@ -303,7 +362,10 @@ void Queues::load_next_batch(const keyspace::View& view, size_t keys_max) {
   } else {
     begin_load_phase(LoadPhase::kTasks);
     queues_to_load_.pop_front();
-    queues_.find(queue)->second.is_loaded = true;
+    Queue& loaded = queues_.find(queue)->second;
+    loaded.is_loaded = true;
+    for (const auto& [lease, streak] : recorded_streaks(view, queue))
+      loaded.failures.set_recorded_streak(lease, streak);
     queues_to_plan_.insert(queue);
     if (!is_loading()) is_fully_loaded_ = true;
   }
@@ -318,7 +380,7 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   Summary out{.waiting = known.waiting.size(),
               .running = known.running.size(),
               .delayed = known.delayed.size(),
-              .workers = consumers_.count_for(queue),
+              .workers = consumers_.all_for(queue).size(),
               .workers_without_permission = consumers_.count_forbidden_for(queue),
               .is_paused = known.settings.paused(),
               .oldest = known.waiting.oldest()};
@@ -327,6 +389,16 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
     out.longest_running_task = known.running_by_token.begin()->second;
   }
   return out;
+}
+
+WorkerTroubles Queues::workers_set_aside(const std::string& queue) const {
+  const auto found = queues_.find(queue);
+  if (found == queues_.end()) return {};
+  const std::set<LeaseId>& consumers = consumers_.all_for(queue);
+  WorkerTroubles troubles;
+  for (const auto& [lease, streak] : found->second.failures.set_aside_among(consumers))
+    troubles.push_back(trouble_of(consumers_.at(lease).record.worker, lease, streak));
+  return troubles;
 }
 
 void Queues::for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const {

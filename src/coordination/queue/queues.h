@@ -27,9 +27,11 @@
 #include "coordination/common/proposal_outcome.h"
 #include "coordination/common/revision_times.h"
 #include "coordination/queue/backlog.h"
+#include "coordination/queue/consumer_failures.h"
 #include "coordination/queue/consumers.h"
 #include "coordination/queue/start_window.h"
 #include "coordination/work/may_work.h"
+#include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "keyspace/interface.h"
 
@@ -71,7 +73,8 @@ class Queues {
   [[nodiscard]] Instant next_deadline() const;
   void tick(Instant now) { pacer_.tick(now); }
   [[nodiscard]] bool has_decisions() const {
-    return may_propose() && (!queues_to_plan_.empty() || !owners_to_clean_up_.empty() || may_have_no_queue_);
+    return may_propose() && (!queues_to_plan_.empty() || !owners_to_clean_up_.empty() || !streaks_to_record_.empty() ||
+                             may_have_no_queue_);
   }
 
   // ---- Status and metrics ----
@@ -89,6 +92,7 @@ class Queues {
   // Returns nullopt if the queue does not exist or is still being loaded.
   [[nodiscard]] std::optional<Summary> summary(const std::string& queue) const;
   void for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const;
+  [[nodiscard]] WorkerTroubles workers_set_aside(const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
 
@@ -101,6 +105,9 @@ class Queues {
     Revision token;
     TasksByToken::iterator by_token;
     uint32_t runs_among_max = 0;
+    uint32_t attempts = 0;  // the failed ones before this
+    std::string worker;
+    bool is_buried = false;  // its dead letter has been put
   };
   using RunningTasks = std::unordered_map<std::string, RunningTask>;
   // A task whose worker was lost. What follows from that is stored when the task is next assigned.
@@ -116,6 +123,7 @@ class Queues {
     RunningTasks running;
     TasksByToken running_by_token;
     std::map<std::string, Loss, std::less<>> losses;
+    ConsumerFailures failures;
     StartWindow starts;
     size_t starts_in_flight = 0;
     bool is_loaded = false;
@@ -143,6 +151,11 @@ class Queues {
   void refresh_task(const keyspace::View& view, const PendingChange& changed);
   void refresh_owner(const keyspace::View& view, QueueMap::value_type& entry, const std::string& name,
                      const std::optional<keyspace::KeyValue>& task, const std::optional<keyspace::KeyValue>& owner);
+  void note_dead_letter(const PoolItemName& name);
+  // Counts the attempt for or against its consumer. `task` is the task as it is now.
+  void count_outcome(const keyspace::View& view, QueueMap::value_type& entry, const RunningTasks::value_type& ended,
+                     const std::optional<keyspace::KeyValue>& task);
+  void note_streaks(QueueMap::value_type& entry);
   void remove_running_task(Queue& queue, RunningTasks::iterator task);
   void declare_queue(Instant now, ByteView name, ByteView settings);
   void forget_queue(ByteView name);
@@ -156,6 +169,9 @@ class Queues {
   struct Choice {
     QueueMap::value_type* queue = nullptr;
     const Task* task = nullptr;
+    // Zero unless the consumer should get the task only if no other can. The lowest one is preferred.
+    uint32_t reluctance = 0;
+    bool is_probe = false;
   };
   [[nodiscard]] bool may_propose() const {
     return leader_term_ != Term() && is_fully_loaded_ && pacer_.may_propose() && pending_changes_.empty();
@@ -164,10 +180,14 @@ class Queues {
   [[nodiscard]] std::optional<std::string> build_assignments(Instant now, const keyspace::View& view,
                                                              uint64_t feature_level);
   void clean_up_owners(Command& out);
+  // Returns whether it has added anything to the command.
+  [[nodiscard]] bool record_streaks(Command& out);
   void assign_in_turns(Command& out);
   // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
   [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
-  [[nodiscard]] Choice choose_task(Instant now, LeaseId lease);
+  [[nodiscard]] ConsumerFailures::Trust trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) const;
+  [[nodiscard]] Choice choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry);
+  [[nodiscard]] Choice choose_task(LeaseId lease, Command& out);
   // Assigns one task. Returns false if the queue has none that an available consumer can start.
   [[nodiscard]] bool assign_next(const std::string& name, Command& out);
   void assign(const Choice& choice, LeaseId lease, Command& out);
@@ -192,7 +212,8 @@ class Queues {
   // A command's events must fit into the watchers' queues (keyspace/common/limits.h).
   DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax};
   std::vector<InFlightChange> in_flight_changes_;
-  std::set<std::pair<Instant, std::string>> rate_deadlines_;
+  std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the next probe
+  std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
   std::set<std::string> queues_behind_suspects_;  // queues that a draining consumer has passed over
   keyspace::NamespaceId last_served_namespace_;
   std::string next_queue_to_clean_up_;

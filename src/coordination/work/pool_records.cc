@@ -70,6 +70,23 @@ std::optional<PoolItemName> parse_item_key(ByteView key) {
   return PoolItemName{.pool = key.substr(0, slash), .item = key.substr(slash + 1)};
 }
 
+std::string part_record_key(std::string_view kind, ByteView pool, ByteView part) {
+  return concat({kind, pool, kNulSeparator, part});
+}
+
+std::optional<PoolItemName> parse_part_record_key(std::string_view kind, ByteView record_key) {
+  if (!record_key.starts_with(kind)) return std::nullopt;
+  record_key.remove_prefix(kind.size());
+  const size_t zero = record_key.find('\0');
+  if (zero == ByteView::npos || zero + 1 == record_key.size()) return std::nullopt;
+  return PoolItemName{.pool = record_key.substr(0, zero), .item = record_key.substr(zero + 1)};
+}
+
+LogIndex written_at(const keyspace::View& view, ByteView record_key) {
+  const keyspace::Record* const record = view.system_record(record_key);
+  return record == nullptr ? LogIndex() : record->last_write_index;
+}
+
 std::optional<std::string> scan_direct_children(
     const keyspace::View& view, ByteView prefix, ByteView from, size_t keys_max,
     const std::function<bool(ByteView name, const keyspace::KeyValue& key)>& visit) {
@@ -121,7 +138,7 @@ std::optional<v1::PoolSettings> pool_settings(const keyspace::View& view, ByteVi
 // ---- Workers ----
 
 std::string worker_record_key(ByteView pool, ByteView worker) {
-  return concat({kWorkerRecordPrefix, pool, kNulSeparator, worker});
+  return part_record_key(kWorkerRecordPrefix, pool, worker);
 }
 
 std::optional<WorkerName> parse_worker_record_key(ByteView record_key) {
@@ -160,15 +177,11 @@ bool decode(ByteView bytes, WorkerRecord& out) {
 // ---- Losses and releases ----
 
 std::string loss_timer_key(ByteView pool, ByteView item) {
-  return concat({kLossTimerPrefix, pool, kNulSeparator, item});
+  return part_record_key(kLossTimerPrefix, pool, item);
 }
 
 std::optional<PoolItemName> parse_loss_timer_key(ByteView record_key) {
-  if (!record_key.starts_with(kLossTimerPrefix)) return std::nullopt;
-  record_key.remove_prefix(kLossTimerPrefix.size());
-  const size_t zero = record_key.find('\0');
-  if (zero == ByteView::npos || zero + 1 == record_key.size()) return std::nullopt;
-  return PoolItemName{.pool = record_key.substr(0, zero), .item = record_key.substr(zero + 1)};
+  return parse_part_record_key(kLossTimerPrefix, record_key);
 }
 
 std::string encode(const LossRecord& record) {

@@ -7,6 +7,8 @@
 //   worker/POOL\0WORKER         a record with the worker's capacity and weight, on the session's lease
 //   decided/POOL                a record that each leader command checks and rewrites, which serialises them
 //   timer/item/POOL\0ITEM       a timer that says when the item lost its owner, until it gets the next
+//   drain/POOL\0WORKER          marks a worker that an operator has drained; it outlasts the worker's session
+//   timer/drain/POOL\0WORKER    takes the place of that mark while the worker is absent
 #pragma once
 
 #include <cstdint>
@@ -26,6 +28,8 @@ namespace conclave::coordination {
 
 // Pools are available from this feature level on (node/common/features.h).
 inline constexpr uint64_t kPoolsFeatureLevel = 3;
+// From this level on, there are weights, paces, marks of drains and records of failing workers.
+inline constexpr uint64_t kBalanceFeatureLevel = 9;
 inline constexpr size_t kPoolNameBytesMax = 500;
 inline constexpr size_t kItemNameBytesMax = 512;
 inline constexpr size_t kItemValueBytesMax = size_t{4} << 10;
@@ -39,6 +43,8 @@ inline constexpr std::string_view kPoolKeyPrefix = keyspace::kPoolsKind;
 inline constexpr std::string_view kWorkerRecordPrefix = "worker/";
 inline constexpr std::string_view kPoolSequencerRecordPrefix = "decided/";
 inline constexpr std::string_view kLossTimerPrefix = "timer/item/";
+inline constexpr std::string_view kDrainMarkPrefix = "drain/";
+inline constexpr std::string_view kDrainTimerPrefix = "timer/drain/";
 // A pool's workers form a group whose name is the pool's name with this suffix.
 inline constexpr std::string_view kWorkerGroupSuffix = keyspace::kWorkersSide;
 // Takes the place of the next owner's name when a recalled item has no next owner.
@@ -60,6 +66,11 @@ struct PoolItemName {
   ByteView item;
 };
 [[nodiscard]] std::optional<PoolItemName> parse_item_key(ByteView key);
+// Returns the key of a record of this kind about one part of a pool or queue, such as an item or a worker.
+[[nodiscard]] std::string part_record_key(std::string_view kind, ByteView pool, ByteView part);
+[[nodiscard]] std::optional<PoolItemName> parse_part_record_key(std::string_view kind, ByteView record_key);
+// Returns the index at which the record was last written, or zero if there is none, as a guard needs it.
+[[nodiscard]] LogIndex written_at(const keyspace::View& view, ByteView record_key);
 [[nodiscard]] std::string worker_group_name(ByteView pool);
 // Visits the keys directly below `prefix`, starting at `from`, until `visit` returns false or `keys_max` keys were
 // scanned. Returns the key at which to resume, or nullopt at the end.

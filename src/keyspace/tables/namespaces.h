@@ -53,17 +53,22 @@ inline constexpr auto kOwnedKeyKinds = std::to_array<OwnedKind>({{.start = kOwne
                                                                  {.start = kPoolsKind},
                                                                  {.start = kQueuesKind},
                                                                  {.start = kSchedulesKind}});
-inline constexpr auto kOwnedRecordKinds = std::to_array<OwnedKind>({{.start = "candidate/"},
+inline constexpr auto kOwnedRecordKinds = std::to_array<OwnedKind>({{.start = "balance/"},
+                                                                    {.start = "candidate/"},
                                                                     {.start = "claim/", .is_followed_by_key = true},
                                                                     {.start = "decided/"},
+                                                                    {.start = "drain/"},
+                                                                    {.start = "failing/"},
                                                                     {.start = "later/"},
                                                                     {.start = "request/", .is_followed_by_key = true},
                                                                     {.start = kScheduleProgressKind},
                                                                     {.start = "task/"},
                                                                     {.start = "timer/done/"},
+                                                                    {.start = "timer/drain/"},
                                                                     {.start = "timer/item/"},
                                                                     {.start = "timer/task/"},
                                                                     {.start = "unique/"},
+                                                                    {.start = "weight/"},
                                                                     {.start = "worker/"}});
 
 // A queue, a pool and a lock also have keys beside NAME/: dead letters, workers and the once-per record. For the name

@@ -41,6 +41,12 @@ const ItemsPerWorkerMax = 4000
 // WeightMax limits the weight of a worker.
 const WeightMax = 1000
 
+// ItemWeightMax limits the weight of an item.
+const ItemWeightMax = 1000000
+
+// MovesPerMinuteMax limits a pool's moves per minute.
+const MovesPerMinuteMax = 100000
+
 // PoolDelayMax limits a pool's delay.
 const PoolDelayMax = 60000 * time.Millisecond
 

@@ -10,6 +10,7 @@
 // callback thread, one at a time and in order. A callback that blocks or throws costs no lock, but delays the others.
 #pragma once
 
+#include <map>
 #include "conclave/describe.h"
 #include "conclave/kv.h"
 #include "conclave/periodic.h"
@@ -123,6 +124,14 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<bool, Error> create_pool(const std::string& pool, const PoolOptions& options = {});
   // Returns the pool's name and all its settings after the change.
   [[nodiscard]] std::expected<PoolDescription, Error> update_pool(const std::string& pool, const PoolChanges& changes);
+  // Gives the items these weights, from 1 to 1,000,000, all or none. Other items keep theirs. A worker's load is the
+  // sum of the weights of its items. Fails with kRejected (NO_ITEM, TOO_MANY_WEIGHTS, NOT_YET).
+  [[nodiscard]] std::expected<void, Error> set_item_weights(const std::string& pool,
+                                                            const std::map<std::string, uint32_t>& weights);
+  // Returns the weights that are not 1.
+  [[nodiscard]] std::expected<std::map<std::string, uint32_t>, Error> item_weights(const std::string& pool);
+  // Limits the items that are moved in a minute to even out the loads. Zero removes the limit.
+  [[nodiscard]] std::expected<void, Error> set_pool_pace(const std::string& pool, uint32_t moves_per_minute);
   // Asks the workers to give back all items, and then deletes the pool. The items' keys are not deleted.
   [[nodiscard]] std::expected<void, Error> delete_pool(const std::string& pool);
   [[nodiscard]] std::expected<PoolDescription, Error> describe_pool(const std::string& pool);
@@ -131,7 +140,7 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<std::vector<PoolItemStanding>, Error> pool_items(const std::string& pool,
                                                                                bool unsettled = false);
   // Asks an item's owner to give it back, so that worker `to` gets it. Returns the current owner, or an empty name if
-  // the item was held back.
+  // the item was held back. Fails with kRejected (NO_WORKER, WORKER_HAS_NO_ROOM, NOT_OWNED).
   [[nodiscard]] std::expected<std::string, Error> move_item(const std::string& pool, const std::string& item,
                                                             const std::string& to);
   // Releases an item that is held back, or all of them if `item` is empty. Returns the number of items.

@@ -150,6 +150,14 @@ struct PoolWorker {
   bool is_drained = false;
   bool has_left = false;  // The worker has stopped serving but still owns items.
   bool lacks_permission = false;  // Its user may not serve the pool, so it gets nothing new.
+  int64_t load = 0;               // the sum of the weights of its items; zero from servers without weights
+};
+// A worker that fails its items or tasks, or does not give items back.
+struct WorkerTrouble {
+  std::string worker{};
+  int64_t session = 0;
+  int64_t count = 0;   // of the items or tasks
+  std::string last{};  // the last of them
 };
 struct PoolDescription {
   std::string name{};
@@ -161,6 +169,10 @@ struct PoolDescription {
   // Counts of unassigned items by reason, such as NO_WORKERS or NO_ROOM (pool.proto).
   std::vector<std::pair<std::string, int64_t>> unserved{};
   std::vector<PoolWorker> workers{};
+  std::vector<WorkerTrouble> set_aside{};  // They have failed three items in a row, and get only probes.
+  std::vector<WorkerTrouble> late{};       // They were asked for items over a minute ago.
+  uint32_t moves_per_minute = 0;           // zero if rebalancing is not paced
+  int64_t weighted_items = 0;              // the number of items whose weight is not 1
 };
 struct PoolItemStanding {
   std::string name{};
@@ -170,6 +182,7 @@ struct PoolItemStanding {
   int64_t token = 0;
   std::chrono::milliseconds left{0};  // how much longer the item is kept unassigned
   bool is_late = false;               // The item was recalled over a minute ago and not given back.
+  uint32_t weight = 1;
 };
 
 }  // namespace conclave::client

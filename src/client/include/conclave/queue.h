@@ -22,6 +22,7 @@
 
 #include "conclave/error.h"
 #include "conclave/held.h"
+#include "conclave/pool.h"
 
 namespace conclave::client {
 
@@ -186,6 +187,7 @@ struct QueueDescription {
   std::optional<TaskDescription> longest;  // the task that has been running the longest
   QueueSettings settings{};
   int64_t workers_without_permission = 0;  // further sessions that ask for its tasks, and get none
+  std::vector<WorkerTrouble> set_aside{};  // Their last five attempts have failed, so they get no retries.
 };
 struct Retried {
   int64_t tasks = 0;

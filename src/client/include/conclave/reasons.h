@@ -153,6 +153,8 @@ inline constexpr char kInUse[] = "IN_USE";
 inline constexpr char kIsAPool[] = "IS_A_POOL";
 // The name belongs to a queue, not to a pool.
 inline constexpr char kIsAQueue[] = "IS_A_QUEUE";
+// The pool has no item of that name.
+inline constexpr char kNoItem[] = "NO_ITEM";
 // The pool does not exist, or is being deleted.
 inline constexpr char kNoPool[] = "NO_POOL";
 // The queue does not exist.
@@ -181,6 +183,10 @@ inline constexpr char kTooManyPools[] = "TOO_MANY_POOLS";
 inline constexpr char kTooManyQueues[] = "TOO_MANY_QUEUES";
 // The namespace has reached its limit of schedules.
 inline constexpr char kTooManySchedules[] = "TOO_MANY_SCHEDULES";
+// The pool has reached its limit of items with a weight other than 1.
+inline constexpr char kTooManyWeights[] = "TOO_MANY_WEIGHTS";
+// The worker cannot take the item: it is full, drained or ending, or lacks the permission.
+inline constexpr char kWorkerHasNoRoom[] = "WORKER_HAS_NO_ROOM";
 
 // clang-format on
 }  // namespace conclave::client::reason

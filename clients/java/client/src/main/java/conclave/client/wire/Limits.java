@@ -17,6 +17,8 @@ public final class Limits {
   public static final int SHARDS_MAX = 100000; // the shards of a new pool
   public static final int ITEMS_PER_WORKER_MAX = 4000; // the items of a worker
   public static final int WEIGHT_MAX = 1000; // the weight of a worker
+  public static final int ITEM_WEIGHT_MAX = 1000000; // the weight of an item
+  public static final int MOVES_PER_MINUTE_MAX = 100000; // a pool's moves per minute
   public static final Duration POOL_DELAY_MAX = Duration.ofMinutes(1); // a pool's delay
   public static final Duration POOL_REJOIN_MAX = Duration.ofMinutes(10); // the time for which items are kept for a worker
   public static final int TASKS_PER_ENQUEUE_MAX = 128; // the tasks of one enqueue

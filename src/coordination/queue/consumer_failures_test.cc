@@ -1,0 +1,156 @@
+// Tests of what a queue does about consumers that fail their tasks.
+#include <sstream>
+
+#include "coordination/testing/queues_fixture.h"
+
+namespace conclave::coordination {
+namespace {
+
+class FailingConsumersTest : public QueuesTest {
+ protected:
+  FailingConsumersTest() { backend_.level = kBalanceFeatureLevel; }
+
+  // Session 1 has room for one task. Session 2 is busy with a long one.
+  void begin(const std::string& attempts = "10", const std::string& more = "") {
+    set(fmt::format(R"({{"attempts":{},"backoff_ms":100,"backoff_max_ms":100{}}})", attempts, more));
+    put("q/long");
+    (void)consume(2, 1);
+    (void)consume(1, 1);
+  }
+  // Returns the task that the session runs, or an empty string.
+  std::string task_of(int64_t session) {
+    std::istringstream names(running());
+    for (std::string name; names >> name;) {
+      if (worker_of(name) == fmt::format("w{}", session)) return name;
+    }
+    return {};
+  }
+  // Makes the session fail whatever it gets, and returns how many attempts that were.
+  int fail_for(Duration time, int64_t session = 1) {
+    int attempts = 0;
+    for (const Instant end = backend_.now + time; backend_.now < end; backend_.advance(50ms)) {
+      for (std::string task = task_of(session); !task.empty(); task = task_of(session), ++attempts)
+        (void)failed(session, task);
+    }
+    return attempts;
+  }
+  std::string set_aside() {
+    std::string out;
+    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside("q"))
+      out += fmt::format("{} {} {}", each.worker(), each.count(), each.last());
+    return out;
+  }
+  void put_many(int count) {
+    for (int i = 0; i < count; ++i) put(fmt::format("q/t{}", i));
+  }
+};
+
+TEST_F(FailingConsumersTest, ASingleFailureIsRetriedEvenIfAllOthersAreBusy) {
+  begin("2");
+  put("q/a");
+  (void)failed(1, "a");
+  backend_.advance(200ms);
+  EXPECT_EQ(worker_of("a"), "w1");
+}
+
+TEST_F(FailingConsumersTest, ARetryGoesToAWorkerThatHasNotJustFailedIfOneHasRoom) {
+  begin();
+  put("q/a");
+  (void)consume(2, 2);
+  (void)failed(1, "a");
+  backend_.advance(200ms);
+  EXPECT_EQ(worker_of("a"), "w2") << "although it is more loaded";
+}
+
+TEST_F(FailingConsumersTest, AfterFiveFailuresAWorkerGetsFreshTasksAndProbes) {
+  begin();
+  put_many(8);
+  EXPECT_EQ(fail_for(2s), 8);
+  EXPECT_EQ(set_aside(), "w1 8 t7");
+  EXPECT_EQ(fail_for(8s), 3);
+  put("q/fresh");
+  ASSERT_EQ(task_of(1), "fresh") << "the retries that wait do not block it";
+  (void)done(1, "fresh", token_of("fresh"));
+  EXPECT_EQ(set_aside(), "");
+  EXPECT_EQ(task_of(1), "t0");
+  EXPECT_EQ(backend_.record_keys().find("failing/"), std::string::npos);
+}
+
+TEST_F(FailingConsumersTest, NeitherProbesNorASecondBadWorkerNorARestartKillATask) {
+  begin();
+  put("q/a");
+  (void)fail_for(1min);
+  EXPECT_EQ(record_of("q", "a").attempts, 7U);
+  (void)consume(3, 1);
+  EXPECT_EQ(fail_for(1min, 3), 2);
+  (void)consume(3, 0);
+  restart();
+  EXPECT_EQ(set_aside(), "w1 5 a");
+  backend_.advance(1min);
+  EXPECT_EQ(worker_of("a"), "none");
+  (void)done(2, "long", token_of("long"));
+  EXPECT_EQ(worker_of("a"), "w2");
+}
+
+TEST_F(FailingConsumersTest, AProbeIsNeverALastAttempt) {
+  begin("2");
+  put_many(8);
+  EXPECT_EQ(fail_for(1min), 8);
+}
+
+TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
+  begin("1");
+  put_many(5);
+  (void)fail_for(1s);
+  EXPECT_EQ(set_aside(), "w1 5 t4");
+  (void)consume(2, 10);
+  put("q/fresh");
+  put("q/second");
+  EXPECT_EQ(worker_of("fresh") + worker_of("second"), "w1w2") << "apart from a probe, the others' room is used first";
+}
+
+TEST_F(FailingConsumersTest, TheOrderOfAKeyHoldsWhileItsRetryWaits) {
+  begin("10", R"(,"running_per_key_max":1)");
+  for (int i = 0; i < 5; ++i) put(fmt::format("q/k{}:first", i));
+  (void)fail_for(1s);
+  put("q/k0:second");
+  EXPECT_EQ(task_of(1), "");
+  put("q/other:first");
+  EXPECT_EQ(task_of(1), "other:first");
+}
+
+TEST_F(FailingConsumersTest, AWorkerAloneIsNeverSetAside) {
+  set(R"({"backoff_ms":100,"backoff_max_ms":100})");
+  (void)consume(1, 1);
+  put("q/a");
+  EXPECT_EQ(fail_for(3s), 10);
+  EXPECT_TRUE(exists("q.dead/a"));
+}
+
+TEST_F(FailingConsumersTest, TheFirstSuccessAfterAnOutageClearsAllWorkers) {
+  begin("2");
+  (void)failed(2, "long");
+  put_many(30);
+  for (int i = 0; i < 6; ++i) {
+    for (const int64_t session : {1, 2}) (void)failed(session, task_of(session));
+  }
+  const std::string task = task_of(1);
+  (void)done(1, task, token_of(task));
+  EXPECT_EQ(set_aside(), "");
+}
+
+TEST_F(FailingConsumersTest, ANewSessionOfTheSameNameBeginsWithItsStreak) {
+  begin();
+  put_many(5);
+  (void)fail_for(1s);
+  expire(1);
+  v1::SessionRequest request = operation_of(3);
+  request.mutable_consume()->add_queues("q");
+  request.mutable_consume()->set_capacity(5);
+  request.mutable_consume()->set_worker("w1");
+  (void)round_trip(request);
+  EXPECT_EQ(set_aside(), "w1 6 t0");
+}
+
+}  // namespace
+}  // namespace conclave::coordination
