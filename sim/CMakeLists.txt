@@ -58,6 +58,12 @@ conclave_library(conclave_sim_regions
   DEPENDS conclave_api conclave_mover conclave_node conclave_raft_testing conclave_session_core conclave_sim
   BATCHED)
 
+# Pools and queues beside bad workers, on the same clusters.
+conclave_library(conclave_sim_workers
+  SOURCES workers/fleet.cc workers/pool_scenarios.cc workers/queue_scenarios.cc workers/suite.cc workers/worker.cc
+  DEPENDS conclave_sim_regions
+  BATCHED)
+
 find_package(nlohmann_json 3.11 REQUIRED)
 # What the C++ session core does, as conformance vectors.
 conclave_library(conclave_sim_vectors
@@ -67,7 +73,7 @@ conclave_library(conclave_sim_vectors
 
 conclave_binary(simulate SOURCES simulate.cc
   DEPENDS conclave_sim_formation conclave_sim_raft conclave_sim_node conclave_sim_regions conclave_sim_schedules conclave_sim_vectors conclave_sim_timeline
-    CLI11::CLI11)
+    conclave_sim_workers CLI11::CLI11)
 
 conclave_test(sim_test
   SOURCES disk/disk_test.cc run/decisions_test.cc run/range_test.cc run/swarm_test.cc world/clock_test.cc world/network_test.cc
@@ -108,6 +114,7 @@ if(CONCLAVE_SANITIZE)
   set(formation_range --seeds 11-40 --seconds 120)
   set(recovery_range --seeds 5-14 --seconds 120)
   set(move_range --seeds 5-10 --seconds 120)
+  set(workers_range --seeds 1-9)
 else()
   set(raft_range --seeds 41-120 --seconds 60 --coverage)
   set(node_range --seeds 1-100 --seconds 60 --coverage)
@@ -123,6 +130,7 @@ else()
   set(formation_range --seeds 1-300 --seconds 120 --coverage)
   set(recovery_range --seeds 1-100 --seconds 120 --coverage)
   set(move_range --seeds 1-200 --seconds 120 --coverage)
+  set(workers_range --seeds 1-400 --coverage)
 endif()
 
 # simulation(NAME ARGUMENT ...): a test that runs `simulate`. A simulation has no deadline, so it yields the processor to
@@ -199,6 +207,9 @@ simulated_range(recovery recovery "--seeds;1-4;--seconds;60" "${recovery_range}"
 simulation(recovery.twice recovery --seeds 1-2 --seconds 30 --twice)
 simulated_range(move move "--seeds;1-4;--seconds;60" "${move_range}")
 simulation(move.twice move --seeds 1-2 --seconds 30 --twice)
+# Workers that are broken, flapping, or slow to stop.
+simulated_range(workers workers "--seeds;1-20" "${workers_range}")
+simulation(workers.twice workers --seeds 1-2 --twice)
 # tests/client replays what this suite writes.
 simulation(vectors.twice vectors --seeds 1-2 --seconds 10 --twice)
 

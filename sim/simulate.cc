@@ -22,6 +22,7 @@
 #include "sim/spares/suite.h"
 #include "sim/timeline/suite.h"
 #include "sim/vectors/suite.h"
+#include "sim/workers/suite.h"
 #include "sim/world/world_suite.h"
 
 namespace conclave::sim {
@@ -205,6 +206,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_formation_suite();
   conclave::sim::add_recovery_suite();
   conclave::sim::add_move_suite();
+  conclave::sim::add_workers_suite();
   conclave::sim::add_world_suites();
   conclave::sim::add_raft_suites();
   conclave::sim::add_raft_graphs_suite();

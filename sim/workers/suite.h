@@ -1,0 +1,9 @@
+// The suite `workers`: pools and queues beside workers that are broken, flapping, or slow to stop. Each seed runs one
+// of the scenarios in scenarios.h. The suites `pools` and `queues` check safety under all other faults.
+#pragma once
+
+namespace conclave::sim {
+
+void add_workers_suite();
+
+}  // namespace conclave::sim
