@@ -150,6 +150,26 @@ class Primitives(Scenario):
         proxy.heal()
         self.wait_for_items((victim, 1), (other, 1))
 
+    def test_a_drain_outlasts_a_lost_session_but_not_a_new_start(self) -> None:
+        def workers() -> list[tuple[str, bool]]:
+            return [(each["session"], "is_drained" in each) for each in self.ask("pool/describe", name=self.name).get("workers", ())]
+
+        self.create_pool(2)
+        old, new = self.driver(), self.driver()
+        old.do("serve", worker="w")
+        self.wait_for_items((old, 2))
+        self.insist("pool/drain", pool=self.name, worker="w")
+        wait_until("the items are back", lambda: not any(self.exists(f"/.conclave/owned/{self.name}/{item}") for item in range(2)))
+        ((lost, _),) = workers()
+        self.ask("session/kill", session=lost)
+        back = wait_until("it is back", lambda: [is_drained for session, is_drained in workers() if session != lost])
+        self.assertEqual(back, [True])
+        new.do("serve", worker="w")
+        self.wait_for_items((new, 2))
+        self.assertEqual(len(old.events("granted")), 2)
+        old.drain()
+        old.expect("returned")
+
     # ---- Queues ----
 
     def enqueue(self, driver, task, value, **options):

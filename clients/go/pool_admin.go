@@ -34,6 +34,26 @@ type PoolDescription struct {
 	Workers          []WorkerDescription
 }
 
+// PoolDetails adds a pool's loads, its pace and its workers in trouble to its description.
+type PoolDetails struct {
+	// The descriptions get no further fields, which would break the programs that write them without keys.
+
+	PoolDescription
+	SetAside       []WorkerTrouble  // They have failed three items in a row, and get only probes.
+	Late           []WorkerTrouble  // They were asked for items over a minute ago.
+	MovesPerMinute int              // zero if rebalancing is not paced
+	WeightedItems  int              // the number of items whose weight is not 1
+	Loads          map[string]int64 // by worker, the sum of the weights of its items; zero from servers without weights
+}
+
+// WorkerTrouble names a worker that fails its items or tasks, or does not give items back.
+type WorkerTrouble struct {
+	Worker  string
+	Session int64
+	Count   int    // of the items or tasks
+	Last    string // the last of them
+}
+
 // WorkerDescription is the state of a pool's worker.
 type WorkerDescription struct {
 	Name                               string
@@ -118,12 +138,61 @@ func setDuration(fields wire.Fields, field, option string, value *time.Duration,
 	return checkRange(option, *value, 0, most)
 }
 
+// SetItemWeights gives the items these weights, from 1 to 1,000,000, all or none. Other items keep theirs. It fails with
+// NO_ITEM or TOO_MANY_WEIGHTS.
+func (c *Client) SetItemWeights(ctx context.Context, pool string, weights map[string]int) error {
+	listed := make([]wire.Fields, 0, len(weights))
+	for item, weight := range weights {
+		if err := firstError(checkNames(item), checkRange("the weight of "+item, weight, 1, limits.ItemWeightMax)); err != nil {
+			return err
+		}
+		listed = append(listed, wire.Fields{"item": item, "weight": weight})
+	}
+	return c.ask(ctx, "pool/tune", idempotent, wire.Fields{"pool": pool, "weights": listed}, nil)
+}
+
+// ItemWeights returns the weights that are not 1.
+func (c *Client) ItemWeights(ctx context.Context, pool string) (map[string]int, error) {
+	weights := map[string]int{}
+	byName := func(item itemAnswer) (string, itemAnswer) { return item.Item, item }
+	for item, err := range list(ctx, c, "pool/items", wire.Fields{"pool": pool, "weighted": true}, "items", byName) {
+		if err != nil {
+			return nil, err
+		}
+		// An older server lists all items.
+		if item.Weight > 1 {
+			weights[item.Item] = item.Weight
+		}
+	}
+	return weights, nil
+}
+
+// SetPoolPace limits the items that are moved in a minute to even out the loads. Zero removes the limit.
+func (c *Client) SetPoolPace(ctx context.Context, pool string, movesPerMinute int) error {
+	if err := checkRange("the moves per minute", movesPerMinute, 0, limits.MovesPerMinuteMax); err != nil {
+		return err
+	}
+	return c.ask(ctx, "pool/tune", idempotent, wire.Fields{"pool": pool, "moves_per_minute": movesPerMinute}, nil)
+}
+
 // DescribePool fails with NO_POOL if there is none.
 func (c *Client) DescribePool(ctx context.Context, pool string) (PoolDescription, error) {
+	details, err := c.PoolDetails(ctx, pool)
+	return details.PoolDescription, err
+}
+
+// PoolDetails is [Client.DescribePool] with the loads, the pace and the workers in trouble.
+func (c *Client) PoolDetails(ctx context.Context, pool string) (PoolDetails, error) {
 	var answer poolAnswer
 	err := c.ask(ctx, "pool/describe", reading, wire.Fields{"name": pool}, &answer)
 	_, description := answer.convert()
-	return description, err
+	details := PoolDetails{PoolDescription: description, SetAside: answer.SetAside.convert(), Late: answer.Late.convert(),
+		MovesPerMinute: answer.MovesPerMinute, WeightedItems: int(answer.WeightedItems), Loads: map[string]int64{}}
+	for _, w := range answer.Workers {
+		// A worker that was replaced is listed under its successor's name while it has items.
+		details.Loads[w.Name] += int64(w.Load)
+	}
+	return details, err
 }
 
 // Pools yields all pools by name, without their workers. An error ends the sequence.
@@ -201,7 +270,24 @@ type poolAnswer struct {
 		Capacity, Weight int
 		IsDrained        bool `json:"is_drained"`
 		HasLeft          bool `json:"has_left"`
+		Load             wire.Int
 	}
+	SetAside       troublesAnswer `json:"set_aside"`
+	Late           troublesAnswer
+	MovesPerMinute int      `json:"moves_per_minute"`
+	WeightedItems  wire.Int `json:"weighted_items"`
+}
+
+type troublesAnswer []struct {
+	Worker, Last   string
+	Session, Count wire.Int
+}
+
+func (a troublesAnswer) convert() (troubles []WorkerTrouble) {
+	for _, each := range a {
+		troubles = append(troubles, WorkerTrouble{each.Worker, int64(each.Session), int(each.Count), each.Last})
+	}
+	return troubles
 }
 
 func (a poolAnswer) convert() (string, PoolDescription) {
@@ -221,6 +307,7 @@ type itemAnswer struct {
 	Item, Worker, Next, Why string
 	Token                   wire.Int
 	For                     wire.Int `json:"for_ms"`
+	Weight                  int
 }
 
 func (a itemAnswer) convert() (string, ItemDescription) {

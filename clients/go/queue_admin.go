@@ -33,6 +33,12 @@ type QueueDescription struct {
 	Settings                               QueueSettings
 }
 
+// QueueDetails adds a queue's workers in trouble to its description.
+type QueueDetails struct {
+	QueueDescription
+	SetAside []WorkerTrouble // Their last five attempts have failed, so they get no retries.
+}
+
 // TaskState is where a task is in its life.
 type TaskState string
 
@@ -109,10 +115,16 @@ func (c *Client) sendSettings(ctx context.Context, method, queue string, s Queue
 
 // DescribeQueue counts the queue's tasks and workers.
 func (c *Client) DescribeQueue(ctx context.Context, queue string) (QueueDescription, error) {
+	details, err := c.QueueDetails(ctx, queue)
+	return details.QueueDescription, err
+}
+
+// QueueDetails is [Client.DescribeQueue] with the workers in trouble.
+func (c *Client) QueueDetails(ctx context.Context, queue string) (QueueDetails, error) {
 	var answer queueAnswer
 	err := c.ask(ctx, "queue/describe", reading, wire.Fields{"name": queue}, &answer)
 	_, description := answer.convert()
-	return description, err
+	return QueueDetails{description, answer.SetAside.convert()}, err
 }
 
 // Queues yields all queues by name. An error ends the sequence.
@@ -185,6 +197,7 @@ type queueAnswer struct {
 	Waiting, Running, Later, Dead, Workers wire.Int
 	Oldest                                 wire.Int `json:"oldest_ms"`
 	Longest                                *taskAnswer
+	SetAside                               troublesAnswer `json:"set_aside"`
 	Settings                               struct {
 		Attempts         *int
 		Backoff          *wire.Int `json:"backoff_ms"`

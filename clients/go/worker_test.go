@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -144,6 +146,92 @@ func TestAnOperatorMovesItems(t *testing.T) {
 	must(client.DrainWorker(ctx, pool, "b"))
 	eventually(t, "the move back", isOwner("a"))
 	equal(t, client.UndrainWorker(ctx, pool, "b"), nil)
+}
+
+func untilStopped(ctx context.Context, _ *conclave.Item) error {
+	<-ctx.Done()
+	return nil
+}
+
+func TestWeightsAndThePaceAreSet(t *testing.T) {
+	client, pool := connect(t), nameOf(t)
+	must(client.CreatePool(ctx, pool, 3, conclave.PoolSettings{}))
+	equal(t, client.SetItemWeights(ctx, pool, map[string]int{"0": 1_000_000, "1": 5}), nil)
+	equal(t, client.SetItemWeights(ctx, pool, map[string]int{"1": 1, "2": 7}), nil)
+	equal(t, client.SetItemWeights(ctx, pool, nil), nil)
+	equal(t, client.SetPoolPace(ctx, pool, 30), nil)
+	fails(t, client.SetItemWeights(ctx, pool, map[string]int{"1": 2, "missing": 2}), "NO_ITEM", conclave.ErrRejected)
+	fails(t, client.SetItemWeights(ctx, pool, map[string]int{"1": 0}), "INVALID_OPTIONS", conclave.ErrRejected)
+	fails(t, client.SetItemWeights(ctx, pool, map[string]int{"\xff": 2}), "INVALID_NAME", conclave.ErrRejected)
+	fails(t, client.SetPoolPace(ctx, pool, -1), "INVALID_OPTIONS", conclave.ErrRejected)
+	fails(t, errorOf(client.ItemWeights(ctx, pool+"-missing")), "NO_POOL", conclave.ErrRejected)
+	go client.Serve(ctx, pool, untilStopped, conclave.ServeOptions{Name: "w"})
+	eventually(t, "the load", func() bool { return must(client.PoolDetails(ctx, pool)).Loads["w"] == 1_000_008 })
+	equal(t, must(client.ItemWeights(ctx, pool)), map[string]int{"0": 1_000_000, "2": 7})
+	details := must(client.PoolDetails(ctx, pool))
+	equal(t, []int{details.Items, details.MovesPerMinute, details.WeightedItems}, []int{3, 30, 2})
+	equal(t, client.SetPoolPace(ctx, pool, 0), nil)
+	equal(t, must(client.PoolDetails(ctx, pool)).MovesPerMinute, 0)
+}
+
+func TestAWorkerThatFailsItsItemsGivesEachBackAndIsNamed(t *testing.T) {
+	client, pool := connect(t), nameOf(t)
+	must(client.CreatePool(ctx, pool, 10, conclave.PoolSettings{}))
+	go client.Serve(ctx, pool, untilStopped, conclave.ServeOptions{Name: "good"})
+	eventually(t, "the good worker", func() bool { return len(must(client.DescribePool(ctx, pool)).Workers) == 1 })
+	var grants sync.Map
+	go client.Serve(ctx, pool, func(_ context.Context, item *conclave.Item) error {
+		_, isRepeated := grants.LoadOrStore(fmt.Sprint(item.Name(), " ", item.Token()), true)
+		equal(t, isRepeated, false)
+		return errors.New("on purpose")
+	}, conclave.ServeOptions{Name: "bad"})
+	var details conclave.PoolDetails
+	eventually(t, "all items at the good worker", func() bool {
+		details = must(client.PoolDetails(ctx, pool))
+		return len(details.SetAside) == 1 && details.Workers[1].Items == 10
+	})
+	trouble := details.SetAside[0]
+	equal(t, []any{trouble.Worker, trouble.Session, trouble.Count >= 3, len(trouble.Last)}, []any{"bad", details.Workers[0].Session, true, 1})
+}
+
+func TestAWorkerThatFailsItsTasksIsNamed(t *testing.T) {
+	client, queue := connect(t), nameOf(t)
+	go client.Work(ctx, queue, func(ctx context.Context, _ *conclave.Task) error { <-ctx.Done(); return nil },
+		conclave.WorkOptions{Name: "busy", AtOnce: 1})
+	go client.Work(ctx, queue, func(context.Context, *conclave.Task) error { return errors.New("on purpose") }, conclave.WorkOptions{Name: "bad"})
+	for number := range 8 {
+		must(client.Enqueue(ctx, queue, conclave.NewTask{Name: fmt.Sprint("t", number)}))
+	}
+	var troubles []conclave.WorkerTrouble
+	eventually(t, "a worker that is set aside", func() bool {
+		troubles = must(client.QueueDetails(ctx, queue)).SetAside
+		return len(troubles) == 1
+	})
+	equal(t, []any{troubles[0].Worker, troubles[0].Count >= 5, strings.HasPrefix(troubles[0].Last, "t")}, []any{"bad", true, true})
+}
+
+func TestADrainTellsAllItemsToStopBeforeAnyHasEnded(t *testing.T) {
+	const count = 4000
+	client, pool := connect(t), nameOf(t)
+	must(client.CreatePool(ctx, pool, count, conclave.PoolSettings{}))
+	var started, wanted atomic.Int64
+	held, release := context.WithCancel(ctx)
+	defer release()
+	served := background(func() error {
+		return client.Serve(ctx, pool, func(ctx context.Context, _ *conclave.Item) error {
+			started.Add(1)
+			if <-ctx.Done(); conclave.Reason(context.Cause(ctx)) == "WANTED" {
+				wanted.Add(1)
+			}
+			<-held.Done()
+			return nil
+		}, conclave.ServeOptions{Capacity: count})
+	})
+	eventually(t, "all items", func() bool { return started.Load() == count })
+	client.Drain()
+	eventually(t, "all recalls", func() bool { return wanted.Load() == count })
+	release()
+	equal(t, <-served, nil)
 }
 
 func TestAdministrationOfQueues(t *testing.T) {

@@ -5,7 +5,7 @@ import inspect
 import time
 
 import pytest
-from support import LIMIT, eventually, raises
+from support import LIMIT, Site, eventually, raises
 
 import conclave
 from conclave import aio
@@ -159,6 +159,54 @@ async def test_a_wanted_item_gets_time_before_it_is_cancelled(site):
         await client.txn(put={"p/polite": "", "p/stubborn": ""})
         await client.serve("p", function)
         assert await client.get("saved/polite") and not await client.get("saved/stubborn")
+
+
+@asynchronous
+async def test_a_drain_tells_all_items_to_stop_before_any_has_ended(site: Site) -> None:
+    count = 1000
+    started, told = asyncio.Barrier(count + 1), asyncio.Barrier(count)
+    ended: list[str] = []
+
+    async def function(item: aio.Item) -> None:
+        await started.wait()
+        await item.wait()
+        await told.wait()
+        ended.append(item.name)
+
+    async with aio.connect(ttl=600) as client:
+        await client.create_pool("p", shards=count)
+        serving = asyncio.create_task(client.serve("p", function, capacity=count))
+        await started.wait()
+        client.drain()
+        await serving
+    assert len(ended) == count
+
+
+@asynchronous
+async def test_an_item_whose_function_fails_is_given_back_once(site: Site) -> None:
+    tokens: list[int] = []
+
+    async def function(item: aio.Item) -> None:
+        tokens.append(item.token)
+        if len(tokens) == 1:
+            raise ValueError("on purpose")
+        await client.put("saved", "", guard=item)
+        client.drain()
+        await item.wait()
+
+    async with aio.connect() as client:
+        await client.create_pool("p", shards=1)
+        await client.serve("p", function)
+        assert await client.get("saved") and len(tokens) == 2 and tokens[0] < tokens[1]
+
+
+@asynchronous
+async def test_weights_and_the_pace_are_set(site: Site) -> None:
+    async with aio.connect() as client:
+        await client.create_pool("p", shards=2)
+        await client.set_item_weights("p", {"1": 5})
+        await client.set_pool_pace("p", 30)
+        assert await client.item_weights("p") == {"1": 5} and (await client.describe_pool("p")).moves_per_minute == 30
 
 
 @asynchronous

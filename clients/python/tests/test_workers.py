@@ -6,9 +6,10 @@ import queue
 import threading
 
 import pytest
-from support import LIMIT, background, eventually, raises, run_python
+from support import LIMIT, Site, background, eventually, raises, run_python
 
 import conclave
+from conclave._administration import _pool_of
 from conclave._assignments import AssignmentId, Assignments
 from conclave._operations import ItemsUpdated
 
@@ -192,6 +193,98 @@ def test_pools_are_administered(client):
     assert [(pool.name, pool.delay, pool.rejoin) for pool in client.list_pools()] == [("p", 0.5, 5)]
     assert [item.name for item in client.pool_items("p")][::100] == ["000", "100"] and client.retry_items("p") == 0
     client.delete_pool("p")
+
+
+def test_weights_and_the_pace_are_set(client: conclave.Client) -> None:
+    client.create_pool("p", shards=3)
+    client.set_item_weights("p", {"0": 1_000_000, "1": 5})
+    client.set_item_weights("p", {"1": 1, "2": 7})
+    client.set_pool_pace("p", 30)
+    with raises(conclave.Rejected, "NO_ITEM"):
+        client.set_item_weights("p", {"1": 2, "missing": 2})
+    for weight in 0, 1_000_001:
+        with raises(conclave.Rejected, "INVALID_OPTIONS", match="the weight of '1'"):
+            client.set_item_weights("p", {"1": weight})
+    with raises(conclave.Rejected, "INVALID_OPTIONS", match="moves_per_minute"):
+        client.set_pool_pace("p", -1)
+    assert not client.create_pool("p", shards=3)
+    serving = background(client.serve, "p", lambda item: item.wait())
+    eventually(lambda: [worker.load for worker in client.describe_pool("p").workers] == [1_000_008])
+    assert client.item_weights("p") == {"0": 1_000_000, "2": 7}
+    assert [item.weight for item in client.pool_items("p")] == [1_000_000, 1, 7]
+    assert [(pool.moves_per_minute, pool.weighted_items) for pool in client.list_pools()] == [(30, 2)]
+    client.set_pool_pace("p", 0)
+    assert client.describe_pool("p").moves_per_minute == 0
+    client.drain()
+    serving.result(LIMIT)
+
+
+def test_a_worker_that_fails_its_items_gives_each_back_and_is_named(client: conclave.Client, other: conclave.Client) -> None:
+    failed: list[tuple[str, int]] = []
+
+    def fail(item: conclave.Item) -> None:
+        failed.append((item.name, item.token))
+        raise ValueError("on purpose")
+
+    client.create_pool("p", shards=10)
+    workers = [background(client.serve, "p", lambda item: item.wait(), name="good")]
+    eventually(lambda: client.describe_pool("p").workers)
+    workers.append(background(other.serve, "p", fail, name="bad"))
+    (trouble,) = eventually(lambda: client.describe_pool("p").set_aside)
+    assert (trouble.worker, trouble.session) == ("bad", client.describe_pool("p").workers[0].session)
+    assert trouble.count >= 3 and trouble.last in dict(failed)
+    eventually(lambda: [item.worker for item in client.pool_items("p")] == ["good"] * 10)
+    other.drain()
+    client.drain()
+    assert [worker.result(LIMIT) for worker in workers] == [None, None] and len(set(failed)) == len(failed)
+
+
+def test_a_worker_that_fails_its_tasks_is_named(client: conclave.Client, other: conclave.Client) -> None:
+    workers = [background(client.work, "q", lambda task: task.wait(), name="busy", at_once=1),
+               background(other.work, "q", lambda _: 1 / 0, name="bad")]
+    names = client.enqueue_many("q", [conclave.NewTask("")] * 8)
+    (trouble,) = eventually(lambda: client.describe_queue("q").set_aside)
+    assert trouble.worker == "bad" and trouble.count >= 5 and trouble.last in names
+    other.close()
+    client.close()
+    assert [worker.result(LIMIT) for worker in workers] == [None, None]
+
+
+def test_a_late_worker_is_read_from_a_description() -> None:
+    # A real worker would take a minute to be late.
+    pool = _pool_of({"name": "p", "late": [{"worker": "w", "session": "7", "count": "2", "last": "b"}]})
+    assert (pool.late, pool.set_aside) == ((conclave.WorkerTrouble("w", 7, 2, "b"),), ())
+
+
+def test_descriptions_are_still_made_from_their_released_fields() -> None:
+    assert conclave.WorkerDescription("w", 1, 0, 0, 100, 1, False, False).load == 0
+    assert conclave.PoolDescription("p", 0, 0, False, 0, 0, {}, ()).set_aside == ()
+    assert conclave.ItemDescription("a", None, 0, None, None, 0).weight == 1
+    assert conclave.QueueDescription("q", 0, 0, 0, 0, 0, 0, None, {}).set_aside == ()
+
+
+def test_a_drain_tells_all_items_to_stop_before_any_has_ended(site: Site, client: conclave.Client) -> None:
+    count = 500  # Starting 4,000 threads can exceed the limit on a busy machine.
+    started: list[str] = []
+    told: list[str] = []
+    may_end = threading.Event()
+
+    def function(item: conclave.Item) -> None:
+        started.append(item.name)
+        item.wait()
+        with raises(conclave.Lost, "WANTED"):
+            item.check()
+        told.append(item.name)
+        may_end.wait(2 * LIMIT)
+
+    client.create_pool("p", shards=count)
+    serving = background(client.serve, "p", function, capacity=count)
+    eventually(lambda: len(started) == count)
+    client.drain()
+    eventually(lambda: len(told) == count)
+    may_end.set()
+    serving.result(LIMIT)
+    assert site.sessions() == []
 
 
 def test_an_owner_is_told_of_new_values(site, client, proxy):

@@ -133,6 +133,7 @@ func TestErrorsAreClassified(t *testing.T) {
 		{"/", 503, `{"error":{"http_code":503,"code":14,"message":"etcdserver: no leader"}}`, "NO_QUORUM"},
 		{"/", 400, `{"code":3,"message":"bad"}`, "GRPC_3"},
 		{"/v1/queue/create", 404, "not found", "NOT_YET"},
+		{"/v1/pool/tune", 404, "not found", "NOT_YET"},
 		{"/", 404, "not found", ""},
 		{"/", 429, "slow down", ""},
 		{"/", 502, "<html>\xff", ""},

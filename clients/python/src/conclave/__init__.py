@@ -14,6 +14,7 @@ from ._administration import (
     Retried,
     TaskDescription,
     WorkerDescription,
+    WorkerTrouble,
 )
 from ._claims import Leader
 from ._enqueue import Enqueued, NewTask
@@ -29,7 +30,7 @@ from ._watches import Change
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
            "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
            "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Task", "TaskDescription",
-           "TxnResult", "Unknown", "View", "WorkerDescription", "aio", "connect"]
+           "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "aio", "connect"]
 
 # Tracebacks then show the names that a program can catch.
 for _kind in (DoNotRetry, Error, Lost, NotAcquired, NotApplied, Rejected, RetryAfter, Unknown):

@@ -1,6 +1,7 @@
 """The operators' calls for pools and queues. They run on the IO thread, and both interfaces have them as methods of Client."""
 import json
 import numbers
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypedDict, Unpack, cast
 
@@ -55,6 +56,17 @@ class WorkerDescription:
     weight: int
     is_drained: bool
     has_left: bool
+    load: int = 0  # the sum of the weights of its items; zero from servers without weights
+
+
+@dataclass(frozen=True)
+class WorkerTrouble:
+    """A worker that fails its items or tasks, or does not give items back."""
+
+    worker: str
+    session: int
+    count: int  # of the items or tasks
+    last: str  # the last of them
 
 
 @dataclass(frozen=True)
@@ -67,6 +79,10 @@ class PoolDescription:
     asked_back: int
     unserved: dict[str, int]  # The items without an owner are counted by their reason, such as NO_WORKERS.
     workers: tuple[WorkerDescription, ...]
+    set_aside: tuple[WorkerTrouble, ...] = ()  # They have failed three items in a row, and get only probes.
+    late: tuple[WorkerTrouble, ...] = ()  # They were asked for items over a minute ago.
+    moves_per_minute: int = 0  # zero if rebalancing is not paced
+    weighted_items: int = 0  # the number of items whose weight is not 1
 
 
 @dataclass(frozen=True)
@@ -77,16 +93,25 @@ class ItemDescription:
     next_worker: str | None  # This is set during a recall, and is "-" if no worker is to get the item.
     reason: str | None  # why the item has no owner
     free_in: float  # how much longer it is held back, delayed or kept
+    weight: int = 1
+
+
+def _troubles_of(answer: Message, field: str) -> tuple[WorkerTrouble, ...]:
+    return tuple(WorkerTrouble(each.get("worker", ""), int_field(each, "session"), int_field(each, "count"), each.get("last", ""))
+                 for each in answer.get(field, ()))
 
 
 def _pool_of(pool: Message) -> PoolDescription:
     settings = pool.get("settings", {})
     workers = tuple(WorkerDescription(worker["name"], int_field(worker, "session"), int_field(worker, "items"),
                                       int_field(worker, "asked_back"), int_field(worker, "capacity"), int_field(worker, "weight"),
-                                      worker.get("is_drained", False), worker.get("has_left", False)) for worker in pool.get("workers", ()))
+                                      worker.get("is_drained", False), worker.get("has_left", False), int_field(worker, "load"))
+                    for worker in pool.get("workers", ()))
     return PoolDescription(pool["name"], seconds_field(settings, "delay_ms"), seconds_field(settings, "rejoin_ms"),
                            settings.get("ends", False), int_field(pool, "items"), int_field(pool, "asked_back"),
-                           {count["why"]: int_field(count, "items") for count in pool.get("unserved", ())}, workers)
+                           {count["why"]: int_field(count, "items") for count in pool.get("unserved", ())}, workers,
+                           _troubles_of(pool, "set_aside"), _troubles_of(pool, "late"), int_field(pool, "moves_per_minute"),
+                           int_field(pool, "weighted_items"))
 
 
 def _pool_settings(delay: float | None, rejoin: float | None) -> Message:
@@ -120,6 +145,26 @@ async def update_pool(engine: Engine, pool: str, *, delay: float | None = None, 
     await _set(engine, "pool/update", {"name": checked_name(pool), **_pool_settings(delay, rejoin)})
 
 
+async def set_item_weights(engine: Engine, pool: str, weights: Mapping[str, int]) -> None:
+    """Gives the items these weights, all or none. Other items keep theirs. Raises Rejected (NO_ITEM, TOO_MANY_WEIGHTS)."""
+    listed = [{"item": checked_name(item), "weight": checked_count(f"the weight of {item!r}", weight, _limits.ITEM_WEIGHT_MAX)}
+              for item, weight in weights.items()]
+    await _set(engine, "pool/tune", {"pool": checked_name(pool), "weights": listed})
+
+
+async def item_weights(engine: Engine, pool: str) -> dict[str, int]:
+    """Returns the weights that are not 1."""
+    items = await _list(engine, "pool/items", {"pool": checked_name(pool), "weighted": True}, "items", "item")
+    # An older server lists all items.
+    return {item["item"]: weight for item in items if (weight := int_field(item, "weight")) > 1}
+
+
+async def set_pool_pace(engine: Engine, pool: str, moves_per_minute: int) -> None:
+    """Limits the items that are moved in a minute to even out the loads. Zero removes the limit."""
+    pace = checked_count("moves_per_minute", moves_per_minute, _limits.MOVES_PER_MINUTE_MAX, least=0)
+    await _set(engine, "pool/tune", {"pool": checked_name(pool), "moves_per_minute": pace})
+
+
 async def describe_pool(engine: Engine, pool: str) -> PoolDescription:
     return _pool_of(await _call(engine, "pool/describe", {"name": checked_name(pool)}))
 
@@ -133,7 +178,7 @@ async def pool_items(engine: Engine, pool: str, *, unsettled: bool = False) -> l
     """Lists the items by name. With `unsettled`, it lists only those that have no owner or are being recalled."""
     items = await _list(engine, "pool/items", {"pool": checked_name(pool), "unsettled": bool(unsettled)}, "items", "item")
     return [ItemDescription(item["item"], item.get("worker"), int_field(item, "token"), item.get("next"), item.get("why"),
-                            seconds_field(item, "for_ms")) for item in items]
+                            seconds_field(item, "for_ms"), int_field(item, "weight") or 1) for item in items]
 
 
 async def move_item(engine: Engine, pool: str, item: str, to: str) -> None:
@@ -203,6 +248,7 @@ class QueueDescription:
     oldest: float  # how long the oldest waiting task has waited
     longest: TaskDescription | None  # the task that has been running longest
     settings: QueueSettings  # Those that were never set are absent.
+    set_aside: tuple[WorkerTrouble, ...] = ()  # Their last five attempts have failed, so they get no retries.
 
 
 @dataclass(frozen=True)
@@ -262,7 +308,8 @@ def _task_of(task: Message, has_value: bool = False) -> TaskDescription:
 def _queue_of(queue: Message) -> QueueDescription:
     return QueueDescription(queue["name"], int_field(queue, "waiting"), int_field(queue, "running"), int_field(queue, "later"),
                             int_field(queue, "dead"), int_field(queue, "workers"), seconds_field(queue, "oldest_ms"),
-                            _task_of(queue["longest"]) if "longest" in queue else None, _settings_of(queue))
+                            _task_of(queue["longest"]) if "longest" in queue else None, _settings_of(queue),
+                            _troubles_of(queue, "set_aside"))
 
 
 async def create_queue(engine: Engine, queue: str, **settings: Unpack[QueueSettings]) -> bool:

@@ -32,7 +32,7 @@ TXN_PATH = "/v3/kv/txn"
 _ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE"
 _WATCH_REFUSALS = {"PermissionDenied": "PERMISSION_DENIED", "Unauthenticated": "UNAUTHENTICATED", "ResourceExhausted": "OVERLOADED"}
 # These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help.
-_NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry",
+_NEWER_PATHS = ("/v1/pool/update", "/v1/pool/retry", "/v1/pool/tune",
                 *(f"/v1/queue/{call}" for call in ("enqueue_many", "create", "update", "task", "cancel", "purge")))
 
 

@@ -281,6 +281,9 @@ class Client:
     # The operators' calls
     create_pool = _as_method(_administration.create_pool)
     update_pool = _as_method(_administration.update_pool)
+    set_item_weights = _as_method(_administration.set_item_weights)
+    item_weights = _as_method(_administration.item_weights)
+    set_pool_pace = _as_method(_administration.set_pool_pace)
     describe_pool = _as_method(_administration.describe_pool)
     list_pools = _as_method(_administration.list_pools)
     pool_items = _as_method(_administration.pool_items)

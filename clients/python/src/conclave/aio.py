@@ -21,6 +21,7 @@ from ._administration import (
     Retried,
     TaskDescription,
     WorkerDescription,
+    WorkerTrouble,
 )
 from ._cancellations import swallows_cancellation
 from ._claims import TERM_PAUSE, Candidacy, Leader, LockClaim, read_leader
@@ -49,7 +50,7 @@ from ._workers import PoolWorker, QueueWorker, StartWork, Work, Worker, drain_wo
 __all__ = ["Change", "Client", "DoNotRetry", "Enqueued", "Error", "Guard", "Held", "Item", "ItemDescription", "KeyValue", "Leader",
            "Listing", "Lost", "Member", "Membership", "NewTask", "NotAcquired", "NotApplied", "PoolDescription", "Purged",
            "QueueDescription", "QueueSettings", "Rejected", "Retried", "RetryAfter", "ScheduleDescription", "Task", "TaskDescription",
-           "TxnResult", "Unknown", "View", "WorkerDescription", "connect"]
+           "TxnResult", "Unknown", "View", "WorkerDescription", "WorkerTrouble", "connect"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -256,6 +257,9 @@ class Client:
     # The operators' calls
     create_pool = _as_method(_administration.create_pool)
     update_pool = _as_method(_administration.update_pool)
+    set_item_weights = _as_method(_administration.set_item_weights)
+    item_weights = _as_method(_administration.item_weights)
+    set_pool_pace = _as_method(_administration.set_pool_pace)
     describe_pool = _as_method(_administration.describe_pool)
     list_pools = _as_method(_administration.list_pools)
     pool_items = _as_method(_administration.pool_items)

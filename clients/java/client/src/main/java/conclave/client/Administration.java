@@ -47,6 +47,11 @@ record Administration(Engine engine) {
     return Checks.name(name);
   }
 
+  static List<WorkerTrouble> troubles(Message message, String field) {
+    return message.messages(field).stream()
+        .map(each -> new WorkerTrouble(each.text("worker"), each.number("session"), each.number("count"), each.text("last"))).toList();
+  }
+
   static Duration duration(Message message, String field) {
     return Duration.ofMillis(message.number(field));
   }

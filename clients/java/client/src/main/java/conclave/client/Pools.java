@@ -2,6 +2,7 @@ package conclave.client;
 
 import static conclave.client.Administration.duration;
 import static conclave.client.Administration.optional;
+import static conclave.client.Administration.troubles;
 import static java.util.stream.Collectors.toUnmodifiableMap;
 
 import conclave.client.wire.Limits;
@@ -54,6 +55,20 @@ public final class Pools {
    */
   public record Description(String name, Duration delay, Duration rejoin, boolean isBeingDeleted, long items, long askedBack,
       Map<String, Long> unserved, List<WorkerDescription> workers) {}
+
+  // Description gets no further components, which would break the programs that match it with a record pattern.
+  /**
+   * A pool with its loads, its pace and its workers in trouble.
+   *
+   * @param description all else about it
+   * @param setAside the workers that have failed three items in a row, and get only probes
+   * @param late the workers that were asked for items over a minute ago
+   * @param movesPerMinute see {@link Pools#setPace}
+   * @param weightedItems the number of items whose weight is not 1
+   * @param loads by worker, the sum of the weights of its items; zero from servers without weights
+   */
+  public record Details(Description description, List<WorkerTrouble> setAside, List<WorkerTrouble> late, long movesPerMinute,
+      long weightedItems, Map<String, Long> loads) {}
 
   /**
    * A worker of a pool.
@@ -130,9 +145,45 @@ public final class Pools {
     calls.callIdempotent("pool/update", settings.fields.with(Message.of("name", Checks.name(pool))));
   }
 
+  /**
+   * Gives the items these weights, from 1 to 1,000,000, all or none. Other items keep theirs. It is rejected with NO_ITEM or
+   * TOO_MANY_WEIGHTS.
+   */
+  public void setItemWeights(String pool, Map<String, Integer> weights) {
+    List<Message> listed = weights.entrySet().stream()
+        .map(each -> Message.of("item", Checks.name(each.getKey()),
+            "weight", Checks.count("the weight of " + each.getKey(), each.getValue(), 1, Limits.ITEM_WEIGHT_MAX)))
+        .toList();
+    calls.callIdempotent("pool/tune", Message.of("pool", Checks.name(pool), "weights", listed));
+  }
+
+  /** Returns the weights that are not 1. */
+  public Map<String, Integer> itemWeights(String pool) {
+    // An older server lists all items.
+    return calls.list("pool/items", Message.of("pool", Checks.name(pool), "weighted", true), "items", "item", Integer.MAX_VALUE).stream()
+        .filter(item -> item.number("weight") > 1)
+        .collect(toUnmodifiableMap(item -> item.text("item"), item -> Math.toIntExact(item.number("weight"))));
+  }
+
+  /** Limits the items that are moved in a minute to even out the loads. Zero removes the limit. */
+  public void setPace(String pool, int movesPerMinute) {
+    Checks.count("movesPerMinute", movesPerMinute, 0, Limits.MOVES_PER_MINUTE_MAX);
+    calls.callIdempotent("pool/tune", Message.of("pool", Checks.name(pool), "moves_per_minute", movesPerMinute));
+  }
+
   /** Describes a pool and its workers. */
   public Description describe(String pool) {
     return poolOf(calls.call("pool/describe", Message.of("name", Checks.name(pool))));
+  }
+
+  /** Describes a pool with its loads, its pace and its workers in trouble. */
+  public Details details(String pool) {
+    Message answer = calls.call("pool/describe", Message.of("name", Checks.name(pool)));
+    // A worker that was replaced is listed under its successor's name while it has items.
+    Map<String, Long> loads =
+        answer.messages("workers").stream().collect(toUnmodifiableMap(each -> each.text("name"), each -> each.number("load"), Long::sum));
+    return new Details(poolOf(answer), troubles(answer, "set_aside"), troubles(answer, "late"), answer.number("moves_per_minute"),
+        answer.number("weighted_items"), loads);
   }
 
   /** Describes all pools, without their workers. */

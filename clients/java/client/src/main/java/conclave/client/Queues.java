@@ -40,6 +40,14 @@ public final class Queues {
       Optional<TaskDescription> longest, QueueSettings settings) {}
 
   /**
+   * A queue with its workers in trouble.
+   *
+   * @param description all else about it
+   * @param setAside the workers whose last five attempts have failed, and which get no retries
+   */
+  public record Details(Description description, List<WorkerTrouble> setAside) {}
+
+  /**
    * A task.
    *
    * @param name its name
@@ -92,6 +100,12 @@ public final class Queues {
   /** Describes a queue. */
   public Description describe(String queue) {
     return queueOf(calls.call("queue/describe", Message.of("name", Checks.name(queue))));
+  }
+
+  /** Describes a queue with its workers in trouble. */
+  public Details details(String queue) {
+    Message answer = calls.call("queue/describe", Message.of("name", Checks.name(queue)));
+    return new Details(queueOf(answer), Administration.troubles(answer, "set_aside"));
   }
 
   /** Describes all queues. */

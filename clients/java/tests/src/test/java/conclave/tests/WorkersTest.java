@@ -24,6 +24,7 @@ import conclave.client.QueueSettings;
 import conclave.client.Queues;
 import conclave.client.RejectedException;
 import conclave.client.Worker;
+import conclave.client.WorkerTrouble;
 import conclave.junit.ConclaveExtension;
 import java.time.Duration;
 import java.util.HashSet;
@@ -33,6 +34,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -93,6 +95,81 @@ class WorkersTest {
     first.await();
     assertTrue(pools.unsettledItems("shards").stream().anyMatch(item -> item.freeIn().compareTo(Duration.ofMinutes(5)) > 0));
     pools.delete("shards");
+  }
+
+  @Test
+  void weightsAndThePaceAreSet(ConclaveClient client) throws Exception {
+    Pools pools = client.pools();
+    pools.create("weighed", 3, Pools.Settings.none());
+    pools.setItemWeights("weighed", Map.of("0", 1_000_000, "1", 5));
+    pools.setItemWeights("weighed", Map.of("1", 1, "2", 7));
+    pools.setPace("weighed", 30);
+    assertFails(RejectedException.class, "NO_ITEM", () -> pools.setItemWeights("weighed", Map.of("1", 2, "missing", 2)));
+    assertThrows(IllegalArgumentException.class, () -> pools.setItemWeights("weighed", Map.of("1", 0)));
+    assertThrows(IllegalArgumentException.class, () -> pools.setPace("weighed", -1));
+    client.serve("weighed", PoolOptions.defaults().name("w"), item -> item.sleep(LONG));
+    eventually(() -> pools.details("weighed").loads().equals(Map.of("w", 1_000_008L)));
+    assertEquals(Map.of("0", 1_000_000, "2", 7), pools.itemWeights("weighed"));
+    Pools.Details details = pools.details("weighed");
+    assertEquals(List.of(3L, 30L, 2L), List.of(details.description().items(), details.movesPerMinute(), details.weightedItems()));
+    pools.setPace("weighed", 0);
+    assertEquals(0, pools.details("weighed").movesPerMinute());
+  }
+
+  @Test
+  void aWorkerThatFailsItsItemsGivesEachBackAndIsNamed(ConclaveClient client) throws Exception {
+    Pools pools = client.pools();
+    pools.create("failing", 10, Pools.Settings.none());
+    client.serve("failing", PoolOptions.defaults().name("good"), item -> item.sleep(LONG));
+    eventually(() -> pools.describe("failing").workers().size() == 1);
+    BlockingQueue<String> grants = new LinkedBlockingQueue<>();
+    Worker bad = client.serve("failing", PoolOptions.defaults().name("bad"), item -> {
+      grants.add(item.name() + " " + item.token());
+      throw new IllegalStateException("on purpose");
+    });
+    eventually(() -> !pools.details("failing").setAside().isEmpty() && pools.describe("failing").workers().get(1).items() == 10);
+    WorkerTrouble trouble = pools.details("failing").setAside().get(0);
+    assertEquals(List.of("bad", pools.describe("failing").workers().get(0).session()), List.of(trouble.worker(), trouble.session()));
+    assertTrue(trouble.count() >= 3 && grants.stream().anyMatch(grant -> grant.startsWith(trouble.last() + " ")), trouble::toString);
+    bad.drain();
+    bad.await();
+    assertEquals(grants.size(), Set.copyOf(grants).size());
+  }
+
+  @Test
+  void aWorkerThatFailsItsTasksIsNamed(ConclaveClient client) throws Exception {
+    client.work("spoilt", QueueOptions.defaults().name("busy").atOnce(1), task -> task.sleep(LONG));
+    client.work("spoilt", QueueOptions.defaults().name("bad"), task -> {
+      throw new IllegalStateException("on purpose");
+    });
+    IntStream.range(0, 8).forEach(number -> client.enqueue("spoilt", NewTask.of("").named("t" + number)));
+    eventually(() -> !client.queues().details("spoilt").setAside().isEmpty());
+    WorkerTrouble trouble = client.queues().details("spoilt").setAside().get(0);
+    assertTrue(trouble.worker().equals("bad") && trouble.count() >= 5 && trouble.last().startsWith("t"), trouble::toString);
+  }
+
+  @Test
+  void aDrainTellsAllItemsToStopBeforeAnyHasEnded(ConclaveClient client) throws Exception {
+    int count = 4000;
+    client.pools().create("many", count, Pools.Settings.none());
+    CountDownLatch started = new CountDownLatch(count);
+    CountDownLatch told = new CountDownLatch(count);
+    Semaphore mayEnd = new Semaphore(0);
+    Worker worker = client.serve("many", PoolOptions.defaults().capacity(count), item -> {
+      started.countDown();
+      assertThrows(InterruptedException.class, () -> Thread.sleep(LONG.toMillis()));
+      told.countDown();
+      mayEnd.acquireUninterruptibly();
+    });
+    try {
+      started.await();
+      worker.drain();
+      told.await();
+      assertEquals(count, client.pools().describe("many").askedBack());
+    } finally {
+      mayEnd.release(count);
+    }
+    worker.await();
   }
 
   @Test

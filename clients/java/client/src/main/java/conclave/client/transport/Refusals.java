@@ -10,9 +10,9 @@ import java.util.Set;
 public final class Refusals {
   static final String ANSWER_TOO_LARGE = "APPLIED_BUT_ANSWER_TOO_LARGE";
 
-  /** These came with feature level 6. A server that lacks them keeps the cluster below that level, so no other one would help. */
+  /** These came with feature level 6 or later. A server that lacks them keeps the cluster below it, so no other one would help. */
   private static final Set<String> NEWER_PATHS = Set.of("/v1/pool/update", "/v1/pool/retry", "/v1/queue/enqueue_many", "/v1/queue/create",
-      "/v1/queue/update", "/v1/queue/task", "/v1/queue/cancel", "/v1/queue/purge");
+      "/v1/queue/update", "/v1/queue/task", "/v1/queue/cancel", "/v1/queue/purge", "/v1/pool/tune");
 
   private Refusals() {}
 
