@@ -151,6 +151,25 @@ groups:
           summary: "The pool {{ $labels.pool }} has items without an owner: {{ $value }}."
           runbook_url: docs/operate/monitoring.md#conclavepoolitemwithoutowner
 
+      # A few poisonous items can set a healthy worker aside for a minute or two.
+      - alert: ConclavePoolWorkerSetAside
+        expr: max by (job, pool, worker) (conclave_pool_worker_failures{job=~"conclave.*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The worker {{ $labels.worker }} of the pool {{ $labels.pool }} has failed {{ $value }} items in a row."
+          runbook_url: docs/operate/monitoring.md#conclavepoolworkersetaside
+
+      - alert: ConclavePoolWorkerKeepsItems
+        expr: max by (job, pool, worker) (conclave_pool_worker_late_items{job=~"conclave.*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The worker {{ $labels.worker }} of the pool {{ $labels.pool }} does not give items back: {{ $value }}."
+          runbook_url: docs/operate/monitoring.md#conclavepoolworkerkeepsitems
+
       - alert: ConclaveLockWaitedForLong
         expr: max by (job) (conclave_lock_longest_wait_seconds{job=~"conclave.*"}) > 15 * 60
         labels:
@@ -183,6 +202,15 @@ groups:
         annotations:
           summary: "The oldest task in the queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
           runbook_url: docs/operate/monitoring.md#conclavequeuetaskwaitslong
+
+      - alert: ConclaveQueueWorkerSetAside
+        expr: max by (job, queue, worker) (conclave_queue_worker_failures{job=~"conclave.*"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The worker {{ $labels.worker }} of the queue {{ $labels.queue }} has failed {{ $value }} attempts in a row."
+          runbook_url: docs/operate/monitoring.md#conclavequeueworkersetaside
 
       - alert: ConclaveNamespaceNearQuota
         expr: >-

@@ -239,6 +239,44 @@ tests:
               summary: "The pool tenants has items without an owner: 2."
               runbook_url: docs/operate/monitoring.md#conclavepoolitemwithoutowner
 
+  - name: A worker's trouble outlasts a change of the leader, and a short one raises nothing
+    interval: 1m
+    input_series:
+      - {series: 'conclave_pool_worker_failures{job="conclave", instance="n1", pool="tenants", worker="bad"}', values: 3x2 stale}
+      - {series: 'conclave_pool_worker_failures{job="conclave", instance="n2", pool="tenants", worker="bad"}', values: _x3 4x3}
+      - {series: 'conclave_pool_worker_failures{job="conclave", instance="n1", pool="tenants", worker="good"}', values: 3x2 stale}
+      - {series: 'conclave_pool_worker_late_items{job="conclave", instance="n1", pool="tenants", worker="bad"}', values: 1x2 stale}
+      - {series: 'conclave_pool_worker_late_items{job="conclave", instance="n2", pool="tenants", worker="bad"}', values: _x3 2x3}
+      - {series: 'conclave_pool_worker_late_items{job="conclave", instance="n1", pool="tenants", worker="good"}', values: 1x2 stale}
+      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n1", queue="emails", worker="bad"}', values: 8x2 stale}
+      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n2", queue="emails", worker="bad"}', values: _x3 9x3}
+      - {series: 'conclave_queue_worker_failures{job="conclave", instance="n1", queue="emails", worker="good"}', values: 8x2 stale}
+    alert_rule_test:
+      - {alertname: ConclavePoolWorkerSetAside, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclavePoolWorkerSetAside
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, pool: tenants, worker: bad}
+            exp_annotations:
+              summary: "The worker bad of the pool tenants has failed 4 items in a row."
+              runbook_url: docs/operate/monitoring.md#conclavepoolworkersetaside
+      - {alertname: ConclavePoolWorkerKeepsItems, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclavePoolWorkerKeepsItems
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, pool: tenants, worker: bad}
+            exp_annotations:
+              summary: "The worker bad of the pool tenants does not give items back: 2."
+              runbook_url: docs/operate/monitoring.md#conclavepoolworkerkeepsitems
+      - {alertname: ConclaveQueueWorkerSetAside, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclaveQueueWorkerSetAside
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, queue: emails, worker: bad}
+            exp_annotations:
+              summary: "The worker bad of the queue emails has failed 9 attempts in a row."
+              runbook_url: docs/operate/monitoring.md#conclavequeueworkersetaside
+
   - name: All servers report the same waiter, which raises one alert
     interval: 1m
     input_series:

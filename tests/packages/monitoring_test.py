@@ -92,6 +92,25 @@ class Metrics(packaged.Case):
         except Timeout as timeout:
             raise AssertionError(f"no result for {sorted(missing)}") from timeout
 
+    def start_worker(self, kind: str, verb: str, name: str, worker: str, script: str) -> None:
+        self.start(self.cluster.binary, kind, verb, name, "--name", worker, "--endpoints", self.cluster.endpoints,
+                   *self.cluster.client_arguments(), "--", "sh", "-c", script)
+
+    def start_bad_workers(self) -> None:
+        """One worker fails its items, one fails its tasks, and one gives nothing back."""
+        # These commands end with their worker.
+        waits = "while kill -0 $PPID; do sleep 1; done 2> /dev/null"
+        self.conclave("pool", "create", "stuck", "--shards", "1")
+        self.start_worker("pool", "serve", "stuck", "deaf", f"trap '' TERM; touch {self.directory}/deaf; {waits}")
+        wait_until("the worker has its item", (self.directory / "deaf").exists, LIMIT)
+        self.conclave("pool", "drain", "stuck", "deaf")
+        self.conclave("pool", "create", "shards", "--shards", "8")
+        for task in range(12):
+            self.conclave("queue", "put", "jobs", task)
+        for worker, script in ("good", waits), ("bad", "false"):
+            self.start_worker("pool", "serve", "shards", worker, script)
+            self.start_worker("queue", "work", "jobs", worker, script)
+
     def raised_alerts(self):
         return {series["metric"]["alertname"] for series in self.query("ALERTS")}
 
@@ -107,7 +126,9 @@ class Metrics(packaged.Case):
             # Only metrics with a selector are found below, and one without would mix clusters anyway.
             self.assertNotRegex(SELECTOR.sub("", expression), r"\b(conclave|etcd|grpc_server|process)_|\bup\b")
         selectors = {selector for expression in expressions for selector in SELECTOR.findall(expression)}
-        self.wait_for_results([*selectors, *PANEL_QUERIES, "conclave_build_info"])
+        # Only a worker in trouble has these series.
+        of_workers = {selector for selector in selectors if "_worker_" in selector}
+        self.wait_for_results([*selectors - of_workers, *PANEL_QUERIES, "conclave_build_info"])
         print(f"{len({each.split('{')[0] for each in selectors})} metrics, {len(DASHBOARD['panels'])} panels, {len(RULES)} alerts")
 
         # The pool has no workers. Nothing else is wrong yet, though a busy machine may have a slow disk.
@@ -116,6 +137,10 @@ class Metrics(packaged.Case):
         # A task that really fails ten times takes minutes to get there.
         self.conclave("queue", "put", "emails.dead", "second")
         self.wait_for_results(['ALERTS{alertname="ConclaveQueueDeadTasks", queue="emails"}'])
+        self.start_bad_workers()
+        self.wait_for_results([*of_workers, 'ALERTS{alertname="ConclavePoolWorkerSetAside", pool="shards", worker="bad"}',
+                               'ALERTS{alertname="ConclavePoolWorkerKeepsItems", pool="stuck", worker="deaf"}',
+                               'ALERTS{alertname="ConclaveQueueWorkerSetAside", queue="jobs", worker="bad"}'])
         self.cluster.servers[0].kill()
         self.wait_for_results(['ALERTS{alertname="ConclaveServerDown"}', 'ALERTS{alertname="ConclaveOneFailureLeft"}'])
         self.cluster.servers[1].kill()
