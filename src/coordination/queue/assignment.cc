@@ -26,9 +26,9 @@ struct Queues::Command {
   const keyspace::View& view;
   uint64_t feature_level = 0;
   CommandBuilder builder;
-  size_t events_left = 0;               // the number of events that still fit
-  std::set<LeaseId> guarded_consumers;  // the consumers whose records are already guarded
-  std::set<std::string> dead_letters;   // the keys that the command writes in dead-letter queues
+  size_t events_left = 0;                             // the number of events that still fit
+  std::set<LeaseId> guarded_consumers;                // the consumers whose records are already guarded
+  std::set<std::string> dead_letters;                 // the keys that the command writes in dead-letter queues
   std::map<const Queue*, uint32_t> shortest_streaks;  // of each queue's consumers, once that was needed
 };
 
@@ -152,11 +152,15 @@ bool Queues::may_start(Instant now, const QueueMap::value_type& entry) {
   return false;
 }
 
-ConsumerFailures::Trust Queues::trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) const {
+ConsumerFailures::Trust Queues::trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) {
   const auto& [name, queue] = entry;
   if (queue.failures.count_of(lease) == 0) return ConsumerFailures::Trust::kFull;
   const auto [shortest, is_new] = out.shortest_streaks.try_emplace(&queue);
   if (is_new) shortest->second = queue.failures.shortest_among(consumers_.all_for(name));
+  if (const Instant until = queue.failures.awaits_healthy_worker_until(); shortest->second > 0 && out.now < until) {
+    shortest->second = 0;
+    rate_deadlines_.emplace(until, name);
+  }
   return queue.failures.trust_in(lease, shortest->second, attempts_max_of(queue.settings));
 }
 

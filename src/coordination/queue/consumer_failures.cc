@@ -13,6 +13,7 @@ constexpr uint32_t kFailuresToSetAside = 5;
 constexpr uint32_t kFailuresToDistrust = 2;
 // A worker that has recovered is back within this time, even if only retries wait.
 constexpr Duration kConsumerProbeInterval = std::chrono::seconds(3);
+constexpr Duration kWorkerRestartTime = std::chrono::minutes(1);
 // The streaks of sessions that have ended are dropped in bulk, once there are at least this many.
 constexpr size_t kStreaksKeptMin = 128;
 
@@ -74,6 +75,14 @@ void ConsumerFailures::on_success(LeaseId lease, std::string_view worker, const 
   const auto began_in_outage = [&](const auto& each) { return each.second.successes_before == successes_before; };
   std::erase_if(by_session_, began_in_outage);
   std::erase_if(by_name_, began_in_outage);
+}
+
+void ConsumerFailures::on_consumer_leaving(Instant now, LeaseId lease, const std::set<LeaseId>& consumers) {
+  const auto is_set_aside = [&](const auto& each) {
+    return each.second.count >= kFailuresToSetAside && consumers.contains(each.first);
+  };
+  if (count_of(lease) < kFailuresToDistrust && std::ranges::any_of(by_session_, is_set_aside))
+    awaits_healthy_worker_until_ = now + kWorkerRestartTime;
 }
 
 void ConsumerFailures::set_recorded_streak(LeaseId lease, const FailureStreak& streak) {

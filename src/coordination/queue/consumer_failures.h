@@ -38,6 +38,10 @@ class ConsumerFailures {
   void on_crash(LeaseId lease, std::string_view worker, const std::string& task);
   // `consumers` are all those of the queue.
   void on_success(LeaseId lease, std::string_view worker, const std::set<LeaseId>& consumers);
+  // A healthy worker that leaves may only be restarting. For a while, those that it kept aside must not use up the
+  // attempts of all tasks that wait for it.
+  void on_consumer_leaving(Instant now, LeaseId lease, const std::set<LeaseId>& consumers);
+  [[nodiscard]] Instant awaits_healthy_worker_until() const { return awaits_healthy_worker_until_; }
   // Takes over what the leader has recorded. A count of zero says that the consumer is failing no more.
   void set_recorded_streak(LeaseId lease, const FailureStreak& streak);
   // Returns once after failing() may have changed.
@@ -68,6 +72,7 @@ class ConsumerFailures {
 
   std::map<LeaseId, Streak> by_session_;
   std::map<std::string, Streak, std::less<>> by_name_;
+  Instant awaits_healthy_worker_until_ = Instant::min();
   uint64_t successes_ = 0;
   size_t sessions_after_forgetting_ = 0;
   size_t names_after_forgetting_ = 0;

@@ -98,6 +98,15 @@ TEST_F(FailingConsumersTest, AProbeIsNeverALastAttempt) {
   EXPECT_EQ(fail_for(1min), 8);
 }
 
+TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasAMinuteToRestart) {
+  begin("2");
+  put_many(8);
+  EXPECT_EQ(fail_for(1s), 8);
+  (void)consume(2, 0);
+  EXPECT_EQ(fail_for(55s), 0);
+  EXPECT_EQ(fail_for(10s), 8);
+}
+
 TEST_F(FailingConsumersTest, DeadLettersCountAsFailures) {
   begin("1");
   put_many(5);

@@ -49,6 +49,7 @@ class Consumers {
   void remove_task(LeaseId lease, uint32_t runs_among_max);
   void on_outage(Instant now);
 
+  [[nodiscard]] bool contains(LeaseId lease) const { return consumers_.contains(lease); }
   [[nodiscard]] const Consumer& at(LeaseId lease) const { return consumers_.at(lease); }
   // Returns null if no consumer of the queue has room.
   [[nodiscard]] const Available* available_for(const std::string& queue) const;

@@ -121,6 +121,13 @@ void Queues::refresh_consumer(Instant now, const keyspace::View& view, LeaseId l
     found->second.failures.on_new_consumer(view, lease, decoded.worker);
     note_streaks(*found);
   }
+  if (consumers_.contains(lease)) {
+    for (const std::string& queue : consumers_.at(lease).record.queues) {
+      const auto found = queues_.find(queue);
+      if (found != queues_.end() && std::ranges::count(decoded.queues, queue) == 0)
+        found->second.failures.on_consumer_leaving(now, lease, consumers_.all_for(queue));
+    }
+  }
   consumers_.set_record(now, view, lease, std::move(decoded), std::move(forbidden),
                         record == nullptr ? LogIndex() : record->last_write_index, loaded);
 }

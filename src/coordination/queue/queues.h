@@ -185,7 +185,7 @@ class Queues {
   void assign_in_turns(Command& out);
   // Returns whether the queue has a task that its limits allow to start. If only the rate does not, it sets a deadline.
   [[nodiscard]] bool may_start(Instant now, const QueueMap::value_type& entry);
-  [[nodiscard]] ConsumerFailures::Trust trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out) const;
+  [[nodiscard]] ConsumerFailures::Trust trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out);
   [[nodiscard]] Choice choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry);
   [[nodiscard]] Choice choose_task(LeaseId lease, Command& out);
   // Assigns one task. Returns false if the queue has none that an available consumer can start.
@@ -214,7 +214,7 @@ class Queues {
   std::vector<InFlightChange> in_flight_changes_;
   std::set<std::pair<Instant, std::string>> rate_deadlines_;  // also for the next probe
   std::set<std::string, std::less<>> streaks_to_record_;  // queues whose records of failing consumers may be outdated
-  std::set<std::string> queues_behind_suspects_;  // queues that a draining consumer has passed over
+  std::set<std::string> queues_behind_suspects_;          // queues that a draining consumer has passed over
   keyspace::NamespaceId last_served_namespace_;
   std::string next_queue_to_clean_up_;
   bool may_have_no_queue_ = false;  // if so, the sequencer's record has to go
