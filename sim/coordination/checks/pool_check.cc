@@ -4,6 +4,8 @@
 
 #include <fmt/format.h>
 
+#include "coordination/pool/pool_upkeep.h"
+
 namespace conclave::sim {
 namespace {
 
@@ -26,6 +28,13 @@ void PoolCheck::on_command(const NodeCheck::AppliedCommand& command) {
     if (const auto item = coordination::parse_part_record_key(coordination::kWeightRecordPrefix, change.key)) {
       coordination::WeightRecord& weight = weights_[{std::string(item->pool), std::string(item->item)}];
       if (!change.is_put || !coordination::decode(change.value, weight)) weight = {};
+    }
+    if (const auto drained = coordination::parse_drain_record_key(change.key)) {
+      const Name name{std::string(drained->pool), std::string(drained->worker)};
+      drain_records_[name].erase(change.key);
+      if (change.is_put) drain_records_[name].insert(change.key);
+      // A drain ends the reservation of items, as an heir does.
+      if (change.is_put) delay_check_.on_worker_joined(name);
     }
     const std::optional<coordination::WorkerName> worker = coordination::parse_worker_record_key(change.key);
     if (!worker) continue;
@@ -170,7 +179,8 @@ void PoolCheck::on_lease_ended(LeaseId lease, bool expired) {
 
 void PoolCheck::on_item_freed(const Name& name, const Owner& owner, Duration keep) {
   const std::string worker(coordination::owner_value_of(owner.value).worker);
-  delay_check_.on_item_freed(current_command_, name, worker, keep, workers_.contains({name.first, worker}));
+  delay_check_.on_item_freed(current_command_, name, worker, keep,
+                             workers_.contains({name.first, worker}) || !drain_records_[{name.first, worker}].empty());
   const auto item = item_create_revisions_.find(name);
   if (item == item_create_revisions_.end() || item->second > owner.token) delay_check_.on_item_deleted(name);
 }

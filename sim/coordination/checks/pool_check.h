@@ -91,6 +91,7 @@ class PoolCheck final : public NodeCheck::Observer {
   // once.
   std::map<Name, std::set<std::pair<LeaseId, int64_t>>> failures_;
   std::set<Name> items_returned_unasked_;
+  std::map<Name, std::set<std::string>> drain_records_;
   std::map<Name, coordination::WeightRecord> weights_;
   std::set<LeaseId> revoked_leases_;  // leases that were revoked or killed, as opposed to expired
   std::map<std::pair<int64_t, uint64_t>, v1::GiveBack> pending_returns_;

@@ -216,7 +216,7 @@ int run_drain(const Arguments& arguments) {
 std::string reason_text(const std::string& reason) {
   static const std::map<std::string, std::string> texts{
       {"NO_WORKERS", "no worker serves the pool"},
-      {"NO_ROOM", "all workers are full or set aside"},
+      {"NO_ROOM", "all workers are full, drained or set aside"},
       {"BEING_PLACED", "being assigned"},
       {"DELAYED", "its worker was lost; waiting for the pool's delay"},
       {"KEPT", "reserved for its previous worker (--rejoin or --keep)"},

@@ -219,7 +219,7 @@ Planner::Entry* Planner::pick_probe(Instant now, const WorkerState& member) {
   for (const LoadRank& donor : donor_workers_) {
     const WorkerState& giver = workers_.at(donor.lease);
     // A worker that does not answer would make the probe wait as well.
-    if (&giver == &member || giver.outgoing_items > 0 || giver.items_in_backoff > 0) continue;
+    if (&giver == &member || giver.outgoing_items > 0) continue;
     if (Entry* const owned = lightest_of(giver.movable_items)) return owned;
   }
   return nullptr;

@@ -24,7 +24,6 @@ std::vector<Planner::Step> Planner::take_steps(Instant now, size_t steps_max) {
   process_deadlines(now);
   grant_free_items(now, steps, steps_max);
   while (steps.size() < steps_max && !stale_items_.empty()) recall(now, stale_items_.heaviest(), nullptr, steps);
-  cancel_timed_out_recalls(now, steps, steps_max);
   recall_excess_items(now, steps, steps_max);
   rebalance(now, steps, steps_max);
   probe_workers(now, steps, steps_max);
@@ -107,30 +106,6 @@ void Planner::recall(Instant now, Entry& entry, WorkerState* next, std::vector<S
   if (next != nullptr) reindex_worker(next);
 }
 
-void Planner::cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max) {
-  while (steps.size() < steps_max && !timed_out_recalls_.empty()) {
-    Entry* const found = items_.find(*timed_out_recalls_.begin());
-    timed_out_recalls_.erase(timed_out_recalls_.begin());
-    if (found == nullptr || found->second.state != ItemState::kRecalling) continue;
-    Entry& entry = *found;
-    Item& item = entry.second;
-    // Skip an item that has been released and recalled again since the timeout.
-    if (histories_.at(&entry).deadline != kNever) continue;
-    WorkerState* const next = item.next;
-    leave_state(entry);
-    item.next = nullptr;
-    enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
-    item.is_unconfirmed = true;
-    steps.push_back({.kind = Step::Kind::kCancelRecall,
-                     .item = entry.first,
-                     .created = item.created,
-                     .token = item.token,
-                     .worker = item.owner});
-    reindex_worker(item.owner);
-    if (next != nullptr) reindex_worker(next);
-  }
-}
-
 size_t Planner::moving_max() const {
   return std::max(kConcurrentMovesMin, items_.size() / 10);
 }
@@ -147,7 +122,6 @@ void Planner::recall_excess_items(Instant now, std::vector<Step>& steps, size_t 
       ++at;
       continue;
     }
-    if (member.movable_items.empty()) clear_recall_backoff(member);
     if (!member.is_registered) leavers_return_by_ = now + kRecallTimeout;
     Entry& entry = member.movable_items.heaviest();
     WorkerState* const heir = find_serving_worker(member.name);

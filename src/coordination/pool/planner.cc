@@ -81,7 +81,7 @@ Planner::WorkerState* Planner::find_serving_worker(std::string_view name) const 
 Planner::Room Planner::room_of(const WorkerState& member) const {
   const uint32_t taken = member.owned_items + member.incoming_items;
   if (member.takes_no_more || taken - member.promised_items >= capacity_of(member)) return Room::kNone;
-  return taken < capacity_of(member) ? Room::kSpare : Room::kPromised;
+  return taken < capacity_of(member) && member.late_items == 0 ? Room::kSpare : Room::kPromised;
 }
 
 Planner::Filing Planner::filing_of(const WorkerState& member) const {
@@ -91,8 +91,7 @@ Planner::Filing Planner::filing_of(const WorkerState& member) const {
   return {.rank = {.load = member.load, .weight = member.weight, .lease = member.lease},
           .room = member.is_set_aside ? Room::kNone : room_of(member),
           .is_donor = has_movable_items && !is_being_probed,
-          .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) &&
-                              (has_movable_items || member.items_in_backoff > 0),
+          .is_over_capacity = member.owned_items - member.outgoing_items > capacity_of(member) && has_movable_items,
           .is_active = is_active(member)};
 }
 
@@ -167,7 +166,7 @@ void Planner::set_worker(Instant now, const std::string& name, const WorkerRegis
     Entry& entry = *items_.find(item);
     if (entry.second.state != ItemState::kWithheld) continue;
     const ItemHistory& history = histories_.at(&entry);
-    const bool was_kept = is_new && history.why == v1::KEPT && history.previous_owner == name;
+    const bool was_kept = is_new && is_kept_for(entry, name);
     if (was_kept || (has_gained_room && history.why == v1::HELD_BACK && !is_held_back(now, history)))
       freed.push_back(&entry);
   }
@@ -182,6 +181,30 @@ void Planner::remove_worker(const std::string& name) {
   member->is_registered = false;
   reindex_worker(member);
   review_workers();
+}
+
+bool Planner::is_kept_for(const Entry& entry, std::string_view worker) const {
+  if (entry.second.state != ItemState::kWithheld) return false;
+  const ItemHistory& history = histories_.at(&entry);
+  return history.why == v1::KEPT && history.previous_owner == worker;
+}
+
+bool Planner::keeps_items_for(std::string_view name) const {
+  return std::ranges::any_of(item_deadlines_,
+                             [&](const auto& each) { return is_kept_for(*items_.find(each.second), name); });
+}
+
+void Planner::set_drained_name(Instant now, std::string_view name, bool is_drained) {
+  if (!is_drained) {
+    drained_names_.erase(std::string(name));
+    return;
+  }
+  drained_names_.emplace(name);
+  std::vector<Entry*> kept;
+  for (const auto& [deadline, item] : item_deadlines_) {
+    if (Entry* const entry = items_.find(item); is_kept_for(*entry, name)) kept.push_back(entry);
+  }
+  for (Entry* const entry : kept) reconsider_withheld_item(now, *entry);
 }
 
 void Planner::on_outage(Instant at) {
@@ -228,10 +251,7 @@ void Planner::enter_state(Entry& entry, ItemState state, Instant deadline) {
       set_deadline(entry, deadline);
       ++recalled_count_;
       ++item.owner->outgoing_items;
-      break;
-    case ItemState::kRecallBackoff:
-      set_deadline(entry, deadline);
-      ++item.owner->items_in_backoff;
+      if (deadline == kNever) ++item.owner->late_items;
       break;
     case ItemState::kUntracked:
       return;
@@ -263,15 +283,14 @@ void Planner::leave_state(Entry& entry) {
       --grants_in_flight_;
       break;
     case ItemState::kWithheld:
-    case ItemState::kRecalling:
-    case ItemState::kRecallBackoff: {
+    case ItemState::kRecalling: {
       const ItemHistory& history = histories_.at(&entry);
       item_deadlines_.erase({history.deadline, entry.first});
       if (item.state == ItemState::kWithheld) --withheld_counts_[history.why];
-      if (item.state == ItemState::kRecallBackoff) --item.owner->items_in_backoff;
       if (item.state == ItemState::kRecalling) {
         --recalled_count_;
         --item.owner->outgoing_items;
+        if (history.deadline == kNever) --item.owner->late_items;
       }
       break;
     }
@@ -339,10 +358,6 @@ void Planner::set_item(Instant now, ByteView name, Revision created, const std::
       enter_state(entry, ItemState::kRecalling, is_same && was_asked ? due_before : now + kRecallTimeout);
     } else if (created == Revision() || created > owner->token) {
       enter_state(entry, ItemState::kStale);
-    } else if (is_same && before.state == ItemState::kRecallBackoff) {
-      enter_state(entry, ItemState::kRecallBackoff, due_before);
-    } else if (is_same && was_asked) {
-      enter_state(entry, ItemState::kRecallBackoff, now + kRecallRetryDelay);
     } else {
       enter_state(entry, ItemState::kOwned);
     }
@@ -465,7 +480,8 @@ void Planner::mark_item_free(Instant now, Entry& entry) {
   } else if (is_held_back(now, history)) {
     history.why = v1::HELD_BACK;
     until = history.withheld_until;
-  } else if (was_lost && heir == nullptr && !history.previous_owner.empty() && now < history.owner_lost_at + kept_for) {
+  } else if (was_lost && heir == nullptr && !history.previous_owner.empty() &&
+             !drained_names_.contains(history.previous_owner) && now < history.owner_lost_at + kept_for) {
     history.why = v1::KEPT;
     until = history.owner_lost_at + kept_for;
   }
@@ -491,40 +507,22 @@ void Planner::process_deadlines(Instant now) {
     WorkerState* const owner = item.owner;
     if (item.state == ItemState::kWithheld) {
       reconsider_withheld_item(now, entry);
-    } else if (item.state == ItemState::kRecallBackoff) {
-      leave_state(entry);
-      enter_state(entry, ItemState::kOwned);
-      reindex_worker(owner);
-    } else {
-      REACHED(pool_item_not_given_back);
-      set_deadline(entry, kNever);
-      const bool is_stale = item.created == Revision() || item.created > item.token;
-      const bool is_to_go = is_stale || owner->owned_items > capacity_of(*owner);
-      if (!is_to_go) {
-        timed_out_recalls_.insert(entry.first);
-      } else if (WorkerState* const next = item.next) {
-        // The item may never come, so it must not keep other items from the worker that it was promised to.
-        leave_state(entry);
-        item.next = nullptr;
-        item.is_probe = false;
-        enter_state(entry, ItemState::kRecalling, kNever);
-        reindex_worker(next);
-      }
+      continue;
     }
-  }
-}
-
-// Makes the worker's items movable again, even those in back-off after an unanswered recall.
-void Planner::clear_recall_backoff(const WorkerState& member) {
-  std::vector<Entry*> items_in_backoff;
-  for (const auto& [deadline, name] : item_deadlines_) {
-    Entry& entry = *items_.find(name);
-    if (entry.second.state == ItemState::kRecallBackoff && entry.second.owner == &member)
-      items_in_backoff.push_back(&entry);
-  }
-  for (Entry* const entry : items_in_backoff) {
-    leave_state(*entry);
-    enter_state(*entry, ItemState::kOwned);
+    REACHED(pool_item_not_given_back);
+    WorkerState* const next = item.next;
+    const bool is_over_capacity = owner->owned_items > capacity_of(*owner);
+    const bool was_unconfirmed = item.is_unconfirmed;
+    leave_state(entry);
+    // All that a drained or ending worker has may never come, so it must not keep other items from their next owners.
+    if (is_over_capacity || item.is_probe) {
+      item.next = nullptr;
+      item.is_probe = false;
+    }
+    enter_state(entry, ItemState::kRecalling, kNever);
+    item.is_unconfirmed = was_unconfirmed;
+    reindex_worker(owner);
+    if (next != nullptr) reindex_worker(next);
   }
 }
 
@@ -594,8 +592,7 @@ WorkerTroubles Planner::late_workers(Instant now) const {
   for (const auto& [deadline, name] : item_deadlines_) {
     const Item& item = items_.find(name)->second;
     const bool is_overdue = item.state == ItemState::kRecalling && (deadline <= now || deadline == kNever);
-    const bool was_cancelled = item.state == ItemState::kRecallBackoff && now < deadline;
-    if (!is_overdue && !was_cancelled) continue;
+    if (!is_overdue) continue;
     FailureStreak& items = late[item.owner->lease];
     ++items.count;
     items.last = name;

@@ -54,7 +54,7 @@ class Planner {
     bool is_set_aside = false;               // it fails its items, so it gets only probes
     uint32_t owned_items = 0;                // the number of items that the worker owns
     uint32_t outgoing_items = 0;             // owned items that are being recalled
-    uint32_t items_in_backoff = 0;           // owned items whose recall timed out and is in back-off
+    uint32_t late_items = 0;                 // outgoing items whose recall the leader has seen time out
     uint32_t incoming_items = 0;             // items that are on their way to this worker
     uint32_t promised_items = 0;             // the incoming items that another worker still owns
     uint64_t load = 0;                       // the weights of its owned and incoming items, without the outgoing ones
@@ -100,6 +100,9 @@ class Planner {
   };
   void set_worker(Instant now, const std::string& name, const WorkerRegistration& serving);
   void remove_worker(const std::string& name);
+  // No item is reserved for a worker that an operator has drained, whether it is present or not.
+  void set_drained_name(Instant now, std::string_view name, bool is_drained);
+  [[nodiscard]] bool keeps_items_for(std::string_view name) const;
   // Returns null if no worker serves under that name.
   [[nodiscard]] const Worker* find_worker(std::string_view name) const { return find_serving_worker(name); }
   // A `created` revision of zero means that the item does not exist. `recorded` is the loss that the state has.
@@ -121,9 +124,8 @@ class Planner {
   // ---- Planning ----
   struct Step {
     enum class Kind : uint8_t {
-      kGrant,         // assigns the item to `worker`
-      kRecall,        // asks `worker` to release the item, for `next` if that is set
-      kCancelRecall,  // cancels a recall that `worker` has not answered
+      kGrant,   // assigns the item to `worker`
+      kRecall,  // asks `worker` to release the item, for `next` if that is set
     };
     Kind kind = Kind::kGrant;
     ByteView item;
@@ -169,9 +171,8 @@ class Planner {
   void check_state(StateCheck& check, const std::string& pool, const std::vector<std::string>& in_flight) const;
 
  private:
-  // A recall that the worker does not answer in time is cancelled, and is tried again only after a back-off.
+  // A worker that has not answered a recall after this time is *late*. The recall stands, since the work is stopping.
   static constexpr Duration kRecallTimeout = std::chrono::seconds(60);
-  static constexpr Duration kRecallRetryDelay = std::chrono::minutes(10);
 
   struct WorkerState;
   enum class ItemState : uint8_t {
@@ -180,9 +181,8 @@ class Planner {
     kWithheld,  // unowned, but withheld until a deadline
     kGranting,  // a grant has been proposed
     kOwned,
-    kStale,          // still owned, although the item's key was deleted or recreated
-    kRecalling,      // the owner has been asked to release the item
-    kRecallBackoff,  // a recall timed out and is not retried for a while
+    kStale,      // still owned, although the item's key was deleted or recreated
+    kRecalling,  // the owner has been asked to release the item
   };
   struct Item {
     Revision created;
@@ -269,7 +269,7 @@ class Planner {
   };
   enum class Room : uint8_t {
     kNone,
-    kPromised,  // only for an item without an owner, because the rest is promised to items that are being recalled
+    kPromised,  // only for an item without an owner, because it is promised to recalled items or the worker is late
     kSpare,
   };
   // How a worker is filed in the planner's ordered sets and counters.
@@ -327,7 +327,7 @@ class Planner {
   void apply_recorded_loss(Entry& entry, const std::optional<Loss>& recorded);
   void reconsider_withheld_item(Instant now, Entry& entry);
   void process_deadlines(Instant now);
-  void clear_recall_backoff(const WorkerState& member);
+  [[nodiscard]] bool is_kept_for(const Entry& entry, std::string_view worker) const;
 
   // ---- failures.cc ----
   [[nodiscard]] static uint32_t seconds_of(Instant now);
@@ -353,7 +353,6 @@ class Planner {
   void grant(Entry& entry, WorkerState& to, std::vector<Step>& steps);
   void recall(Instant now, Entry& entry, WorkerState* next, std::vector<Step>& steps);
   void grant_free_items(Instant now, std::vector<Step>& steps, size_t steps_max);
-  void cancel_timed_out_recalls(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] size_t moving_max() const;
   void recall_excess_items(Instant now, std::vector<Step>& steps, size_t steps_max);
   [[nodiscard]] Level level_beside(const LoadRank& donor) const;
@@ -379,9 +378,8 @@ class Planner {
   ItemList free_items_;
   ItemList reserved_items_;  // free items that are reserved for a particular worker
   ItemList stale_items_;
-  // the deadlines of items that are withheld, being recalled or in back-off
+  // the deadlines of items that are withheld or being recalled
   std::set<std::pair<Instant, std::string_view>> item_deadlines_;
-  std::set<std::string> timed_out_recalls_;  // items whose recall timed out and must be cancelled
   std::set<std::string, std::less<>> unrecorded_losses_;
 
   std::map<LeaseId, WorkerState> workers_;
@@ -389,6 +387,7 @@ class Planner {
   Ranking available_workers_;  // those with Room::kSpare
   Ranking promised_workers_;   // those with Room::kPromised
   std::set<LoadRank, MostLoadedFirst> donor_workers_;
+  std::set<std::string, std::less<>> drained_names_;
   std::set<LeaseId> over_capacity_workers_;
   std::map<std::string, WorkerFailures, std::less<>> worker_failures_;  // by name
 

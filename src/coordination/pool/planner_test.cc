@@ -77,7 +77,7 @@ TEST(PlannerTest, OnlySoManyAreAskedBackAtATime) {
   EXPECT_EQ(world.count("w2"), 100U);
 }
 
-TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
+TEST(PlannerTest, ALateWorkerIsAskedForNoMoreAndGetsNewItemsLast) {
   World world;
   world.make(4);
   world.worker("w1", 1);
@@ -88,15 +88,11 @@ TEST(PlannerTest, WhatIsNotGivenBackIsCalledOffAndNotAskedForAgainSoon) {
   world.now += 59s;
   EXPECT_EQ(world.turn(), "");
   world.now += 1s;
-  EXPECT_TRUE(world.turn().starts_with("~"));
-  (void)world.turn();
-  EXPECT_EQ(world.planner.recalled_count(), 2U) << "the others are asked for";
-  world.now += 60s;
-  (void)world.turn();
   EXPECT_EQ(world.turn(), "");
-  EXPECT_EQ(world.planner.recalled_count(), 0U);
-  EXPECT_EQ(world.planner.next_deadline(), world.now + 9min);
-  // All items of a draining worker are recalled, and those recalls never time out.
+  EXPECT_EQ(world.planner.recalled_count(), 2U);
+  for (const char* const item : {"a", "b", "c"}) world.make(item);
+  (void)world.turn();
+  EXPECT_EQ(world.count("w2"), 3U);
   world.worker("w1", 1, 0);
   (void)world.turn();
   EXPECT_EQ(world.planner.recalled_count(), 4U);

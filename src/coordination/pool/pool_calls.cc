@@ -341,7 +341,9 @@ class DrainWorkerCall final : public PoolCall<v1::DrainWorker> {
  protected:
   bool run_pool_step(uint32_t&, const v1::PoolSettings&) override {
     const std::string& worker = request().worker();
-    if (const auto command = encode_drain(view(), host().feature_level(), pool(), worker, request().undo())) {
+    const bool has_kept_items = planner() != nullptr && planner()->keeps_items_for(worker);
+    if (const auto command =
+            encode_drain(view(), host().feature_level(), pool(), worker, request().undo(), has_kept_items)) {
       write_command(*command);
     } else {
       fail(native_error(GrpcCode::kNotFound, "NO_WORKER", fmt::format("nobody serves {} as {}", pool(), worker)));

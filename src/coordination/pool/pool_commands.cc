@@ -73,7 +73,7 @@ std::string encode_move(const keyspace::View& view, ByteView pool, const OwnedIt
 }
 
 std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t feature_level, ByteView pool,
-                                        ByteView worker, bool undo) {
+                                        ByteView worker, bool undo, bool has_kept_items) {
   const std::string key = worker_record_key(pool, worker);
   const keyspace::Record* const found = view.system_record(key);
   CommandBuilder command;
@@ -81,7 +81,7 @@ std::optional<std::string> encode_drain(const keyspace::View& view, uint64_t fea
   if (WorkerRecord record; found != nullptr && decode(found->value, record)) {
     record.is_drained = !undo;
     command.put_record(key, encode(record), found->lease);
-  } else if (!undo || !is_drain_remembered(view, {pool, worker})) {
+  } else if (!is_drain_remembered(view, {pool, worker}) && (!has_kept_items || feature_level < kBalanceFeatureLevel)) {
     return std::nullopt;
   }
   // A pool that is being deleted erases its records, and must not gain one behind that.

@@ -87,7 +87,7 @@ struct Planner::Totals {
     uint32_t owned = 0;
     uint32_t incoming = 0;
     uint32_t outgoing = 0;
-    uint32_t in_backoff = 0;
+    uint32_t late = 0;
     uint32_t promised = 0;
     uint64_t load = 0;
     size_t movable = 0;
@@ -196,7 +196,7 @@ void Planner::check_item_filing(StateCheck& check, const Entry& entry, Totals& t
     ++owner.granted_at[item.granted_at_seconds];
     if (item.state != ItemState::kRecalling) owner.load += item.weight;
     if (item.state == ItemState::kRecalling) ++owner.outgoing;
-    if (item.state == ItemState::kRecallBackoff) ++owner.in_backoff;
+    if (item.state == ItemState::kRecalling && item_deadlines_.contains({kNever, name})) ++owner.late;
     if (item.state == ItemState::kOwned) {
       ++owner.movable;
       list = &item.owner->movable_items;
@@ -230,7 +230,7 @@ void Planner::check_workers(StateCheck& check, Totals& totals) const {
   for (const auto& [lease, worker] : workers_) {
     const Totals::OfWorker& counted = totals.workers[&worker];
     check.expect(worker.owned_items == counted.owned && worker.incoming_items == counted.incoming &&
-                     worker.outgoing_items == counted.outgoing && worker.items_in_backoff == counted.in_backoff &&
+                     worker.outgoing_items == counted.outgoing && worker.late_items == counted.late &&
                      worker.movable_items.size() == counted.movable && worker.promised_items == counted.promised &&
                      worker.load == counted.load && std::ranges::includes(counted.granted_at, worker.young_items),
                  "the counts of worker {} differ from its items", worker.name);

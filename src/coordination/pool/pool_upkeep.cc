@@ -27,6 +27,25 @@ bool is_drain_remembered(const keyspace::View& view, const WorkerName& name) {
   return view.system_record(drain_mark_key(name)) != nullptr || view.system_record(drain_timer_key(name)) != nullptr;
 }
 
+std::vector<std::string> remembered_drains(const keyspace::View& view, ByteView pool) {
+  std::vector<std::string> workers;
+  for (const std::string_view kind : {kDrainMarkPrefix, kDrainTimerPrefix}) {
+    const std::string prefix = part_record_key(kind, pool, {});
+    view.scan_records(prefix, {}, SIZE_MAX, [&](ByteView key, const keyspace::Record& /*record*/) {
+      workers.emplace_back(key.substr(prefix.size()));
+      return true;
+    });
+  }
+  return workers;
+}
+
+std::optional<WorkerName> parse_drain_record_key(ByteView key) {
+  for (const std::string_view kind : {kDrainMarkPrefix, kDrainTimerPrefix}) {
+    if (const auto name = parse_part_record_key(kind, key)) return WorkerName{.pool = name->pool, .worker = name->item};
+  }
+  return std::nullopt;
+}
+
 void add_drain_mark(const keyspace::View& view, const WorkerName& name, bool is_drained, CommandBuilder& command) {
   const std::string mark = drain_mark_key(name);
   const std::string timer = drain_timer_key(name);

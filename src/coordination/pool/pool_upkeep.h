@@ -3,8 +3,10 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <set>
 #include <string>
+#include <vector>
 
 #include "base/bytes.h"
 #include "coordination/common/command_builder.h"
@@ -15,6 +17,9 @@ namespace conclave::coordination {
 
 // Returns whether the worker has the mark of a drain, or the timer that takes its place.
 [[nodiscard]] bool is_drain_remembered(const keyspace::View& view, const WorkerName& name);
+[[nodiscard]] std::vector<std::string> remembered_drains(const keyspace::View& view, ByteView pool);
+// Accepts the key of a drain's mark or timer.
+[[nodiscard]] std::optional<WorkerName> parse_drain_record_key(ByteView key);
 // Adds the guards and operations after which the worker has no such timer, and a mark only if `is_drained`.
 void add_drain_mark(const keyspace::View& view, const WorkerName& name, bool is_drained, CommandBuilder& command);
 

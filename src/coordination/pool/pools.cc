@@ -83,6 +83,11 @@ void Pools::on_record(Instant now, const keyspace::View& view, ByteView key) {
     pending_changes_.push_back({.pool = std::string(key.substr(kBalanceRecordPrefix.size())), .item = {}});
   } else if (const std::optional<FailingRecordKey> failing = parse_failing_record_key(key)) {
     refresh_streak(now, view, *failing);
+  } else if (const std::optional<WorkerName> drained = parse_drain_record_key(key)) {
+    const auto found = pools_.find(drained->pool);
+    if (found == pools_.end()) return;
+    found->second->planner.set_drained_name(now, drained->worker, is_drain_remembered(view, *drained));
+    pools_to_plan_.insert(found->first);
   } else {
     refresh_worker(now, view, key);
   }
@@ -290,13 +295,14 @@ void Pools::list_pools(Instant now, const keyspace::View& view, size_t keys_max)
   if (next) next_key_to_list_ = *next;
 }
 
-// There are at most a thousand weights, and a streak for each worker.
+// There are at most a thousand weights, and a streak and a drain for each worker.
 void Pools::load_records(Instant now, const keyspace::View& view, const std::string& name, Pool& pool) {
   const std::string prefix = weight_record_key(name, {});
   view.scan_records(prefix, {}, SIZE_MAX, [&](ByteView key, const keyspace::Record&) {
     refresh_weight({.pool = name, .item = key.substr(prefix.size())});
     return true;
   });
+  for (const std::string& worker : remembered_drains(view, name)) pool.planner.set_drained_name(now, worker, true);
   for (const auto& [lease, streak] : recorded_streaks(view, name)) pool.planner.set_recorded_streak(now, lease, streak);
 }
 
@@ -460,8 +466,7 @@ void Pools::add_steps(const keyspace::View& view, const std::string& name, Pool&
       if (view.system_record(timer) != nullptr) command.erase_record(timer);
       continue;
     }
-    std::string_view next;
-    if (step.kind == Planner::Step::Kind::kRecall) next = step.next == nullptr ? kNoNextOwner : step.next->name;
+    const std::string_view next = step.next == nullptr ? kNoNextOwner : step.next->name;
     // Reuse the worker name that the ownership key already has, because a session can briefly have two names.
     const std::optional<keyspace::KeyValue> owned = view.get(key);
     const ByteView owner = owned ? owner_value_of(owned->value).worker : ByteView(worker.name);

@@ -309,6 +309,42 @@ TEST_F(PoolsTest, AnItemWaitsForAWorkerThatRestarts) {
   EXPECT_EQ(owner_of("a"), "w1 on 3");
 }
 
+TEST_F(PoolsTest, NoItemWaitsForADrainedWorker) {
+  backend_.level = kBalanceFeatureLevel;
+  make("a");
+  make("b");
+  (void)round_trip(serve_of(1, 1, "w1"));
+  (void)round_trip(serve_of(1, 2, "w1", 0));
+  (void)round_trip(serve_of(2, 1, "w2"));
+  const auto give_back_for_restart = [&](uint64_t sequence, const std::string& item) {
+    v1::SessionRequest back = TestStream::operation_of(1, sequence);
+    back.mutable_give_back()->set_pool("p");
+    back.mutable_give_back()->set_item(item);
+    back.mutable_give_back()->set_token(token_of(item));
+    back.mutable_give_back()->set_keep_ms(30'000);
+    (void)round_trip(back);
+  };
+  give_back_for_restart(3, "a");
+  v1::SessionRequest stop = TestStream::operation_of(1, 4);
+  stop.mutable_stop_serving()->set_pool("p");
+  stop.mutable_stop_serving()->set_worker("w1");
+  (void)round_trip(stop);
+  ASSERT_TRUE(backend_.coordinator().pools().find("p")->keeps_items_for("w1"));
+  backend_.apply({.kind = keyspace::CommandKind::kInternal},
+                 *encode_drain(backend_.view(), backend_.level, "p", "w1", false, true));
+  backend_.settle();
+  EXPECT_EQ(owner_of("a"), "w2 on 2");
+  backend_.coordinator().before_state_replaced(backend_.now);
+  backend_.settle();
+  EXPECT_FALSE(backend_.coordinator().pools().find("p")->keeps_items_for("w1"));
+  apply(CommandBuilder()
+            .erase(ownership_key("p", "b"))
+            .put_record(loss_timer_key("p", "b"),
+                        encode_loss_timer({.worker = "w1", .kept_for = 30s, .lease = LeaseId(1)}, 30s, {}), {}));
+  backend_.settle();
+  EXPECT_EQ(owner_of("b"), "w2 on 2") << "a server that has loaded the pool knows the drain too";
+}
+
 TEST_F(PoolsTest, AWorkerThatRestartsMovesNoItemOfTheOthers) {
   for (const int64_t session : {1, 2, 3}) (void)round_trip(serve_of(session, 1, fmt::format("w{}", session)));
   for (int i = 0; i < 30; ++i) make(std::to_string(i));

@@ -57,8 +57,7 @@ class PlannerWorld {
     planner.set_item(now, item, Revision(made == created.end() ? 0 : made->second), owner, cause, std::nullopt,
                      weights.contains(item) ? weights.at(item) : 1);
   }
-  // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, "-ITEM<WORKER>NEXT" a recall, and "~ITEM" a
-  // cancelled recall.
+  // Applies one batch of steps and formats them: "+ITEM>WORKER" is a grant, and "-ITEM<WORKER>NEXT" a recall.
   std::string turn(size_t steps_max = 10'000) {
     std::string out;
     std::vector<std::string> items;
@@ -72,14 +71,11 @@ class PlannerWorld {
         EXPECT_FALSE(owners.contains(item));
         owners[item] = {.token = ++revision, .lease = step.worker->lease.value(), .worker = step.worker->name};
         out += fmt::format("+{}>{}", item, step.worker->name);
-      } else if (step.kind == Planner::Step::Kind::kRecall) {
+      } else {
         EXPECT_EQ(owners.at(item).token, step.token.value());
         owners.at(item).next = next;
         ++recall_count;
         out += fmt::format("-{}<{}>{}", item, step.worker->name, next);
-      } else {
-        owners.at(item).next.clear();
-        out += fmt::format("~{}", item);
       }
     }
     for (const std::string& item : items) refresh_item(item);
