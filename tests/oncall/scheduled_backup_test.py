@@ -182,6 +182,20 @@ class Faults(Case):
             self.assertEqual(fetch(self.server.endpoint, "/v3/kv/put", {"key": key, "value": MEGABYTE})[0], 200)
         self.wait_for_backups(3)
 
+    def test_a_lowered_keep_prunes_on_a_full_disk_but_spares_the_last_good_one(self):
+        self.more[-1] = "100"
+        self.start_with(1)
+        self.wait_for_backups(1)
+        self.server.stop()
+        *_, good, damaged, newest = self.files()
+        for path in damaged, newest:
+            os.truncate(path, 100)
+        self.fault.write_text("full")
+        self.more[-1] = "1"
+        self.server.start()
+        self.wait_for_failure("space")
+        self.assertEqual(self.files(), [good, newest])
+
     def test_a_kill_at_any_point_leaves_the_earlier_ones_whole(self):
         self.start_with(1)
         self.server.stop()

@@ -140,10 +140,18 @@ void BackupDirectory::discard() {
   [[maybe_unused]] const Status removed = disk_.remove(part_name());
 }
 
-Status BackupDirectory::prune(uint64_t keep) {
+Status BackupDirectory::make_room(uint64_t keep) {
+  ASSIGN_OR_RETURN(const std::vector<BackupFile> files, list());
+  if (files.size() <= keep) return {};
+  ASSIGN_OR_RETURN(const std::optional<BackupFile> good, find_newest());
+  return good ? prune(keep, *good) : Status();
+}
+
+Status BackupDirectory::prune(uint64_t keep, const BackupFile& good) {
   ASSIGN_OR_RETURN(std::vector<BackupFile> files, list());
   Status all;
   for (; files.size() > keep; files.pop_back()) {
+    if (files.back().name == good.name) continue;
     // Another program may have moved the file away. One that cannot be deleted must not shield the others.
     const Status removed = disk_.remove(files.back().name);
     if (!removed && removed.error().code != ErrorCode::kNotFound) all = removed;

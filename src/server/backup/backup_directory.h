@@ -45,8 +45,10 @@ class BackupDirectory {
   // Deletes an unfinished backup, also one that an earlier run has left.
   void discard();
 
-  // Deletes all but the newest `keep` backups.
-  [[nodiscard]] Status prune(uint64_t keep);
+  // Deletes all but the newest `keep` backups and `good`, which is known to be intact.
+  [[nodiscard]] Status prune(uint64_t keep, const BackupFile& good);
+  // Prunes ahead of a backup. After `keep` was lowered on a full disk, that backup would otherwise never fit.
+  [[nodiscard]] Status make_room(uint64_t keep);
 
  private:
   // Returns the owner's backups, newest first.

@@ -92,10 +92,13 @@ Status BackupThread::work_in_directory(std::optional<BackupFile>& newest) {
     ASSIGN_OR_RETURN(newest, directory.find_newest());
     return {};
   }
+  // If this fails, the backup may still fit, and the pruning after it reports the error.
+  [[maybe_unused]] const Status made_room = directory.make_room(work_.keep);
   Result<BackupFile> written = write_backup(*disk, directory);
   if (!written) directory.discard();
-  ASSIGN_OR_RETURN(newest, std::move(written));
-  return directory.prune(work_.keep);
+  ASSIGN_OR_RETURN(const BackupFile good, std::move(written));
+  newest = good;
+  return directory.prune(work_.keep, good);
 }
 
 Result<BackupFile> BackupThread::write_backup(env::Disk& disk, BackupDirectory& directory) {
