@@ -1,6 +1,4 @@
 // The `conclave` binary parses the command line and runs the subcommand.
-#include <fcntl.h>
-
 #include <algorithm>
 #include <cerrno>
 #include <cstdio>
@@ -21,22 +19,12 @@
 #include "cli/framework/exit_code.h"
 #include "cli/framework/failure.h"
 #include "cli/framework/password.h"
+#include "cli/framework/standard_streams.h"
 #include "cli/help/help_texts.h"
 #include "cli/operate/etcd_flags.h"
 #include "server/build.h"
 
 namespace {
-
-// Reopens closed standard streams on /dev/null. Otherwise a data file could get descriptor 1 or 2, and messages would
-// be written into it.
-void open_standard_streams() {
-  for (int descriptor = 0; descriptor <= 2; ++descriptor) {
-    // open() returns the lowest free descriptor. Standard input is opened write-only, so that reading it fails instead
-    // of returning nothing.
-    const int mode = descriptor == 0 ? O_WRONLY : O_RDWR;
-    if (::fcntl(descriptor, F_GETFD) == -1 && ::open("/dev/null", mode) != descriptor) std::abort();
-  }
-}
 
 using conclave::cli::CommandHelp;
 
@@ -120,7 +108,7 @@ int flush_output(int exit_code) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  open_standard_streams();
+  conclave::cli::open_standard_streams();
   conclave::cli::take_password_variable();
   if (argc > 1) move_flags_after_subcommand(std::span(argv + 1, static_cast<size_t>(argc - 1)));
   conclave::cli::CommandLine command_line(

@@ -190,6 +190,7 @@ class Alone(Case):
         for descriptor in (writer, main, terminal):
             self.addCleanup(os.close, descriptor)
         self.assertIn(b"Broken pipe", self.run_command("snapshot", "save", "-", stdout=writer, code=LOCAL_IO).stderr)
+        self.assertIn(b"is closed", self.run_command("snapshot", "save", "-", preexec_fn=lambda: os.close(1), code=LOCAL_IO).stderr)
         self.assertIn(b"is a terminal", self.run_command("snapshot", "save", "-", stdout=terminal, code=USAGE).stderr)
         self.assertIn(b"is a terminal", self.run_command("snapshot", "verify", "-", stdin=terminal, code=USAGE).stderr)
 

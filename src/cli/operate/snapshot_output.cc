@@ -15,6 +15,7 @@
 #include <fmt/format.h>
 
 #include "cli/framework/exit_code.h"
+#include "cli/framework/standard_streams.h"
 
 namespace conclave::cli {
 namespace {
@@ -63,6 +64,7 @@ Outcome<int> open_locked(const std::string& part) {
 
 Outcome<std::unique_ptr<SnapshotOutput>> SnapshotOutput::open(const std::string& path) {
   if (path == server::kStandardStream) {
+    if (was_standard_output_closed()) return failed(kLocalIo, "standard output is closed, so nothing was saved");
     if (::isatty(STDOUT_FILENO) == 1)
       return failed(kUsage, "standard output is a terminal: pipe the snapshot into a program, or name a file");
     // A reader that has ended then yields a message and an exit code.
