@@ -35,7 +35,7 @@ conclave_library(conclave_sim_node
     coordination/queue_worker.cc coordination/session_clients.cc coordination/session_link.cc coordination/session_operator.cc
     namespaces/limits_check.cc namespaces/recount.cc namespaces/suite.cc namespaces/teams.cc node/lock_check.cc node/lock_clients.cc
     coordination/session_owner.cc node/lease_lateness.cc node/node_check.cc node/node_cluster.cc node/node_server.cc
-    node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/suite.cc
+    node/service_host.cc node/upkeep_suite.cc spares/check.cc spares/suite.cc quorum/suite.cc
   DEPENDS conclave_sim_raft conclave_api conclave_node conclave_coordination conclave_session_core conclave_proto
   BATCHED)
 
@@ -108,6 +108,7 @@ if(CONCLAVE_SANITIZE)
   set(hostile_range --seeds 1-10 --seconds 30)
   set(access_range --seeds 1-3 --seconds 20)
   set(graphs_range --seeds 1-300)
+  set(quorum_range --seeds 1-10)
   set(spares_range --seeds 4-10 --seconds 180)
   set(timeline_range --seeds 9-13 --seconds 60)
   set(schedules_range --seeds 9-20 --seconds 120)
@@ -124,6 +125,7 @@ else()
   set(hostile_range --seeds 1-60 --seconds 30)
   set(access_range --seeds 1-20 --seconds 20 --coverage)
   set(graphs_range)
+  set(quorum_range --seeds 1-500 --coverage)
   set(spares_range --seeds 1-150 --seconds 180 --coverage)
   set(timeline_range --seeds 1-100 --seconds 60)
   set(schedules_range --seeds 1-200 --seconds 120 --coverage)
@@ -164,6 +166,8 @@ simulation(node.upkeep.catch_up node-upkeep --seed 1000161)
 simulated_range(spares spares "--seeds;1-3;--seconds;90" "${spares_range}")
 simulation(spares.swap_in_a_snapshot spares --seed 1000429 --seconds 120)
 simulation(spares.twice spares --seeds 1-1 --seconds 30 --twice)
+simulated_range(quorum quorum "--seeds;1-20" "${quorum_range}")
+simulation(quorum.twice quorum --seeds 1-2 --twice)
 # Without faults, leases must expire on time as seen by their holders.
 simulation(node.calm node --seeds 1-2 --seconds 60 --set calm=1)
 simulation(node.twice node --seeds 1-6 --seconds 30 --twice)

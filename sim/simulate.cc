@@ -14,6 +14,7 @@
 #include "sim/namespaces/suite.h"
 #include "sim/node/node_suite.h"
 #include "sim/node/upkeep_suite.h"
+#include "sim/quorum/suite.h"
 #include "sim/raft/raft_suite.h"
 #include "sim/recovery/suite.h"
 #include "sim/run/range.h"
@@ -197,6 +198,7 @@ int main(int argc, char** argv) {
   conclave::sim::add_node_suite();
   conclave::sim::add_upkeep_suite();
   conclave::sim::add_spares_suite();
+  conclave::sim::add_quorum_suite();
   conclave::sim::add_layers_suite();
   conclave::sim::add_access_suite();
   conclave::sim::add_namespaces_suite();

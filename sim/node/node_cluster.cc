@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/assert.h"
+#include "base/reasons.h"
 #include "conclave/v1/cluster.pb.h"
 #include "conclave/v1/namespaces.pb.h"
 #include "etcd/rpc.pb.h"
@@ -57,9 +58,11 @@ std::optional<NodeResponse> response_of(const net::GrpcStatus& status) {
   if (status.ok()) return NodeResponse{.outcome = NodeOutcome::kDone};
   // These changes of the settings and members are refused in words of their own.
   if (status.code == static_cast<uint32_t>(keyspace::GrpcCode::kFailedPrecondition) && status.reason.empty() &&
-      (status.message.starts_with("NOT_YET") || status.message.contains("remove the replica"))) {
+      (status.message.starts_with("NOT_YET") || status.message.contains("remove the replica") ||
+       status.message.contains("needs three voters"))) {
     return NodeResponse{.outcome = NodeOutcome::kRefused};
   }
+  if (status.reason == reason::kUnhealthy) return NodeResponse{.outcome = NodeOutcome::kRefused, .error = kUnhealthy};
   if (!status.reason.empty()) return NodeResponse{.reason = status.reason};
   if (status.message == keyspace::error_text(kTimeout)) return NodeResponse{.error = kTimeout};
   for (const auto error :

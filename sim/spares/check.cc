@@ -118,11 +118,11 @@ void SparesCheck::note_trouble(size_t node, Instant until) {
 void SparesCheck::note_permit(size_t node, Instant asked_at, Duration duration) {
   poll();
   ++result_.counts["permits granted"];
-  // A permit ends with the restart after a failure or with a swap, and the answer may be older than that.
-  if (machines_[node].failed_at >= asked_at || membership_changed_at_ >= asked_at) return;
+  // A permit ends with any start or with a removal, and the answer may be older than that.
+  if (std::max(machines_[node].failed_at, machines_[node].started_at) >= asked_at || membership_changed_at_ >= asked_at)
+    return;
   if (leaders_membership_.is_joint()) return;
   machines_[node].permit_until = asked_at + duration;
-  machines_[node].has_used_permit = false;
   const Member* const asker = leaders_membership_.find(member_id_of(node));
   if (asker == nullptr || asker->role != MemberRole::kVoter) return;
   const auto left = static_cast<size_t>(std::ranges::count_if(leaders_membership_.members(), [&](const Member& member) {
@@ -139,15 +139,14 @@ void SparesCheck::note_permit(size_t node, Instant asked_at, Duration duration) 
 void SparesCheck::note_stop(size_t node, bool is_planned) {
   MachineState& machine = machines_[node];
   machine.down_since = std::min(machine.down_since, world_.now());
-  machine.has_used_permit = true;
   if (!is_planned) machine.failed_at = world_.now();
 }
 
 void SparesCheck::note_start(size_t node) {
   MachineState& machine = machines_[node];
   machine.down_since = kNever;
-  // A machine that was down when it got its permit may come up and still be stopped.
-  if (machine.has_used_permit) machine.permit_until.reset();
+  machine.started_at = world_.now();
+  machine.permit_until.reset();
 }
 
 }  // namespace conclave::sim

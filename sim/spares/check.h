@@ -48,9 +48,9 @@ class SparesCheck {
     Instant last_healthy_at{};  // it had then been free of trouble for long enough to have caught up
     Instant down_since = kNever;
     Instant failed_at{};  // its latest stop without a plan
+    Instant started_at{};
     // Set from a permit until the machine is back. It is the earliest time at which the permit can be overdue.
     std::optional<Instant> permit_until;
-    bool has_used_permit = false;
     bool was_replaced = false;
     bool was_removed = false;
   };

@@ -35,7 +35,7 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
       forward_receiver_(context_, driver_),
       lease_manager_(context_, driver_, state_),
       read_queue_(context_, driver_, state_, settings_, lease_manager_),
-      upkeep_(context_, driver_, state_),
+      upkeep_(context_, driver_, state_, restarts_),
       member_changes_(context_, driver_, state_, upkeep_),
       leadership_policy_(context_, driver_),
       preferred_leader_(driver_, state_),
@@ -47,6 +47,7 @@ Replica::Replica(const ReplicaOptions& options, RecoveredState&& recovered,
 
 void Replica::start(Instant now) {
   read_queue_.start(now);
+  restarts_.start(now);
   driver_.step(now, raft::Start{});
   settings_.reload(now);
 }
@@ -68,12 +69,15 @@ void Replica::on_frame(Instant now, NodeId from, ByteView frame) {
                  [&](const KeepAliveReply& body) { read_queue_.on(now, from, body); },
                  [&](const ChangeRequest& body) { member_changes_.on(now, from, body); },
                  [&](const ChangeReply& body) { member_changes_.on(now, from, body); },
+                 [&](const ChangeObstacles& body) { member_changes_.on(body); },
+                 [&](const RestartQuery& body) { restarts_.on(now, from, body); },
+                 [&](const RestartReply& body) { restarts_.on(now, from, body); },
                  [&](const FeatureQuery& body) { settings_.on(now, from, body); },
                  [&](const FeatureReply& body) { settings_.on(now, from, body); },
                  [&](const StateDigest& body) { digest_exchange_.on(now, from, body); },
                  [&](const LeaderAppliedIndex& body) { lag_monitor_.on(now, from, body); },
                  [&](const LeaderEligibility& body) {
-                   upkeep_.on_heard(from);
+                   upkeep_.on_heard(from, body.disk_full);
                    leadership_policy_.on(now, from, body);
                  },
                  [&](const WallClockQuery& body) { wall_clocks_.on(now, from, body); },
@@ -165,6 +169,7 @@ void Replica::on_role_changed(Instant now) {
   if (!driver_.is_leader()) lease_manager_.stop_leading();
   leadership_policy_.on_role_changed(now);
   preferred_leader_.on_role_changed(now);
+  restarts_.on_role_changed();
   upkeep_.on_role_changed(now);
   read_queue_.on_role_changed(now);
   context_.clients->on_role_changed(driver_.raft().status());

@@ -59,6 +59,7 @@ class Replica final : private RaftDriver::Listener {
   void on_link_up(Instant now, NodeId peer);
   void on_link_broken(Instant now, NodeId peer);
   void on_storage(Instant now, StorageResult result);
+  void on_tls_checked(Instant now, bool is_usable) { restarts_.on_tls_checked(now, is_usable); }
   // Must be called when next_deadline() is reached.
   void tick(Instant now);
   // Processes the input of this turn. Must be called at the end of every turn.
@@ -103,6 +104,8 @@ class Replica final : private RaftDriver::Listener {
   void change_members(Instant now, RequestId request_id, const MemberChange& change) {
     member_changes_.add(now, request_id, change);
   }
+  // Says who stood in the way of a change. It is valid during ReplicaClients::on_change_refused().
+  [[nodiscard]] const std::vector<Obstacle>& change_obstacles() const { return member_changes_.obstacles(); }
 
   [[nodiscard]] const raft::Raft& raft() const { return driver_.raft(); }
   // The reference is valid until ReplicaClients::before_state_replaced().
@@ -157,6 +160,7 @@ class Replica final : private RaftDriver::Listener {
   ForwardReceiver forward_receiver_;
   LeaseManager lease_manager_;
   ReadQueue read_queue_;
+  RestartExchange restarts_{context_, driver_.raft()};
   Upkeep upkeep_;
   MemberChangeQueue member_changes_;
   LeadershipPolicy leadership_policy_;

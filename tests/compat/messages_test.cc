@@ -245,6 +245,15 @@ auto fields(const node::WallClockQuery& frame) {
 auto fields(const node::WallClockReply& frame) {
   return std::tie(frame.group, frame.term, frame.asked_at, frame.wall_ms);
 }
+auto fields(const node::ChangeObstacles& frame) {
+  return std::tie(frame.group, frame.boot, frame.id, frame.obstacles);
+}
+auto fields(const node::RestartQuery& frame) {
+  return std::tie(frame.group, frame.term, frame.asked_at, frame.checks_tls);
+}
+auto fields(const node::RestartReply& frame) {
+  return std::tie(frame.group, frame.term, frame.asked_at, frame.boot, frame.uptime, frame.tls);
+}
 
 // These frames were added after the level was frozen. Older servers ignore them, which is safe.
 const std::string kLaterFrames = "later-frames.txt";
@@ -252,11 +261,22 @@ constexpr std::string_view kLaterFramesAre =
     "Frames of the node that builds may not know: docs/internals/formats/peer.md";
 
 std::vector<std::pair<std::string, node::Frame>> later_frames() {
-  return {{"applied_up_to", node::LeaderAppliedIndex{.group = kGroup, .term = Term(129), .index = LogIndex(70'000)}},
-          {"standing", node::LeaderEligibility{.group = kGroup, .disk_full = true, .shutting_down = false}},
-          {"wall_clock_query", node::WallClockQuery{.group = kGroup, .term = Term(129), .asked_at = 70'000}},
-          {"wall_clock_reply",
-           node::WallClockReply{.group = kGroup, .term = Term(129), .asked_at = 70'000, .wall_ms = 1'806'111'000'000}}};
+  return {
+      {"applied_up_to", node::LeaderAppliedIndex{.group = kGroup, .term = Term(129), .index = LogIndex(70'000)}},
+      {"standing", node::LeaderEligibility{.group = kGroup, .disk_full = true, .shutting_down = false}},
+      {"wall_clock_query", node::WallClockQuery{.group = kGroup, .term = Term(129), .asked_at = 70'000}},
+      {"wall_clock_reply",
+       node::WallClockReply{.group = kGroup, .term = Term(129), .asked_at = 70'000, .wall_ms = 1'806'111'000'000}},
+      {"change_obstacles",
+       node::ChangeObstacles{
+           .group = kGroup, .boot = kBoot, .id = 600, .obstacles = {{kServer, node::ObstacleKind::kTlsFilesUnread}}}},
+      {"restart_query", node::RestartQuery{.group = kGroup, .term = Term(129), .asked_at = 70'000, .checks_tls = true}},
+      {"restart_reply", node::RestartReply{.group = kGroup,
+                                           .term = Term(129),
+                                           .asked_at = 70'000,
+                                           .boot = kBoot,
+                                           .uptime = std::chrono::hours(1),
+                                           .tls = node::TlsCheck::kUnusable}}};
 }
 
 TEST(Frames, AreWrittenAsTheyWere) {

@@ -13,9 +13,10 @@ import subprocess
 import sys
 import time
 
+from sick_voter import BesideASickVoter
+
 from harness import SKIPPED, suite
 from harness.calls import fetch
-from harness.operator_tools import Operator
 from harness.wait import wait_until
 
 CLONE_NEWNS = 0x00020000
@@ -25,7 +26,7 @@ VALUE = base64.b64encode(bytes(80_000)).decode()
 LIMIT = 5
 
 
-class FullDisk(Operator):
+class FullDisk(BesideASickVoter):
     def setUp(self):
         super().setUp()
         for server in self.servers:
@@ -97,6 +98,19 @@ class FullDisk(Operator):
         self.filler(leader).unlink()
         wait_until("it has caught up", lambda: self.caught_up(leader), limit=120)
         self.assertEqual(self.findings().get("disk_full"), None)
+
+    def test_only_the_server_with_the_full_disk_can_be_taken_out(self):
+        self.cluster.start()
+        leader = self.cluster.leader()
+        sick = next(server for server in self.servers if server is not leader)
+        self.fill(sick)
+
+        def is_log_full():
+            self.write(leader)
+            return "event=disk_full" in sick.log.read_text()
+        wait_until("its log has no space", is_log_full, limit=120, pause=0)
+        self.expect_the_others_to_be_needed(sick, f"the disk of {sick.name} is full")
+        self.expect_it_can_be_taken_out(sick)
 
     def caught_up(self, server):
         for each in self.status()["servers"]:

@@ -106,7 +106,7 @@ class Members(Operator):
         # A leader counts who answered it within an election's timeout.
         wait_until("it is silent for long enough", is_silent)
         said = self.conclave("member", "rm", self.servers[1].name, code=1)
-        self.assertIn("unhealthy cluster\n  Too few running members would remain", said)
+        self.assertIn("unhealthy cluster: n1 does not answer the leader\n  Too few working voters would remain", said)
 
     def test_of_the_dead_nothing_is_guessed(self):
         self.cluster.start()

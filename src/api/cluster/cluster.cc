@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "api/call/call.h"
+#include "api/call/fail_fast.h"
 #include "api/cluster/members.h"
 #include "base/assert.h"
 #include "base/node_id.h"
@@ -200,7 +201,7 @@ class MembershipCall : public UnaryCall {
   // Called when the state is at least as recent as the start of the call.
   virtual void on_state_read() { UNREACHABLE(); }
   virtual void on_record_written() { UNREACHABLE(); }
-  virtual void on_member_change_refused(ErrorId error) { fail(error); }
+  virtual void on_member_change_refused(ErrorId error) { fail_change(error); }
   // Sends the response, based on the local state.
   virtual void respond() = 0;
 
@@ -220,7 +221,7 @@ class MembershipCall : public UnaryCall {
         fail(reply.error == ErrorId::kGuardFailed ? ErrorId::kMemberExists : reply.error);
       }
     } else if (step_ == Step::kRollBackRecord) {
-      fail(error_);
+      fail_change(error_);
     } else {
       read_and_respond();
     }
@@ -232,16 +233,24 @@ class MembershipCall : public UnaryCall {
         fail(error);
         return;
       case Step::kChangeMembership:
+        obstacles_ = describe_change_obstacles(context());
         on_member_change_refused(error);
         return;
       case Step::kRollBackRecord:
-        fail(error_);
+        fail_change(error_);
         return;
       case Step::kDeleteRecord:
       case Step::kFinalRead:
         respond();
         return;
     }
+  }
+  // etcd's clients recognize an error by its whole text, so they cannot be told more.
+  void fail_change(ErrorId error) {
+    if (obstacles_.empty() || (!method().is_native() && !asks_to_fail_fast(wire()))) return fail(error);
+    net::GrpcStatus status = status_of(error);
+    status.message += ": " + obstacles_;
+    finish(status);
   }
   void roll_back_member_record(NodeId id, ErrorId error) {
     error_ = error;
@@ -268,6 +277,7 @@ class MembershipCall : public UnaryCall {
 
   Step step_ = Step::kInitialRead;
   ErrorId error_ = ErrorId::kNone;
+  std::string obstacles_;
 };
 
 template <class Urls>
@@ -475,7 +485,7 @@ class MemberChangeCall final : public MembershipCall {
   void on_member_change_refused(ErrorId error) override {
     const bool is_promotion = change_.kind == node::MemberChangeKind::kPromote;
     if (is_promotion && context().role().is_leader()) ++context().metrics().learner_promotions_refused[error];
-    fail(error);
+    fail_change(error);
   }
   void on_member_change_done() override {
     const bool removed = change_.kind == node::MemberChangeKind::kRemove;

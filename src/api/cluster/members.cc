@@ -27,6 +27,28 @@ MemberAttributes own_attributes(const ServiceOptions& options) {
   return {.id = options.self, .name = options.name, .peer_urls = options.peer_urls, .client_urls = options.client_urls};
 }
 
+std::string describe_obstacle(node::ObstacleKind kind, std::string_view name) {
+  switch (kind) {
+    case node::ObstacleKind::kSilent:
+      return fmt::format("{} does not answer the leader", name);
+    case node::ObstacleKind::kNotStoring:
+      return fmt::format("{} does not store new entries (its disk hangs, or it is far behind)", name);
+    case node::ObstacleKind::kDiskFull:
+      return fmt::format("the disk of {} is full", name);
+    case node::ObstacleKind::kShuttingDown:
+      return fmt::format("{} is shutting down", name);
+    case node::ObstacleKind::kDataLost:
+      return fmt::format("{} has lost its data, and is not re-admitted yet", name);
+    case node::ObstacleKind::kHasPermit:
+      return fmt::format("{} has a permit", name);
+    case node::ObstacleKind::kTlsFilesUnusable:
+      return fmt::format("{} could not come back, because its TLS files need repair", name);
+    case node::ObstacleKind::kTlsFilesUnread:
+      return fmt::format("{} has not read its TLS files in time (their disk may hang)", name);
+  }
+  UNREACHABLE();
+}
+
 }  // namespace
 
 std::optional<etcdserverpb::Member> member_record(const keyspace::Keyspace& keyspace, NodeId id) {
@@ -84,6 +106,23 @@ std::vector<etcdserverpb::Member> list_members(Context& context) {
     members.push_back(std::move(member));
   }
   return members;
+}
+
+std::string describe_change_obstacles(Context& context) {
+  const std::vector<etcdserverpb::Member> members = list_members(context);
+  const node::Upkeep& upkeep = context.replica().upkeep();
+  std::string text;
+  for (const auto [id, kind] : context.replica().change_obstacles()) {
+    const auto member = std::ranges::find(members, id.value(), &etcdserverpb::Member::id);
+    const bool has_name = member != members.end() && !member->name().empty();
+    const std::string name = has_name ? member->name() : fmt::format("{:x}", id.value());
+    const node::StopPermit* const permit =
+        kind == node::ObstacleKind::kHasPermit ? upkeep.record().permit_of(id) : nullptr;
+    const bool is_overdue = permit != nullptr && upkeep.health().is_overdue(*permit);
+    if (!text.empty()) text += ", ";
+    text += is_overdue ? name + " has an overdue permit" : describe_obstacle(kind, name);
+  }
+  return text;
 }
 
 MemberPublisher::MemberPublisher(Context& context) : context_(context) {

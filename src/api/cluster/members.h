@@ -34,6 +34,9 @@ using node::url_override_record_key;
 // Lists the members of this server's Raft configuration, sorted by id.
 [[nodiscard]] std::vector<etcdserverpb::Member> list_members(Context& context);
 
+// Names the members that stood in the way of the change that is just being refused, and says why. It may be empty.
+[[nodiscard]] std::string describe_change_obstacles(Context& context);
+
 // Publishes this server's record after a start if it is missing or outdated, and retries until that succeeds. It keeps
 // a peer URL that an operator has overridden, because the server's command line may still have the old one.
 class MemberPublisher final : public Waiter, public TimerTarget {

@@ -106,12 +106,15 @@ class PermitStopCall final : public UpkeepCall<v1::PermitStopRequest>, public Ti
   }
   void on_member_change_done() override {
     response_.set_has_permit(true);
-    const NodeId leader = context().replica().raft().leader();
-    response_.set_may_stop(leader.is_set() && leader != member());
+    response_.clear_obstacles();
+    // Only a grant by another leader shows that the remaining voters reach each other.
+    const raft::Raft& raft = context().replica().raft();
+    response_.set_may_stop(raft.term() == asked_in_ && raft.leader().is_set() && raft.leader() != member());
     respond_or_retry();
   }
   void refused(keyspace::ErrorId error) override {
     const bool is_not_now = error == keyspace::ErrorId::kUnhealthy || error == keyspace::ErrorId::kLearnerNotReady;
+    response_.set_obstacles(describe_change_obstacles(context()));
     // An error would hide that an earlier attempt has got the permit.
     if (is_not_now || response_.has_permit()) {
       respond_or_retry();
@@ -126,6 +129,7 @@ class PermitStopCall final : public UpkeepCall<v1::PermitStopRequest>, public Ti
 
  private:
   void ask() {
+    asked_in_ = context().replica().raft().term();
     const std::chrono::milliseconds duration(request().duration_ms());
     change({.kind = node::MemberChangeKind::kPermitStop,
             .id = member(),
@@ -141,6 +145,7 @@ class PermitStopCall final : public UpkeepCall<v1::PermitStopRequest>, public Ti
   }
 
   Instant wait_until_{};
+  Term asked_in_;
   v1::PermitStopResponse response_;
 };
 

@@ -282,7 +282,7 @@ Failure Endpoints::explain_status(const Answer& answer) const {
   }
   if (reason == reason::kUnhealthy) {
     return {kNegativeResult, text,
-            "Too few running members would remain. `conclave status` shows which to start first."};
+            "Too few working voters would remain; nothing was changed. `conclave status` shows what to repair first."};
   }
   switch (answer.status.code) {
     case net::grpc_code::kInvalidArgument:

@@ -38,7 +38,7 @@ struct MayStopArguments {
   bool json = false;
 };
 
-// Says why the member may not stop yet.
+// Says why the member may not stop yet, for when the leader has named no obstacle.
 std::string describe_obstacles(const v1::StatusResponse& view, const std::string& name) {
   if (!view.has_quorum()) return "the cluster has no quorum";
   std::vector<std::string> causes;
@@ -60,7 +60,7 @@ std::string describe_obstacles(const v1::StatusResponse& view, const std::string
   return causes.empty() ? "the other voters have not all caught up" : fmt::format("{}", fmt::join(causes, ", "));
 }
 
-// Open links outlive a bad certificate, so the leader cannot see that a server would fail to come back.
+// Open links outlive a bad certificate. The leader checks only the member's own files, and an older one not even those.
 std::optional<std::string> describe_tls_obstacle(const v1::StatusResponse& view, const std::string& name, int64_t now) {
   for (const v1::ServerStatus& server : view.servers()) {
     const bool is_asker = server.name() == name;
@@ -178,6 +178,7 @@ class MayStopCommand {
     if (answer && answer->has_permit() && !answer->may_stop()) answer = ask(kPermitCallWait);
     if (!answer) return std::unexpected(answer.error());
     if (answer->may_stop()) return std::nullopt;
+    if (!answer->obstacles().empty()) return answer->obstacles();
     view = status();
     if (!view) return std::unexpected(view.error());
     return describe_obstacles(*view, name_);

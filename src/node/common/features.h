@@ -26,7 +26,8 @@ namespace conclave::node {
 //   7: namespaces, with records of the owners of leases; replicas, and the setting of the election timeout
 //   8: grants of the built-in role that takes backups; the check of a lease's namespace during apply; the state of a
 //      move in a namespace's record; commands that write at several revisions; spares and stop permits; schedules
-//   9: the weights of a pool's items, its pace, drains that outlast a session, and records of failing workers
+//   9: the weights of a pool's items, its pace, drains that outlast a session, and records of failing workers;
+//      permits that no timer ends
 inline constexpr uint64_t kFeatureLevelMax = 9;
 
 inline constexpr std::string_view kFeatureLevelRecordKey = "feature-level";

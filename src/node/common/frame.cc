@@ -1,5 +1,7 @@
 #include "node/common/frame.h"
 
+#include "base/limits.h"
+
 namespace conclave::node {
 namespace {
 
@@ -64,6 +66,30 @@ struct FrameEncoder {
     writer.varint(frame.id);
     writer.fixed<uint8_t>(static_cast<uint8_t>(frame.refusal));
   }
+  void operator()(const ChangeObstacles& frame) const {
+    write_frame_header(FrameKind::kChangeObstacles, frame.group);
+    writer.varint(frame.boot.value());
+    writer.varint(frame.id);
+    writer.varint(frame.obstacles.size());
+    for (const Obstacle& obstacle : frame.obstacles) {
+      writer.fixed<uint64_t>(obstacle.member.value());
+      writer.fixed<uint8_t>(static_cast<uint8_t>(obstacle.kind));
+    }
+  }
+  void operator()(const RestartQuery& frame) const {
+    write_frame_header(FrameKind::kRestartQuery, frame.group);
+    writer.varint(frame.term.value());
+    writer.varint(frame.asked_at);
+    writer.fixed<uint8_t>(frame.checks_tls ? 1 : 0);
+  }
+  void operator()(const RestartReply& frame) const {
+    write_frame_header(FrameKind::kRestartReply, frame.group);
+    writer.varint(frame.term.value());
+    writer.varint(frame.asked_at);
+    writer.varint(frame.boot.value());
+    writer.varint(frame.uptime.count());
+    writer.fixed<uint8_t>(static_cast<uint8_t>(frame.tls));
+  }
   void operator()(const FeatureQuery& frame) const {
     write_frame_header(FrameKind::kFeatureQuery, frame.group);
     writer.varint(frame.term.value());
@@ -110,6 +136,13 @@ uint64_t read_count(ByteReader& reader, uint64_t max, uint64_t each) {
     return 0;
   }
   return count;
+}
+
+template <class Enum>
+Enum read_enum(ByteReader& reader, Enum first, Enum last) {
+  const auto value = static_cast<Enum>(reader.fixed<uint8_t>());
+  if (value < first || value > last) reader.reject();
+  return value;
 }
 
 bool is_valid(const MemberChange& change) {
@@ -238,10 +271,32 @@ Result<Frame> decode_frame(ByteView bytes) {
       ChangeReply reply{.group = group};
       reply.boot = BootNumber(reader.varint());
       reply.id = reader.varint();
-      const auto refusal = reader.fixed<uint8_t>();
-      if (refusal > static_cast<uint8_t>(ChangeRefusal::kChangePending)) reader.reject();
-      reply.refusal = static_cast<ChangeRefusal>(refusal);
+      reply.refusal = read_enum(reader, ChangeRefusal::kNone, ChangeRefusal::kChangePending);
       frame = reply;
+      break;
+    }
+    case FrameKind::kChangeObstacles: {
+      ChangeObstacles listed{.group = group, .boot = BootNumber(reader.varint()), .id = reader.varint()};
+      listed.obstacles.resize(read_count(reader, kMembersMax, 9));
+      for (Obstacle& obstacle : listed.obstacles) {
+        obstacle.member = NodeId(reader.fixed<uint64_t>());
+        obstacle.kind = read_enum(reader, ObstacleKind::kSilent, ObstacleKind::kTlsFilesUnread);
+      }
+      frame = std::move(listed);
+      break;
+    }
+    case FrameKind::kRestartQuery: {
+      frame = RestartQuery{
+          .group = group, .term = Term(reader.varint()), .asked_at = reader.varint(), .checks_tls = read_flag(reader)};
+      break;
+    }
+    case FrameKind::kRestartReply: {
+      frame = RestartReply{.group = group,
+                           .term = Term(reader.varint()),
+                           .asked_at = reader.varint(),
+                           .boot = BootNumber(reader.varint()),
+                           .uptime = std::chrono::milliseconds(read_count(reader, kUptimeMax.count(), 0)),
+                           .tls = read_enum(reader, TlsCheck::kNotAsked, TlsCheck::kUnusable)};
       break;
     }
     case FrameKind::kFeatureQuery: {

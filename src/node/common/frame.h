@@ -30,6 +30,9 @@ enum class FrameKind : uint8_t {
   kFeatureReply = 10,
   kLeaderAppliedIndex = 11,
   kLeaderEligibility = 12,
+  kChangeObstacles = 13,
+  kRestartQuery = 14,
+  kRestartReply = 15,
   kWallClockQuery = 60,
   kWallClockReply = 61,
 };
@@ -110,7 +113,7 @@ enum class ChangeRefusal : uint8_t {
   kNotLearner = 5,          // the member to promote is already a voter
   kNotCaughtUp = 6,         // the member to promote is too far behind
   kLastVoter = 7,           // the change would remove the last voter
-  kTooFewActiveVoters = 8,  // the remaining reachable voters would not form a quorum
+  kTooFewActiveVoters = 8,  // the cluster cannot do without the member, or it could not come back
   kTooManyMembers = 9,
   kTooManyLearners = 10,
   kChangePending = 11,  // another change was in progress until the deadline
@@ -132,6 +135,50 @@ struct ChangeReply {
   BootNumber boot;  // the requester's boot
   uint64_t id = 0;
   ChangeRefusal refusal = ChangeRefusal::kNone;  // kNone if the leader has applied the change
+};
+
+// Why a member stands in the way of a change. The values are part of the wire format.
+enum class ObstacleKind : uint8_t {
+  kSilent = 1,
+  kNotStoring = 2,  // it answers, but has not stored the entry that the leader wrote for the change
+  kDiskFull = 3,
+  kShuttingDown = 4,
+  kDataLost = 5,
+  kHasPermit = 6,
+  // These two are about the member that asks for a permit.
+  kTlsFilesUnusable = 7,
+  kTlsFilesUnread = 8,
+};
+struct Obstacle {
+  NodeId member;
+  ObstacleKind kind = ObstacleKind::kSilent;
+  friend bool operator==(const Obstacle&, const Obstacle&) = default;
+};
+
+// Explains the ChangeReply that follows it. It is a frame of its own, because older builds would reject a longer reply.
+struct ChangeObstacles {
+  GroupId group;
+  BootNumber boot;  // the requester's boot
+  uint64_t id = 0;
+  std::vector<Obstacle> obstacles;
+};
+
+// The leader asks when the receiver started, and perhaps whether it could start again (restart_exchange.h).
+struct RestartQuery {
+  GroupId group;
+  Term term;
+  uint64_t asked_at = 0;  // on the leader's monotonic clock
+  bool checks_tls = false;
+};
+enum class TlsCheck : uint8_t { kNotAsked = 0, kUsable = 1, kUnusable = 2 };
+inline constexpr std::chrono::milliseconds kUptimeMax = std::chrono::years(100);
+struct RestartReply {
+  GroupId group;
+  Term term;  // this and `asked_at` are copied from the query
+  uint64_t asked_at = 0;
+  BootNumber boot;
+  std::chrono::milliseconds uptime{};  // when the query arrived
+  TlsCheck tls = TlsCheck::kNotAsked;
 };
 
 // The leader's request for the highest feature level that the receiver supports (features.h).
@@ -177,9 +224,9 @@ struct WallClockReply {
   int64_t wall_ms = 0;  // Unix time, from zero to kWallMillisecondsMax
 };
 
-using Frame =
-    std::variant<ForwardRequest, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest, ChangeReply,
-                 FeatureQuery, FeatureReply, LeaderAppliedIndex, LeaderEligibility, WallClockQuery, WallClockReply>;
+using Frame = std::variant<ForwardRequest, ForwardReply, KeepAlive, KeepAliveReply, StateDigest, ChangeRequest,
+                           ChangeReply, FeatureQuery, FeatureReply, LeaderAppliedIndex, LeaderEligibility,
+                           WallClockQuery, WallClockReply, ChangeObstacles, RestartQuery, RestartReply>;
 
 // Limits per frame.
 inline constexpr size_t kForwardCommandsMax = 1024;

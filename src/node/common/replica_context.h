@@ -54,6 +54,8 @@ class ReplicaHost {
   // Called if the cluster's feature level (features.h) is too high for this build; `level` is zero if its record is
   // unreadable. The host must report this and exit, because it might misinterpret later entries.
   virtual void on_unsupported_feature_level(uint64_t level) = 0;
+  // Reads the TLS files as a start would, and later calls Replica::on_tls_checked(). Returns false if there are none.
+  [[nodiscard]] virtual bool begin_tls_check() { return false; }
 };
 
 // The callbacks through which a replica responds, mostly during flush(). A callback may call only these functions of
@@ -126,6 +128,8 @@ struct ReplicaOptions {
   size_t snapshot_bytes_pending_max = size_t{1} << 20;
   // A voter that a spare has replaced is removed after this much further silence.
   Duration replaced_voter_silence_max = std::chrono::hours(24);
+  // How long the process had been running when Replica::start() was called.
+  Duration startup_time{};
   // Replicas compare digests of their states at this interval.
   uint64_t entries_per_digest = 1024;
 };

@@ -66,7 +66,8 @@ void MemberChangeQueue::flush(Instant now) {
     } else if (waits && change.request_id == 0) {
       // This server lost leadership before proposing the forwarded change. The sender retries with the next leader.
       refusal = ChangeRefusal::kNoLeader;
-    } else if (waits && status.leader.is_set() && !is_forwarding) {
+    } else if (waits && status.leader.is_set() && !is_forwarding && status.term > change.term) {
+      // A leader that has sent the change back would ignore it, so it waits for a later term.
       is_forwarding = true;
       change.state = PendingChange::State::kForwarded;
       change.term = status.term;
@@ -121,11 +122,19 @@ void MemberChangeQueue::on(Instant now, NodeId from, const ChangeRequest& frame)
   context_.needs_flush = true;
 }
 
-void MemberChangeQueue::on(Instant, NodeId, const ChangeReply& frame) {
-  if (frame.boot != options_.raft.boot) return;
-  const auto found = std::ranges::find_if(changes_, [&](const PendingChange& change) {
-    return change.state == PendingChange::State::kForwarded && change.id == frame.id;
+std::list<MemberChangeQueue::PendingChange>::iterator MemberChangeQueue::find_forwarded(BootNumber boot, uint64_t id) {
+  return std::ranges::find_if(changes_, [&](const PendingChange& change) {
+    return boot == options_.raft.boot && change.state == PendingChange::State::kForwarded && change.id == id;
   });
+}
+
+void MemberChangeQueue::on(const ChangeObstacles& frame) {
+  const auto found = find_forwarded(frame.boot, frame.id);
+  if (found != changes_.end()) found->obstacles = frame.obstacles;
+}
+
+void MemberChangeQueue::on(Instant, NodeId, const ChangeReply& frame) {
+  const auto found = find_forwarded(frame.boot, frame.id);
   if (found == changes_.end()) return;
   if (frame.refusal == ChangeRefusal::kNoLeader) {
     found->state = PendingChange::State::kWaiting;
@@ -193,40 +202,47 @@ void MemberChangeQueue::send_change(Instant now, PendingChange& change) {
 ChangeRefusal MemberChangeQueue::propose_change(Instant now, PendingChange& change) {
   // Wait until the change in progress has finished.
   if (!upkeep_.may_decide()) return ChangeRefusal::kNone;
-  if (change.change.kind == MemberChangeKind::kPermitStop || change.change.kind == MemberChangeKind::kCancelPermit) {
-    const Instant asked_at = change.deadline - options_.request_timeout;
-    const Upkeep::PermitDecision decision = upkeep_.decide_permit(now, asked_at, change.change);
-    if (decision.proposed_at) {
-      change.state = PendingChange::State::kProposed;
-      change.term = raft_.term();
-      change.index = *decision.proposed_at;
-    }
-    return decision.refusal;
+  const MemberChangeKind kind = change.change.kind;
+  QuorumVerdict verdict = kind == MemberChangeKind::kPermitStop || kind == MemberChangeKind::kCancelPermit
+                              ? upkeep_.decide_permit(now, change.change, change.probe)
+                              : propose_membership(now, change);
+  if (verdict.allows()) {
+    change.state = PendingChange::State::kProposed;
+    change.term = raft_.term();
+    change.index = raft_.log().last_index();
   }
+  change.obstacles = std::move(verdict.obstacles);
+  return verdict.refusal;
+}
+
+QuorumVerdict MemberChangeQueue::propose_membership(Instant now, PendingChange& change) {
   Membership target;
-  if (const ChangeRefusal refusal = compute_target_membership(now, change.change, target);
-      refusal != ChangeRefusal::kNone) {
-    return refusal;
+  if (const ChangeRefusal refusal = compute_target_membership(change.change, target); refusal != ChangeRefusal::kNone)
+    return {.refusal = refusal};
+  const MemberChangeKind kind = change.change.kind;
+  if (kind != MemberChangeKind::kAddLearner && kind != MemberChangeKind::kAddPromotable) {
+    if (QuorumVerdict verdict = upkeep_.judge_change(now, target, change.probe); !verdict.allows()) return verdict;
+  }
+  // The probe shows only that the others reach this leader. Its successor's probe shows that they reach each other.
+  const bool leaves_several_voters = std::ranges::count(target.members(), MemberRole::kVoter, &Member::role) > 1;
+  if (!target.contains(options_.raft.self) && leaves_several_voters && raft_.can_transfer()) {
+    if (!raft_.status().transferring) driver_.step(now, raft::Transfer{});
+    return {.is_pending = true};
   }
   driver_.step(now, raft::ProposeMembership{.target = target});
-  const raft::ProposalResult& result = *driver_.output().proposal;
-  switch (result.refusal) {
+  switch (driver_.output().proposal->refusal) {
     case raft::Refusal::kNone:
-      change.state = PendingChange::State::kProposed;
-      change.term = result.term;
-      change.index = result.first;
-      return ChangeRefusal::kNone;
+      return {};
     case raft::Refusal::kNotCaughtUp:
-      return ChangeRefusal::kNotCaughtUp;
+      return {.refusal = ChangeRefusal::kNotCaughtUp};
     case raft::Refusal::kBadMembership:
-      return ChangeRefusal::kTooManyMembers;
+      return {.refusal = ChangeRefusal::kTooManyMembers};
     default:
-      return ChangeRefusal::kNone;  // retry after the transfer, the previous change or the term's first commit
+      return {.is_pending = true};  // retry after the transfer, the previous change or the term's first commit
   }
 }
 
-ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const MemberChange& change,
-                                                           Membership& target) const {
+ChangeRefusal MemberChangeQueue::compute_target_membership(const MemberChange& change, Membership& target) const {
   target = raft_.membership();
   const Member* known = target.find(change.id);
   const auto is_replica = [this](NodeId id) { return is_marked_as_replica(state_.keyspace(), id); };
@@ -254,7 +270,6 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const Me
       Member voter = *known;
       voter.role = MemberRole::kVoter;
       target.set(voter);
-      if (upkeep_.record().permit_of(change.id) == nullptr) return ChangeRefusal::kNone;
       break;
     }
     case MemberChangeKind::kReplace:
@@ -269,23 +284,7 @@ ChangeRefusal MemberChangeQueue::compute_target_membership(Instant now, const Me
   }
   const bool has_voter =
       std::ranges::any_of(target.members(), [](const Member& member) { return member.role == MemberRole::kVoter; });
-  if (!has_voter) return ChangeRefusal::kLastVoter;
-  return has_active_quorum(now, target) ? ChangeRefusal::kNone : ChangeRefusal::kTooFewActiveVoters;
-}
-
-bool MemberChangeQueue::has_active_quorum(Instant now, const Membership& target) const {
-  size_t voters = 0;
-  size_t active = 0;
-  for (const Member& member : target.members()) {
-    if (member.role != MemberRole::kVoter) continue;
-    ++voters;
-    if (upkeep_.record().permit_of(member.id) != nullptr) continue;
-    active += member.id == options_.raft.self || std::ranges::any_of(raft_.peers(), [&](const raft::Peer& peer) {
-                return peer.id == member.id && peer.has_responded &&
-                       peer.last_response_at + raft_.options().election_timeout > now;
-              });
-  }
-  return active > voters / 2;
+  return has_voter ? ChangeRefusal::kNone : ChangeRefusal::kLastVoter;
 }
 
 void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refusal) {
@@ -293,9 +292,16 @@ void MemberChangeQueue::respond(const PendingChange& change, ChangeRefusal refus
     if (refusal == ChangeRefusal::kNone) {
       context_.clients->on_change_done(change.request_id);
     } else {
+      reported_obstacles_ = change.obstacles;
       context_.clients->on_change_refused(change.request_id, refusal);
+      reported_obstacles_.clear();
     }
     return;
+  }
+  if (!change.obstacles.empty()) {
+    host_.send(change.from, env::Lane::kForward,
+               encode(ChangeObstacles{
+                   .group = options_.raft.group, .boot = change.boot, .id = change.id, .obstacles = change.obstacles}));
   }
   std::string reply =
       encode(ChangeReply{.group = options_.raft.group, .boot = change.boot, .id = change.id, .refusal = refusal});

@@ -9,6 +9,7 @@
 #include <list>
 #include <map>
 #include <string>
+#include <vector>
 
 #include "node/common/applied_state.h"
 #include "node/common/raft_driver.h"
@@ -23,11 +24,14 @@ class MemberChangeQueue {
 
   [[nodiscard]] bool empty() const { return changes_.empty(); }
   [[nodiscard]] Instant next_deadline() const;
+  // During ReplicaClients::on_change_refused(), returns the members that stood in the way, as far as they are known.
+  [[nodiscard]] const std::vector<Obstacle>& obstacles() const { return reported_obstacles_; }
 
   void add(Instant now, RequestId request_id, const MemberChange& change);
   void flush(Instant now);
   void on(Instant now, NodeId from, const ChangeRequest& frame);
   void on(Instant now, NodeId from, const ChangeReply& frame);
+  void on(const ChangeObstacles& frame);
   void on_applied(const Entry& entry);
   // Reports proposed changes as unknown after a snapshot has replaced the log entries that would show their outcome.
   void abandon_in_flight();
@@ -51,6 +55,8 @@ class MemberChangeQueue {
     Term term;
     LogIndex index;
     Instant retry_at = kNever;
+    QuorumProbe probe{};
+    std::vector<Obstacle> obstacles{};
   };
   // The latest change that a follower forwarded to this leader, and the reply to it.
   struct ForwardedChange {
@@ -63,10 +69,9 @@ class MemberChangeQueue {
   void send_change(Instant now, PendingChange& change);
   // Returns kNone if the change was proposed or has to keep waiting.
   ChangeRefusal propose_change(Instant now, PendingChange& change);
-  [[nodiscard]] ChangeRefusal compute_target_membership(Instant now, const MemberChange& change,
-                                                        Membership& target) const;
-  // Returns true if a majority of the voters in `target` have responded recently and have no permit to stop.
-  [[nodiscard]] bool has_active_quorum(Instant now, const Membership& target) const;
+  [[nodiscard]] QuorumVerdict propose_membership(Instant now, PendingChange& change);
+  [[nodiscard]] ChangeRefusal compute_target_membership(const MemberChange& change, Membership& target) const;
+  [[nodiscard]] std::list<PendingChange>::iterator find_forwarded(BootNumber boot, uint64_t id);
   void respond(const PendingChange& change, ChangeRefusal refusal);
   // Only local clients are notified. A peer that forwarded the change has its own deadline.
   void report_unknown(const PendingChange& change);
@@ -80,6 +85,7 @@ class MemberChangeQueue {
   const raft::Raft& raft_;
 
   std::list<PendingChange> changes_;  // in order of arrival
+  std::vector<Obstacle> reported_obstacles_;
   uint64_t last_change_id_ = 0;
   std::map<NodeId, ForwardedChange> last_change_by_follower_;  // valid while leading forwarded_changes_term_
   Term forwarded_changes_term_;

@@ -11,7 +11,9 @@ constexpr Duration kTimerStepMax = std::chrono::seconds(2);
 
 }  // namespace
 
-void MemberHealth::on_heard(NodeId member) {
+void MemberHealth::on_heard(NodeId member, bool has_full_disk) {
+  full_disks_.erase(member);
+  if (has_full_disk) full_disks_.insert(member);
   const auto found = timers_.find(member);
   if (found == timers_.end() || raft_.role() == raft::Role::kLeader) return;
   found->second.down = found->second.gone = {};
@@ -22,6 +24,7 @@ void MemberHealth::advance(Instant now, const UpkeepRecord& record) {
   const Duration step = raft_.leader().is_set() ? std::min(now - before, kTimerStepMax) : Duration::zero();
   const bool leads = raft_.role() == raft::Role::kLeader;
   std::erase_if(timers_, [this](const auto& entry) { return !raft_.membership().contains(entry.first); });
+  std::erase_if(full_disks_, [this](NodeId member) { return !raft_.membership().contains(member); });
   for (const Member& member : raft_.membership().members()) {
     Timers& timers = timers_[member.id];
     const bool is_self = member.id == raft_.options().self;

@@ -5,6 +5,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 
 #include "node/membership/upkeep_record.h"
 #include "raft/raft.h"
@@ -17,13 +18,14 @@ class MemberHealth {
 
   void on_role_changed(Instant now) { role_since_ = now; }
   // Called for a frame that every member sends periodically. It is all that a follower knows of the others.
-  void on_heard(NodeId member);
+  void on_heard(NodeId member, bool has_full_disk);
   void advance(Instant now, const UpkeepRecord& record);
 
   // Returns how long the member has not kept up with the leader's log.
   [[nodiscard]] Duration down_for(NodeId member) const { return timers_of(member).down; }
   // Returns how long a voter has been silent since it was replaced.
   [[nodiscard]] Duration gone_for(NodeId member) const { return timers_of(member).gone; }
+  [[nodiscard]] bool has_full_disk(NodeId member) const { return full_disks_.contains(member); }
   [[nodiscard]] Duration age_of(const StopPermit& permit) const;
   [[nodiscard]] bool is_overdue(const StopPermit& permit) const { return age_of(permit) > permit.duration; }
 
@@ -48,6 +50,7 @@ class MemberHealth {
 
   const raft::Raft& raft_;
   std::map<NodeId, Timers> timers_;
+  std::set<NodeId> full_disks_;
   Instant advanced_at_ = kNever;
   Instant role_since_{};
 };

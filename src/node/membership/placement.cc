@@ -70,4 +70,11 @@ std::array<std::string, 4> record_keys_of_member(NodeId member) {
           replica_record_key(member)};
 }
 
+void forget_members(keyspace::Tables& tables) {
+  for (const std::string_view prefix : {kMemberRecordPrefix, std::string_view("member-")}) {
+    for (auto at = tables.records().lower_bound(prefix); at != tables.records().end() && at->first.starts_with(prefix);)
+      tables.erase_record(std::string((at++)->first));
+  }
+}
+
 }  // namespace conclave::node

@@ -45,5 +45,7 @@ inline constexpr std::string_view kMemberRecordPrefix = "member/";
 [[nodiscard]] std::string url_override_record_key(NodeId member);
 // Returns the keys of all records that are deleted when the member is removed.
 [[nodiscard]] std::array<std::string, 4> record_keys_of_member(NodeId member);
+// Deletes all records of members, with their permits and swaps, from a state that a new cluster will begin with.
+void forget_members(keyspace::Tables& tables);
 
 }  // namespace conclave::node

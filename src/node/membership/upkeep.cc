@@ -14,12 +14,8 @@ namespace {
 
 constexpr Duration kUpkeepInterval = std::chrono::milliseconds(250);
 
-// The next three say how long a member must have kept up, in election timeouts.
-// A server that crashes soon after its start must not let the next one go.
-constexpr int kRestartedTimeouts = 2;
-// A server that was down when it got its permit may have been starting just then, and still be about to be stopped.
-constexpr int kReturnedTimeouts = 60;
-// A spare that comes and goes would make a bad voter. This is also the time that a new leader gives the old voter.
+// A spare that comes and goes would make a bad voter, so it must have kept up for this many election timeouts. This is
+// also the time that a new leader gives the old voter.
 constexpr int kSpareTimeouts = 10;
 
 // The silence of a replaced voter is saved this many times before the voter is removed.
@@ -27,8 +23,14 @@ constexpr int kSilenceSaves = 24;
 
 }  // namespace
 
-Upkeep::Upkeep(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state)
-    : driver_(driver), state_(state), options_(context.options), raft_(driver.raft()), health_(raft_) {}
+Upkeep::Upkeep(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state, RestartExchange& restarts)
+    : driver_(driver),
+      state_(state),
+      options_(context.options),
+      raft_(driver.raft()),
+      health_(raft_),
+      rule_(options_, driver, health_),
+      permits_(raft_, state, health_, rule_, restarts) {}
 
 const UpkeepRecord& Upkeep::record() const {
   const keyspace::Record* const stored = state_.keyspace().system_record(kUpkeepRecordKey);
@@ -49,6 +51,7 @@ void Upkeep::on_role_changed(Instant now) {
 }
 
 void Upkeep::run_if_due(Instant now) {
+  permits_.note_new_permits(now, record());
   if (now < ran_at_ + kUpkeepInterval) return;
   ran_at_ = now;
   health_.advance(now, record());
@@ -60,63 +63,32 @@ bool Upkeep::has_role(NodeId member, MemberRole role) const {
   return listed != nullptr && listed->role == role;
 }
 
-std::optional<LogIndex> Upkeep::propose(Instant now, const UpkeepRecord& next, coordination::CommandBuilder command) {
+bool Upkeep::propose(Instant now, const UpkeepRecord& next, coordination::CommandBuilder command) {
   command.put_record(kUpkeepRecordKey, encode(next), LeaseId());
   const keyspace::CommandHeader header{.kind = keyspace::CommandKind::kInternal, .term = raft_.term()};
-  if (!driver_.propose_command(now, keyspace::encode_command(header, command.build()))) return std::nullopt;
+  if (!driver_.propose_command(now, keyspace::encode_command(header, command.build()))) return false;
   decided_at_ = raft_.log().last_index();
-  return decided_at_;
+  swap_probe_ = {};
+  return true;
 }
 
 // ---- Permits ----
 
-Upkeep::PermitDecision Upkeep::decide_permit(Instant now, Instant asked_at, const MemberChange& change) {
+QuorumVerdict Upkeep::decide_permit(Instant now, const MemberChange& change, QuorumProbe& probe) {
   if (!raft_.membership().contains(change.id)) return {.refusal = ChangeRefusal::kNotMember};
   UpkeepRecord next = record();
   std::erase_if(next.permits, [&](const StopPermit& permit) {
     return permit.member == change.id || !raft_.membership().contains(permit.member);
   });
-  if (change.kind == MemberChangeKind::kCancelPermit) return {.proposed_at = propose(now, next, {})};
-
-  // A member may have died or restarted a moment ago, so only answers that are newer than the request count.
-  const bool awaits_answer = std::ranges::any_of(raft_.membership().members(), [&](const Member& member) {
-    return (member.role == MemberRole::kVoter || member.id == change.id) && health_.responds(now, member.id) &&
-           !has_answered_since(now, asked_at, member.id);
-  });
-  if (awaits_answer) return {};
-  // Raft makes this member a voter without asking, so its permit could become one too many.
-  if (has_role(change.id, MemberRole::kPromotable)) return {.refusal = ChangeRefusal::kNotCaughtUp};
-  if (has_role(change.id, MemberRole::kVoter) && !can_do_without(now, asked_at, change.id))
-    return {.refusal = ChangeRefusal::kTooFewActiveVoters};
-
-  StopPermit permit{.member = change.id, .granted_at = raft_.log().last_index().next(), .duration = change.duration};
-  if (change.id == options_.raft.self) permit.boot = options_.raft.boot;
-  if (health_.responds(now, change.id)) permit.boot = health_.peer(change.id)->boot;
-  next.permits.push_back(permit);
-  return {.proposed_at = propose(now, next, {})};
-}
-
-bool Upkeep::has_answered_since(Instant now, Instant asked_at, NodeId member) const {
-  return health_.responds(now, member) && health_.peer(member)->last_response_at > asked_at;
-}
-
-bool Upkeep::can_do_without(Instant now, Instant asked_at, NodeId member) const {
-  return raft::has_quorum(raft_.membership(), [&](NodeId voter, Incarnation) {
-    if (voter == member || record().permit_of(voter) != nullptr) return false;
-    if (voter == options_.raft.self) return raft_.is_willing_to_lead();
-    // A voter that does not want to lead has a full disk or is shutting down.
-    return health_.up_for(now, voter) && has_answered_since(now, asked_at, voter) &&
-           health_.peer(voter)->willing_to_lead;
-  });
-}
-
-bool Upkeep::has_ended(Instant now, const StopPermit& permit) const {
-  if (!raft_.membership().contains(permit.member)) return true;
-  const std::optional<Duration> up_for = health_.up_for(now, permit.member);
-  if (!up_for) return false;
-  const BootNumber boot = permit.member == options_.raft.self ? options_.raft.boot : health_.peer(permit.member)->boot;
-  const int timeouts = permit.boot.value() == 0 ? kReturnedTimeouts : kRestartedTimeouts;
-  return boot != permit.boot && *up_for >= timeouts * options_.raft.election_timeout;
+  if (change.kind == MemberChangeKind::kPermitStop) {
+    // Raft makes this member a voter without asking, so its permit could become one too many.
+    if (has_role(change.id, MemberRole::kPromotable)) return {.refusal = ChangeRefusal::kNotCaughtUp};
+    QuorumVerdict verdict = rule_.judge(now, {.target = raft_.membership(), .stopping = change.id}, record(), probe);
+    if (verdict.allows()) verdict = permits_.judge_comeback(now, change.id, probe);
+    if (!verdict.allows()) return verdict;
+    next.permits.push_back(permits_.grant(change, probe));
+  }
+  return {.is_pending = !propose(now, next, {})};
 }
 
 // ---- Spares ----
@@ -131,7 +103,7 @@ std::optional<NodeId> Upkeep::spare_for(Instant now, NodeId voter) const {
   std::optional<NodeId> in_free_zone;
   for (const Member& member : raft_.membership().members()) {
     if (member.role != MemberRole::kLearner || !is_marked_as_spare(keyspace, member.id)) continue;
-    if (health_.up_for(now, member.id) < kSpareTimeouts * options_.raft.election_timeout) continue;
+    if (health_.up_for(now, member.id) < kSpareTimeouts * raft_.options().election_timeout) continue;
     if (!health_.peer(member.id)->willing_to_lead || record().permit_of(member.id) != nullptr) continue;
     const std::string spare_zone = placement_of(keyspace, member.id).zone;
     if (spare_zone == zone) return member.id;
@@ -156,7 +128,7 @@ std::optional<NodeId> Upkeep::spare_if_swap_is_due(Instant now, NodeId voter) co
 bool Upkeep::is_removal_due(Instant now, const Replacement& replacement) const {
   const StopPermit* const permit = record().permit_of(replacement.voter);
   return health_.gone_for(replacement.voter) >= options_.replaced_voter_silence_max &&
-         health_.leading_for(now) >= kSpareTimeouts * options_.raft.election_timeout &&
+         health_.leading_for(now) >= kSpareTimeouts * raft_.options().election_timeout &&
          (permit == nullptr || health_.is_overdue(*permit));
 }
 
@@ -180,10 +152,11 @@ bool Upkeep::follow(Instant now, Replacement& replacement, UpkeepRecord& next,
     ++next.swap_count;
     next.last_voter = voter;
     next.last_spare = replacement.spare;
-    std::erase_if(next.permits, [voter](const StopPermit& permit) { return permit.member == voter; });
+    std::erase_if(next.permits,
+                  [&](const StopPermit& permit) { return permit.member == voter && permits_.has_old_rule(permit); });
     return true;
   }
-  if (health_.up_for(now, voter) >= kRestartedTimeouts * options_.raft.election_timeout) {
+  if (health_.up_for(now, voter) >= kRestartedTimeouts * raft_.options().election_timeout) {
     return false;
   }
   const Duration limit = options_.replaced_voter_silence_max;
@@ -199,7 +172,9 @@ bool Upkeep::follow(Instant now, Replacement& replacement, UpkeepRecord& next,
 void Upkeep::decide(Instant now) {
   UpkeepRecord next = record();
   coordination::CommandBuilder command;
-  std::erase_if(next.permits, [&](const StopPermit& permit) { return has_ended(now, permit); });
+  for (StopPermit permit : std::exchange(next.permits, {})) {
+    if (permits_.follow(now, permit)) next.permits.push_back(permit);
+  }
   for (Replacement replacement : std::exchange(next.replacements, {})) {
     if (follow(now, replacement, next, command)) next.replacements.push_back(replacement);
   }
@@ -213,6 +188,9 @@ void Upkeep::decide(Instant now) {
     if (!replacement.is_done) {
       target.set({.id = replacement.voter, .role = MemberRole::kLearner});
       target.set({.id = replacement.spare, .role = MemberRole::kVoter});
+      const QuorumVerdict verdict = judge_change(now, target, swap_probe_);
+      if (!verdict.is_pending) swap_probe_ = {};
+      if (!verdict.allows()) return;
     } else if (is_removal_due(now, replacement)) {
       target.remove(replacement.voter);
     } else {

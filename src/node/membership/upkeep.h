@@ -11,6 +11,8 @@
 #include "node/common/applied_state.h"
 #include "node/common/raft_driver.h"
 #include "node/membership/member_health.h"
+#include "node/membership/permits.h"
+#include "node/membership/quorum_rule.h"
 #include "node/membership/upkeep_record.h"
 
 namespace conclave::node {
@@ -20,13 +22,7 @@ inline constexpr size_t kVotersForPermitMin = 3;
 
 class Upkeep {
  public:
-  // With neither a refusal nor an index, the request has to wait.
-  struct PermitDecision {
-    ChangeRefusal refusal = ChangeRefusal::kNone;
-    std::optional<LogIndex> proposed_at;
-  };
-
-  Upkeep(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state);
+  Upkeep(const ReplicaContext& context, RaftDriver& driver, const AppliedState& state, RestartExchange& restarts);
 
   [[nodiscard]] const UpkeepRecord& record() const;
   [[nodiscard]] const MemberHealth& health() const { return health_; }
@@ -40,23 +36,25 @@ class Upkeep {
   [[nodiscard]] std::optional<Duration> time_until_swap(NodeId voter) const;
 
   void on_role_changed(Instant now);
-  void on_heard(NodeId member) { health_.on_heard(member); }
+  void on_heard(NodeId member, bool has_full_disk) { health_.on_heard(member, has_full_disk); }
   // It needs no deadline, because heartbeats cause enough turns.
   void run_if_due(Instant now);
-  // Decides a kPermitStop or kCancelPermit that reached this server at `asked_at`. It requires may_decide().
-  [[nodiscard]] PermitDecision decide_permit(Instant now, Instant asked_at, const MemberChange& change);
+
+  // ---- These require may_decide(). The caller repeats them with the same probe while the verdict is pending. ----
+  [[nodiscard]] QuorumVerdict judge_change(Instant now, const Membership& target, QuorumProbe& probe) {
+    return rule_.judge(now, {.target = target}, record(), probe);
+  }
+  // Decides a kPermitStop or kCancelPermit. If the verdict allows it, it is the last entry of the log.
+  [[nodiscard]] QuorumVerdict decide_permit(Instant now, const MemberChange& change, QuorumProbe& probe);
 
  private:
-  [[nodiscard]] bool can_do_without(Instant now, Instant asked_at, NodeId member) const;
-  [[nodiscard]] bool has_answered_since(Instant now, Instant asked_at, NodeId member) const;
-  [[nodiscard]] bool has_ended(Instant now, const StopPermit& permit) const;
   // Returns false if the replacement is over. It may change `next` and add to `command`.
   bool follow(Instant now, Replacement& replacement, UpkeepRecord& next, coordination::CommandBuilder& command) const;
   [[nodiscard]] std::optional<NodeId> spare_if_swap_is_due(Instant now, NodeId voter) const;
   [[nodiscard]] bool is_removal_due(Instant now, const Replacement& replacement) const;
   [[nodiscard]] bool has_role(NodeId member, MemberRole role) const;
   void decide(Instant now);
-  std::optional<LogIndex> propose(Instant now, const UpkeepRecord& next, coordination::CommandBuilder command);
+  [[nodiscard]] bool propose(Instant now, const UpkeepRecord& next, coordination::CommandBuilder command);
 
   RaftDriver& driver_;
   const AppliedState& state_;
@@ -64,6 +62,9 @@ class Upkeep {
   const raft::Raft& raft_;
 
   MemberHealth health_;
+  QuorumRule rule_;
+  Permits permits_;
+  QuorumProbe swap_probe_;
   Instant ran_at_{};
   LogIndex decided_at_;  // the entry of this leader's latest decision
   // The decoded record, and the index at which it was written.

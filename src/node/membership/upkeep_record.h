@@ -21,7 +21,7 @@ inline constexpr std::string_view kUpkeepRecordKey = "member-upkeep";
 // Allows a member to stop. The member counts as down until the permit ends.
 struct StopPermit {
   NodeId member;
-  BootNumber boot;  // the boot that may stop, or zero if the member was down already
+  BootNumber boot;  // the boot that may stop, or zero until a member that was silent has answered
   LogIndex granted_at;
   std::chrono::milliseconds duration{};  // the permit is overdue after this time, but it still holds
   friend bool operator==(const StopPermit&, const StopPermit&) = default;

@@ -55,6 +55,19 @@ class UpkeepTest : public ::testing::Test {
     group_.restart(id);
     group_.advance(5s);
   }
+  void cut_off(uint64_t id) {
+    group_.should_drop = [id](uint64_t from, uint64_t to, const std::string&) { return from == id || to == id; };
+    group_.advance(4s);
+  }
+  void upgrade() {
+    for (const uint64_t id : {1, 2, 3}) {
+      group_.member(id).feature_level_max = 9;
+      group_.crash(id);
+      group_.restart(id);
+    }
+    group_.advance(5s);
+    ASSERT_EQ(leader().feature_level(), 9U);
+  }
   Replica& leader() { return group_.replica(group_.leader()); }
   MemberRole role(uint64_t id) {
     const Member* const member = leader().raft().membership().find(NodeId(id));
@@ -219,13 +232,82 @@ TEST_F(UpkeepTest, AVoterThatHasJustDiedDoesNotCount) {
   EXPECT_EQ(may_stop(third_), "done");
 }
 
-TEST_F(UpkeepTest, AServerThatWasStartingWhenItGotItsPermitKeepsItForAWhile) {
+TEST_F(UpkeepTest, ThePermitOfADeadServerEndsOnceItHasStarted) {
   group_.crash(second_);
   ASSERT_EQ(may_stop(second_), "done");
-  group_.restart(second_);
-  group_.advance(50s);
+  ASSERT_EQ(leader().transfer(group_.now, NodeId(third_)), raft::Refusal::kNone);
+  reboot(second_);
+  EXPECT_FALSE(has_permit(second_));
+}
+
+TEST_F(UpkeepTest, NoTimerEndsThePermitOfAServerThatWasSilent) {
+  for (const bool has_level_9 : {false, true}) {
+    if (has_level_9) upgrade();
+    for (const bool was_starting : {false, true}) {
+      cut_off(second_);
+      if (was_starting) reboot(second_);
+      ASSERT_EQ(may_stop(second_), "done");
+      if (has_level_9) reboot(group_.leader());
+      group_.should_drop = nullptr;
+      group_.advance(10min);
+      EXPECT_TRUE(has_permit(second_));
+      // No server remembers the permit's age after this.
+      for (const uint64_t id : {second_, leader_, third_}) group_.crash(id);
+      for (const uint64_t id : {second_, leader_, third_}) group_.restart(id);
+      group_.advance(10s);
+      EXPECT_FALSE(has_permit(second_));
+    }
+  }
+}
+
+TEST_F(UpkeepTest, APermitOfLevel8KeepsItsRuleAfterTheUpgrade) {
+  put_record(kUpkeepRecordKey,
+             encode(UpkeepRecord{.permits = {{.member = NodeId(second_), .granted_at = LogIndex(2)}}}));
+  upgrade();
+  group_.advance(45s);
   EXPECT_TRUE(has_permit(second_));
-  group_.advance(15s);
+  group_.advance(20s);
+  EXPECT_FALSE(has_permit(second_));
+}
+
+TEST_F(UpkeepTest, AnOlderBuildGetsItsPermitWithoutAnsweringQueries) {
+  group_.should_drop = [](uint64_t, uint64_t, const std::string& frame) {
+    return testing::is_kind(frame, FrameKind::kRestartQuery);
+  };
+  const RequestId request = ask_to_stop(leader_, second_);
+  group_.advance(3s);
+  EXPECT_EQ(group_.kind(request), "done");
+  reboot(second_);
+  EXPECT_FALSE(has_permit(second_));
+}
+
+TEST_F(UpkeepTest, APermitNeedsTlsFilesThatWereReadSinceTheRequest) {
+  upgrade();
+  group_.member(second_).has_tls_files = true;
+  const auto ask = [this](std::optional<bool> are_usable) {
+    const RequestId request = ask_to_stop(third_, second_);
+    group_.advance(500ms);
+    if (are_usable) group_.replica(second_).on_tls_checked(group_.now, *are_usable);
+    group_.advance(3s);
+    return group_.answers.at(request).obstacles;
+  };
+  const auto only = [this](ObstacleKind kind) { return std::vector<Obstacle>{{NodeId(second_), kind}}; };
+  EXPECT_EQ(ask(false), only(ObstacleKind::kTlsFilesUnusable));
+  EXPECT_EQ(ask(std::nullopt), only(ObstacleKind::kTlsFilesUnread));
+  EXPECT_EQ(ask(true), only(ObstacleKind::kTlsFilesUnread)) << "that check began for the previous request";
+  EXPECT_FALSE(has_permit(second_));
+  group_.replica(second_).on_tls_checked(group_.now, true);
+  EXPECT_TRUE(ask(true).empty());
+  EXPECT_TRUE(has_permit(second_));
+}
+
+TEST_F(UpkeepTest, TheTimersFollowTheElectionTimeout) {
+  put_record(kElectionTimeoutSettingKey, "5000");
+  ASSERT_EQ(may_stop(second_), "done");
+  reboot(second_);
+  group_.advance(3s);
+  EXPECT_TRUE(has_permit(second_));
+  group_.advance(10s);
   EXPECT_FALSE(has_permit(second_));
 }
 
@@ -248,7 +330,7 @@ TEST_F(UpkeepTest, AChangeOfMembersDoesNotCountOnAServerThatMayStop) {
   EXPECT_EQ(change(MemberChangeKind::kPromote, 4), kNotNow);
 }
 
-TEST_F(UpkeepTest, OnlyAnOverduePermitAllowsASwapWhichEndsIt) {
+TEST_F(UpkeepTest, OnlyAnOverduePermitAllowsASwapWhichDoesNotEndIt) {
   add(4);
   ASSERT_EQ(may_stop(second_, 3min), "done");
   group_.crash(second_);
@@ -256,6 +338,8 @@ TEST_F(UpkeepTest, OnlyAnOverduePermitAllowsASwapWhichEndsIt) {
   EXPECT_TRUE(votes(second_));
   group_.advance(15s);
   EXPECT_TRUE(votes(4));
+  EXPECT_TRUE(has_permit(second_));
+  reboot(second_);
   EXPECT_FALSE(has_permit(second_));
 }
 

@@ -98,6 +98,7 @@ class Group {
   struct Answer {
     std::string kind;
     int64_t number = 0;
+    std::vector<Obstacle> obstacles{};
   };
   struct Member final : ReplicaHost, ReplicaClients {
     Group* group = nullptr;
@@ -126,6 +127,8 @@ class Group {
     void on_diverged(LogIndex index) override { diverged_at = index; }
     uint64_t unsupported_level = 0;
     void on_unsupported_feature_level(uint64_t level) override { unsupported_level = level; }
+    bool has_tls_files = false;  // The test then reports the outcome of each check.
+    bool begin_tls_check() override { return has_tls_files; }
     void on_write_applied(RequestId request_id, const keyspace::Reply& reply) override {
       group->answer(request_id, reply.error == keyspace::ErrorId::kNone ? "applied" : "error", reply.revision.value());
     }
@@ -142,6 +145,7 @@ class Group {
     void on_change_done(RequestId request_id) override { group->answer(request_id, "done"); }
     void on_change_refused(RequestId request_id, ChangeRefusal refusal) override {
       group->answer(request_id, std::string(to_string(refusal)));
+      group->answers[request_id].obstacles = replica->change_obstacles();
     }
     void on_change_unknown(RequestId request_id) override { group->answer(request_id, "unknown"); }
     void on_applied(const keyspace::Effects&) override {}

@@ -136,7 +136,7 @@ class ViewBuilder {
     if (has_hanging_disk) {
       count_as_down(server, "its disk hangs",
                     "Check its disk and the kernel's log. It catches up by itself once the write ends. If the disk is "
-                    "broken, start it with an empty directory on another.");
+                    "broken and the others have a quorum without it, start it with an empty directory on another.");
     } else if (is_silent) {
       count_as_down(
           server, "it does not answer the leader",

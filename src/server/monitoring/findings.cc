@@ -209,11 +209,12 @@ class Diagnosis {
       const std::string age = format_period(static_cast<int64_t>(server.permit().age_ms() / 1000));
       const std::string cancel = fmt::format("`conclave member may-stop {} --cancel`", shell_word(server.name()));
       if (server.permit().is_overdue()) {
-        add_finding(
-            kWarning, "permit_overdue",
-            fmt::format("{} has had a permit to stop for {}, which is longer than planned", server.name(), age),
-            fmt::format("It holds up the maintenance of other servers. {} If nothing will stop it any more: {}.",
-                        server.is_down() ? "Start it again." : "Restart it.", cancel));
+        add_finding(kWarning, "permit_overdue",
+                    fmt::format("{} has had a permit to stop for {}, which is longer than planned", server.name(), age),
+                    fmt::format("{} {} If nothing will stop it any more: {}.",
+                                server.role() == "learner" ? "It replaces no voter meanwhile."
+                                                           : "It holds up the maintenance of other servers.",
+                                server.is_down() ? "Start it again." : "Restart it.", cancel));
       } else {
         add_finding(kNote, "may_stop", fmt::format("{} has had a permit to stop for {}", server.name(), age),
                     "The permit ends when it has restarted and caught up. To take it back: " + cancel + ".");
@@ -322,8 +323,10 @@ class Diagnosis {
     const bool has_spares = std::ranges::any_of(view_.servers(), &v1::ServerStatus::is_spare);
     if (!has_spares || server.role() == "learner" || !view_.is_leaders_view()) return "";
     if (!inputs_.replaces_voters) return " No spare replaces it, because replace-after is none.";
-    return " No spare is ready yet, so look again in 10 s before you act. A spare must have kept up with the present "
-           "leader for 10 s, have no permit to stop, and be in the same zone or in one without a voter.";
+    return fmt::format(
+        " No spare is ready yet, so look again in {0} s before you act. A spare must have kept up with the present "
+        "leader for {0} s, have no permit to stop, and be in the same zone or in one without a voter.",
+        std::max(view_.election_timeout_ms(), kDefaultElectionTimeoutMs) / 100);
   }
 
   [[nodiscard]] std::string remedy_for_silence_of(const v1::ServerStatus& server) const {

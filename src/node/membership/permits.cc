@@ -1,0 +1,98 @@
+#include "node/membership/permits.h"
+
+#include "node/common/features.h"
+
+namespace conclave::node {
+namespace {
+
+// From this level on, every member answers a RestartQuery, and no leader ends a permit by a timer.
+constexpr uint64_t kRestartReportsFeatureLevel = 9;
+// At level 8, a permit without a boot ends when its server has kept up for this many election timeouts.
+constexpr int kOldRuleTimeouts = 60;
+
+}  // namespace
+
+BootNumber Permits::boot_of(NodeId member) const {
+  if (member == raft_.options().self) return raft_.options().boot;
+  const raft::Peer* const peer = health_.peer(member);
+  return peer == nullptr ? BootNumber() : peer->boot;
+}
+
+bool Permits::do_all_members_report() const {
+  return feature_level(state_.keyspace()) >= kRestartReportsFeatureLevel;
+}
+
+// ---- Granting ----
+
+TlsCheck Permits::tls_check_since(NodeId member, const QuorumProbe& probe) const {
+  const RestartExchange::Report* const report = restarts_.report_of(member, boot_of(member));
+  return report != nullptr && report->tls_asked_at >= probe.written_at ? report->tls : TlsCheck::kNotAsked;
+}
+
+QuorumVerdict Permits::judge_comeback(Instant now, NodeId member, const QuorumProbe& probe) {
+  const auto refuse = [member](ObstacleKind kind) {
+    return QuorumVerdict{.refusal = ChangeRefusal::kTooFewActiveVoters,
+                         .obstacles = {{.member = member, .kind = kind}}};
+  };
+  if (tls_check_since(member, probe) == TlsCheck::kNotAsked) restarts_.ask_for_tls_check(now, member, probe.written_at);
+  const TlsCheck tls = tls_check_since(member, probe);
+  if (tls == TlsCheck::kUnusable) return refuse(ObstacleKind::kTlsFilesUnusable);
+  if (tls == TlsCheck::kUsable || rule_.trouble_of(now, member, probe) == ObstacleKind::kSilent) return {};
+  if (!rule_.is_overdue(now, probe)) return {.is_pending = true};
+  // A server whose disk hangs is of no use as it is, and a reboot may be its repair.
+  if (do_all_members_report() && rule_.has_stored(member, probe)) return refuse(ObstacleKind::kTlsFilesUnread);
+  return {};
+}
+
+StopPermit Permits::grant(const MemberChange& request, const QuorumProbe& probe) {
+  StopPermit permit{.member = request.id, .granted_at = raft_.log().last_index().next(), .duration = request.duration};
+  // A silent member may have restarted unnoticed, so the boot that is known need not be the one that will stop.
+  if (tls_check_since(request.id, probe) != TlsCheck::kNotAsked || rule_.has_stored(request.id, probe))
+    permit.boot = boot_of(request.id);
+  std::erase_if(own_grants_, [this](const auto& each) { return !raft_.membership().contains(each.first); });
+  own_grants_[request.id] = permit.granted_at;
+  return permit;
+}
+
+// ---- Ending ----
+
+void Permits::note_new_permits(Instant now, const UpkeepRecord& record) {
+  std::erase_if(sightings_, [&record](const auto& each) { return record.permit_of(each.first) == nullptr; });
+  for (const StopPermit& permit : record.permits) {
+    Sighting& sighting = sightings_[permit.member];
+    if (sighting.granted_at != permit.granted_at)
+      sighting = {.granted_at = permit.granted_at, .at = now, .boot = boot_of(permit.member)};
+  }
+}
+
+bool Permits::has_old_rule(const StopPermit& permit) const {
+  const auto own = own_grants_.find(permit.member);
+  if (own != own_grants_.end() && own->second == permit.granted_at) return false;
+  if (feature_level(state_.keyspace()) != kRestartReportsFeatureLevel) return !do_all_members_report();
+  return permit.granted_at < state_.keyspace().system_record(kFeatureLevelRecordKey)->last_write_index;
+}
+
+bool Permits::follow(Instant now, StopPermit& permit) {
+  const NodeId member = permit.member;
+  if (!raft_.membership().contains(member)) return false;
+  const bool names_boot = permit.boot != BootNumber();
+  if (!names_boot && health_.responds(now, member)) restarts_.ask_for_uptime(now, member);
+  const Duration timeout = raft_.options().election_timeout;
+  const std::optional<Duration> up_for = health_.up_for(now, member);
+  if (up_for < kRestartedTimeouts * timeout) return true;
+  const BootNumber boot = boot_of(member);
+  if (names_boot) return boot == permit.boot;
+
+  // The boot is compared too, because the clock of a paused machine may have stood still.
+  const Sighting& sighting = sightings_.at(member);
+  const RestartExchange::Report* const report = restarts_.report_of(member, boot);
+  if (report != nullptr && report->started_after > sighting.at && boot != sighting.boot) return false;
+  // An older build does not tell its uptime, so it is known not to have restarted only if its boot is the same.
+  const bool is_of_older_build = report == nullptr && !do_all_members_report();
+  if (has_old_rule(permit) || (is_of_older_build && boot != sighting.boot)) return up_for < kOldRuleTimeouts * timeout;
+  // This boot may be older than the permit. Naming it lets any later leader recognize the restart.
+  if (report != nullptr || is_of_older_build) permit.boot = boot;
+  return true;
+}
+
+}  // namespace conclave::node

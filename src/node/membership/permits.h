@@ -1,0 +1,59 @@
+// Decides whether a member could come back from a stop, and when its permit has ended. Upkeep writes the decisions.
+//
+// No timer ends a permit, because the script that has it may stop the server at any later time. It takes evidence that
+// the server has started since.
+#pragma once
+
+#include <map>
+
+#include "node/common/applied_state.h"
+#include "node/membership/member_health.h"
+#include "node/membership/quorum_rule.h"
+#include "node/membership/restart_exchange.h"
+#include "node/membership/upkeep_record.h"
+
+namespace conclave::node {
+
+// A server that crashes soon after its start must not let the next one go. So it is back only when it has kept up for
+// this many election timeouts.
+inline constexpr int kRestartedTimeouts = 2;
+
+class Permits {
+ public:
+  Permits(const raft::Raft& raft, const AppliedState& state, const MemberHealth& health, const QuorumRule& rule,
+          RestartExchange& restarts)
+      : raft_(raft), state_(state), health_(health), rule_(rule), restarts_(restarts) {}
+
+  // Every server calls this in every turn, so that the next leader knows the permits' ages too.
+  void note_new_permits(Instant now, const UpkeepRecord& record);
+
+  // ---- On the leader ----
+  // The probe must have been written.
+  [[nodiscard]] QuorumVerdict judge_comeback(Instant now, NodeId member, const QuorumProbe& probe);
+  // Returns the permit that the next entry grants.
+  [[nodiscard]] StopPermit grant(const MemberChange& request, const QuorumProbe& probe);
+  // Returns false if the permit has ended. It may fill in the permit's boot.
+  [[nodiscard]] bool follow(Instant now, StopPermit& permit);
+  // Returns whether a leader of feature level 8 may have granted the permit, which then ends as it did there.
+  [[nodiscard]] bool has_old_rule(const StopPermit& permit) const;
+
+ private:
+  struct Sighting {
+    LogIndex granted_at;
+    Instant at{};     // when this server first saw the permit
+    BootNumber boot;  // the member's newest boot that it knew then
+  };
+  [[nodiscard]] BootNumber boot_of(NodeId member) const;
+  [[nodiscard]] TlsCheck tls_check_since(NodeId member, const QuorumProbe& probe) const;
+  [[nodiscard]] bool do_all_members_report() const;
+
+  const raft::Raft& raft_;
+  const AppliedState& state_;
+  const MemberHealth& health_;
+  const QuorumRule& rule_;
+  RestartExchange& restarts_;
+  std::map<NodeId, Sighting> sightings_;
+  std::map<NodeId, LogIndex> own_grants_;
+};
+
+}  // namespace conclave::node
