@@ -256,6 +256,10 @@ bool TlsContext::is_own_certificate_current() const {
   return X509_cmp_timeframe(nullptr, X509_get0_notBefore(own), X509_get0_notAfter(own)) == 0;
 }
 
+bool TlsContext::is_own_certificate_for_servers() const {
+  return X509_check_purpose(SSL_CTX_get0_certificate(native_), X509_PURPOSE_SSL_SERVER, 0) == 1;
+}
+
 std::optional<std::string> TlsContext::why_own_ca_rejects() const {
   STACK_OF(X509)* intermediates = nullptr;
   SSL_CTX_get0_chain_certs(native_, static_cast<void*>(&intermediates));

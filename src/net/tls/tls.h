@@ -66,6 +66,8 @@ class TlsContext {
   [[nodiscard]] bool identifies_member(std::string_view name) const;
   // Returns whether this context's own certificate has become valid and has not expired. It must have one.
   [[nodiscard]] bool is_own_certificate_current() const;
+  // Returns whether its key usage and extended key usage allow that certificate to identify a server.
+  [[nodiscard]] bool is_own_certificate_for_servers() const;
   // Returns why a peer with the same CA file would refuse this context's own certificate now, at either end of a link.
   [[nodiscard]] std::optional<std::string> why_own_ca_rejects() const;
 

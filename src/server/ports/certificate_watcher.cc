@@ -34,7 +34,12 @@ CertificateWatcher::Reading CertificateWatcher::read(const Port& port, const std
     return reading;
   }
   // The client port's CA is that of the clients, which need not have issued the server's certificate.
-  if (!is_for_peers && !context.is_own_certificate_current()) {
+  if (!is_for_peers && !context.is_own_certificate_for_servers()) {
+    reading.acceptable =
+        fail(ErrorCode::kInvalidArgument, "certificate {}: its purpose is not to identify a server (serverAuth)",
+             port.files.certificate);
+  } else if (!is_for_peers && !context.is_own_certificate_current()) {
+    reading.has_only_wrong_dates = true;
     reading.acceptable =
         fail(ErrorCode::kInvalidArgument, "certificate {}: it has expired or is not yet valid", port.files.certificate);
   } else if (const std::optional<std::string> why = is_for_peers ? context.why_own_ca_rejects() : std::nullopt) {
@@ -44,9 +49,10 @@ CertificateWatcher::Reading CertificateWatcher::read(const Port& port, const std
   return reading;
 }
 
-std::optional<CertificateWatcher::Reading> CertificateWatcher::read_if_changed(const Port& port,
-                                                                               const std::string& member) {
-  if (port.version.empty()) return std::nullopt;
+std::optional<CertificateWatcher::Reading> CertificateWatcher::read_again(const Port& port, const std::string& member,
+                                                                          Cause cause) {
+  if (cause != Cause::kSignal && port.version.empty()) return std::nullopt;
+  if (cause != Cause::kChange) return read(port, member);
   const Result<std::string> version = net::version_of_files(port.files);
   if (!version) return Reading{.context = std::unexpected(version.error())};
   // Unusable files are read again although they are the same, because a certificate also becomes valid with time.
@@ -72,12 +78,16 @@ void CertificateWatcher::reload(std::function<void(const Status&)> done) {
   check(Cause::kSignal, std::move(done));
 }
 
+void CertificateWatcher::check_for_restart(std::function<void(const Status&)> done) {
+  check(Cause::kPermit, std::move(done));
+}
+
 void CertificateWatcher::check(Cause cause, std::function<void(const Status&)> done) {
   const auto readings = std::make_shared<std::vector<std::optional<Reading>>>();
   thread_.run(
       [readings, cause, ports = ports_, member = required_member()] {
         for (const Port& port : ports) {
-          readings->push_back(cause == Cause::kSignal ? read(port, member) : read_if_changed(port, member));
+          readings->push_back(read_again(port, member, cause));
         }
       },
       [this, readings, cause, done = std::move(done)] {
@@ -86,6 +96,7 @@ void CertificateWatcher::check(Cause cause, std::function<void(const Status&)> d
           const std::optional<Reading>& reading = readings->at(i);
           const Status applied = reading ? apply(ports_[i], *reading, cause) : Status();
           if (first_error) first_error = applied;
+          if (first_error && reading && cause == Cause::kPermit) first_error = reading->acceptable;
         }
         done(first_error);
       });
@@ -94,7 +105,7 @@ void CertificateWatcher::check(Cause cause, std::function<void(const Status&)> d
 Status CertificateWatcher::apply(Port& port, const Reading& reading, Cause cause) {
   // A certificate that looks unacceptable is used if there is no better one. Servers may trust each other's CAs and not
   // their own, and those must still start and renew. SIGHUP also overrules the dates of the client port's certificate.
-  const bool takes_any = !port.was_acceptable || (cause == Cause::kSignal && port.name == kClientPort);
+  const bool takes_any = !port.was_acceptable || (cause == Cause::kSignal && reading.has_only_wrong_dates);
   if (!reading.context || (!reading.acceptable && !takes_any)) {
     const Error& error = reading.context ? reading.acceptable.error() : reading.context.error();
     if (cause != Cause::kStart) {
@@ -102,11 +113,12 @@ Status CertificateWatcher::apply(Port& port, const Reading& reading, Cause cause
     }
     return std::unexpected(error);
   }
-  if (cause != Cause::kChange || reading.version != port.version) {
+  const bool needs_change = cause == Cause::kChange || cause == Cause::kPermit;
+  if (!needs_change || reading.version != port.version) {
     port.context = *reading.context;
     // A file that was missing for a moment must not be taken for a pipe, which is never read again.
     if (!reading.version.empty()) port.version = reading.version;
-    if (cause == Cause::kChange) {
+    if (needs_change) {
       log_info("certificates_renewed", "the TLS files have changed, and new connections use them",
                {{"port", std::string(port.name)}});
     }
@@ -114,11 +126,12 @@ Status CertificateWatcher::apply(Port& port, const Reading& reading, Cause cause
   }
   port.was_acceptable = reading.acceptable.has_value();
   // The client port's dates have findings of their own.
-  if (reading.acceptable || port.name == kClientPort) {
+  if (reading.acceptable || reading.has_only_wrong_dates) {
     port.unusable_since = kNever;
     port.problem.clear();
   } else {
-    report(port, "the other servers may refuse its " + reading.acceptable.error().message, cause);
+    const std::string_view who = port.name == kPeerPort ? "the other servers" : "clients";
+    report(port, fmt::format("{} may refuse its {}", who, reading.acceptable.error().message), cause);
   }
   return {};
 }

@@ -43,6 +43,8 @@ class CertificateWatcher {
   void start();
   // Reads all files now, changed or not. `done` gets the first error, and a port without one is renewed.
   void reload(std::function<void(const Status&)> done);
+  // Reads the files too. `done` gets an error if they would not let the server start again, or be reached afterwards.
+  void check_for_restart(std::function<void(const Status&)> done);
 
   // Returns null if the port has no certificate.
   [[nodiscard]] Context context_of(std::string_view port) const;
@@ -64,11 +66,12 @@ class CertificateWatcher {
     std::string version{};
     Result<Context> context{};
     Status acceptable{};  // whether the other side would accept the certificate, as far as this server can tell
+    bool has_only_wrong_dates = false;  // set only for the client port
   };
-  enum class Cause : uint8_t { kStart, kChange, kSignal };
+  enum class Cause : uint8_t { kStart, kChange, kSignal, kPermit };
 
   [[nodiscard]] static Reading read(const Port& port, const std::string& member);
-  [[nodiscard]] static std::optional<Reading> read_if_changed(const Port& port, const std::string& member);
+  [[nodiscard]] static std::optional<Reading> read_again(const Port& port, const std::string& member, Cause cause);
   [[nodiscard]] std::string required_member() const;
   void check(Cause cause, std::function<void(const Status&)> done);
   Status apply(Port& port, const Reading& reading, Cause cause);
