@@ -11,6 +11,7 @@
 #include "conclave/v1/queue.pb.h"
 #include "etcd/rpc.pb.h"
 #include "node/leases/retire_sessions.h"
+#include "node/membership/placement.h"
 #include "sim/recovery/client.h"
 #include "sim/run/runner.h"
 
@@ -133,6 +134,7 @@ class RecoveryRun final : private env::Clock {
     run_for(kDocumentedWait, false);
     check_.note_restore(now_, *state);
     node::retire_sessions(*state);
+    node::forget_members(state->tables());
     state->bump_revision(wall_milliseconds() * 1000 - state->revision().value());
     while (state->run_background_slice()) {
     }

@@ -7,16 +7,18 @@
 #include "env/posix/clock.h"
 #include "env/posix/disk.h"
 #include "node/leases/retire_sessions.h"
+#include "node/membership/placement.h"
 #include "server/data/data_directory.h"
 #include "server/data/formation_files.h"
 #include "server/recovery/prepared_state.h"
+#include "server/recovery/restored_join.h"
 
 namespace conclave::server {
 namespace {
 
-// Earlier releases prepare another state from the same source: they retire no sessions. With another id, their
-// directories are never taken for ours.
-constexpr uint64_t kPreparedClusterSalt = 0x7265'7469'7265'6421;
+// Earlier releases prepare another state from the same source: they keep the old members' records. With another id,
+// their directories are never taken for ours.
+constexpr uint64_t kPreparedClusterSalt = 0x7265'7469'7265'6422;
 
 // Returns the directory, which holds only kRestoringFile. Whatever an interrupted restore has left there is deleted.
 Result<std::unique_ptr<env::PosixDisk>> begin_directory(const std::string& path) {
@@ -52,6 +54,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   env::PosixClock clock;
   RebuiltCluster begun{.index = old.last.index, .revision_before = keyspace.revision().value()};
   node::retire_sessions(keyspace);
+  node::forget_members(keyspace.tables());
   coordination::mark_schedules_as_restored(keyspace.tables());
   ASSIGN_OR_RETURN(begun.revision, first_revision({.saved_revision = keyspace.revision().value(),
                                                    .above = old.above,
@@ -69,6 +72,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
       .cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name, .is_prepared = true};
   ASSIGN_OR_RETURN(const auto disk, begin_directory(server.data));
   RETURN_IF_ERROR(write_generation(*disk, {.has_data = true}));
+  RETURN_IF_ERROR(write_restored_join(*disk, server.servers));
   RETURN_IF_ERROR(write_origin(*disk, {.kind = Origin::Kind::kPrepared}));
   ASSIGN_OR_RETURN(auto opened, node::Storage::open(*disk, clock,
                                                     {.owner = {.cluster = identity.cluster, .node = identity.node},
