@@ -133,27 +133,37 @@ void FormationProcess::die_perhaps() {
 }
 
 void FormationProcess::save_generation(const server::GenerationRecord& record) {
-  directory_->generation = record;
-  die_perhaps();
+  unfinished_saves_.emplace_back([this, record] { directory_->generation = record; });
 }
 
 void FormationProcess::save_origin(const server::Origin& origin) {
-  directory_->origin = origin;
-  if (origin.kind == Kind::kContinuing && !is_dead_) {
+  unfinished_saves_.emplace_back([this, origin] {
+    directory_->origin = origin;
+    if (origin.kind != Kind::kContinuing || is_dead_) return;
     surroundings_.check.on_generation_begun(origin.generation, directory_->node, origin.revision,
                                             highest_token_at_start_);
-  }
-  die_perhaps();
+  });
 }
 
-server::DirectoryContents FormationProcess::reopen(ClusterId cluster, NodeId node) {
+void FormationProcess::finish_saves() {
+  if (!unfinished_saves_.empty()) die_perhaps();
+  for (const auto& save : std::exchange(unfinished_saves_, {})) {
+    save();
+    die_perhaps();
+  }
+}
+
+void FormationProcess::finish_reopening() {
+  if (!reopening_as_) return;
+  const auto [cluster, node] = *reopening_as_;
+  reopening_as_.reset();
   ASSERT(raft_ == nullptr);
   if (cluster != directory_->cluster || node != directory_->node) {
     has_adopted_ids_ = true;
     link_boot_ = boot_at(surroundings_.now).next();
     links_.clear();
   }
-  return open(cluster, node);
+  formation_->on_reopened(surroundings_.now, open(cluster, node));
 }
 
 void FormationProcess::finish_first_entry() {
@@ -194,6 +204,7 @@ server::ReplicaFacts FormationProcess::replica() {
 }
 
 void FormationProcess::stop_superseded(ClusterId) {
+  finish_saves();
   ++surroundings_.counts["accidental clusters stopped"];
   is_dead_ = true;
 }
@@ -231,7 +242,12 @@ void FormationProcess::update_links() {
 }
 
 void FormationProcess::tick() {
-  if (is_writing_first_entry_) finish_first_entry();
+  const bool waits_for_disk = !unfinished_saves_.empty() || reopening_as_ || is_writing_first_entry_;
+  if (waits_for_disk && surroundings_.random.chance(1, 3)) {
+    finish_saves();
+    finish_reopening();
+    if (is_writing_first_entry_) finish_first_entry();
+  }
   formation_->tick(surroundings_.now);
   if (raft_ != nullptr && raft_->next_deadline() <= surroundings_.now) step(raft::Tick{});
   update_links();
@@ -282,6 +298,8 @@ void FormationProcess::step(const raft::Input& input) {
   raft::Output output;
   raft_->step(surroundings_.now, input, output);
   if (output.write) {
+    finish_saves();
+    if (is_dead_) return;
     if (!directory_->log) directory_->log.emplace().group = kFormationGroup;
     directory_->log->apply(raft::OwnedWrite(*output.write));
     directory_->log->durable_watermarks = raft_->durable_watermarks();

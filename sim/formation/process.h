@@ -1,12 +1,15 @@
-// One simulated server process: the production Formation and Raft on a SimDirectory. Writes are durable at once, but
-// the process may die right behind one of Formation's.
+// One simulated server process: the production Formation and Raft on a SimDirectory. Writes to the log are durable at
+// once. Formation's records become durable later, as FormationHost allows, and the process may die before or behind
+// each.
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "base/random.h"
@@ -74,7 +77,7 @@ class FormationProcess final : private server::FormationHost {
   int64_t wall_microseconds() override { return surroundings_.wall_microseconds(machine_); }
   void save_generation(const server::GenerationRecord& record) override;
   void save_origin(const server::Origin& origin) override;
-  server::DirectoryContents reopen(ClusterId cluster, NodeId node) override;
+  void reopen(ClusterId cluster, NodeId node) override { reopening_as_ = {cluster, node}; }
   void write_first_entry() override { is_writing_first_entry_ = true; }
   void start_replica() override;
   server::ReplicaFacts replica() override;
@@ -83,6 +86,8 @@ class FormationProcess final : private server::FormationHost {
 
   [[nodiscard]] server::DirectoryContents open(ClusterId cluster, NodeId node);
   void die_perhaps();
+  void finish_saves();
+  void finish_reopening();
   void update_links();
   void finish_first_entry();
   void step(const raft::Input& input);
@@ -95,6 +100,8 @@ class FormationProcess final : private server::FormationHost {
   const int64_t highest_token_at_start_;
   const Instant started_at_ = surroundings_.now;
   BootNumber link_boot_;
+  std::vector<std::function<void()>> unfinished_saves_;
+  std::optional<std::pair<ClusterId, NodeId>> reopening_as_;
   bool has_adopted_ids_ = false;
   bool is_writing_first_entry_ = false;
   bool is_dead_ = false;

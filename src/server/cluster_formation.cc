@@ -71,6 +71,7 @@ void ClusterFormation::start() {
 
 void ClusterFormation::log_wait() {
   const StartupWait wait = waits_for();
+  if (core_.is_reopening()) return;
   if (core_.is_listening() && wait == StartupWait::kPreparedMajority) return;
   if (wait == StartupWait::kInit && (options_.join.empty() || is_writing_first_entry_)) return;
   if (wait == std::exchange(logged_wait_, wait) || wait == StartupWait::kNothing) return;
@@ -96,18 +97,19 @@ std::vector<NodeId> ClusterFormation::peers() {
   return ids;
 }
 
-DirectoryContents ClusterFormation::reopen(ClusterId cluster, NodeId node) {
+void ClusterFormation::reopen(ClusterId cluster, NodeId node) {
   const bool is_adopting = cluster != identity_.cluster || node != identity_.node;
   recovered_replica_.reset();
-  DirectoryContents contents =
-      storage_.reopen(options_.data, clock_,
-                      {.identity = {.cluster = cluster, .node = node, .name = options_.name}, .cluster = cluster});
-  recovered_replica_ = storage_.take_recovered();
-  if (is_adopting) {
-    has_recorded_peers_ = true;
-    peers_.on_identity_adopted();
-  }
-  return contents;
+  const RequestedIdentity claim{.identity = {.cluster = cluster, .node = node, .name = options_.name},
+                                .cluster = cluster};
+  storage_.reopen(options_.data, clock_, claim, [this, is_adopting](DirectoryContents contents) {
+    recovered_replica_ = storage_.take_recovered();
+    if (is_adopting) {
+      has_recorded_peers_ = true;
+      peers_.on_identity_adopted();
+    }
+    core_.on_reopened(loop_.now(), std::move(contents));
+  });
 }
 
 void ClusterFormation::write_first_entry() {
@@ -147,6 +149,7 @@ ReplicaFacts ClusterFormation::replica() {
 // Every moment more could grant a lock that is held in the real cluster, so no request is finished.
 void ClusterFormation::stop_superseded(ClusterId cluster) {
   log_error("superseded", superseded_text(options_.data, cluster));
+  storage_.wait_for_files();
   log_flush();
   std::_Exit(kSupersededExitCode);
 }

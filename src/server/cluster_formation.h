@@ -65,7 +65,7 @@ class ClusterFormation final : private FormationHost {
   int64_t wall_microseconds() override { return clock_.wall_milliseconds() * 1000; }
   void save_generation(const GenerationRecord& record) override { storage_.save_generation(record); }
   void save_origin(const Origin& origin) override { storage_.save_origin(origin); }
-  DirectoryContents reopen(ClusterId cluster, NodeId node) override;
+  void reopen(ClusterId cluster, NodeId node) override;
   void write_first_entry() override;
   void start_replica() override;
   ReplicaFacts replica() override;

@@ -42,6 +42,7 @@
 #include "server/ports/startup_calls.h"
 #include "server/preflight.h"
 #include "server/recovery/prepared_state.h"
+#include "server/recovery/restored_join.h"
 #include "server/service_manager.h"
 
 namespace conclave::server {
@@ -101,6 +102,7 @@ class ServerProcess final : public Server,
   void send(NodeId to, env::Lane lane, std::string frame) override { peers_->links().send(to, lane, std::move(frame)); }
   void on_diverged(LogIndex index) override;
   void on_unsupported_feature_level(uint64_t level) override;
+  bool begin_tls_check() override;
   // net::Service
   std::unique_ptr<net::CallHandler> open(net::ServerCall& call) override;
   std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override;
@@ -146,6 +148,7 @@ class ServerProcess final : public Server,
   env::PosixClock clock_;
   env::PosixRandom random_;
   const StartupPlan plan_;
+  const Instant started_at_ = clock_.now();
   const int64_t started_at_ms_ = clock_.wall_milliseconds();
   ConnectionLimitMonitor connection_limits_;
   MemoryMonitor memory_{options_};
@@ -228,6 +231,7 @@ Status ServerProcess::open_data() {
   ASSIGN_OR_RETURN(DataDirectory data,
                    open_data_directory(options_.data, clock_, requested_identity(options_, plan_, random_)));
   const DirectoryContents contents = data.contents();
+  RETURN_IF_ERROR(check_restored_join(*data.disk, contents.voters, plan_.servers));
   storage_ =
       std::make_unique<LocalStorage>(std::move(data), loop_, std::bind_front(&ServerProcess::on_storage_result, this));
   peers_ = std::make_unique<PeerNetwork>(plan_, identity());
@@ -261,6 +265,12 @@ void ServerProcess::use_renewed_tls(std::string_view port, const CertificateWatc
     ports_.client_port().set_tls(tls);
   }
   certificates_.set(port, *tls);
+}
+
+bool ServerProcess::begin_tls_check() {
+  if (!tls_.has_tls()) return false;
+  tls_.check_for_restart([this](const Status& usable) { replica_->on_tls_checked(loop_.now(), usable.has_value()); });
+  return true;
 }
 
 Status ServerProcess::listen_for_peers() {
@@ -302,6 +312,7 @@ const node::Replica& ServerProcess::start_replica(node::RecoveredReplica found) 
   options.raft.seed = random_.next();
   options.snapshot_threshold_bytes = options_.snapshot_threshold_bytes;
   options.history = options_.history;
+  options.startup_time = loop_.now() - started_at_;
   log_info("started", "starts",
            {{"certainty", std::string(to_string(found.recovered.certainty))},
             {"term", fmt::format("{}", found.recovered.vote.term)},
@@ -335,7 +346,7 @@ void ServerProcess::start_timeline(bool is_restored) {
     return is_linked;
   };
   timeline_ = std::make_unique<TimelineStorage>(
-      options_.data, loop_, service_->timeline(),
+      options_.data, storage_->disk(), loop_, service_->timeline(),
       api::TimelineOptions{.limits = options_.timeline, .send = send_if_linked, .is_restored = is_restored});
 }
 
@@ -402,8 +413,7 @@ void ServerProcess::track_membership(Instant now) {
 void ServerProcess::stop_if_removed() {
   if (loop_.now() < removal_deadline_) return;
   log_warning("removed", "this server was removed from the cluster; shutting down");
-  storage_->mark_removed();
-  stop();
+  storage_->mark_removed([this] { stop(); });
 }
 
 void ServerProcess::check_peer_refusals() {
@@ -550,7 +560,7 @@ void ServerProcess::end_turn(Instant now) {
   }
   if (has_client_ports_) {
     ports_.flush();
-  } else if (!formation_->core().is_listening() &&
+  } else if (!formation_->core().is_listening() && !formation_->core().is_reopening() &&
              (!formation_->is_writing_first_entry() || !early_storage_results_.empty())) {
     loop_.stop();
   }
@@ -613,6 +623,7 @@ void ServerProcess::on_diverged(LogIndex index) {
             "version; exiting. Start it with an empty data directory to copy the state from the others",
             {{"after_entry", fmt::format("{}", index)}});
   storage_->mark_diverged(index);
+  storage_->wait_for_files();
   log_flush();
   std::_Exit(kDivergedExitCode);
 }

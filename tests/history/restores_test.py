@@ -20,6 +20,29 @@ class Restores(Historian):
         self.start(*self.servers)
         self.wait_whole()
 
+    def test_a_server_whose_join_is_not_that_of_the_restore_prints_the_right_one(self):
+        n1, n2, _ = self.servers
+        self.restore(self.snapshot, *self.servers)
+        start = ["start", "--name", n1.name, "--data", n1.data, "--client-listen", n1.endpoint, "--peer-listen", f"{HOST}:{n1.peer_port}"]
+        two = self.join_of([n1, n2])
+        for flags, cause in (([], "differs"), (["--join", two], "lacks n3"),
+                             (["--join", f"{two},n3={HOST}:{cluster.free_ports(1)[0]}"], "another address for n3")):
+            said = self.offline(*start, *flags, code=USAGE)
+            self.assertIn(cause, said)
+            self.assertIn(f"--join {self.join}", said)
+        # Earlier releases did not write this file.
+        (n1.data / "restored-join").unlink()
+        self.assertIn("restored for 3 servers", self.offline(*start, "--join", two, code=USAGE))
+        self.start(*self.servers)
+        self.wait_whole()
+
+    def test_the_permits_of_the_old_cluster_are_forgotten(self):
+        self.conclave("member", "may-stop", "n3")
+        self.restore(self.save(), *self.servers)
+        self.start(*self.servers[:2])
+        self.wait_healthy(*self.servers[:2])
+        self.assertEqual([each["name"] for each in self.view()["servers"] if "permit" not in each], ["n1", "n2", "n3"])
+
     def test_a_directory_of_the_first_restore_never_answers_for_the_second(self):
         n1, n2, n3 = self.servers
         self.restore_all()

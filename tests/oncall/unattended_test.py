@@ -97,11 +97,23 @@ class Renewal(unittest.TestCase):
 
     def test_a_server_that_could_not_come_back_gets_no_permit_to_stop(self):
         last = self.start(3)
+        flags = self.servers.client_arguments()
+        wait_until("feature level 9", lambda: '"9"' in conclave(self.servers, "settings", "-o", "json", *flags).stdout, LIMIT)
         certificate = pathlib.Path(self.tls.files(last.name)[0])
         certificate.write_text(self.issue(last.name)["tls.crt"])
-        self.wait_for_refusal(last, last.name)
-        ask = ["member", "may-stop", last.name, "--wait", "0", *self.servers.client_arguments()]
-        wait_until("the command names the cause", lambda: "its TLS files need repair" in conclave(self.servers, *ask).stderr, LIMIT)
+        refused = conclave(self.servers, "member", "may-stop", last.name, "--wait", "2s", *flags)
+        self.assertIn("its TLS files need repair", refused.stderr)
+        self.assertNotEqual(refused.returncode, 0)
+        self.tls.renew(last.name)
+        self.assertEqual(conclave(self.servers, "member", "may-stop", last.name, "--wait", "1m", *flags).returncode, 0)
+
+    def test_the_client_port_takes_no_certificate_that_is_only_for_clients(self):
+        server = self.start(1)
+        before = self.presented_by(server)
+        self.tls.mount(server.name, self.issue(server.name, usages="clientAuth"))
+        server.process.send_signal(signal.SIGHUP)
+        self.wait_for_refusal(server, "the client port keeps its old certificates")
+        self.assertEqual(self.presented_by(server), before)
 
     def test_a_certificate_from_a_ca_that_expires_first_gets_a_warning(self):
         with tempfile.TemporaryDirectory() as directory:

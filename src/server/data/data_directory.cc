@@ -186,6 +186,7 @@ Result<DataDirectory> open_data_directory(const std::string& path, env::Clock& c
     RETURN_IF_ERROR(add_catch_up_mark(disk));
   }
   directory.has_lost_data = directory.opened.replicas.empty() && !was_blank;
+  directory.has_caught_up = !has_catch_up_mark(disk);
   return directory;
 }
 

@@ -46,6 +46,7 @@ struct DataDirectory {
   node::Storage::Opened opened;
   // True if the directory once held data that is now lost. Such a server must never take part in creating a cluster.
   bool has_lost_data = false;
+  bool has_caught_up = false;  // see catch_up_mark.h
 
   [[nodiscard]] DirectoryContents contents() const;
 };

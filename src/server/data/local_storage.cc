@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <future>
 #include <utility>
 
 #include "conclave/v1/cluster.pb.h"
@@ -43,25 +44,35 @@ LocalStorage::LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_resu
   take(std::move(data));
 }
 
-DirectoryContents LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim) {
-  threads_.reset();
+void LocalStorage::reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
+                          std::function<void(DirectoryContents)> done) {
   recovered_.reset();
-  disk_.reset();
-  disk_full_ = false;
-  Result<DataDirectory> data = open_data_directory(path, clock, claim);
-  if (!data)
-    exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", data.error());
-  DirectoryContents contents = data->contents();
-  take(std::move(*data));
-  return contents;
+  const std::shared_ptr<StorageThreads> old_threads = std::move(threads_);
+  const auto data = std::make_shared<DataDirectory>();
+  run_file_work(
+      [old_threads, data, path, &clock, claim] {
+        old_threads->close();
+        Result<DataDirectory> opened = open_data_directory(path, clock, claim);
+        if (!opened)
+          exit_after_failure("directory_not_reopened", "cannot open the data directory again; exiting", opened.error());
+        *data = std::move(*opened);
+      },
+      // The loop may still deliver results of the old threads, so it is the one to destroy them.
+      [this, old_threads, data, done = std::move(done)] {
+        DirectoryContents contents = data->contents();
+        take(std::move(*data));
+        done(std::move(contents));
+      });
 }
 
 void LocalStorage::take(DataDirectory data) {
   identity_ = std::move(data.identity);
   disk_ = std::move(data.disk);
-  has_caught_up_ = !has_catch_up_mark(*disk_);
-  threads_.emplace(std::move(data.opened.storage), loop_,
-                   [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
+  disk_full_ = false;
+  has_caught_up_ = data.has_caught_up;
+  threads_ = std::make_shared<StorageThreads>(
+      std::move(data.opened.storage), loop_,
+      [this](std::vector<node::StorageResult> results) { deliver(std::move(results)); });
   log_recovery(data.opened);
   const auto found = data.opened.replicas.find(kRaftGroup);
   if (found != data.opened.replicas.end()) recovered_ = std::move(found->second);
@@ -85,33 +96,56 @@ void LocalStorage::deliver(std::vector<node::StorageResult> results) {
   }
 }
 
-void LocalStorage::mark_removed() {
+void LocalStorage::submit() {
+  if (std::ranges::none_of(file_work_, &FileWork::holds_log)) threads_->submit();
+}
+
+void LocalStorage::run_file_work(std::function<void()> work, std::function<void()> done, bool holds_log) {
+  file_work_.push_back({.queued_at = loop_.now(), .holds_log = holds_log});
+  file_thread_.run(std::move(work), [this, done = std::move(done)] {
+    file_work_.pop_front();
+    if (done) done();
+  });
+}
+
+void LocalStorage::wait_for_files() {
+  const auto written = std::make_shared<std::promise<void>>();
+  const std::future<void> result = written->get_future();
+  run_file_work([written] { written->set_value(); });
+  result.wait();
+}
+
+void LocalStorage::save_identity(std::string_view failure, std::function<void()> done) {
+  run_file_work(
+      [&disk = *disk_, identity = identity_, failure] {
+        if (const Status written = write_identity(disk, identity); !written)
+          log_error("identity_not_written", failure, {{"error", written.error().message}});
+      },
+      std::move(done));
+}
+
+void LocalStorage::mark_removed(std::function<void()> done) {
   identity_.removed = true;
-  if (const Status written = write_identity(*disk_, identity_); !written) {
-    log_error("identity_not_written", "cannot record that this server was removed",
-              {{"error", written.error().message}});
-  }
+  save_identity("cannot record that this server was removed", std::move(done));
 }
 
 void LocalStorage::mark_diverged(LogIndex index) {
   identity_.diverged_at = index;
-  if (const Status written = write_identity(*disk_, identity_); !written) {
-    log_error("identity_not_written", "cannot record that this server's state differs",
-              {{"error", written.error().message}});
-  }
+  save_identity("cannot record that this server's state differs", {});
 }
 
 void LocalStorage::save_generation(const GenerationRecord& record) {
-  const Status written = write_generation(*disk_, record);
-  if (!written) {
-    exit_after_failure("generation_not_written", "cannot record the cluster's generation; exiting", written.error());
-  }
+  run_file_work([&disk = *disk_, record] {
+    if (const Status written = write_generation(disk, record); !written)
+      exit_after_failure("generation_not_written", "cannot record the cluster's generation; exiting", written.error());
+  });
 }
 
 void LocalStorage::save_origin(const Origin& origin) {
-  const Status written = write_origin(*disk_, origin);
-  if (!written)
-    exit_after_failure("origin_not_written", "cannot record the directory's origin; exiting", written.error());
+  run_file_work([&disk = *disk_, origin] {
+    if (const Status written = write_origin(disk, origin); !written)
+      exit_after_failure("origin_not_written", "cannot record the directory's origin; exiting", written.error());
+  });
 }
 
 void LocalStorage::poll_catch_up(Instant now, const node::Replica& replica) {
@@ -121,23 +155,27 @@ void LocalStorage::poll_catch_up(Instant now, const node::Replica& replica) {
     caught_up_at_ = replica.applied();
   } else if (replica.raft().status().durable >= *caught_up_at_) {
     has_caught_up_ = true;
-    if (const Status removed = remove_catch_up_mark(*disk_); !removed) {
-      log_warning("catch_up_not_recorded", "cannot record that this server has caught up",
-                  {{"error", removed.error().message}});
-    }
+    const auto remove_mark = [&disk = *disk_] {
+      if (const Status removed = remove_catch_up_mark(disk); !removed) {
+        log_warning("catch_up_not_recorded", "cannot record that this server has caught up",
+                    {{"error", removed.error().message}});
+      }
+    };
+    run_file_work(remove_mark, {}, /*holds_log=*/false);
   }
 }
 
 void LocalStorage::log_slow_writes(Instant now) {
+  if (threads_ == nullptr) return;
   if (const auto line = slow_writes_.poll(now, threads_->gauge())) log_warning("slow_write", *line);
 }
 
 void LocalStorage::describe(Instant now, v1::ServerCondition& condition) const {
-  const wal::WriteGauge& writes = threads_->gauge();
-  const Duration write = std::max(writes.last(), writes.running_for(now));
+  Duration write = file_work_.empty() ? Duration::zero() : now - file_work_.front().queued_at;
+  if (threads_ != nullptr) write = std::max({write, threads_->gauge().last(), threads_->gauge().running_for(now)});
   condition.set_disk_us(static_cast<uint32_t>(
       std::min<int64_t>(std::chrono::duration_cast<std::chrono::microseconds>(write).count(), UINT32_MAX)));
-  condition.set_disk_full(disk_full_ || threads_->space().snapshot_out_of_space());
+  condition.set_disk_full(disk_full_ || (threads_ != nullptr && threads_->space().snapshot_out_of_space()));
 }
 
 api::DiskMetrics LocalStorage::metrics(Instant now) const {

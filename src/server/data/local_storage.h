@@ -1,13 +1,15 @@
 // LocalStorage owns a running server's data directory: the small files, and the threads that write
-// the log. It is used on the loop's thread.
+// the log. It is used on the loop's thread, which it keeps from waiting for the disk.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <vector>
 
 #include "api/service.h"
+#include "server/background_thread.h"
 #include "server/data/data_directory.h"
 #include "server/data/storage_threads.h"
 #include "server/monitoring/slow_write_monitor.h"
@@ -21,23 +23,30 @@ class LocalStorage {
   // `on_result` is called on the loop's thread with the result of each job.
   LocalStorage(DataDirectory data, net::Loop& loop, OnResult on_result);
 
-  // Closes the directory and opens it again. No job may be pending. The process ends if that fails.
-  [[nodiscard]] DirectoryContents reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim);
+  // Closes the directory and opens it again, once the small files are written. There may be no job or other write until
+  // `done` is called. The process ends if it fails.
+  void reopen(const std::string& path, env::Clock& clock, const RequestedIdentity& claim,
+              std::function<void(DirectoryContents)> done);
+  // It is valid until reopen(), and is not for use on the loop's thread.
+  [[nodiscard]] env::Disk& disk() { return *disk_; }
 
   // Returns the replica that was recovered from disk, if there was one. Later calls return nothing.
   [[nodiscard]] std::optional<node::RecoveredReplica> take_recovered();
 
   // Jobs are collected during a turn of the loop, and submitted together at its end.
   void add(node::StorageJob job) { threads_->add(std::move(job)); }
-  void submit() { threads_->submit(); }
+  void submit();
 
   [[nodiscard]] const Identity& identity() const { return identity_; }
-  // Each of the next two functions writes a small file synchronously. A failure is only logged.
-  void mark_removed();
+  // The next four write a small file in the background. It is durable before any later one, and before any later job.
+  // A failure of the first two is only logged.
+  void mark_removed(std::function<void()> done);
   void mark_diverged(LogIndex index);
   // A server that could forget these might join the wrong history, so a failure ends the process.
   void save_generation(const GenerationRecord& record);
   void save_origin(const Origin& origin);
+  // Blocks until the small files are written. This is only for a server that must answer nobody any more, and exits.
+  void wait_for_files();
 
   // Returns whether the server has ever caught up since it got the directory (catch_up_mark.h).
   [[nodiscard]] bool has_caught_up() const { return has_caught_up_; }
@@ -51,6 +60,13 @@ class LocalStorage {
   [[nodiscard]] api::DiskMetrics metrics(Instant now) const;
 
  private:
+  struct FileWork {
+    Instant queued_at;
+    bool holds_log = true;
+  };
+
+  void run_file_work(std::function<void()> work, std::function<void()> done = {}, bool holds_log = true);
+  void save_identity(std::string_view failure, std::function<void()> done);
   void take(DataDirectory data);
   void deliver(std::vector<node::StorageResult> results);
 
@@ -63,8 +79,10 @@ class LocalStorage {
   bool has_caught_up_ = false;
   std::optional<LogIndex> caught_up_at_;  // the applied index when the replica was first seen to have caught up
   SlowWriteMonitor slow_writes_;
-  // Always set. It is declared last, so that the threads stop before the disk is closed.
-  std::optional<StorageThreads> threads_;
+  std::deque<FileWork> file_work_;  // what file_thread_ has not finished yet
+  // These are declared last, so that the threads stop before the disk is closed.
+  std::shared_ptr<StorageThreads> threads_;  // null while the directory is being opened again
+  BackgroundThread file_thread_{loop_};
 };
 
 }  // namespace conclave::server

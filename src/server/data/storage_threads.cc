@@ -72,11 +72,13 @@ StorageThreads::StorageThreads(std::unique_ptr<node::Storage> storage, net::Loop
   housekeeping_thread_ = std::thread([this] { run_housekeeping(); });
 }
 
-StorageThreads::~StorageThreads() {
+void StorageThreads::close() {
+  if (storage_ == nullptr) return;
   journal_inbox_.close();
   housekeeping_inbox_.close();
   journal_thread_.join();
   housekeeping_thread_.join();
+  storage_.reset();
 }
 
 void StorageThreads::add(node::StorageJob job) {

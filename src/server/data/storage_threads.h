@@ -21,11 +21,12 @@ class StorageThreads {
   // `deliver` is called on the loop's thread.
   StorageThreads(std::unique_ptr<node::Storage> storage, net::Loop& loop,
                  std::function<void(std::vector<node::StorageResult>)> deliver);
-  // Waits for the running jobs and drops the queued ones.
-  ~StorageThreads();
+  ~StorageThreads() { close(); }
   StorageThreads(const StorageThreads&) = delete;
   StorageThreads& operator=(const StorageThreads&) = delete;
 
+  // Waits for the running jobs, drops the queued ones and closes the log. Any one thread may make this last call.
+  void close();
   // Queues a job. Call this on the loop's thread.
   void add(node::StorageJob job);
   // Passes the queued jobs to the threads. Call this at the end of each turn of the loop.

@@ -1,7 +1,6 @@
 // Gives the timeline its disk and its thread. It is used on the loop's thread.
 #pragma once
 
-#include <memory>
 #include <optional>
 #include <string>
 
@@ -13,16 +12,16 @@ namespace conclave::server {
 
 class TimelineStorage {
  public:
-  // Sets the disk and the thread in `options`, and starts the timeline, which must outlive this object. If the timeline
-  // is switched off, this deletes its files.
-  TimelineStorage(const std::string& data_path, net::Loop& loop, api::Timeline& timeline, api::TimelineOptions options);
+  // Sets the disk and the thread in `options`, and starts the timeline. That and the disk must outlive this object. If
+  // the timeline is switched off, this deletes its files.
+  TimelineStorage(const std::string& data_path, env::Disk& disk, net::Loop& loop, api::Timeline& timeline,
+                  api::TimelineOptions options);
 
   // Writes the last records, once the loop has ended.
   void close();
 
  private:
   api::Timeline& timeline_;
-  std::unique_ptr<env::Disk> disk_;
   std::optional<BackgroundThread> thread_;
 };
 

@@ -45,6 +45,30 @@ void Formation::take_directory(DirectoryContents directory) {
                                   .persist = std::bind_front(&FormationHost::save_generation, &host_)});
 }
 
+void Formation::reopen(FormationHost::Event purpose, ClusterId cluster, NodeId node) {
+  reopening_for_ = purpose;
+  host_.reopen(cluster, node);
+}
+
+void Formation::on_reopened(Instant now, DirectoryContents directory) {
+  ASSERT(reopening_for_.has_value());
+  const FormationHost::Event purpose = *reopening_for_;
+  reopening_for_.reset();
+  agreement_.reset();
+  if (purpose == FormationHost::Event::kAdopted) {
+    adopted_at_ = now;
+    refused_claim_.reset();
+    presences_.clear();
+    sent_presences_.clear();
+    generation_.reset();
+  }
+  take_directory(std::move(directory));
+  host_.report(purpose, NodeId());
+  // If the disk has lost the state meanwhile, the server waits to be readmitted.
+  if (purpose == FormationHost::Event::kGenerationBegun && directory_.has_state) start_replica();
+  announce_changes();
+}
+
 BootstrapState Formation::bootstrap_state() const {
   if (has_lost_data_ || was_added() || agreement_) return BootstrapState::kElectionSeen;
   if (!has_replica_) return BootstrapState::kEmpty;
@@ -79,8 +103,8 @@ void Formation::tick(Instant now) {
   bootstrap_.tick(now);
   if (now < std::min(next_poll_at_, founds_alone_at_)) return;
   const bool was_listening = is_listening();
-  if (agreement_) advance_prepared(now);
-  if (!agreement_ && !has_replica_ && !is_founding_) advance_empty(now);
+  if (agreement_ && !is_reopening()) advance_prepared(now);
+  if (!agreement_ && !has_replica_ && !is_founding_ && !is_reopening()) advance_empty(now);
   if (has_replica_ && directory_.origin.kind == Origin::Kind::kFoundedAlone &&
       host_.replica().membership.members().size() > 1) {
     // The operator has added a member, and so has chosen this cluster.
@@ -123,8 +147,8 @@ void Formation::advance_prepared(Instant now) {
   if (!has_generation_begun_without_it) return;
   host_.save_origin({.kind = Origin::Kind::kDiscarding});
   agreement_.reset();
-  take_directory(host_.reopen(directory_.cluster, directory_.node));
-  host_.report(FormationHost::Event::kRestoreDropped, NodeId());
+  has_lost_data_ = true;
+  reopen(FormationHost::Event::kRestoreDropped, directory_.cluster, directory_.node);
 }
 
 // Returns whether there is an agreement.
@@ -138,11 +162,7 @@ bool Formation::begin_generation_if_agreed(Instant now) {
       sent_presences_, [&](const auto& sent) { return sent.second.prepared && sent.second.prepared->offer == offer; });
   if (!have_peers_heard) return true;
   host_.save_origin({.kind = Origin::Kind::kContinuing, .generation = offer->generation, .revision = offer->revision});
-  agreement_.reset();
-  take_directory(host_.reopen(directory_.cluster, directory_.node));
-  host_.report(FormationHost::Event::kGenerationBegun, NodeId());
-  // If the disk has lost the state meanwhile, the server waits to be readmitted.
-  if (directory_.has_state) start_replica();
+  reopen(FormationHost::Event::kGenerationBegun, directory_.cluster, directory_.node);
   return true;
 }
 
@@ -157,16 +177,9 @@ void Formation::advance_empty(Instant now) {
   const bool may_adopt = !directory_.has_lost_data && (adopted_at_ == kNever || now - adopted_at_ > kClaimLifetime);
   if (may_adopt && is_claimed_by_running_cluster(now) &&
       (!options_.is_cluster_pinned || refused_claim_->cluster == directory_.cluster)) {
-    const Claim claim = *std::exchange(refused_claim_, std::nullopt);
     has_lost_data_ = true;
-    adopted_at_ = now;
     founds_alone_at_ = kNever;
-    presences_.clear();
-    sent_presences_.clear();
-    generation_.reset();
-    take_directory(host_.reopen(claim.cluster, claim.addressed_as));
-    host_.report(FormationHost::Event::kAdopted, NodeId());
-    return;
+    return reopen(FormationHost::Event::kAdopted, refused_claim_->cluster, refused_claim_->addressed_as);
   }
   if (!is_listening()) return;
   if (is_claimed(now)) {
@@ -211,7 +224,7 @@ void Formation::on_first_entry_written() {
 
 // Either the server was just added, or it has lost its disk.
 void Formation::on_leader_contact(Instant now, NodeId leader) {
-  if (!has_started_ || has_replica_ || is_founding_ || agreement_ || leader_contact_) return;
+  if (!has_started_ || has_replica_ || is_founding_ || agreement_ || is_reopening() || leader_contact_) return;
   leader_contact_ = {.leader = leader,
                      .generation = generation_->number_of(leader),
                      .join_at = awaits_leader() ? now : now + kJoinDelay};
@@ -313,7 +326,7 @@ bool Formation::on_frame(Instant now, NodeId from, ByteView frame) {
 
 void Formation::on_presence(Instant now, NodeId from, const Presence& presence) {
   presences_[from] = presence;
-  if (!agreement_) return;
+  if (!agreement_ || is_reopening()) return;
   const std::optional<Offer> held = agreement_->own().offer;
   agreement_->on_presence(from, presence);
   if (agreement_->own().offer != held || agreement_->agreed()) next_poll_at_ = now;

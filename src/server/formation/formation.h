@@ -69,12 +69,14 @@ class FormationHost {
   [[nodiscard]] virtual uint64_t random() = 0;
   [[nodiscard]] virtual int64_t wall_microseconds() = 0;
 
-  // Each makes its record durable before it returns.
+  // These return at once. The record becomes durable before any later record or write to the log, and before reopen()
+  // or stop_superseded() takes effect. So a server that loses it in a crash has neither voted nor stored anything
+  // since.
   virtual void save_generation(const GenerationRecord& record) = 0;
   virtual void save_origin(const Origin& origin) = 0;
   // Opens the directory again, which finishes what its origin records. A blank directory takes the given ids, and so do
-  // the links. It is called only from Formation::start() and tick(), and never once the replica runs.
-  [[nodiscard]] virtual DirectoryContents reopen(ClusterId cluster, NodeId node) = 0;
+  // the links. It later calls Formation::on_reopened(), and is never used once the replica runs.
+  virtual void reopen(ClusterId cluster, NodeId node) = 0;
   // Persists the first entry of a new cluster, and later calls Formation::on_first_entry_written().
   virtual void write_first_entry() = 0;
 
@@ -118,6 +120,7 @@ class Formation {
   void tick(Instant now);
   [[nodiscard]] Instant next_deadline() const;
   void on_first_entry_written();
+  void on_reopened(Instant now, DirectoryContents directory);
   // Runs `conclave init`; see Bootstrap::init().
   void init(Instant now, Instant deadline, std::function<void(const Bootstrap::Outcome&)> done);
 
@@ -142,6 +145,7 @@ class Formation {
   [[nodiscard]] bool will_listen() const;
   // True while a prepared server, or an empty one without --join, waits to hear whether it belongs to a cluster.
   [[nodiscard]] bool is_listening() const;
+  [[nodiscard]] bool is_reopening() const { return reopening_for_.has_value(); }
   [[nodiscard]] StartupWait waits_for(Instant now) const;
   // Returns whether this server knows that it belongs to an existing cluster, of which it has no data.
   [[nodiscard]] bool awaits_leader() const { return !has_replica_ && (has_lost_data_ || was_added()); }
@@ -165,6 +169,7 @@ class Formation {
   };
 
   void take_directory(DirectoryContents directory);
+  void reopen(FormationHost::Event purpose, ClusterId cluster, NodeId node);
   [[nodiscard]] bool is_prepared() const { return directory_.origin.kind == Origin::Kind::kPrepared; }
   [[nodiscard]] BootstrapState bootstrap_state() const;
   [[nodiscard]] Presence presence_for(NodeId peer);
@@ -187,8 +192,9 @@ class Formation {
   FormationHost& host_;
   DirectoryContents directory_;
   Bootstrap bootstrap_;
-  std::optional<Generation> generation_;       // always set; replaced when the directory is reopened
-  std::optional<RestoreAgreement> agreement_;  // set while the directory is prepared
+  std::optional<Generation> generation_;               // always set; replaced when the directory is reopened
+  std::optional<RestoreAgreement> agreement_;          // set while the directory is prepared
+  std::optional<FormationHost::Event> reopening_for_;  // Nothing is decided while this is set.
 
   bool has_started_ = false;
   bool has_replica_ = false;
