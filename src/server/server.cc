@@ -413,7 +413,8 @@ void ServerProcess::track_membership(Instant now) {
 void ServerProcess::stop_if_removed() {
   if (loop_.now() < removal_deadline_) return;
   log_warning("removed", "this server was removed from the cluster; shutting down");
-  storage_->mark_removed([this] { stop(); });
+  storage_->mark_removed();
+  stop();
 }
 
 void ServerProcess::check_peer_refusals() {
@@ -691,6 +692,7 @@ void ServerProcess::run() {
   loop_.post([this] { feed_watchdog(); });
   loop_.run();
   backups_.reset();
+  storage_->wait_for_files();
   if (timeline_ != nullptr) timeline_->close();
   log_info("ended", "ended");
   log_flush();

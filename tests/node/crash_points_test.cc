@@ -525,13 +525,14 @@ TEST(CrashPoints, InstallOverTheLogOfADeposedLeader) {
   enumerate(install_over_own_log("install, deposed leader"));
 }
 
-// Adds and promotes a learner, replaces a voter, removes a voter, and finally removes the leader.
+// Adds and promotes a learner, replaces a voter, removes a voter, and finally removes the leader. That hands over
+// first, unless only one voter is left.
 Scenario membership(std::string name, NodeId victim, size_t images_min, size_t memberships_min) {
   Scenario scenario{.name = std::move(name),
                     .options = small_cluster_options(victim),
                     .images_min = images_min,
                     .memberships_min = memberships_min,
-                    .required_marks = {"learner_promoted", "leader_removed_itself"}};
+                    .required_marks = {"learner_promoted"}};
   scenario.options.spares = 2;
   auto& steps = scenario.steps;
   steps.push_back(start_servers(5));
@@ -549,6 +550,17 @@ Scenario membership(std::string name, NodeId victim, size_t images_min, size_t m
 
 TEST(CrashPoints, MembershipOfALeader) {
   enumerate(membership("membership, leader", kFirst, 600, 10));
+}
+TEST(CrashPoints, MembershipOfALeaderThatRemovesItself) {
+  Scenario scenario{.name = "membership, last but one",
+                    .options = small_cluster_options(kFirst),
+                    .images_min = 50,
+                    .memberships_min = 2,
+                    .required_marks = {"leader_removed_itself"}};
+  scenario.steps = {start_servers(3), change(MemberChangeKind::kRemove, kThird)};
+  scenario.first_crash_step = scenario.steps.size();
+  scenario.steps.push_back(change(MemberChangeKind::kRemove, kFirst));
+  enumerate(scenario);
 }
 TEST(CrashPoints, MembershipOfAReplacedServer) {
   enumerate(membership("membership, replaced", kSecond, 300, 6));

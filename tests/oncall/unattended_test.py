@@ -106,6 +106,8 @@ class Renewal(unittest.TestCase):
         self.assertNotEqual(refused.returncode, 0)
         self.tls.renew(last.name)
         self.assertEqual(conclave(self.servers, "member", "may-stop", last.name, "--wait", "1m", *flags).returncode, 0)
+        last.kill()
+        self.assertIn("may not have been checked", conclave(self.servers, "member", "may-stop", last.name, "--wait", "1m", *flags).stderr)
 
     def test_the_client_port_takes_no_certificate_that_is_only_for_clients(self):
         server = self.start(1)

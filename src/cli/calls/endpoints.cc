@@ -282,7 +282,8 @@ Failure Endpoints::explain_status(const Answer& answer) const {
   }
   if (reason == reason::kUnhealthy) {
     return {kNegativeResult, text,
-            "Too few working voters would remain; nothing was changed. `conclave status` shows what to repair first."};
+            "Too few working voters would remain, so the members are unchanged. `conclave status` shows what to repair "
+            "first."};
   }
   switch (answer.status.code) {
     case net::grpc_code::kInvalidArgument:

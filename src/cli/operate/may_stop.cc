@@ -105,6 +105,7 @@ class MayStopCommand {
         print_progress(fmt::format("{} may have a permit now; run this command with --cancel", name_));
       return report(done.error());
     }
+    if (!arguments_.cancels && uses_tls_) warn_if_silent();
     if (arguments_.json) {
       print_json(Json::object({{"id", json_hex(id_)}, {"name", name_}, {"may_stop", !arguments_.cancels}}));
     } else {
@@ -137,9 +138,19 @@ class MayStopCommand {
                     "`conclave member ls` lists the members.");
     }
     name_ = found->name();
+    uses_tls_ = std::ranges::any_of(
+        view->servers(), [](const v1::ServerStatus& server) { return !server.condition().certificates().empty(); });
     had_permit_ = found->has_permit();
     std::from_chars(found->id().data(), found->id().data() + found->id().size(), id_, 16);
     return {};
+  }
+
+  void warn_if_silent() {
+    const auto view = endpoints_.view(kPermitCallWait);
+    if (!view) return;
+    const auto found = std::ranges::find(view->servers(), name_, &v1::ServerStatus::name);
+    if (found != view->servers().end() && (found->is_down() || found->heard_ms() >= view->election_timeout_ms()))
+      print_progress(fmt::format("warning: {} is down or silent, so its TLS files may not have been checked", name_));
   }
 
   Outcome<> cancel() {
@@ -217,6 +228,7 @@ class MayStopCommand {
   const Instant deadline_ = arguments_.wait == kWaitWithoutLimit ? kNever : now() + arguments_.wait;
   std::string name_;
   uint64_t id_ = 0;
+  bool uses_tls_ = false;
   bool had_permit_ = false;
   bool may_have_new_permit_ = false;
 };

@@ -115,23 +115,21 @@ void LocalStorage::wait_for_files() {
   result.wait();
 }
 
-void LocalStorage::save_identity(std::string_view failure, std::function<void()> done) {
-  run_file_work(
-      [&disk = *disk_, identity = identity_, failure] {
-        if (const Status written = write_identity(disk, identity); !written)
-          log_error("identity_not_written", failure, {{"error", written.error().message}});
-      },
-      std::move(done));
+void LocalStorage::save_identity(std::string_view failure) {
+  run_file_work([&disk = *disk_, identity = identity_, failure] {
+    if (const Status written = write_identity(disk, identity); !written)
+      log_error("identity_not_written", failure, {{"error", written.error().message}});
+  });
 }
 
-void LocalStorage::mark_removed(std::function<void()> done) {
+void LocalStorage::mark_removed() {
   identity_.removed = true;
-  save_identity("cannot record that this server was removed", std::move(done));
+  save_identity("cannot record that this server was removed");
 }
 
 void LocalStorage::mark_diverged(LogIndex index) {
   identity_.diverged_at = index;
-  save_identity("cannot record that this server's state differs", {});
+  save_identity("cannot record that this server's state differs");
 }
 
 void LocalStorage::save_generation(const GenerationRecord& record) {

@@ -40,7 +40,7 @@ class LocalStorage {
   [[nodiscard]] const Identity& identity() const { return identity_; }
   // The next four write a small file in the background. It is durable before any later one, and before any later job.
   // A failure of the first two is only logged.
-  void mark_removed(std::function<void()> done);
+  void mark_removed();
   void mark_diverged(LogIndex index);
   // A server that could forget these might join the wrong history, so a failure ends the process.
   void save_generation(const GenerationRecord& record);
@@ -66,7 +66,7 @@ class LocalStorage {
   };
 
   void run_file_work(std::function<void()> work, std::function<void()> done = {}, bool holds_log = true);
-  void save_identity(std::string_view failure, std::function<void()> done);
+  void save_identity(std::string_view failure);
   void take(DataDirectory data);
   void deliver(std::vector<node::StorageResult> results);
 

@@ -196,6 +196,8 @@ class Diagnosis {
     for (const v1::ServerStatus& one : view_.servers()) {
       for (const v1::ServerStatus& other : view_.servers()) {
         if (one.name() >= other.name() || !misses(one, other) || !misses(other, one)) continue;
+        // Of three voters, these two are all that is left without the leader.
+        if (view_.voters() == 3) view_.set_failures_tolerated(0);
         add_finding(kWarning, "link_down", fmt::format("{} and {} do not hear each other", one.name(), other.name()),
                     "They may be unable to elect a leader if this one fails. Their logs say why: check the network, "
                     "and that each trusts the CA of the other's certificate.");

@@ -44,6 +44,9 @@ TEST(FindingsTest, FollowersThatDoNotHearEachOtherAreNamed) {
       unheard.set_id(at == 1 ? "3" : "2");
       unheard.set_silent_ms(at == 1 ? 60'000 : silent_ms);
     }
+    v1::StatusResponse diagnosed = view;
+    diagnose({.has_leader = true}, diagnosed);
+    EXPECT_EQ(diagnosed.failures_tolerated(), diagnosed.findings().empty() ? 1U : 0U);
     return findings_text(view, {.has_leader = true});
   };
   EXPECT_EQ(findings_after(500), "");
