@@ -34,8 +34,10 @@ ClusterFormation::ClusterFormation(Dependencies dependencies, const DirectoryCon
       storage_(dependencies.storage),
       peers_(dependencies.peers),
       start_replica_(std::move(dependencies.start_replica)),
+      with_client_port_(std::move(dependencies.with_client_port)),
       recovered_replica_(storage_.take_recovered()),
       is_prepared_with_peers_(directory.voters.size() > 1),
+      is_prepared_alone_(directory.voters.size() == 1),
       has_recorded_peers_(identity_.node != node_id_of(options_.name) ||
                           (recovered_replica_ && membership_of(recovered_replica_->recovered).members().size() > 1)),
       core_(core_options(), directory, *this) {
@@ -89,6 +91,10 @@ bool ClusterFormation::is_waiting() const {
   return is_prepared_with_peers_ || (!recovered_replica_ && (core_.awaits_leader() || !options_.join.empty()));
 }
 
+bool ClusterFormation::is_preparing_directory() const {
+  return is_writing_first_entry_ || core_.is_reopening() || (is_prepared_alone_ && !is_waiting());
+}
+
 // ---- FormationHost ----
 
 std::vector<NodeId> ClusterFormation::peers() {
@@ -100,14 +106,15 @@ std::vector<NodeId> ClusterFormation::peers() {
 void ClusterFormation::reopen(ClusterId cluster, NodeId node) {
   const bool is_adopting = cluster != identity_.cluster || node != identity_.node;
   recovered_replica_.reset();
+  is_prepared_alone_ = false;
   const RequestedIdentity claim{.identity = {.cluster = cluster, .node = node, .name = options_.name},
                                 .cluster = cluster};
   storage_.reopen(options_.data, clock_, claim, [this, is_adopting](DirectoryContents contents) {
     recovered_replica_ = storage_.take_recovered();
-    if (is_adopting) {
-      has_recorded_peers_ = true;
-      peers_.on_identity_adopted();
-    }
+    if (!is_adopting)
+      return with_client_port_([this, contents = std::move(contents)] { core_.on_reopened(loop_.now(), contents); });
+    has_recorded_peers_ = true;
+    peers_.on_identity_adopted();
     core_.on_reopened(loop_.now(), std::move(contents));
   });
 }
@@ -205,7 +212,7 @@ void ClusterFormation::init(Instant deadline, std::function<void(const Bootstrap
 std::optional<std::string> ClusterFormation::init_failure(const Bootstrap::Outcome& outcome) const {
   // The server that reported an existing cluster may only have lost its data. If that cluster were running, its leader
   // would have contacted this server by now.
-  if (replica_ == nullptr && !core_.is_joining()) {
+  if (replica_ == nullptr && !core_.is_joining() && !core_.is_reopening()) {
     if (const StartupWait wait = waits_for();
         wait != StartupWait::kInit && wait != StartupWait::kAddition && wait != StartupWait::kReadmission) {
       const Advice advice = advice_for(wait, options_.name);

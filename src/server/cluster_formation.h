@@ -27,6 +27,8 @@ class ClusterFormation final : private FormationHost {
     PeerNetwork& peers;
     // Called at most once. Returns the replica that it started.
     std::function<const node::Replica&(node::RecoveredReplica)> start_replica;
+    // Runs a step that may start the replica, at once or as soon as the client port is open.
+    std::function<void(std::function<void()>)> with_client_port;
   };
   // `directory` describes the data directory as it was opened.
   ClusterFormation(Dependencies dependencies, const DirectoryContents& directory);
@@ -46,7 +48,8 @@ class ClusterFormation final : private FormationHost {
   [[nodiscard]] bool has_recorded_peers() const { return has_recorded_peers_; }
   // Returns whether the replica cannot start without `conclave init` or other servers.
   [[nodiscard]] bool is_waiting() const;
-  [[nodiscard]] bool is_writing_first_entry() const { return is_writing_first_entry_; }
+  // Returns whether the server needs only its own disk for its next step.
+  [[nodiscard]] bool is_preparing_directory() const;
   [[nodiscard]] StartupWait waits_for() const { return core_.waits_for(loop_.now()); }
 
   // Runs `conclave init`; see Bootstrap::init().
@@ -84,10 +87,12 @@ class ClusterFormation final : private FormationHost {
   LocalStorage& storage_;
   PeerNetwork& peers_;
   const std::function<const node::Replica&(node::RecoveredReplica)> start_replica_;
+  const std::function<void(std::function<void()>)> with_client_port_;
   const Identity& identity_ = storage_.identity();
 
   std::optional<node::RecoveredReplica> recovered_replica_;  // what start_replica() starts with
   const bool is_prepared_with_peers_;
+  bool is_prepared_alone_;
   std::atomic<bool> has_recorded_peers_;
   bool is_writing_first_entry_ = false;
   StartupWait logged_wait_ = StartupWait::kNothing;

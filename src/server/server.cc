@@ -123,6 +123,7 @@ class ServerProcess final : public Server,
   [[nodiscard]] const Identity& identity() const { return storage_->identity(); }
 
   void on_storage_result(node::StorageResult result);
+  void with_client_port(std::function<void()> step);
   void end_turn(Instant now);
   void post_low_priority_work();
   [[nodiscard]] Instant next_deadline() const;
@@ -164,7 +165,7 @@ class ServerProcess final : public Server,
   const ServiceManager service_manager_;
   bool has_client_ports_ = false;
   // These would start the replica, which publishes the client port, so they wait until that is open.
-  std::vector<node::StorageResult> early_storage_results_;
+  std::vector<std::function<void()>> early_steps_;
   Term term_led_;  // the last term in which this server led
   Instant leads_since_;
   NodeId last_leader_;
@@ -204,11 +205,11 @@ Status ServerProcess::open() {
   loop_.set_deadline([this] { return next_deadline(); });
   loop_.post([this] { formation_->start(); });
   // Clients take an open port for a working server. So theirs stays closed while this one listens for its old cluster,
-  // and while it writes the first entry of its own. end_turn() stops the loop after that.
-  if (formation_->core().will_listen()) loop_.run();
+  // and while it writes the first state of its own. end_turn() stops the loop after that.
+  if (formation_->core().will_listen() || formation_->is_preparing_directory()) loop_.run();
   RETURN_IF_ERROR(listen_for_clients());
   loop_.post([this] {
-    for (node::StorageResult& result : std::exchange(early_storage_results_, {})) on_storage_result(std::move(result));
+    for (const auto& step : std::exchange(early_steps_, {})) step();
   });
   if (plan_.is_guessed) {
     log_warning("peer_url_guessed",
@@ -243,7 +244,8 @@ Status ServerProcess::open_data() {
                                      .random = random_,
                                      .storage = *storage_,
                                      .peers = *peers_,
-                                     .start_replica = std::bind_front(&ServerProcess::start_replica, this)},
+                                     .start_replica = std::bind_front(&ServerProcess::start_replica, this),
+                                     .with_client_port = std::bind_front(&ServerProcess::with_client_port, this)},
       contents);
   return {};
 }
@@ -532,10 +534,17 @@ void ServerProcess::on_storage_result(node::StorageResult result) {
   if (replica_ != nullptr) {
     replica_->on_storage(loop_.now(), std::move(result));
   } else if (!has_client_ports_) {
-    early_storage_results_.push_back(std::move(result));
+    with_client_port([this, kept = std::make_shared<node::StorageResult>(std::move(result))] {
+      on_storage_result(std::move(*kept));
+    });
   } else {
     formation_->on_storage_result(result);
   }
+}
+
+void ServerProcess::with_client_port(std::function<void()> step) {
+  if (has_client_ports_) return step();
+  early_steps_.push_back(std::move(step));
 }
 
 void ServerProcess::end_turn(Instant now) {
@@ -561,8 +570,7 @@ void ServerProcess::end_turn(Instant now) {
   }
   if (has_client_ports_) {
     ports_.flush();
-  } else if (!formation_->core().is_listening() && !formation_->core().is_reopening() &&
-             (!formation_->is_writing_first_entry() || !early_storage_results_.empty())) {
+  } else if (!formation_->core().is_listening() && (!formation_->is_preparing_directory() || !early_steps_.empty())) {
     loop_.stop();
   }
   // This comes last, because sending resumes the reads that waited for their clients.

@@ -390,6 +390,7 @@ bool Formation::is_claimed_by_other_history(Instant now) const {
 // ---- Advice ----
 
 StartupWait Formation::waits_for(Instant now) const {
+  if (reopening_for_ == FormationHost::Event::kGenerationBegun) return StartupWait::kNothing;
   const bool is_wanted_by_other_generation = std::ranges::any_of(presences_, [this](const auto& peer) {
     return peer.second.relation == Relation::kMemberWithLeader && generation_->is_other_generation(peer.first);
   });

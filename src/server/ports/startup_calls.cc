@@ -76,6 +76,7 @@ class InitCall final : public net::CallHandler {
 std::string why_not_ready(StartupWait waits_for, std::string_view server_name) {
   switch (waits_for) {
     case StartupWait::kNothing:
+      return "this server waits for a leader: it is writing its restored state";
     case StartupWait::kInit:
       return "the cluster has not begun: run `conclave init` once";
     case StartupWait::kAddition:
