@@ -64,6 +64,8 @@ upgrade:
 	@tests/upgrade/upgrade.py
 	@tests/upgrade/upgrade.py --from 207e9a1
 	@tests/upgrade/upgrade.py --from 32a7e8ae
+	@tests/upgrade/upgrade.py --from d2c842d4
+	@tests/upgrade/permits.py
 	@tests/upgrade/backups.py
 	@tests/upgrade/delays.py
 	@tests/upgrade/moves.py

@@ -35,7 +35,7 @@ std::string describe_unserved(v1::Unserved why) {
     case v1::NO_WORKERS:
       return "no worker serves the pool";
     case v1::NO_ROOM:
-      return "all workers are full, drained or set aside";
+      return "all workers are full";
     case v1::DELAYED:
       return "waiting for the pool's delay";
     case v1::KEPT:

@@ -19,7 +19,8 @@ std::string permission_remedy(const std::string& name) {
 
 std::string unserved_remedy(const std::string& pool, v1::Unserved why) {
   if (why == v1::NO_WORKERS || why == v1::NO_ROOM)
-    return fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.", shell_quote(pool));
+    return fmt::format("Start a worker: `conclave pool serve {} -- COMMAND`.{}", shell_quote(pool),
+                       why == v1::NO_ROOM ? " One that is drained or set aside counts as full." : "");
   const std::string name = quote_final_argument(pool);
   if (why != v1::HELD_BACK) return fmt::format("`conclave pools {}` shows which.", name);
   return fmt::format("`conclave pools {0}` shows which. Once the cause is fixed: `conclave pool retry --all {0}`.",

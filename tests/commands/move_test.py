@@ -40,6 +40,8 @@ class TwoClusters(shell.Shell):
 
     def fill(self, tasks=3):
         self.conclave("pool", "create", "pay/shards", "--shards", "4", "--rejoin", "7s")
+        self.conclave("pool", "weigh", "pay/shards", "2=20")
+        self.conclave("pool", "set", "pay/shards", "--moves-per-minute", "30")
         self.conclave("queue", "create", "pay/mail", "--attempts", "2", "--backoff", "1h")
         self.conclave("queue", "put", "pay/mail", "x", "--task", "done", "--unique-for", "1h")
         self.conclave("queue", "done", self.take("pay/mail")["ticket"])
@@ -53,7 +55,9 @@ class TwoClusters(shell.Shell):
     def check_filled(self, *where):
         def task(name):
             return self.json("queue", "show", "pay/mail", name, *where)
-        self.assertEqual(self.json("pool", "status", "pay/shards", *where, code=FALSE)["pool"]["rejoin_ms"], "7000")
+        pool = self.json("pool", "status", "pay/shards", *where, code=FALSE)["pool"]
+        self.assertEqual((pool["rejoin_ms"], int(pool["moves_per_minute"])), ("7000", 30))
+        self.assertRegex(self.conclave("pool", "weigh", "pay/shards", *where), r"\n2 +20\n")
         queue = self.json("queue", "status", "pay/mail", *where, code=FALSE)["queue"]
         self.assertEqual((queue["settings"], queue["later"]), ({"attempts": "2", "backoff_ms": str(HOUR_MS)}, "2"))
         self.assertEqual((task("failed")["attempts"], task("failed")["error"]), ("1", "no route"))

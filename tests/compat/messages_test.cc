@@ -316,9 +316,9 @@ TEST(Frames, WhatWasWrittenIsRead) {
 
 // Frames have no version, so a later release extends them by adding kinds.
 TEST(Frames, AKindThatIsNotKnownIsRefused) {
-  const auto decoded = node::decode_frame(std::string("\x0d\x01", 2));
+  const auto decoded = node::decode_frame(std::string("\x10\x01", 2));
   ASSERT_FALSE(decoded);
-  EXPECT_EQ(decoded.error().message, "frame of kind 13");
+  EXPECT_EQ(decoded.error().message, "frame of kind 16");
 }
 
 TEST(Frames, AConsensusMessageStandsBehindItsKind) {

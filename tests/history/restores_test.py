@@ -36,6 +36,15 @@ class Restores(Historian):
         self.start(*self.servers)
         self.wait_whole()
 
+    def test_a_pool_keeps_its_weights_and_its_pace(self):
+        self.conclave("pool", "create", "shards", "--shards", "4")
+        self.conclave("pool", "weigh", "shards", "2=20")
+        self.conclave("pool", "set", "shards", "--moves-per-minute", "30")
+        self.save()
+        self.restore_all()
+        self.assertRegex(self.conclave("pool", "weigh", "shards"), r"\n2 +20\n")
+        self.assertIn("30 moves per minute", self.conclave("pool", "status", "shards", code=None))
+
     def test_the_permits_of_the_old_cluster_are_forgotten(self):
         self.conclave("member", "may-stop", "n3")
         self.restore(self.save(), *self.servers)

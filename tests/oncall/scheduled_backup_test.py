@@ -193,6 +193,7 @@ class Faults(Case):
         self.fault.write_text("full")
         self.more[-1] = "1"
         self.server.start()
+        self.cluster.wait_healthy()
         self.wait_for_failure("space")
         self.assertEqual(self.files(), [good, newest])
 

@@ -1,0 +1,70 @@
+#!/usr/bin/python3
+"""An upgrade from version 0.3 with a permit for each restart: permits work in every mix, and weights wait for level 9.
+
+permits.py [--conclave BINARY] [--before BINARY]
+"""
+import argparse
+import json
+import sys
+
+from backups import Problem, expect
+from upgrade import MixedCluster, build_of
+
+from harness import ROOT
+from harness.codes import FALSE, NOT_ACQUIRED
+from harness.wait import wait_until
+
+RELEASE = "d2c842d4"
+
+
+def run(options):
+    old, new = str(options.before or build_of(RELEASE)), options.conclave
+    with MixedCluster("conclave", 3, old) as cluster:
+        first, second, last = cluster.servers
+
+        def level():
+            return int(json.loads(expect(new, first, "settings", "-o", "json"))["feature_level"])
+
+        def restart(server, binary, leader):
+            other = next(each for each in cluster.servers if each not in (server, leader))
+            if cluster.leader() is not leader:
+                expect(new, cluster.leader(), "leader", "transfer", leader.name)
+            expect(old, other, "member", "may-stop", server.name, "--wait", "30s")
+            for command_line in old, new:
+                expect(command_line, other, "member", "may-stop", other.name, "--wait", "0", code=NOT_ACQUIRED,
+                       says=f"{server.name} has a permit")
+                expect(command_line, other, "member", "rm", other.name, code=FALSE, says="unhealthy cluster")
+            cluster.replace([server], binary)
+            wait_until("the permit ends", lambda: "permit" not in expect(new, leader, "status"), pause=0.2)
+
+        wait_until("feature level 8", lambda: level() == 8)
+        expect(old, first, "pool", "create", "shards", "--shards", "1")
+        restart(first, new, leader=last)
+        restart(second, new, leader=first)
+        restart(second, new, leader=last)
+        for server in first, last:
+            expect(new, server, "pool", "weigh", "shards", "0=5", code=FALSE, says="feature level 9")
+        restart(last, new, leader=first)
+        print("old and new leaders grant and end the permits of old and new servers", flush=True)
+
+        wait_until("feature level 9", lambda: level() >= 9)
+        expect(new, first, "pool", "weigh", "shards", "0=5")
+        expect(new, first, "pool", "set", "shards", "--moves-per-minute", "5")
+        expect(old, first, "pool", "create", "shards", "--shards", "1")
+        expect(new, first, "pool", "weigh", "shards", says="5")
+        print("at level 9 a pool can be tuned, and the old command line still declares it", flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
+    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
+    try:
+        run(parser.parse_args())
+    except Problem as problem:
+        return str(problem)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
