@@ -68,7 +68,7 @@ void Fleet::require_within(Duration time, const Check& violation) {
   require(why.empty(), why);
 }
 
-void Fleet::change_leader() {
+bool Fleet::change_leader() {
   constexpr Duration kOutage = std::chrono::seconds(3);
   const bool crashes = random_.coin();
   for (size_t voter = 0; voter < Region::kVoters; ++voter) {
@@ -78,6 +78,7 @@ void Fleet::change_leader() {
     run_for(2 * kOutage);
   }
   count(crashes ? "restarts of all servers" : "changes of the leader");
+  return crashes;
 }
 
 std::string Fleet::call_until_answered(std::string_view path, const std::string& request) {

@@ -35,7 +35,8 @@ class Fleet final : private env::Clock {
   void require_within(Duration time, const Check& violation);
   void require(bool holds, const std::string& violation);
   // Cuts off or crashes each voter in turn, so the leader changes at least once.
-  void change_leader();
+  // Returns whether the servers have restarted.
+  bool change_leader();
 
   // Calls any voter, again and again until one has an answer that will not change.
   template <class Response, class Request>

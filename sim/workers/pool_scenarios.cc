@@ -92,7 +92,8 @@ void bad_workers_in_a_pool(Fleet& fleet) {
     const std::set<std::string> named = names_in(describe_fleet_pool(fleet).set_aside());
     fleet.require(do_they_flap ? std::ranges::includes(bad_names, named) : named == bad_names,
                   fmt::format("the workers that are set aside are: {}", fmt::join(named, " ")));
-    if (round == 0) fleet.change_leader();
+    // The record of a streak ends with its session, so servers that have restarted count the deaths anew.
+    if (round == 0 && fleet.change_leader() && do_they_flap) fleet.run_for(4 * 4 * FleetWorker::kTtl);
   }
 }
 
