@@ -178,7 +178,8 @@ int run_move(const Arguments& arguments) {
       fmt::print("moving held-back item '{}' to {}\n", escape_controls(arguments.item),
                  escape_controls(arguments.worker));
     } else if (*from == arguments.worker) {
-      fmt::print("'{}' is already assigned to {}\n", escape_controls(arguments.item), escape_controls(*from));
+      fmt::print("'{}' is already assigned to {}, and restarts there if it was being moved\n",
+                 escape_controls(arguments.item), escape_controls(*from));
     } else {
       fmt::print("moving '{}' from {} to {}\n", escape_controls(arguments.item), escape_controls(*from),
                  escape_controls(arguments.worker));
@@ -197,14 +198,30 @@ int run_retry(const Arguments& arguments) {
   });
 }
 
+void warn_if_room_is_short(const client::PoolDescription& pool, const std::string& drained) {
+  int64_t room = 0;
+  for (const client::PoolWorker& worker : pool.workers) {
+    const bool is_set_aside = std::ranges::count(pool.set_aside, worker.session, &client::WorkerTrouble::session) > 0;
+    if (worker.name != drained && !worker.is_drained && !worker.has_left && !worker.lacks_permission && !is_set_aside)
+      room += worker.capacity;
+  }
+  if (room < pool.items) {
+    print_progress(fmt::format("warning: the healthy workers that remain have room for {} of {}; --undo ends the drain",
+                               room, format_count(pool.items, "item")));
+  }
+}
+
 int run_drain(const Arguments& arguments) {
   return with_pool(arguments, [&](client::Client& client) {
+    // Once the last healthy worker is drained, the failing ones are no longer marked.
+    const auto before = client.describe_pool(arguments.pool);
     const auto items = client.drain_worker(arguments.pool, arguments.worker, arguments.undo);
     if (!items) return report_pool_error(items.error());
     if (arguments.undo) {
       fmt::print("stopped draining {}\n", escape_controls(arguments.worker));
     } else {
       fmt::print("draining {}: recalling {}\n", escape_controls(arguments.worker), format_count(*items, "item"));
+      if (before) warn_if_room_is_short(*before, arguments.worker);
     }
     return static_cast<int>(kOk);
   });

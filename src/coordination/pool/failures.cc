@@ -207,7 +207,7 @@ WorkerTroubles Planner::workers_set_aside(Instant now) const {
 
 // ---- Probes ----
 
-// Takes an item without an owner if there is one, and otherwise one of the most loaded worker.
+// Takes an item without an owner if there is one, and otherwise the lightest, from the most loaded worker.
 Planner::Entry* Planner::pick_probe(Instant now, const WorkerState& member) {
   const auto is_clean = [&](const Entry& entry) { return failed_on(now, entry).empty(); };
   const auto lightest_of = [&](const ItemList& items) -> Entry* {
@@ -216,13 +216,17 @@ Planner::Entry* Planner::pick_probe(Instant now, const WorkerState& member) {
     return heavy == items.heavy.end() ? nullptr : heavy->second;
   };
   if (Entry* const free = lightest_of(free_items_)) return free;
+  Entry* lightest = nullptr;
   for (const LoadRank& donor : donor_workers_) {
     const WorkerState& giver = workers_.at(donor.lease);
     // A worker that does not answer would make the probe wait as well.
     if (&giver == &member || giver.outgoing_items > 0) continue;
-    if (Entry* const owned = lightest_of(giver.movable_items)) return owned;
+    Entry* const owned = lightest_of(giver.movable_items);
+    if (owned == nullptr) continue;
+    if (owned->second.weight == 1) return owned;
+    if (lightest == nullptr || owned->second.weight < lightest->second.weight) lightest = owned;
   }
-  return nullptr;
+  return lightest;
 }
 
 void Planner::probe_workers(Instant now, std::vector<Step>& steps, size_t steps_max) {

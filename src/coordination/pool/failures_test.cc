@@ -35,6 +35,17 @@ TEST_F(PoolFailuresTest, AFailedItemGoesToAnotherWorkerIfOneHasRoom) {
   EXPECT_EQ(turn(), "+a>w1") << "both have failed it, and this one longer ago";
 }
 
+TEST_F(PoolFailuresTest, AProbeLeavesAHeavyItemAlone) {
+  begin_with(12, 2);
+  weigh("i0000", 100);
+  run_for(5min);
+  const int64_t token = owners.at("i0000").token;
+  add_broken("broken", 9);
+  run_for(1h);
+  EXPECT_EQ(set_aside(), "broken");
+  EXPECT_EQ(owners.at("i0000").token, token);
+}
+
 TEST_F(PoolFailuresTest, ABrokenWorkerCostsItsShareOnceAndThenOnlyProbes) {
   begin_with(30, 2);
   add_broken("broken", 9);

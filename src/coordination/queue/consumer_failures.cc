@@ -143,8 +143,8 @@ StreaksBySession ConsumerFailures::failing() const {
   return failing;
 }
 
-StreaksBySession ConsumerFailures::set_aside_among(const std::set<LeaseId>& consumers) const {
-  if (shortest_among(consumers) >= kFailuresToSetAside) return {};
+StreaksBySession ConsumerFailures::set_aside_among(Instant now, const std::set<LeaseId>& consumers) const {
+  if (shortest_among(consumers) >= kFailuresToSetAside && now >= awaits_healthy_worker_until_) return {};
   StreaksBySession set_aside = failing();
   std::erase_if(set_aside, [&](const auto& each) { return !consumers.contains(each.first); });
   return set_aside;

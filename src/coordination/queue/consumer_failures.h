@@ -58,7 +58,7 @@ class ConsumerFailures {
 
   // Returns the sessions whose streaks are long enough to set them aside, even if all others fail too.
   [[nodiscard]] StreaksBySession failing() const;
-  [[nodiscard]] StreaksBySession set_aside_among(const std::set<LeaseId>& consumers) const;
+  [[nodiscard]] StreaksBySession set_aside_among(Instant now, const std::set<LeaseId>& consumers) const;
 
  private:
   struct Streak : FailureStreak {

@@ -36,7 +36,7 @@ class FailingConsumersTest : public QueuesTest {
   }
   std::string set_aside() {
     std::string out;
-    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside("q"))
+    for (const v1::WorkerTrouble& each : backend_.coordinator().queues().workers_set_aside(backend_.now, "q"))
       out += fmt::format("{} {} {}", each.worker(), each.count(), each.last());
     return out;
   }
@@ -104,6 +104,7 @@ TEST_F(FailingConsumersTest, TheLastHealthyWorkerHasAMinuteToRestart) {
   EXPECT_EQ(fail_for(1s), 8);
   (void)consume(2, 0);
   EXPECT_EQ(fail_for(55s), 0);
+  EXPECT_EQ(set_aside(), "w1 8 t7");
   EXPECT_EQ(fail_for(10s), 8);
 }
 

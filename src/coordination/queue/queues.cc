@@ -398,12 +398,12 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
   return out;
 }
 
-WorkerTroubles Queues::workers_set_aside(const std::string& queue) const {
+WorkerTroubles Queues::workers_set_aside(Instant now, const std::string& queue) const {
   const auto found = queues_.find(queue);
   if (found == queues_.end()) return {};
   const std::set<LeaseId>& consumers = consumers_.all_for(queue);
   WorkerTroubles troubles;
-  for (const auto& [lease, streak] : found->second.failures.set_aside_among(consumers))
+  for (const auto& [lease, streak] : found->second.failures.set_aside_among(now, consumers))
     troubles.push_back(trouble_of(consumers_.at(lease).record.worker, lease, streak));
   return troubles;
 }

@@ -92,7 +92,7 @@ class Queues {
   // Returns nullopt if the queue does not exist or is still being loaded.
   [[nodiscard]] std::optional<Summary> summary(const std::string& queue) const;
   void for_each(const std::function<void(const std::string& queue, const Summary& summary)>& visit) const;
-  [[nodiscard]] WorkerTroubles workers_set_aside(const std::string& queue) const;
+  [[nodiscard]] WorkerTroubles workers_set_aside(Instant now, const std::string& queue) const;
   [[nodiscard]] Duration age_of(Instant now, Revision revision) const { return revision_times_.age_of(now, revision); }
   void check_state(StateCheck& check) const;
 
