@@ -3,6 +3,7 @@
 #include "conclave/v1/move.pb.h"
 #include "coordination/common/command_builder.h"
 #include "coordination/move/transitions.h"
+#include "coordination/schedule/schedule_records.h"
 
 namespace conclave::api {
 namespace {
@@ -79,6 +80,28 @@ class MoveStepsTest : public testing::NamespacesFixture {
     return fmt::format("compare {{ key: '{}' target: CREATE create_revision: {} }} {}", claim, token, branches);
   }
 };
+
+TEST_F(MoveStepsTest, AScheduleWhoseQueueIsOutsideDoesNotLeave) {
+  call_expecting_ok("root", kDelete, "name: 'ann'");
+  call_expecting_ok("root", "/conclave.v1.Schedules/Create",
+                    "name: 'a/s' settings { expression: '@daily' queue: 'q' }");
+  call_expecting_ok("root", kCreate, "name: 'ann' prefix: 'a/'");
+  EXPECT_EQ(take(MoveStep::BEGIN, other(MoveStatus::NONE)), "INVALID_REQUEST");
+  call_expecting_ok("root", "/conclave.v1.Schedules/Update", "name: 'a/s' settings { queue: 'a/q' }");
+  EXPECT_EQ(take(MoveStep::BEGIN, other(MoveStatus::NONE)), "OK");
+}
+
+TEST_F(MoveStepsTest, AScheduleWhoseQueueIsOutsideDoesNotArrive) {
+  arrive();
+  for (const auto& [queue, expected] : {std::pair("b/q", "INVALID_REQUEST"), {"q", "INVALID_REQUEST"}, {"a/q", "OK"}}) {
+    v1::Fact fact;
+    fact.set_name("a/s");
+    fact.mutable_schedule()->set_definition(
+        encode(coordination::ScheduleDefinition{.expression = "@daily", .time_zone = "UTC", .queue = queue}));
+    fact.mutable_schedule()->set_progress(encode(coordination::ScheduleProgress()));
+    EXPECT_EQ(write_page(status(), 0, "facts { " + fact.ShortDebugString() + " }"), expected) << queue;
+  }
+}
 
 TEST_F(MoveStepsTest, ALateOrRepeatedStepChangesNothing) {
   const MoveStep first_begin = request(MoveStep::BEGIN, other(MoveStatus::NONE));

@@ -100,12 +100,16 @@ std::string_view add_declaration(const keyspace::View& state, const v1::Fact& fa
 }
 
 // The progress comes along, so the destination fires no instant that the source has fired.
-std::string_view add_moved_schedule(uint64_t feature_level, const v1::Fact& fact, CommandBuilder& command) {
+std::string_view add_moved_schedule(const keyspace::View& state, uint64_t feature_level, const v1::Fact& fact,
+                                    CommandBuilder& command) {
   if (feature_level < keyspace::kSchedulesFeatureLevel) return "schedules need feature level 8";
   const v1::MovedSchedule& moved = fact.schedule();
   StoredSchedule schedule;
   if (!decode(moved.definition(), schedule.definition) || !decode(moved.progress(), schedule.progress))
     return "a schedule cannot be decoded";
+  // The source may be of a release that does not check this, or own a side prefix that is somebody else's here.
+  if (state.namespaces().of_name(schedule.definition.queue) != state.namespaces().of_name(fact.name()))
+    return "a schedule's queue is outside the namespace: abort the move, and change or delete that schedule";
   command.put(schedule_key(fact.name()), moved.definition(), {})
       .put_record(schedule_record_key(fact.name()), moved.progress(), {});
   return validate_schedule_name(fact.name());
@@ -202,7 +206,7 @@ std::optional<Refusal> refusal_of_level(uint64_t feature_level, const Facts& fac
 
 std::string_view add_fact(InspectionHost& host, const v1::Fact& fact, CommandBuilder& command) {
   const keyspace::KeyspaceView view(host.keyspace());
-  if (fact.has_schedule()) return add_moved_schedule(host.feature_level(), fact, command);
+  if (fact.has_schedule()) return add_moved_schedule(view, host.feature_level(), fact, command);
   if (is_of_balance(fact)) return add_fact_of_balance(view, fact, command);
   if (fact.has_pool() || fact.has_queue()) return add_declaration(view, fact, command);
   return add_fact_of_task(view, host.feature_level(), fact, command);

@@ -6,6 +6,8 @@
 #include <utility>
 #include <vector>
 
+#include <fmt/format.h>
+
 #include "access/change.h"
 #include "base/mark.h"
 #include "coordination/common/timer_record.h"
@@ -13,6 +15,7 @@
 #include "coordination/move/facts.h"
 #include "coordination/move/move_call.h"
 #include "coordination/move/old_marker.h"
+#include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
 #include "keyspace/common/digest.h"
 
@@ -77,7 +80,7 @@ class StepCall final : public MoveCall<v1::MoveStep> {
     if (!next) return refuse_as_conflict(next.error());
     switch (request().action()) {
       case v1::MoveStep::BEGIN:
-        return begin_move(space, *next);
+        return begin_move(space, *next, units);
       case v1::MoveStep::DRAIN:
         return drain(space, *next, units);
       case v1::MoveStep::FREEZE:
@@ -138,11 +141,24 @@ class StepCall final : public MoveCall<v1::MoveStep> {
 
   // ---- At the source ----
 
-  bool begin_move(const Namespace& space, const NamespaceRecord& next) {
+  bool begin_move(const Namespace& space, const NamespaceRecord& next, uint32_t& units) {
     // A namespace that is open although it has moved was opened or created anew, and its marker means nothing.
     const std::optional<keyspace::KeyValue> marker = view().get(old_marker_key(space.name));
     if (marker && (space.is_closed || !says_moved(marker)))
       return refuse_as_conflict("the namespace has a move of version 0.2");
+    // Such a schedule is older than the namespace. At the destination, its queue could be a stranger's.
+    std::string stray;
+    const auto has_own_queue = [&](const OwnedScan::Entry& entry) {
+      ScheduleDefinition definition;
+      if (!decode(entry.value, definition) || view().namespaces().of_name(definition.queue) == &space) return true;
+      stray = fmt::format(
+          "the schedule {} puts its tasks into {}, which is outside the namespace: change that with "
+          "`conclave schedule set --queue`, or delete the schedule",
+          entry.name(), definition.queue);
+      return false;
+    };
+    if (!schedules_) schedules_.emplace(ranges_of(space, {kScheduleKeyPrefix}));
+    if (!schedules_->run(view(), units, has_own_queue)) return !stray.empty() && refuse(invalid_request(stray));
     return write_record(space, next, without_old_marker(space));
   }
 
@@ -238,6 +254,7 @@ class StepCall final : public MoveCall<v1::MoveStep> {
     return erasures_->is_done() && !has_pass_written_ && write_record(space, next, {});
   }
 
+  std::optional<OwnedScan> schedules_;
   std::optional<WaiterScan> waiters_;
   std::optional<HolderScan> holders_;
   std::optional<ContentScan> content_;
