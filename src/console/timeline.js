@@ -21,6 +21,7 @@ const GAP_REASONS = {
 	age: 'they were too old',
 	size: 'they did not fit',
 	disk: 'a disk was full or slow',
+	flood: 'their namespace made too many at once',
 	damage: 'a file is damaged',
 	behind: 'this server may be behind',
 	off: 'this server keeps no history',

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <string>
+#include <vector>
 
 #include "timeline/gap.h"
 
@@ -19,6 +20,7 @@ struct Batch {
   std::map<StreamId, std::string> ended;   // the other ended grants
   std::map<StreamId, std::string> opened;  // the grants that began in these entries and still last
   bool lists_all_open = false;             // `opened` also has those that began earlier
+  std::vector<Gap> gaps;                   // for the records that were dropped from `brief`
 };
 
 }  // namespace conclave::timeline

@@ -7,8 +7,8 @@
 namespace conclave::timeline {
 namespace {
 
-constexpr std::array<std::string_view, 7> kGapCauseNames = {"not_recorded", "age",    "size", "disk",
-                                                            "damage",       "behind", "off"};
+constexpr std::array<std::string_view, 8> kGapCauseNames = {"not_recorded", "age",    "size", "disk",
+                                                            "damage",       "behind", "off",  "flood"};
 // Beyond this number, the two oldest gaps of a stream become one.
 constexpr size_t kGapsPerStreamMax = 32;
 

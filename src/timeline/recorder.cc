@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <unordered_set>
 
 #include <fmt/format.h>
 
@@ -26,6 +27,12 @@ using keyspace::CommandKind;
 constexpr size_t kEndedBatchesMax = 4;
 constexpr size_t kRecentRevisionsMax = 4096;
 constexpr size_t kUndatedSpansMax = 64;
+// The store takes a batch each second, unless its disk is slow.
+constexpr Duration kSlowStoreAfter = std::chrono::seconds(5);
+// As multiples of Options::events_per_entry_max: the events of a large entry that are glanced at, and examined. Either
+// takes about a tenth of a second.
+constexpr uint64_t kGlancedEventsFactor = 64;
+constexpr uint64_t kExaminedEventsFactor = 4;
 
 uint64_t hash_of(const keyspace::Key* key) {
   return mix64(reinterpret_cast<uintptr_t>(key));
@@ -81,19 +88,20 @@ void Recorder::on_other_entry(const Stamp& stamp, const std::vector<ClusterEvent
 void Recorder::on_command(const Stamp& stamp, const keyspace::CommandHeader& header) {
   const keyspace::Store& store = keyspace_->store();
   const uint64_t first = std::exchange(next_event_, store.events_end());
-  if (next_event_ - first > options_.events_per_entry_max) {
+  if (!select_events(first, stamp)) {
     const keyspace::Keyspace& keyspace = *keyspace_;
     before_state_replaced();
     load(keyspace, stamp);
+    batch_.cause_of_gap = cause_of_flood();
     return;
   }
   stamp_ = stamp;
   header_ = header;
   if (first < next_event_) note_revision(store.event(first)->mod);
   // Declarations come first, because one command can declare a queue and put its first task.
-  for (uint64_t at = first; at < next_event_; ++at) on_declaration(*store.event(at));
-  for (uint64_t at = first; at < next_event_; ++at) on_event(*store.event(at));
-  if (!queues_.empty() || !ready_since_.empty()) on_tasks(first);
+  for (const Version* event : events_) on_declaration(*event);
+  for (const Version* event : events_) on_event(*event);
+  if (!queues_.empty() || !ready_since_.empty()) on_tasks();
   tasks_ended_now_.clear();
   grant_touched_lines();
   const keyspace::Effects& effects = keyspace_->effects();
@@ -101,7 +109,48 @@ void Recorder::on_command(const Stamp& stamp, const keyspace::CommandHeader& hea
   for (const LeaseId lease : effects.leases_ended) {
     if (const Client* const client = clients_.find(hash_of(lease))) clients_.erase(hash_of(lease), *client);
   }
-  drop_batch_if_too_large();
+  keep_batch_small();
+}
+
+bool Recorder::select_events(uint64_t first, const Stamp& stamp) {
+  const keyspace::Store& store = keyspace_->store();
+  events_.clear();
+  if (next_event_ - first <= options_.events_per_entry_max) {
+    for (uint64_t at = first; at < next_event_; ++at) events_.push_back(store.event(at));
+    return true;
+  }
+  if (next_event_ - first > kGlancedEventsFactor * options_.events_per_entry_max) return false;
+  std::unordered_set<const keyspace::Key*> running_tasks;
+  for (const Grant* grant : grants_.all()) {
+    const auto task =
+        grant->kind == Kind::kTask ? store.tree().lower_bound(grant->name) : keyspace::KeyTree::Position();
+    if (!task.is_end()) running_tasks.insert(keyspace::KeyTree::key_at(task));
+  }
+  std::set<StreamId> flooded;
+  ByteView last_name;
+  for (uint64_t at = first; at < next_event_; ++at) {
+    const Version& event = *store.event(at);
+    const ByteView key = event.key->bytes();
+    if (!event.is_tombstone() || key.starts_with(coordination::kReservedKeyPrefix) ||
+        grants_.find(hash_of(event.key)) != nullptr || running_tasks.contains(event.key)) {
+      events_.push_back(&event);
+      continue;
+    }
+    if (!ready_since_.empty()) ready_since_.erase(event.key);
+    if (queues_.empty() || name_of(key) == last_name) continue;
+    last_name = name_of(key);
+    if (last_name.ends_with(keyspace::kDeadSide) || find_queue(last_name) != nullptr)
+      flooded.insert(stream_of(id_of(keyspace_->namespaces().of_key(key)).value(), true));
+  }
+  if (events_.size() > kExaminedEventsFactor * options_.events_per_entry_max) return false;
+  if (stamp.moment.index <= stored_) return true;
+  for (const StreamId stream : flooded) {
+    add_gap(batch_.gaps, {.stream = stream,
+                          .after = {stamp.moment.index - 1, stamp.moment.earliest_ms},
+                          .through = {stamp.moment.index, stamp.moment.latest_ms},
+                          .cause = cause_of_flood()});
+  }
+  return true;
 }
 
 void Recorder::scan_state() {
@@ -151,8 +200,38 @@ void Recorder::begin_batch(GapCause cause_of_gap) {
   unlisted_.clear();
 }
 
-void Recorder::drop_batch_if_too_large() {
-  if (batch_bytes_ + unlisted_.size() * sizeof(void*) > options_.pending_bytes_max) begin_batch(GapCause::kDisk);
+GapCause Recorder::cause_of_flood() const {
+  return options_.feature_level() >= kFloodGapFeatureLevel ? GapCause::kFlood : GapCause::kSize;
+}
+
+void Recorder::keep_batch_small() {
+  if (unlisted_.size() * sizeof(void*) > options_.pending_bytes_max) {
+    unlisted_.clear();
+    has_lost_unlisted_ = true;
+  }
+  while (batch_bytes_ > options_.pending_bytes_max) {
+    std::map<uint64_t, size_t> bytes_by_owner;  // the two streams of a namespace differ only in the lowest bit
+    for (const auto& [stream, records] : batch_.brief) {
+      // The cluster's events go only if they are themselves the flood.
+      if (stream != kClusterStream || 2 * records.size() > batch_bytes_) bytes_by_owner[stream / 2] += records.size();
+    }
+    const auto weight = [&](const auto& each) { return std::pair(bytes_by_owner[each.first / 2], each.second.size()); };
+    drop_records(std::ranges::max_element(batch_.brief, {}, weight)->first);
+  }
+}
+
+void Recorder::drop_records(StreamId stream) {
+  const std::string records = std::move(batch_.brief.extract(stream).mapped());
+  batch_bytes_ -= records.size();
+  Gap gap{.stream = stream,
+          .after = {UINT64_MAX, INT64_MAX},
+          .cause = stamp_.now - batch_filled_since_ > kSlowStoreAfter ? GapCause::kDisk : cause_of_flood()};
+  Record record;
+  for (ByteReader reader(records); !reader.rest().empty() && decode(reader, record, Fields::kForIndex);) {
+    gap.after = {std::min(gap.after.index, record.end.index - 1), std::min(gap.after.ms, record.begin.earliest_ms)};
+    gap.through = {record.end.index, std::max(gap.through.ms, record.end.latest_ms)};
+  }
+  add_gap(batch_.gaps, gap);
 }
 
 bool Recorder::has_news() const {
@@ -168,7 +247,7 @@ void Recorder::end_batch() {
     grant.is_listed = true;
     encode(record_of(grant), batch_.opened[grant.stream]);
   };
-  if (batch_.lists_all_open) {
+  if (std::exchange(has_lost_unlisted_, false) || batch_.lists_all_open) {
     // Sorted, so that the files do not depend on addresses in memory.
     std::vector<Grant*> all = grants_.all();
     std::ranges::sort(all, {}, [](const Grant* grant) { return std::pair(grant->token, grant->key->bytes()); });
@@ -196,7 +275,9 @@ std::vector<Batch> Recorder::take_batches() {
 
 void Recorder::write(StreamId stream, const Record& record, bool may_be_listed) {
   if (last_index() <= stored_) return;
-  std::string& out = (may_be_listed ? batch_.ended : batch_.brief)[stream];
+  if (may_be_listed) return encode(record, batch_.ended[stream]);
+  if (batch_bytes_ == 0 && batch_.gaps.empty()) batch_filled_since_ = stamp_.now;
+  std::string& out = batch_.brief[stream];
   const size_t before = out.size();
   encode(record, out);
   batch_bytes_ += out.size() - before;
@@ -329,7 +410,7 @@ void Recorder::end(Grant& grant, const Ending& ending) {
   record.end = stamp_.moment;
   record.by = ending.by;
   record.detail = ending.detail;
-  write(grant.stream, record, grant.is_listed || batch_.lists_all_open);
+  write(grant.stream, record, grant.is_listed || (batch_.lists_all_open && grant.begin.index <= batch_.after.index));
   grant.state = Grant::State::kEnded;
   if (grant.kind != Kind::kTask) return;
   count(grant.name, ending.cause, grant.since ? std::optional(stamp_.now - *grant.since) : std::nullopt);
@@ -548,14 +629,13 @@ void Recorder::on_declaration(const Version& event) {
                .detail = event.value() == "{}" ? "default settings" : event.value()});
 }
 
-void Recorder::on_tasks(uint64_t first_event) {
-  const keyspace::Store& store = keyspace_->store();
+void Recorder::on_tasks() {
   std::ranges::sort(tasks_ended_now_);
   // Dead tasks come first, because their deletion shows which of the puts are retries.
-  for (uint64_t at = first_event; at < next_event_; ++at) {
-    if (store.event(at)->is_tombstone()) on_dead_task_deleted(*store.event(at));
+  for (const Version* event : events_) {
+    if (event->is_tombstone()) on_dead_task_deleted(*event);
   }
-  for (uint64_t at = first_event; at < next_event_; ++at) on_task(*store.event(at));
+  for (const Version* event : events_) on_task(*event);
   dead_tasks_retried_now_.clear();
 }
 

@@ -35,10 +35,11 @@ struct Stamp {
 class Recorder {
  public:
   struct Options {
-    // The records that wait for the store are dropped when they exceed this size.
+    // When the records that wait for the store exceed this size, the namespace with the most loses its own.
     size_t pending_bytes_max = size_t{16} << 20;
-    // Examining a larger entry would delay the server, so it becomes a gap.
+    // Examining all of a larger entry would delay the server, so the waiting tasks that it deletes become a gap.
     uint64_t events_per_entry_max = 65'536;
+    std::function<uint64_t()> feature_level;
     std::function<std::string(uint64_t user)> name_of_user;
     std::function<std::string(NodeId server)> name_of_server;
   };
@@ -114,7 +115,11 @@ class Recorder {
   void write_event(StreamId stream, Record event);
   void write_cluster_event(const ClusterEvent& event, ByteView by);
   [[nodiscard]] static Record record_of(const Grant& grant);
-  void drop_batch_if_too_large();
+  void keep_batch_small();
+  void drop_records(StreamId stream);
+  [[nodiscard]] GapCause cause_of_flood() const;
+  // Fills `events_`. Returns false if the entry is too large even for that.
+  [[nodiscard]] bool select_events(uint64_t first, const Stamp& stamp);
 
   // ---- All grants ----
   void scan_state();
@@ -147,7 +152,7 @@ class Recorder {
   void add_queue(ByteView name);
   void remove_queue(const Queue& queue);
   void on_declaration(const Version& event);
-  void on_tasks(uint64_t first_event);
+  void on_tasks();
   void on_task(const Version& event);
   void on_dead_task_deleted(const Version& event);
   void on_failures_erased(ByteView record_key);
@@ -167,9 +172,13 @@ class Recorder {
   Stamp stamp_;
   keyspace::CommandHeader header_;  // of the last command
   uint64_t next_event_ = 0;
+  std::vector<const Version*> events_;  // those of the last command that are examined
 
   Batch batch_;
+  // Only `brief` counts. The other records are of grants that were open before the batch, so the state bounds them.
   size_t batch_bytes_ = 0;
+  Instant batch_filled_since_{};
+  bool has_lost_unlisted_ = false;  // `unlisted_` grew too long
   std::vector<Batch> ended_batches_;
   std::vector<const keyspace::Key*> unlisted_;  // the grants that began in this batch; most have ended again
 

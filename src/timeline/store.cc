@@ -150,6 +150,7 @@ void Store::write(std::span<const Batch> batches, const Circumstances& circumsta
 
 void Store::write_batch(const Batch& batch, int64_t now_ms) {
   add_gap(manifest_.gaps, {.after = manifest_.last, .through = batch.after, .cause = batch.cause_of_gap});
+  for (const Gap& gap : batch.gaps) add_gap(manifest_.gaps, gap);
   for (const auto& [stream, records] : batch.brief) append(stream, records, batch, now_ms);
   std::map<StreamId, std::string> out;
   for (const auto& [stream, records] : batch.ended) out[stream] = with_known_starts(records);

@@ -179,6 +179,7 @@ std::string describe_gap(const v1::TimelineGap& gap, int64_t now_ms) {
       {"age", "they were older than --timeline-age"},
       {"size", "they did not fit into --timeline-mib"},
       {"disk", "a disk was full or slow"},
+      {"flood", "their namespace made too many at once"},
       {"damage", "a file is damaged"},
       {"behind", "the server could not confirm with a leader that it is up to date"},
       {"off", "this server runs with --timeline-mib 0"}};
