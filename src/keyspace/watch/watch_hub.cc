@@ -10,6 +10,9 @@
 
 namespace conclave::keyspace {
 
+// Sharing a smaller event between scans would cost as much as its copy.
+constexpr size_t kSharedOldEventBytesMin = 128;
+
 void append_event(std::string& out, const Store& store, const Version* event, bool with_previous) {
   append_bool_field(out, 1, event->is_tombstone());  // the event type: PUT is 0 and DELETE is 1
   append_key_value(out, 2, event, false);
@@ -84,16 +87,36 @@ void WatchHub::enqueue(Watcher* watcher, const Version* event, EventEncodings& e
     return;
   }
   SharedBytes& bytes = watcher->prev_kv ? encoded.with_previous : encoded.plain;
-  if (bytes.empty()) {
-    scratch_.clear();
-    append_event(scratch_, store_, event, watcher->prev_kv);
-    bytes = SharedBytes::copy_of(scratch_);
-  }
+  std::shared_ptr<const SharedBytes> old_event;
+  if (watcher->state == Watcher::State::kCatchingUp) old_event = share_old_event(event, watcher->prev_kv);
+  if (bytes.empty()) bytes = old_event ? *old_event : encode_event(event, watcher->prev_kv);
   watcher->queued_bytes += bytes.size();
-  watcher->queue.push_back({bytes, event->mod});
+  watcher->queue.push_back({bytes, event->mod, std::move(old_event)});
   watcher->had_events_since_tick = true;
   watcher->stream->add_pending(watcher);
   await_complete_revision(watcher->stream);
+}
+
+SharedBytes WatchHub::encode_event(const Version* event, bool with_previous) {
+  scratch_.clear();
+  append_event(scratch_, store_, event, with_previous);
+  return SharedBytes::copy_of(scratch_);
+}
+
+// Returns null for a small event.
+std::shared_ptr<const SharedBytes> WatchHub::share_old_event(const Version* event, bool with_previous) {
+  const Version* const before = with_previous ? store_.version_before(event) : nullptr;
+  const size_t bytes = event->key->bytes().size() + event->value_size + (before == nullptr ? 0 : before->value_size);
+  if (bytes < kSharedOldEventBytesMin) return nullptr;
+  const auto [at, is_new] = old_events_.try_emplace({catch_up_event_ordinal_, before != nullptr});
+  if (!is_new) return at->second.lock();
+  const auto forget = [this, place = at](const SharedBytes* unused) {
+    old_events_.erase(place);
+    delete unused;
+  };
+  std::shared_ptr<const SharedBytes> shared(new SharedBytes(encode_event(event, with_previous)), forget);
+  at->second = shared;
+  return shared;
 }
 
 void WatchHub::unqueue_revision(Watcher* watcher, int64_t revision) {

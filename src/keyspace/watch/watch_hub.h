@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
@@ -27,6 +28,7 @@ class WatchStream;
 struct QueuedEvent {
   SharedBytes event;  // an encoded mvccpb.Event, shared by all watchers that want it in this form
   int64_t revision = 0;
+  std::shared_ptr<const SharedBytes> old_event;  // if set, later catch-up scans find `event` while this exists
 };
 
 struct Watcher : WatchListNode {
@@ -113,6 +115,8 @@ class WatchHub {
   };
   void deliver(const Version* event, WatchRegistry& registry, bool large, uint32_t& units);
   void enqueue(Watcher* watcher, const Version* event, EventEncodings& encoded);
+  [[nodiscard]] SharedBytes encode_event(const Version* event, bool with_previous);
+  [[nodiscard]] std::shared_ptr<const SharedBytes> share_old_event(const Version* event, bool with_previous);
   static void unqueue_revision(Watcher* watcher, int64_t revision);
   void handle_overflow(Watcher* watcher, int64_t revision);
   void join_catch_up(int64_t revision);
@@ -132,6 +136,9 @@ class WatchHub {
   int64_t last_caught_up_revision_ = 0;  // all events up to here were read
   int64_t catch_up_revision_ = 0;        // the revision that the catch-up scan has partly read, or 0
   bool catch_up_revision_is_large_ = false;
+  // The larger events that catch-up scans have queued, by their ordinal and whether they have the previous value.
+  // Without it, each watcher that begins in the past and does not read would keep copies of its own.
+  std::map<std::pair<uint64_t, bool>, std::weak_ptr<const SharedBytes>> old_events_;
   std::vector<WatchGroup*> matching_groups_;
   std::vector<WatchStream*> ready_;
   std::vector<WatchStream*> awaiting_revision_;  // streams to mark ready when the current revision is complete

@@ -274,6 +274,7 @@ bool WatchStream::take_queued_events(Watcher* watcher, WatchResponse& out) {
   for (size_t i = watcher->queue_begin; i < at; ++i) {
     watcher->queued_bytes -= watcher->queue[i].event.size();
     watcher->queue[i].event = {};
+    watcher->queue[i].old_event.reset();
   }
   watcher->queue_begin = at;
   if (watcher->queue_begin == watcher->queue.size()) {
