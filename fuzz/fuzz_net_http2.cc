@@ -142,6 +142,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   protocol->end();
   service.answer_late();
   ASSERT_CMP(handlers, ==, 0);
-  ASSERT(buffered_bytes.requests == 0 && buffered_bytes.responses == 0);
+  ASSERT(buffered_bytes.requests == 0 && buffered_bytes.answers.bytes() == 0);
   return 0;
 }

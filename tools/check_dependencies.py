@@ -73,6 +73,9 @@ WRITES_AS_CLUSTER = {
 GATE = "api/gate/gate.h"
 UNCHECKED_FUNCTIONS = ("of_cluster", "admit_unchecked", "admit_server_decision")
 UNCHECKED_PERMIT = re.compile(rf"\b({'|'.join(UNCHECKED_FUNCTIONS)})\(")
+# Only this file hands a write to the replica, and it asks for a permit.
+PROPOSER = "api/call/replica_requests.h"
+REPLICA_WRITE = re.compile(r"replica(_|\(\))?(\.|->)write\(")
 # These libraries add many seconds to the compilation of each file that includes them. Folder -> name, and the files that may.
 # All others use the header of the first.
 SLOW_LIBRARIES = {"CLI": ("CLI11", "cli/framework/command_line.cc"),
@@ -126,6 +129,8 @@ def check(root: pathlib.Path) -> list[str]:
             text = path.read_text()
             if UNCHECKED_PERMIT.search(text) and not is_test and relative.as_posix() not in WRITES_AS_CLUSTER:
                 problems.append(f"{path.relative_to(root)}: may not write as the cluster: ask the gate (api/gate/gate.h)")
+            if own in ("api", "server") and REPLICA_WRITE.search(text) and not is_test and relative.as_posix() != PROPOSER:
+                problems.append(f"{path.relative_to(root)}: may not write to the replica: ask the gate (api/gate/gate.h)")
             for number, line in enumerate(text.splitlines(), 1):
                 where = f"{path.relative_to(root)}:{number}"
                 is_pure = own in PURE or relative.as_posix() in PURE_FILES

@@ -103,6 +103,9 @@ class CheckDependenciesTest(unittest.TestCase):
             self.assert_found("may not write as the cluster", "src/api/etcd/kv.cc", text)
             self.assertEqual([], self.problems({"src/api/cluster/members.cc": text, "src/api/etcd/kv_test.cc": text}))
 
+    def test_no_write_goes_round_the_gate(self):
+        self.assert_found("may not write to the replica", "src/api/etcd/kv.cc", "context().mutable_replica().write(now, id, header, body);\n")
+
     def test_one_file_includes_cli11(self):
         for text in ("#include <CLI/CLI.hpp>\n", '#include "CLI/App.hpp"\n'):
             for name in ("src/cli/kv/kv.cc", "src/cli/framework/command_line.h", "src/cli/framework/config_test.cc",

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "etcd/rpc.pb.h"
+#include "keyspace/store/txn_read.h"
 
 namespace conclave::sim {
 namespace {
@@ -25,6 +26,7 @@ void set_keys(Message& message, const KeySpan& span) {
 
 void set_write(AccessRequest& request, CommandKind kind, const google::protobuf::MessageLite& message) {
   request.message = message.SerializeAsString();
+  if (kind == CommandKind::kTxn && keyspace::TxnRead::only_reads(request.message)) return;
   request.entry = AccessCheck::entry_name({.kind = kind}, request.message);
 }
 

@@ -6,7 +6,9 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <set>
 #include <string>
+#include <utility>
 
 #include "keyspace/tables/namespaces.h"
 #include "sim/node/node_check.h"
@@ -25,22 +27,26 @@ class LimitsCheck final : public NodeCheck::Observer {
     LogIndex index;
     size_t cost = 0;  // as the write rate counts it, at least
     keyspace::Usage growth;
+    // For a transaction that deletes a key as large as the one that it puts: a number that names the deleted key.
+    uint64_t traded_key = 0;
   };
 
   // A `write_rate` of zero is not checked. A restart forgets what was written, so pass zero if there are faults.
   LimitsCheck(NodeCheck& check, std::string name, const keyspace::Usage& limits, uint64_t write_rate);
 
   void note_write(const Write& write);
+  [[nodiscard]] uint64_t scheduled_runs() const { return scheduled_runs_; }
 
  private:
   void on_command(const NodeCheck::AppliedCommand& command) override;
-  void on_event(int64_t, const NodeCheck::Event&) override {}
+  void on_event(int64_t, const NodeCheck::Event& event) override;
   void on_lease_ended(LeaseId, bool) override {}
 
   // Returns whether the write fitted when its server had applied the log up to `applied`.
   [[nodiscard]] bool fitted_at(const Write& write, LogIndex applied, keyspace::Usage usage) const;
-  void check_room(const Write& write);
+  [[nodiscard]] bool has_fitted(const Write& write) const;
   void check_rate(const Write& write);
+  void check_rate_of_schedules(Instant now, size_t bytes);
 
   NodeCheck& check_;
   const std::string name_;
@@ -48,6 +54,9 @@ class LimitsCheck final : public NodeCheck::Observer {
   const uint64_t write_rate_;
   std::map<LogIndex, keyspace::Usage> usage_from_ = {{LogIndex(), {}}};
   std::map<size_t, std::deque<Write>> recent_writes_;  // by server, in the order of their answers
+  std::set<uint64_t> traded_keys_;
+  std::deque<std::pair<Instant, size_t>> recent_schedule_commands_;  // with their sizes
+  uint64_t scheduled_runs_ = 0;
 };
 
 }  // namespace conclave::sim

@@ -58,6 +58,7 @@ RunResult run_namespaces(RunContext& context) {
   run_two_phases(world, nemesis, phases, result);
   result.time_under_load = std::min(result.simulated_time, context.time);
   cluster.count(result);
+  result.counts["scheduled runs"] += teams.scheduled_runs();
   return result;
 }
 
@@ -66,9 +67,10 @@ RunResult run_namespaces(RunContext& context) {
 void add_namespaces_suite() {
   Suite suite{
       .name = "namespaces", .description = "the usage, limits and fair shares of teams", .run = &run_namespaces};
-  suite.expected_counts = {"bursts overtaken", "leases kept from another team", "snapshots installed"};
-  for (const char* const path :
-       {"/etcdserverpb.KV/Put", "/etcdserverpb.Lease/LeaseGrant", "/conclave.v1.Sessions/Open"}) {
+  suite.expected_counts = {"bursts overtaken", "leases kept from another team", "scheduled runs",
+                           "snapshots installed"};
+  for (const char* const path : {"/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/etcdserverpb.Lease/LeaseGrant",
+                                 "/conclave.v1.Sessions/Open"}) {
     suite.expected_counts.push_back(fmt::format("refused by a limit: {}", path));
     suite.expected_counts.push_back(fmt::format("within a limit: {}", path));
   }

@@ -7,6 +7,7 @@
 #include "api/admission/fair_writes.h"
 #include "conclave/v1/auth.pb.h"
 #include "conclave/v1/namespaces.pb.h"
+#include "conclave/v1/schedule.pb.h"
 #include "conclave/v1/session.pb.h"
 #include "etcd/rpc.pb.h"
 
@@ -25,6 +26,7 @@ constexpr uint64_t kBurstWrites = 12 * kWritesPerWindow;
 constexpr uint64_t kWritesAheadMax = 4 * kWritesPerWindow;
 constexpr std::string_view kPutPath = "/etcdserverpb.KV/Put";
 constexpr std::string_view kGrantPath = "/etcdserverpb.Lease/LeaseGrant";
+constexpr uint64_t kGreedySchedules = 3;
 
 etcdserverpb::PutRequest put_request(const std::string& key, size_t value_bytes) {
   etcdserverpb::PutRequest request;
@@ -53,7 +55,7 @@ Teams::Teams(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& 
       is_fault_free_(is_fault_free),
       result_(result),
       random_(world.decisions().generator("namespaces.teams")),
-      limits_{.stored_bytes = static_cast<int64_t>(6000 + random_.below(10'000)),
+      limits_{.stored_bytes = static_cast<int64_t>(9000 + random_.below(10'000)),
               .sessions = static_cast<int64_t>(1 + random_.below(4)),
               .leases = static_cast<int64_t>(1 + random_.below(4))},
       write_rate_(random_.coin() ? 0 : 1000 + random_.below(4000)),
@@ -103,7 +105,7 @@ void Teams::set_up(size_t step) {
     });
   };
   if (step > kTeams.size() * kSetupStepsPerTeam) {
-    run_greedy();
+    create_schedule(0);
     run_flood();
     return run_quiet();
   }
@@ -138,6 +140,33 @@ void Teams::set_up(size_t step) {
 
 // ---- The greedy team ----
 
+// Together they would write more than most rates allow.
+void Teams::create_schedule(uint64_t number) {
+  if (number == kGreedySchedules) return run_greedy();
+  v1::CreateSchedule request;
+  request.set_name(fmt::format("greedy/s{}", number));
+  request.mutable_settings()->set_expression("@every 1s");
+  request.mutable_settings()->set_queue("greedy/jobs");
+  request.mutable_settings()->set_allow_overlap(true);
+  request.mutable_settings()->set_value(std::string(900, NodeCheck::kRepeatableValuePrefix));
+  call(cluster_.pick_server(), "greedy", "/conclave.v1.Schedules/Create", request,
+       [this, number](const Answer&) { create_schedule(number + 1); });
+}
+
+// Root puts a key, which no quota refuses. Then several transactions at once each delete it, and put another.
+void Teams::trade(size_t node) {
+  const uint64_t number = cluster_.next_call_id();
+  const auto put_of = [number](int copy) { return put_request(fmt::format("greedy/8/{:08}-{}", number, copy), 700); };
+  call(node, {}, kPutPath, put_of(0), [this, node, number, put_of](const Answer&) {
+    for (int copy = 1; copy <= 4; ++copy) {
+      etcdserverpb::TxnRequest request;
+      request.add_success()->mutable_request_delete_range()->set_key(put_of(0).key());
+      const etcdserverpb::PutRequest& put = *request.add_success()->mutable_request_put() = put_of(copy);
+      grow(node, "/etcdserverpb.KV/Txn", request, keyspace::Usage::of_key(put.key(), put.value().size()), number);
+    }
+  });
+}
+
 void Teams::run_greedy() {
   after(milliseconds(100), [this] { run_greedy(); });
   const size_t node = cluster_.pick_server();
@@ -153,6 +182,7 @@ void Teams::run_greedy() {
     request.set_id(last_greedy_lease_);
     return give_back(node, "/etcdserverpb.Lease/LeaseRevoke", request);
   }
+  if (percent >= 88) return trade(node);
   // Several at once, so that the server must count what is in flight.
   for (uint64_t count = 1 + random_.below(6); count > 0; --count) {
     const LeaseId id = cluster_.next_lease();
@@ -172,8 +202,8 @@ void Teams::run_greedy() {
   }
 }
 
-void Teams::grow(size_t node, std::string_view path, const NodeCluster::Request& request,
-                 const keyspace::Usage& growth) {
+void Teams::grow(size_t node, std::string_view path, const NodeCluster::Request& request, const keyspace::Usage& growth,
+                 uint64_t traded_key) {
   if (cluster_.service(node) == nullptr) return;
   LimitsCheck::Write write{
       .server = node,
@@ -181,7 +211,8 @@ void Teams::grow(size_t node, std::string_view path, const NodeCluster::Request&
       .sent_at = world_.now(),
       .applied_when_sent = cluster_.server(node)->replica()->keyspace().applied(),
       .cost = api::FairWrites::kWriteOverheadBytes + (growth.keys > 0 ? request.ByteSizeLong() : 0),
-      .growth = growth};
+      .growth = growth,
+      .traded_key = traded_key};
   call(node, "greedy", path, request, [this, write, path](const Answer& answer) mutable {
     if (is_refused_for_space(answer.status)) ++result_.counts[fmt::format("refused by a limit: {}", path)];
     if (!answer.status.ok()) return;

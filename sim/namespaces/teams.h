@@ -1,5 +1,5 @@
 // The clients of the namespaces suite. Each team has a namespace, and a user who calls with a certificate.
-// - "greedy" has limits, and keeps running into them.
+// - "greedy" has limits, and keeps running into them, also with schedules and with transactions that delete.
 // - "flood" has none, and sends bursts that are many times the window.
 // - "quiet" makes one call at a time. No limit may refuse it, and it must overtake the bursts. Its leases have no
 //   keys, and "flood" must never get one of them.
@@ -29,6 +29,7 @@ class Teams {
   // From now on the quiet team must complete a write through every server, while the other teams go on.
   void begin_liveness_phase();
   [[nodiscard]] std::string describe_pending_work() const;
+  [[nodiscard]] uint64_t scheduled_runs() const { return limits_check_.scheduled_runs(); }
 
  private:
   struct Answer {
@@ -43,7 +44,10 @@ class Teams {
   void set_up(size_t step);
 
   void run_greedy();
-  void grow(size_t node, std::string_view path, const NodeCluster::Request& request, const keyspace::Usage& growth);
+  void grow(size_t node, std::string_view path, const NodeCluster::Request& request, const keyspace::Usage& growth,
+            uint64_t traded_key = 0);
+  void trade(size_t node);
+  void create_schedule(uint64_t number);
   void give_back(size_t node, std::string_view path, const NodeCluster::Request& request);
   void run_flood();
   void run_quiet();

@@ -17,6 +17,7 @@ conclave_library(conclave_api
     native/group_feed.cc admission/classification.cc admission/move_guard.cc json/batch.cc json/plain_json.cc
     cluster/upkeep_calls.cc
     timeline/timeline.cc timeline/timeline_call.cc
+    call/sliced_call.cc etcd/measured_read.cc admission/credits.cc
   DEPENDS conclave_timeline conclave_timeline_proto
     conclave_access conclave_base conclave_env conclave_json conclave_keyspace conclave_coordination conclave_diagnosis conclave_net conclave_node conclave_proto OpenSSL::Crypto
   BATCHED APART native/group_feed.cc json/batch.cc json/plain_json.cc timeline/timeline.cc timeline/timeline_call.cc)
@@ -43,5 +44,10 @@ conclave_test(schedules_test
 
 conclave_test(ownership_test
   SOURCES namespaces/intruder_test.cc namespaces/ownership_test.cc
+  DEPENDS conclave_api
+  BATCHED)
+
+conclave_test(teams_test
+  SOURCES namespaces/greedy_test.cc namespaces/neighbours_test.cc
   DEPENDS conclave_api
   BATCHED)

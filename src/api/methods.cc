@@ -269,7 +269,7 @@ std::vector<Method> make_methods() {
       {"/conclave.v1.Queues/Failed", kOperationHandler, needs::nothing, kCoordination},
       {"/conclave.v1.Queues/Enqueue", kOperationHandler, needs::user, kCoordination},
       {"/conclave.v1.Queues/EnqueueMany", kOperationHandler, needs::user, kCoordination},
-      {"/conclave.v1.Queues/Take", kOperationHandler, needs::user, kCoordination},
+      {"/conclave.v1.Queues/Take", kOperationHandler, needs::user, kCoordination, kReturnsValues},
       {"/conclave.v1.Queues/Describe", inspection<coordination::kDescribeQueue>,
        needs::or_monitor<needs::read_below<&v1::DescribeQueue::name>>, kExempt, kReadOnly},
       {"/conclave.v1.Queues/List", inspection<coordination::kListQueues>, needs::user, kExempt, kReadOnly},

@@ -38,8 +38,9 @@ class Service final : public net::Service, public node::ReplicaClients {
                                                             net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
   [[nodiscard]] size_t upload_room() override;
+  [[nodiscard]] size_t answer_room() override { return context_.gate().response_room(); }
   void set_memory_pressure(MemoryPressure pressure) { context_.gate().set_memory_pressure(pressure); }
-  // Limits the responses of transactions and deletes, which are built as a whole.
+  // Limits all answers together, and that of one write, which is built as a whole.
   void set_response_room(size_t bytes);
 
   // ---- Results from the replica ----

@@ -75,6 +75,9 @@ class Coordinator::Impl {
   Schedules schedules{parts};
   const std::array<Primitive*, 10> primitives{&timers, &locks,        &elections,  &groups,          &pools,
                                               &queues, &task_cleanup, &old_delays, &revoked_waiters, &schedules};
+  // The decisions of these drain what is full, so they must not wait for room. All others meet their users' limits.
+  const std::array<Primitive*, 8> draining{&timers, &locks,        &elections,  &pools,
+                                           &queues, &task_cleanup, &old_delays, &revoked_waiters};
 
   SessionLifecycle lifecycle{parts, claims, primitives};
   Term leader_term;
@@ -252,7 +255,12 @@ void Coordinator::Impl::propose(Instant now) {
           [on_finished = std::move(proposal->on_finished)](Instant at, BackendRequestId, const RequestResult& answer) {
             on_finished(at, outcome_of(answer));
           });
-      backend.write(request_id, {.kind = CommandKind::kInternal, .term = leader_term}, proposal->command);
+      const keyspace::CommandHeader header{.kind = CommandKind::kInternal, .term = leader_term};
+      if (std::ranges::find(draining, primitive) != draining.end()) {
+        backend.write(request_id, header, proposal->command);
+      } else {
+        backend.write_for_users(request_id, header, proposal->command);
+      }
     }
   }
 }

@@ -81,7 +81,8 @@ Problems schedule_problems(const v1::ScheduleDescription& schedule) {
     return {make_problem(
         subject, kWarning, "schedule_overdue",
         fmt::format("the schedule '{}' has been due since {}", schedule.name(), schedule.overdue_since().local()),
-        "The leader fires only while a majority of the clocks agree: `conclave status` shows those that differ.")};
+        "A run waits while the clocks disagree or the leader is short of memory, which `conclave status` shows, and "
+        "for its namespace's write rate, which `conclave namespaces` shows.")};
   }
   if (schedule.last_skipped().time_ms() <= schedule.last().time_ms()) return {};
   const bool is_blocked = schedule.is_unfinished() && !schedule.settings().allow_overlap();

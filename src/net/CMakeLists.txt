@@ -10,9 +10,9 @@ conclave_library(conclave_net
     http/request_head.cc http2/frame_allocator.cc peer/peer_sender.cc server.cc tcp/address.cc tcp/dialer.cc tcp/name_lookups.cc
     tcp/tcp_listener.cc tcp/unix_socket.cc tls/certificates.cc
     tcp/tcp.cc tls/tls.cc tls/tls_socket.cc
-    http2/http2_server.cc grpc/status_reason.cc tls/renewable_tls.cc
+    http2/http2_server.cc grpc/status_reason.cc tls/renewable_tls.cc answer_budget.cc
   DEPENDS conclave_base conclave_env
-  BATCHED PRIVATE_NAMES kAckTimeout APART http2/http2_server.cc)
+  BATCHED PRIVATE_NAMES kAckTimeout APART http2/http2_server.cc answer_budget.cc)
 target_compile_definitions(conclave_net PRIVATE ASIO_STANDALONE ASIO_NO_DEPRECATED)
 target_link_libraries(conclave_net PUBLIC ${NGHTTP2} Threads::Threads
                       PRIVATE OpenSSL::SSL OpenSSL::Crypto ZLIB::ZLIB)

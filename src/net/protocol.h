@@ -7,6 +7,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "net/answer_budget.h"
 #include "net/grpc/upload_queue.h"
 #include "net/http/origin_guard.h"
 #include "net/http2/frame_allocator.h"
@@ -20,19 +21,19 @@ class ProtocolHost {
   virtual ~ProtocolHost() = default;
   // Requests a call of produce_output() at the end of this turn.
   virtual void request_flush() = 0;
+  // Closes the connection at once. The protocol is destroyed later.
+  virtual void close() {}
   // Returns the client's address; see TcpSocket::remote().
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
 };
 
-// The bytes of incomplete requests and unsent responses, summed over all connections of a server. The limits below
-// apply to these totals.
+// The incomplete requests and the answers of all connections of a server.
 struct BufferedBytes {
   size_t requests = 0;
-  size_t responses = 0;
+  AnswerBudget answers;
 };
 inline constexpr size_t kServerRequestBytesMax = size_t{512} << 20;
-inline constexpr size_t kServerResponseBytesMax = size_t{1} << 30;
 
 // A connection's activity. When the port is full, connections are evicted in this order.
 enum class Activity : uint8_t {

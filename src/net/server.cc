@@ -88,7 +88,7 @@ class Connection final : public TcpEvents, public ProtocolHost {
   // The position in the server's list of unfinished handshakes.
   std::optional<std::list<Connection*>::iterator> handshake_position;
 
-  void close();
+  void close() override;
 
  private:
   void detect_protocol();
@@ -122,6 +122,7 @@ class TcpServer final : public Server {
   TcpServer(const TcpServer&) = delete;
   TcpServer& operator=(const TcpServer&) = delete;
   ~TcpServer() override {
+    loop_.cancel(stall_timer_);
     listener_.reset();
     connections_.clear();
   }
@@ -137,7 +138,7 @@ class TcpServer final : public Server {
 
   [[nodiscard]] uint16_t port() const override { return port_; }
   [[nodiscard]] size_t connections() const override { return connections_.size(); }
-  [[nodiscard]] size_t queued_bytes() const override { return buffered_bytes_.responses; }
+  [[nodiscard]] size_t queued_bytes() const override { return buffered_bytes_.answers.unread_bytes(); }
   [[nodiscard]] PortCounts port_counts() const override {
     PortCounts counts = port_counts_;
     counts.failures = closed_listener_failures_ + (listener_ ? listener_->failures() : 0);
@@ -151,6 +152,24 @@ class TcpServer final : public Server {
 
   void flush() override {
     uploads_.admit();
+    flush_connections();
+    share_out_answer_room();
+  }
+
+  void share_out_answer_room() {
+    AnswerBudget& answers = buffered_bytes_.answers;
+    answers.set_limit(service_.answer_room());
+    if (answers.wake()) loop_.post([] {});
+    if (stall_timer_ != 0 || !answers.may_be_short()) return;
+    stall_timer_ = loop_.call_at(loop_.now() + std::chrono::seconds(1), [this] {
+      stall_timer_ = 0;
+      const size_t before = connections_.size();
+      buffered_bytes_.answers.close_stalled();
+      port_counts_.timeouts += before - connections_.size();
+    });
+  }
+
+  void flush_connections() {
     if (connections_to_flush_.empty() && closed_connections_.empty()) return;
     std::swap(connections_to_flush_, connections_being_flushed_);
     for (Connection* connection : connections_being_flushed_) {
@@ -265,6 +284,7 @@ class TcpServer final : public Server {
   std::unique_ptr<TcpListener> listener_;
   uint16_t port_ = 0;
   BufferedBytes buffered_bytes_;
+  TimerId stall_timer_ = 0;
   UploadQueue uploads_{loop_, service_};
   FrameAllocator frame_allocator_;
   std::vector<std::unique_ptr<Connection>> connections_;

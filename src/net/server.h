@@ -22,6 +22,8 @@
 
 namespace conclave::net {
 
+class AnswerShare;
+
 // The client's identity, as established by its connection. The string view is valid for the duration of the call.
 struct ClientIdentity {
   // The connection came through ServerOptions::socket_path, from root or from the server's own user.
@@ -52,7 +54,11 @@ class ServerCall {
     collected_parts_.append(part);
     if (message_bytes_missing_ == 0) send(std::exchange(collected_parts_, {}));
   }
-  // Returns false if the connection has too much unread output. on_drained() is then called when it has less.
+  // Returns the memory that a message of this size takes if it must be complete before it can leave, or else zero.
+  [[nodiscard]] virtual size_t bytes_to_collect(size_t /*message_bytes*/) const { return 0; }
+  // Returns the connection's part of the budget (answer_budget.h), or null if the call has no connection.
+  [[nodiscard]] virtual AnswerShare* answer_share() const { return nullptr; }
+  // Returns false while the call takes no output, whatever the budget has. on_drained() or on_cancel() follows.
   [[nodiscard]] virtual bool has_room() { return true; }
   // Ends the call, which must not be used afterwards. The handler is destroyed later.
   virtual void finish(const GrpcStatus& status) = 0;
@@ -118,6 +124,7 @@ class HttpResponder {
   virtual void send(std::string_view piece) = 0;
   virtual void finish() = 0;
   // These behave like the functions of the same names in ServerCall.
+  [[nodiscard]] virtual AnswerShare* answer_share() const { return nullptr; }
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
   [[nodiscard]] virtual std::string client() const { return {}; }
   [[nodiscard]] virtual ClientIdentity identity() const { return {}; }
@@ -149,6 +156,8 @@ class Service {
   virtual void on_http(const HttpRequest& request, std::function<void(HttpResponse)> answer) = 0;
   // Returns how many bytes of large gRPC requests the service wants now. Further ones wait (grpc/upload_queue.h).
   [[nodiscard]] virtual size_t upload_room() { return SIZE_MAX; }
+  // Returns how many bytes of answers the service has memory for (answer_budget.h).
+  [[nodiscard]] virtual size_t answer_room() { return SIZE_MAX; }
 };
 
 // HTTP/2 keep-alive settings, with etcd's defaults.
@@ -216,7 +225,8 @@ class Server {
   [[nodiscard]] virtual size_t connections() const = 0;
   // Returns the number of response bytes not yet written to a socket.
   [[nodiscard]] virtual size_t queued_bytes() const = 0;
-  // The timeouts in the result cover late first bytes, late headers, idle HTTP/1.1 connections and unanswered pings.
+  // The timeouts in the result cover late first bytes, late headers, idle HTTP/1.1 connections, unanswered pings and
+  // unread answers.
   [[nodiscard]] virtual PortCounts port_counts() const = 0;
   // Replaces the TLS context for new connections. The server must have been started with TLS.
   virtual void set_tls(std::shared_ptr<const TlsContext> tls) = 0;

@@ -108,6 +108,7 @@ class ServerProcess final : public Server,
   std::unique_ptr<net::HttpHandler> open_http(const net::HttpRequest& request, net::HttpResponder& answer) override;
   void on_http(const net::HttpRequest& request, std::function<void(net::HttpResponse)> answer) override;
   size_t upload_room() override { return service_ != nullptr ? service_->upload_room() : SIZE_MAX; }
+  size_t answer_room() override { return service_ != nullptr ? service_->answer_room() : SIZE_MAX; }
 
   [[nodiscard]] Status open_data();
   [[nodiscard]] net::OnTlsRefused tls_refusal_logger(std::string_view port);

@@ -5,8 +5,6 @@ namespace {
 
 using keyspace::Limit;
 
-// A unit is one key or one KiB, and a large range is read twice.
-constexpr uint64_t kBytesPerReadUnit = 512;
 // A namespace gets about 500 refusals of small writes a second without delay.
 constexpr uint64_t kRefusedBytesPerSecond = uint64_t{256} << 10;
 
@@ -77,10 +75,12 @@ const std::shared_ptr<Account>& Accounts::of(keyspace::NamespaceId id) const {
   return found == accounts_.end() ? default_ : found->second;
 }
 
-void Accounts::charge_read(keyspace::NamespaceId id, uint32_t units) const {
+void Accounts::charge_read_bytes(keyspace::NamespaceId id, uint64_t bytes) const {
   if (!has_namespaces()) return;
-  charge_events(id, units);
-  of(id)->read_rate.pay(now(), units * kBytesPerReadUnit);
+  Account& account = *of(id);
+  const Instant at = now();
+  account.read_bytes.add(at, bytes);
+  account.read_rate.pay(at, bytes);
 }
 
 void Accounts::charge_events(keyspace::NamespaceId id, uint32_t units) const {

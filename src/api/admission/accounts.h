@@ -12,6 +12,7 @@
 #include <string_view>
 #include <unordered_map>
 #include <utility>
+#include <vector>
 
 #include "api/admission/rates.h"
 #include "base/time.h"
@@ -26,6 +27,9 @@ namespace conclave::api {
 inline constexpr auto kRefusalNames =
     std::to_array<std::string_view>({"stored_bytes", "written_bytes_per_second", "sessions", "leases", "watches",
                                      "waiters", "pools", "queues", "read_bytes_per_second", "schedules", "closed"});
+
+// What a unit of work costs the read rate. A unit is one key or one KiB, and a large range is read twice.
+inline constexpr uint64_t kBytesPerReadUnit = 512;
 
 // Returns whether the error is a refusal by a namespace.
 [[nodiscard]] bool is_namespace_error(keyspace::ErrorId error);
@@ -44,9 +48,8 @@ struct Charge {
   std::shared_ptr<Account> account;  // null if the write does not take turns
   WriteKind kind = WriteKind::kOrdinary;
   keyspace::ErrorId refusal = keyspace::ErrorId::kNone;  // set for kRefused
-  // What the write will add, which counts against the limits of `grown` while it is in flight.
-  std::shared_ptr<Account> grown;
-  keyspace::Usage growth;
+  // What the write will add to each namespace, which counts against their limits while it is in flight.
+  std::vector<std::pair<std::shared_ptr<Account>, keyspace::Usage>> growth;
 };
 
 // A write that waits for its turn (fair_writes.h).
@@ -77,6 +80,7 @@ struct Account {
   std::array<WriteLine, 3> lines;
   RateLimit completion_rate;
   RateLimit read_rate;
+  size_t kept_request_bytes = 0;  // of the large requests of its open calls
   size_t watches = 0;
   // Counting the waiters takes a while, so it is done once for each applied entry at most.
   size_t waiters = 0;
@@ -105,7 +109,8 @@ class Accounts {
   [[nodiscard]] Instant now() const { return clock_.now(); }
 
   // ---- Reads, in the work units of jobs ----
-  void charge_read(keyspace::NamespaceId id, uint32_t units) const;
+  void charge_read(keyspace::NamespaceId id, uint32_t units) const { charge_read_bytes(id, units * kBytesPerReadUnit); }
+  void charge_read_bytes(keyspace::NamespaceId id, uint64_t bytes) const;
   // Events are counted with the reads, but the write rate and the number of watches are what limits them.
   void charge_events(keyspace::NamespaceId id, uint32_t units) const;
   // Returns nullopt if the namespace's read rate lets it read now, and otherwise when it will.

@@ -72,6 +72,10 @@ bool Alarms::is_active(AlarmKind kind) const {
   return std::ranges::any_of(active_, [kind](const Alarm& alarm) { return alarm.kind == kind; });
 }
 
+bool Alarms::is_stopped_by_client() const {
+  return std::ranges::any_of(active_, [](const Alarm& alarm) { return !alarm.raised_by_server; });
+}
+
 bool Alarms::fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, uint64_t reserve) const {
   return quota_bytes_ == 0 || live_bytes(keyspace) + bytes <= quota_bytes_ + reserve;
 }
@@ -89,9 +93,9 @@ ErrorId Alarms::refusal_of(const keyspace::Keyspace& keyspace, const Classificat
   const uint64_t reserve =
       command.is_completion() ? completion_share_of(kCoordinationReserveBytes) : reserve_for(quota_class);
   // As in etcd, a client's alarm stops all puts of data. A server's alarm only reports, so deleting makes room at once.
-  const bool is_stopped = command.adds() && quota_class == QuotaClass::kData &&
-                          std::ranges::any_of(active_, [](const Alarm& alarm) { return !alarm.raised_by_server; });
-  if (!is_stopped && (growth.bytes <= 0 || fits_quota(keyspace, static_cast<size_t>(growth.bytes), reserve)))
+  const bool is_stopped = command.adds() && quota_class == QuotaClass::kData && is_stopped_by_client();
+  const int64_t wanted = growth.bytes + command.credits_in_flight().lost_bytes();
+  if (!is_stopped && (growth.bytes <= 0 || fits_quota(keyspace, static_cast<size_t>(wanted), reserve)))
     return ErrorId::kNone;
   REACHED(quota_refused);
   quota_exceeded_ = quota_exceeded_ || !is_active(AlarmKind::kNoSpace);

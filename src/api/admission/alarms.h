@@ -66,12 +66,16 @@ class Alarms {
 
   // Returns true if no command of this size can be refused, so that it need not be classified.
   [[nodiscard]] bool admits_any(const keyspace::Keyspace& keyspace, size_t command_bytes) const;
+  [[nodiscard]] bool has_room_for_data(const keyspace::Keyspace& keyspace, size_t bytes) const {
+    return !is_stopped_by_client() && fits_quota(keyspace, bytes, 0);
+  }
   // Returns the error with which a client's command must be refused, or kNone if it may be proposed.
   [[nodiscard]] keyspace::ErrorId refusal_of(const keyspace::Keyspace& keyspace, const Classification& command);
   // Returns whether a write has exceeded the quota since the last call while NOSPACE was not active.
   [[nodiscard]] bool take_quota_exceeded() { return std::exchange(quota_exceeded_, false); }
 
  private:
+  [[nodiscard]] bool is_stopped_by_client() const;
   [[nodiscard]] bool fits_quota(const keyspace::Keyspace& keyspace, size_t bytes, uint64_t reserve) const;
 
   std::vector<Alarm> active_;  // sorted by kind and member

@@ -36,6 +36,7 @@ void Classification::classify(const keyspace::Keyspace& keyspace, CommandKind ki
   quota_class_ = quota_class;
   purpose_ = reader_.read({.kind = kind}, canonical);
   completed_claim_ = 0;
+  credits_.clear();
   adds_ = kind == CommandKind::kLeaseGrant || kind == CommandKind::kSessionOpen;
   first_ = closed_ = nullptr;
   grown_.clear();
@@ -56,13 +57,14 @@ void Classification::classify(const keyspace::Keyspace& keyspace, CommandKind ki
 
 Growth Classification::growth(const Namespace* only) const {
   if (!adds_) return {};
+  const GrowthScope scope{.keyspace = *keyspace_, .only = only, .in_flight = credits_in_flight_, .taken = credits_};
   switch (kind_) {
     case CommandKind::kPut:
-      return estimate_growth(*keyspace_, put_, only);
+      return estimate_growth(scope, put_);
     case CommandKind::kTxn:
-      return estimate_growth(*keyspace_, reader_.transaction(), only);
+      return estimate_growth(scope, reader_.transaction());
     case CommandKind::kInternal:
-      return estimate_growth(*keyspace_, internal_, only);
+      return estimate_growth(scope, internal_);
     case CommandKind::kSessionOpen:
       return {.bytes = static_cast<int64_t>(canonical_.size() + keyspace::kLeaseOverheadBytes)};
     default:
@@ -127,6 +129,13 @@ void Classification::note_internal_command() {
       const keyspace::Version* const head = range.is_point() ? keyspace_->store().live_version(range.begin) : nullptr;
       deletes_leased_key = deletes_leased_key || (head != nullptr && head->lease() != 0);
     }
+  }
+  if (quota_class_ == QuotaClass::kDecision) {
+    const auto put = std::ranges::find(internal_.operations, kPut, &keyspace::InternalOperation::kind);
+    // The owner of the key pays. Without a key, the leader only notes what it could not do, as under a full quota.
+    adds_ = put != internal_.operations.end();
+    if (adds_) first_ = keyspace_->namespaces().of_key(put->key);
+    if (!adds_) grown_.clear();
   }
   if (!is_release()) return;
   // The end of a task or a term passes a closed namespace, but the deletion of a waiting task does not.

@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <utility>
 #include <vector>
 
 #include "api/admission/completions_in_flight.h"
@@ -19,6 +20,8 @@ namespace conclave::api {
 // changes, and while the command's bytes exist.
 class Classification {
  public:
+  explicit Classification(const CreditsInFlight& credits_in_flight) : credits_in_flight_(credits_in_flight) {}
+
   void classify(const keyspace::Keyspace& keyspace, keyspace::CommandKind kind, ByteView canonical,
                 QuotaClass quota_class, const CompletionsInFlight& in_flight);
 
@@ -28,6 +31,11 @@ class Classification {
 
   // ---- What it gives back ----
   [[nodiscard]] bool is_release() const { return purpose_ == keyspace::Purpose::kRelease; }
+  // It is a release, but its client has sent more than one needs. Our own commands may have to carry a task's value.
+  [[nodiscard]] bool is_padded_release() const {
+    return is_release() && kind_ != keyspace::CommandKind::kInternal &&
+           canonical_.size() > keyspace::kCompletionRequestBytesMax;
+  }
   // It has the form of a completion, its claim is live, and nothing else has completed or is completing that claim.
   [[nodiscard]] bool is_completion() const { return purpose_ == keyspace::Purpose::kCompletion; }
   // Zero unless it is a completion.
@@ -38,6 +46,9 @@ class Classification {
   [[nodiscard]] bool adds() const { return adds_; }
   // With `only`, just in that namespace. It is zero unless adds().
   [[nodiscard]] Growth growth(const keyspace::Namespace* only = nullptr) const;
+  // Returns the existing keys on which the results of growth() have counted.
+  [[nodiscard]] Credits take_credits() { return std::move(credits_); }
+  [[nodiscard]] const CreditsInFlight& credits_in_flight() const { return credits_in_flight_; }
 
   // ---- Whose it is, in both branches of a transaction. Null stands for "default". ----
   [[nodiscard]] const keyspace::Namespace* first_namespace() const { return first_; }
@@ -55,6 +66,8 @@ class Classification {
   void note_first(const keyspace::Namespace* space);
   void confirm_completion(const CompletionsInFlight& in_flight);
 
+  const CreditsInFlight& credits_in_flight_;
+  mutable Credits credits_;
   const keyspace::Keyspace* keyspace_ = nullptr;
   keyspace::CommandKind kind_ = keyspace::CommandKind::kInternal;
   ByteView canonical_;

@@ -55,7 +55,7 @@ void FairWrites::write(Instant now, uint64_t request_id, const Charge& charge, c
   const WriteLine& line =
       admitted_.emplace(request_id, Admitted{.charge = charge, .cost = body.size() + kWriteOverheadBytes})
           .first->second.line();
-  if (charge.grown) charge.grown->pending.add(charge.growth);
+  for (const auto& [account, growth] : charge.growth) account->pending.add(growth);
   const bool is_too_fast = line.rate.opens_at() > now;
   if (line.waiting.empty() && !is_too_fast && has_room(now, line)) return send(now, request_id, header, body);
   if (may_hold(line)) return hold(now, request_id, header, body);
@@ -104,7 +104,7 @@ void FairWrites::refuse(uint64_t request_id, ErrorId error) {
 void FairWrites::forget(AdmittedWrites::iterator write) {
   const auto entry = admitted_.extract(write);
   const Charge& charge = entry.mapped().charge;
-  if (charge.grown) charge.grown->pending.add(charge.growth, -1);
+  for (const auto& [account, growth] : charge.growth) account->pending.add(growth, -1);
 }
 
 void FairWrites::on_finished(Instant now, uint64_t request_id, bool was_applied) {

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 
+#include "api/admission/credits.h"
 #include "keyspace/commands/internal_command.h"
 #include "keyspace/common/requests.h"
 #include "keyspace/keyspace.h"
@@ -17,14 +18,17 @@ struct Growth {
   bool adds_user_data = false;
 };
 
+struct GrowthScope {
+  const keyspace::Keyspace& keyspace;
+  const keyspace::Namespace* only;  // if set, just the keys and records of this namespace count
+  const CreditsInFlight& in_flight;
+  Credits& taken;  // gets what the estimate counts on
+};
+
 // A transaction counts with its worst branch. The estimate is for the newest state, including a partly applied entry,
-// because the command will be applied after it. It reads a bounded number of keys, and credits no others. With
-// `only`, it counts just the keys and records of that namespace.
-[[nodiscard]] Growth estimate_growth(const keyspace::Keyspace& keyspace, const keyspace::PutRequest& put,
-                                     const keyspace::Namespace* only);
-[[nodiscard]] Growth estimate_growth(const keyspace::Keyspace& keyspace, const keyspace::ParsedTxn& program,
-                                     const keyspace::Namespace* only);
-[[nodiscard]] Growth estimate_growth(const keyspace::Keyspace& keyspace, const keyspace::InternalCommand& command,
-                                     const keyspace::Namespace* only);
+// because the command will be applied after it. It reads a bounded number of keys, and credits no others.
+[[nodiscard]] Growth estimate_growth(const GrowthScope& scope, const keyspace::PutRequest& put);
+[[nodiscard]] Growth estimate_growth(const GrowthScope& scope, const keyspace::ParsedTxn& program);
+[[nodiscard]] Growth estimate_growth(const GrowthScope& scope, const keyspace::InternalCommand& command);
 
 }  // namespace conclave::api

@@ -48,8 +48,9 @@ uint64_t reserve_in(const Namespace& space, const Classification& command, bool 
 
 // Returns the limit that the growth would exceed, or kNone.
 ErrorId refusal_of_growth(const Namespace& space, const Account& account, const keyspace::Usage& growth,
-                          uint64_t reserve) {
+                          int64_t lost_credit, uint64_t reserve) {
   keyspace::Usage wanted = space.usage;
+  wanted.stored_bytes += lost_credit;
   wanted.add(account.pending);
   wanted.add(growth);
   if (growth.sessions > 0 && exceeds(space, Limit::kSessions, wanted.sessions)) return ErrorId::kNamespaceSessions;
@@ -96,11 +97,9 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
   Charge charge{.account = accounts.of(id_of(own != nullptr ? own : command.first_namespace())), .kind = kind};
   const auto grow = [&](const Namespace& space, const keyspace::Usage& growth, bool is_user_data) {
     const std::shared_ptr<Account>& account = accounts.of(space.id);
-    if (!charge.grown) {
-      charge.grown = account;
-      charge.growth = growth;
-    }
-    return refusal_of_growth(space, *account, growth, reserve_in(space, command, is_user_data));
+    charge.growth.emplace_back(account, growth);
+    return refusal_of_growth(space, *account, growth, command.credits_in_flight().lost_bytes_in(space.id),
+                             reserve_in(space, command, is_user_data));
   };
   if (own != nullptr && creates_lease(keyspace, command)) {
     const std::string record =
@@ -115,6 +114,8 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
     const ErrorId error = grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data);
     if (error != ErrorId::kNone) return refused(*space, error);
   }
+  if (command.is_padded_release() && charge.account->record.limit(Limit::kWriteRate) != 0)
+    charge.kind = WriteKind::kOrdinary;
   if (command.is_completion() && !pay_for_completion(*charge.account, accounts.now(), command))
     charge.kind = WriteKind::kOrdinary;
   return charge;
@@ -138,6 +139,12 @@ bool admit_waiter(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
   }
   ++account.waiters;
   return true;
+}
+
+bool has_namespace_room(const keyspace::Keyspace& keyspace, ByteView name, size_t bytes) {
+  const Namespace* const space = keyspace.namespaces().of_name(name);
+  return space == nullptr ||
+         !exceeds(*space, Limit::kStoredBytes, space->usage.stored_bytes + static_cast<int64_t>(bytes));
 }
 
 bool is_namespace_full(const keyspace::Keyspace& keyspace, const Accounts& accounts, ByteView name) {

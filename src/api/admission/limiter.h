@@ -17,6 +17,9 @@ namespace conclave::api {
 [[nodiscard]] bool admit_waiter(const keyspace::Keyspace& keyspace, const Accounts& accounts, ByteView name,
                                 LeaseId lease);
 
+// Returns whether this much more data below the name would fit into its namespace's quota.
+[[nodiscard]] bool has_namespace_room(const keyspace::Keyspace& keyspace, ByteView name, size_t bytes);
+
 // Returns whether writes below the name are being refused because of its namespace's quota.
 [[nodiscard]] bool is_namespace_full(const keyspace::Keyspace& keyspace, const Accounts& accounts, ByteView name);
 

@@ -1,5 +1,6 @@
 #include "api/call/call.h"
 
+#include <algorithm>
 #include <charconv>
 #include <deque>
 #include <utility>
@@ -10,6 +11,7 @@
 #include "api/gate/needs.h"
 #include "base/assert.h"
 #include "base/mark.h"
+#include "keyspace/commands/purpose.h"
 #include "net/grpc/status_reason.h"
 
 namespace conclave::api {
@@ -154,6 +156,34 @@ void Call::HeldRequests::on_password_checked(const std::string& hash) {
                                            .credentials_revision = user->credentials_revision};
 }
 
+// An answer that was built without a turn at the read rate, such as that of a write. It waits for one after its handler
+// has closed.
+class Call::LateAnswer final : public Job {
+ public:
+  LateAnswer(Call& call, net::ServerCall& wire, std::string message)
+      : call_(call), wire_(wire), message_(std::move(message)) {
+    call.hold_.keep(message_.size());
+    call.context_.jobs().start(*this, call.payer_);
+  }
+  void cancel() {
+    call_.context_.jobs().stop(*this);
+    call_.hold_.release();
+  }
+  bool run(uint32_t& /*units*/) override {
+    cancel();
+    call_.unpaid_bytes_ += std::ssize(message_);
+    call_.pay_for_output();
+    wire_.send(std::move(message_));
+    wire_.finish({});
+    return true;
+  }
+
+ private:
+  Call& call_;
+  net::ServerCall& wire_;
+  std::string message_;
+};
+
 // ---- Call ----
 
 Call::Call(Context& context, net::ServerCall& wire, const Method& method)
@@ -161,7 +191,10 @@ Call::Call(Context& context, net::ServerCall& wire, const Method& method)
       server_call_(&wire),
       method_(method),
       started_at_(context.now()),
-      caller_(context.gate().identify(wire)) {
+      caller_(context.gate().identify(wire)),
+      is_read_(method.has(kReadOnly)),
+      share_(wire.answer_share()),
+      hold_(share_, [this] { on_drained(); }) {
   ++context_.metrics().calls_open;
   ++context_.metrics().of(method).started;
 }
@@ -172,6 +205,7 @@ Call::~Call() {
 }
 
 void Call::on_cancel() {
+  if (late_answer_) late_answer_->cancel();
   if (server_call_ == nullptr) return;
   ++context_.metrics().calls_cancelled;
   --context_.metrics().calls_open;
@@ -181,17 +215,23 @@ void Call::on_cancel() {
   close(false);
 }
 
-void Call::finish(const net::GrpcStatus& status) {
+net::ServerCall& Call::leave_wire(uint32_t code) {
   ASSERT(server_call_ != nullptr);
-  context_.metrics().count(method_, status.code, context_.now() - started_at_);
+  context_.metrics().count(method_, code, context_.now() - started_at_);
   --context_.metrics().calls_open;
-  std::exchange(server_call_, nullptr)->finish(status);
+  return *std::exchange(server_call_, nullptr);
+}
+
+void Call::finish(const net::GrpcStatus& status) {
+  leave_wire(status.code).finish(status);
   if (audit_event_ && status.code == static_cast<uint32_t>(keyspace::GrpcCode::kUnavailable))
     audit_event_->verdict = kUnknownVerdict;
   close(status.ok());
 }
 
 void Call::close(bool succeeded) {
+  hold_.release();
+  if (kept_request_account_) kept_request_account_->kept_request_bytes -= kept_request_bytes_;
   if (held_requests_) held_requests_->close();
   if (audit_event_) {
     if (audit_event_->verdict.empty()) audit_event_->verdict = succeeded ? "done" : "failed";
@@ -226,8 +266,50 @@ bool Call::is_refused_without_leader() {
   return requires_leader() || (needs_leader && context_.is_cut_off());
 }
 
+// ---- Answers ----
+
+bool Call::has_room(net::AnswerHold::Need need) {
+  if (!server_call_->has_room()) return false;
+  // A reservation is of no use to anybody until it is filled, so it does not wait for the client.
+  if (need.bytes == 0 && server_call_->queued_bytes() >= kStreamBytesQueuedMax) return false;
+  set_payer(payer_);
+  return hold_.take_or_wait(need);
+}
+
+bool Call::has_room_for_finished(size_t bytes) const {
+  return share_ == nullptr || share_->takes_finished(bytes);
+}
+
+net::ServerCall& Call::output(size_t bytes) {
+  set_payer(payer_);
+  unpaid_bytes_ += static_cast<int64_t>(bytes);
+  return *server_call_;
+}
+
+void Call::pay_for_output() {
+  if (unpaid_bytes_ > 0)
+    context_.accounts().charge_read_bytes(payer_, static_cast<uint64_t>(std::exchange(unpaid_bytes_, 0)));
+}
+
 void Call::answer(std::string message) {
-  server_call_->send(std::move(message));
+  hold_.release();
+  set_payer(payer_);
+  if (!has_room_for_finished(message.size())) {
+    if (is_read_) return fail_before_handling(ErrorId::kTooManyRequests);
+    return fail(ErrorId::kAppliedButResponseTooLarge);
+  }
+  // A lock's grant does not wait for the read rate, because a client that gave up meanwhile would keep the lock.
+  const bool must_pay = !is_in_slice_ &&
+                        (is_read_ || method_.has(kReturnsValues) || method_.quota_class == QuotaClass::kData) &&
+                        std::cmp_greater(unpaid_bytes_ + std::ssize(message), net::kTinyAnswerBytesMax);
+  if (must_pay && context_.accounts().read_delayed_until(payer_)) {
+    net::ServerCall& wire = leave_wire(0);
+    close(true);
+    late_answer_ = std::make_unique<LateAnswer>(*this, wire, std::move(message));
+    return;
+  }
+  send_message(std::move(message));
+  if (must_pay) pay_for_output();
   finish({});
 }
 
@@ -251,7 +333,7 @@ void Call::on_half_close() {
 access::Check Call::check_access(ByteView message) {
   access::Check check = check_caller();
   if (!check.allows_everything()) method_.permission(check, message);
-  if (context_.accounts().has_namespaces() && method_.has(kReadOnly)) check_namespace(check, message);
+  if (context_.accounts().has_namespaces() && is_read_) check_namespace(check, message);
   return check;
 }
 
@@ -261,12 +343,37 @@ void Call::check_namespace(access::Check& check, ByteView message) {
   if (!payer_.is_set()) payer_ = id;
 }
 
-bool Call::find_payer() {
+void Call::set_payer(keyspace::NamespaceId payer) {
+  payer_ = payer;
+  if (share_ != nullptr) share_->join(payer.value());
+}
+
+void Call::find_payer() {
   payer_ = {};
-  if (!saved_request_ || !context_.accounts().has_namespaces()) return true;
+  if (!saved_request_ || !context_.accounts().has_namespaces()) return;
   access::Check check = check_caller();
   check_namespace(check, *saved_request_);
-  return check.allows();
+}
+
+bool Call::continue_as_read() {
+  is_read_ = true;
+  find_payer();
+  return count_kept_request(saved_request_->size());
+}
+
+// A call keeps its request while it waits, as for the read rate, for room or for a lock.
+bool Call::count_kept_request(size_t bytes) {
+  if (bytes <= keyspace::kCompletionRequestBytesMax || (!is_read_ && !payer_.is_set())) return true;
+  const std::shared_ptr<Account>& account = context_.accounts().of(payer_);
+  if (account->kept_request_bytes > std::min(context_.gate().response_room(), net::AnswerBudget::kBytesMax) / 4) {
+    fail_before_handling(ErrorId::kTooManyRequests);
+    return false;
+  }
+  kept_request_account_ = account;
+  kept_request_bytes_ = bytes;
+  account->kept_request_bytes += bytes;
+  if (is_read_) unpaid_bytes_ += static_cast<int64_t>(bytes);
+  return true;
 }
 
 bool Call::wants_upload() {
@@ -286,6 +393,8 @@ void Call::count_if_limit(const v1::Error& error) {
 }
 
 void Call::admit(ByteView message, const access::Check& check) {
+  if (!is_read_) payer_ = check.is_root() ? keyspace::NamespaceId() : check.namespace_id();
+  if (!saved_request_ && (is_read_ || !method_.has(kKeepsNoRequest)) && !count_kept_request(message.size())) return;
   if (!saved_request_ && !method_.has(kKeepsNoRequest)) {
     save_request(message);
     if (method_.has(kAudited)) {
@@ -452,6 +561,7 @@ void UnaryCall::check_and_propose(const keyspace::CommandHeader& header, ByteVie
   if (!admission) return refused(admission.error());
   if (fails_fast(context(), wire())) return refused(ErrorId::kNoLeader);
   has_proposed_ = true;
+  if (admission->charge().account) set_payer(admission->charge().account->record.id);
   request_id_ = context().requests().register_waiter(*this);
   context().requests().write(request_id_, *admission, header, body);
 }

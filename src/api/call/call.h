@@ -4,6 +4,9 @@
 //
 // Every request passes the access check of its method (methods.cc) before its handler sees it, so no handler can forget
 // one.
+//
+// Likewise a handler sends only through its Call, which counts the answer against the budget (net/answer_budget.h) and
+// against its namespace's read rate.
 #pragma once
 
 #include <memory>
@@ -14,6 +17,7 @@
 #include "api/common/methods.h"
 #include "api/common/status.h"
 #include "keyspace/commands/internal_command.h"
+#include "net/answer_budget.h"
 #include "net/server.h"
 
 namespace conclave::api {
@@ -43,7 +47,7 @@ class Call : public net::CallHandler, public Waiter {
 
   // ---- Namespaces ----
   // Returns the namespace that pays for the call's reads and watches: the caller's, or else that of its first key.
-  [[nodiscard]] keyspace::NamespaceId payer() const { return payer_; }
+  [[nodiscard]] keyspace::NamespaceId payer() const { return is_read_ ? payer_ : keyspace::NamespaceId(); }
   // Counts the error if it is a refusal by the caller's limit of pools or queues.
   void count_if_limit(const v1::Error& error);
 
@@ -62,15 +66,28 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] Context& context() { return context_; }
   [[nodiscard]] bool is_open() const { return server_call_ != nullptr; }
   // The call must still be open.
-  [[nodiscard]] net::ServerCall& wire() { return *server_call_; }
+  [[nodiscard]] const net::ServerCall& wire() const { return *server_call_; }
   // Returns whether the client prefers an immediate error to waiting for a leader.
   [[nodiscard]] bool requires_leader() { return server_call_->header("hasleader") == "true"; }
   // Returns whether a new request must fail at once because there is no leader.
   [[nodiscard]] bool is_refused_without_leader();
 
+  // ---- Answers ----
+  // Returns whether the call may produce more, and reserves what it needs. Otherwise on_drained() follows.
+  [[nodiscard]] bool has_room(net::AnswerHold::Need need = {.is_large = true});
+  void release_room() { hold_.release(); }
+  // Returns whether to keep bytes that could not wait for room.
+  [[nodiscard]] bool has_room_for_finished(size_t bytes) const;
+  // Sends a message for which one of these has found room.
+  void send_message(std::string message) {
+    net::ServerCall& wire = output(message.size());
+    wire.send(std::move(message));
+  }
+  // Ends the call with its one message. That may leave later, or become an error if there is no room for it.
+  void answer(std::string message);
+
   // Ends the call.
   void finish(const net::GrpcStatus& status);
-  void answer(std::string message);
   // Ends the call with an error. An overload error includes a suggested retry delay.
   void fail(keyspace::ErrorId error);
   void fail(keyspace::GrpcCode code, std::string_view text) { finish(status_of(code, text)); }
@@ -83,9 +100,11 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] access::Check recheck_access() {
     return saved_request_ ? check_access(*saved_request_) : check_caller();
   }
-  // Finds the payer of the saved request. This happens automatically for methods that only read. Returns false if the
-  // request has a key of a closed namespace.
-  bool find_payer();
+  // Finds the payer of the saved request again.
+  void find_payer();
+  // For a saved request that only reads, although its method may write. Returns false if it has ended the call.
+  [[nodiscard]] bool continue_as_read();
+  void set_payer(keyspace::NamespaceId payer);
   // Saves a copy of the request for later access checks, and returns a view that lives as long as the call. This
   // happens automatically except in the KV service, which avoids the copy for writes.
   ByteView save_request(ByteView message) { return saved_request_.emplace(message); }
@@ -94,7 +113,14 @@ class Call : public net::CallHandler, public Waiter {
   [[nodiscard]] const access::User* record_login_result(const std::string& name, const std::string& hash);
 
  private:
+  friend class SlicedCall;
   class HeldRequests;
+  class LateAnswer;
+  [[nodiscard]] net::ServerCall& output(size_t bytes);
+  void pay_for_output();
+  // Returns false if it has ended the call.
+  [[nodiscard]] bool count_kept_request(size_t bytes);
+  net::ServerCall& leave_wire(uint32_t code);
   [[nodiscard]] access::Check check_access(ByteView message);
   void check_namespace(access::Check& check, ByteView message);
   [[nodiscard]] bool has_unverified_password() { return caller_.kind == Caller::Kind::kPassword && rules().enabled(); }
@@ -110,6 +136,14 @@ class Call : public net::CallHandler, public Waiter {
   Instant started_at_;
   Caller caller_;
   keyspace::NamespaceId payer_;
+  bool is_read_;
+  bool is_in_slice_ = false;  // it has just had its turn at the read rate
+  int64_t unpaid_bytes_ = 0;  // what it has sent, less what its work has cost the read rate
+  net::AnswerShare* const share_;
+  net::AnswerHold hold_;
+  std::unique_ptr<LateAnswer> late_answer_;
+  std::shared_ptr<Account> kept_request_account_;  // null unless the request is large
+  size_t kept_request_bytes_ = 0;
   std::optional<std::string> saved_request_;
   std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait
   std::unique_ptr<AuditEvent> audit_event_;      // to be recorded when the call ends

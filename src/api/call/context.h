@@ -99,8 +99,6 @@ class Context {
   [[nodiscard]] Duration retry_after() { return random_.between(net::kRetryAfter / 2, 3 * net::kRetryAfter / 2); }
 
   // ---- Timers and background work ----
-  // The total size of the responses of read-only transactions that are being assembled.
-  [[nodiscard]] size_t& range_response_bytes() { return range_response_bytes_; }
   [[nodiscard]] Jobs& jobs() { return jobs_; }
   [[nodiscard]] Timers& timers() { return timers_; }
   [[nodiscard]] Listeners<KeyspaceListener>& keyspace_listeners() { return keyspace_listeners_; }
@@ -147,7 +145,6 @@ class Context {
   Instant recount_watches_at_ = kNever;
   size_t held_request_bytes_ = 0;
 
-  size_t range_response_bytes_ = 0;
   bool has_background_work_ = false;
   bool turn_requested_ = false;
   Listeners<KeyspaceListener> keyspace_listeners_;

@@ -111,17 +111,19 @@ TEST_F(OverloadTest, ShortMemoryRefusesDataThenClaimsAndNeverReleases) {
   EXPECT_EQ(outcome(kPut, R"(key: "k")"), "OK");
 }
 
-TEST_F(OverloadTest, TheResponseOfATransactionMustFitIntoMemory) {
+TEST_F(OverloadTest, TheResponseOfAWritingTransactionMustFitIntoMemory) {
   fill();
   const std::string txn = "/etcdserverpb.KV/Txn";
   const std::string local = fmt::format("success {{ request_range {{ {} }} }}", kEveryKey);
   const std::string writing = local + R"(success { request_put { key: "done" } })";
   cluster_.service().set_response_room(500'000);
-  EXPECT_TRUE(outcome(txn, local).starts_with("8 the server has too little memory"));
+  const auto reading = start(cluster_, txn, local);
+  EXPECT_LT(reading->part_bytes, 500'000U);
+  read_to_end(*reading);
+  EXPECT_EQ(reading->outcome(), "OK");
   EXPECT_EQ(outcome(txn, writing), "11 APPLIED_BUT_ANSWER_TOO_LARGE");
   EXPECT_NE(cluster_.keyspace().store().live_version("done"), nullptr);
   cluster_.service().set_response_room(3'000'000);
-  EXPECT_EQ(outcome(txn, local), "OK");
   EXPECT_EQ(outcome(txn, writing), "OK");
 }
 

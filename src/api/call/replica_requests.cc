@@ -50,7 +50,7 @@ void ReplicaRequests::write(node::RequestId request_id, const Permit& permit, ke
                             ByteView body) {
   slots_[static_cast<uint32_t>(request_id)].is_access_checked = permit.is_access_checked();
   permit.stamp(header, gate_.rules().version());
-  gate_.on_write_begun(request_id, permit);
+  gate_.on_write_begun(replica_.keyspace(), request_id, permit);
   if (!permit.charge().account) return send(request_id, header, body);
   fair_writes_.write(clock_.now(), request_id, permit.charge(), header, body);
 }

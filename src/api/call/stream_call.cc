@@ -32,7 +32,7 @@ void StreamCall::on_rules_changed() {
 
 void StreamCall::on_namespaces_changed() {
   if (watch_count_ == 0) return;
-  (void)find_payer();
+  find_payer();
   set_watch_count(watch_count_);
 }
 

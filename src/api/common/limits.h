@@ -17,8 +17,8 @@ inline constexpr size_t kRequestBytesMax = (size_t{3} << 20) / 2;
 inline constexpr size_t kRangeResponseBytesMax = size_t{1} << 30;
 // A Range response up to this size is built as a whole. A larger one is produced as the client reads it.
 inline constexpr size_t kWholeRangeBytesMax = size_t{256} << 10;
-// Limits all responses of read-only transactions that are being assembled. The read that would exceed it is refused.
-inline constexpr size_t kTotalRangeResponseBytesMax = kRangeResponseBytesMax + (size_t{512} << 20);
+// A list or description reserves this much while it is built, which is about the size of its largest page.
+inline constexpr size_t kPageReservationBytes = size_t{1} << 20;
 
 // The work budgets for reads and for streams in one turn of the event loop. A unit takes about half a microsecond, so
 // together they take 2 ms at most.

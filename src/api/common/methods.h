@@ -64,6 +64,7 @@ enum class QuotaClass : uint8_t {
   kData,              // ordinary keys, which must fit into the quota
   kCoordination,      // sessions, locks and elections, which may use the reserve
   kRootCoordination,  // the same for root, whose reserve nobody else can use up
+  kDecision,          // what the leader writes for users, such as a schedule's run; its records alone always fit
   kExempt,            // The method writes nothing, or only root's changes to users, members, settings and alarms.
 };
 
@@ -75,6 +76,7 @@ enum MethodTrait : uint8_t {
   kErrorsAreUnknown = 1U << 4U,  // etcd reports each of its errors as UNKNOWN, and clients match the text.
   kGrpcOnly = 1U << 5U,          // It has no JSON route.
   kNeedsLeader = 1U << 6U,       // Like our own calls, it fails at once on a server that has long had no leader.
+  kReturnsValues = 1U << 7U,     // It can return stored values again and again, so its answer counts as a read.
 };
 
 struct Method {

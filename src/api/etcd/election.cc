@@ -227,6 +227,8 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
       watch({}, revision);
       return;
     }
+    if (!has_room_for_finished(oldest->size())) return fail(ErrorId::kTooManyRequests);
+    context().accounts().charge_read_bytes(payer(), oldest->size());
     mvccpb::KeyValue leader;
     (void)leader.ParseFromString(*oldest);
     send_leader(*oldest, revision);
@@ -237,7 +239,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
   keyspace::NamespaceId stream_payer() override { return payer(); }
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
-    while (wire().queued_bytes() < kStreamBytesQueuedMax) {
+    while (has_room()) {
       if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
       // Handling the response can replace stream_ with a new watch.
       if (!handle_watch_response(response)) return false;
@@ -282,7 +284,7 @@ class ObserveCall final : public StreamCall, public StreamOwner, public Keyspace
   void send_leader(const std::string& key_value, Revision revision) {
     std::string response = context().response(revision);
     keyspace::append_message_field(response, 2, key_value);
-    wire().send(std::move(response));
+    send_message(std::move(response));
   }
 
   // Returns false if the watch that produced the response has been closed.

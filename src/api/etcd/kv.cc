@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/etcd/measured_read.h"
 #include "base/mark.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/store/txn_read.h"
@@ -15,12 +16,15 @@ using keyspace::CommandKind;
 using keyspace::ErrorId;
 
 // The base of Put, DeleteRange and Txn.
-class WriteCall : public UnaryCall {
+template <class Base = UnaryCall>
+class WriteCall : public Base {
  public:
   WriteCall(Context& context, net::ServerCall& wire, const Method& method, CommandKind kind)
-      : UnaryCall(context, wire, method), kind_(kind) {}
+      : Base(context, wire, method), kind_(kind) {}
 
  protected:
+  using Base::answer, Base::fail, Base::write;
+
   void on_request(ByteView message) override {
     std::string storage;
     ByteView canonical;
@@ -43,7 +47,7 @@ class WriteCall : public UnaryCall {
     if (reply.error != ErrorId::kNone) {
       fail(reply.error);
     } else {
-      answer(context().response(reply.revision, reply.body));
+      answer(this->context().response(reply.revision, reply.body));
     }
   }
 
@@ -51,67 +55,68 @@ class WriteCall : public UnaryCall {
   CommandKind kind_;
 };
 
-// A transaction with only serializable ranges is served from the local state and needs no leader.
-class TxnCall final : public WriteCall, public Job, public KeyspaceListener {
+// A transaction that writes in no branch is a read, and stays out of the log.
+class TxnCall final : public WriteCall<MeasuredRead> {
  public:
   TxnCall(Context& context, net::ServerCall& wire, const Method& method)
       : WriteCall(context, wire, method, CommandKind::kTxn) {}
 
-  bool run(uint32_t& units) override {
-    const bool done = read_->step(units, body_);
-    context().range_response_bytes() += body_.capacity() - accounted_bytes_;
-    accounted_bytes_ = body_.capacity();
-    if (done && read_->error() != ErrorId::kNone) {
-      fail(read_->error());
-    } else if (body_.size() > kRangeResponseBytesMax) {
-      finish(response_too_large_status());
-    } else if (context().range_response_bytes() / 2 > context().gate().response_room()) {
-      // The total counts the buffers' capacity, of which half may be unused.
-      fail(keyspace::GrpcCode::kResourceExhausted,
-           "the server has too little memory for the response: read the ranges outside a transaction, or with a limit");
-    } else if (done) {
-      answer(context().response(Revision(read_->revision()), body_));
-    } else if (context().range_response_bytes() > kTotalRangeResponseBytesMax ||
-               (body_.size() > kWholeRangeBytesMax && context().gate().memory_pressure() != MemoryPressure::kNone)) {
-      fail(ErrorId::kTooManyRequests);
-    }
-    return !is_open();
-  }
-  // The transaction only reads, so the client can safely retry it.
-  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
-
  protected:
   bool try_serve_locally(ByteView canonical) override {
-    if (!keyspace::TxnRead::has_only_ranges(canonical)) return false;
+    if (!keyspace::TxnRead::only_reads(canonical)) return false;
     if (keyspace::parse(save_request(canonical), program_) != ErrorId::kNone) return false;
-    if (!std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable)) return false;
-    if (!find_payer()) return false;  // the gate refuses it
+    if (!program_.puts.empty() || !program_.deletes.empty()) return false;
+    if (!continue_as_read()) return true;
     REACHED(txn_answered_here);
-    read_serializable();
+    is_serializable() ? read_serializable() : read();
     return true;
   }
   void on_state_readable() override {
-    read_.emplace(context().keyspace().store(), program_);
-    context().keyspace_listeners().add(*this);
-    context().jobs().run_or_start(*this, payer());
+    if (const keyspace::Namespace* const closed = closed_namespace())
+      return fail(context().accounts().of(closed->id)->refuse(context().now(), ErrorId::kNamespaceClosed));
+    read_ = std::make_unique<keyspace::TxnRead>(context().keyspace().store(), program_);
+    start_reading();
+  }
+  bool measure(uint32_t& units, std::string& out) override {
+    const bool done = read_->measure(units, out);
+    if (read_->error() != ErrorId::kNone) fail(read_->error());
+    return done;
+  }
+  bool read_again(uint32_t& units, std::string& out) override { return read_->read_again(units, out); }
+  [[nodiscard]] size_t body_bytes(size_t /*measured_bytes*/) const override { return read_->response_bytes(); }
+  void frame(std::string& response, size_t header_bytes) const override {
+    const std::string measured = std::exchange(response, {});
+    response.reserve(header_bytes + read_->response_bytes());
+    response.append(measured, 0, header_bytes);
+    read_->frame(ByteView(measured).substr(header_bytes), response);
   }
   void on_closed() override {
-    context().jobs().stop(*this);
-    context().keyspace_listeners().remove(*this);
-    context().range_response_bytes() -= std::exchange(accounted_bytes_, 0);
     read_.reset();
     WriteCall::on_closed();
   }
 
  private:
+  // Compares without a range typically check a lock. As in etcd, a nested transaction is never serializable.
+  [[nodiscard]] bool is_serializable() const {
+    return program_.txns.size() == 1 && !program_.ranges.empty() &&
+           std::ranges::all_of(program_.ranges, &keyspace::RangeRequest::serializable);
+  }
+  [[nodiscard]] const keyspace::Namespace* closed_namespace() {
+    const keyspace::Namespaces& namespaces = context().keyspace().namespaces();
+    if (!namespaces.has_closed() || check_caller().is_root()) return nullptr;
+    for (const keyspace::RangeRequest& range : program_.ranges) {
+      if (const keyspace::Namespace* const space = namespaces.of_key(range.key); space != nullptr && space->is_closed)
+        return space;
+    }
+    return nullptr;
+  }
+
   keyspace::ParsedTxn program_;  // refers to the saved request
-  std::optional<keyspace::TxnRead> read_;
-  std::string body_;
-  size_t accounted_bytes_ = 0;  // this call's share of Context::range_response_bytes()
+  std::unique_ptr<keyspace::TxnRead> read_;
 };
 
 // If `physical` is set, the call waits until this server has freed the compacted history.
-class CompactCall final : public WriteCall, public Job {
+class CompactCall final : public WriteCall<>, public Job {
  public:
   CompactCall(Context& context, net::ServerCall& wire, const Method& method)
       : WriteCall(context, wire, method, CommandKind::kCompact) {}
@@ -146,8 +151,8 @@ class CompactCall final : public WriteCall, public Job {
 
 }  // namespace
 
-constinit const Handler kPutHandler = make_call<WriteCall, CommandKind::kPut>;
-constinit const Handler kDeleteRangeHandler = make_call<WriteCall, CommandKind::kDeleteRange>;
+constinit const Handler kPutHandler = make_call<WriteCall<>, CommandKind::kPut>;
+constinit const Handler kDeleteRangeHandler = make_call<WriteCall<>, CommandKind::kDeleteRange>;
 constinit const Handler kTxnHandler = make_call<TxnCall>;
 constinit const Handler kCompactHandler = make_call<CompactCall>;
 

@@ -15,9 +15,6 @@ extern const Handler kDeleteRangeHandler;
 extern const Handler kTxnHandler;
 extern const Handler kCompactHandler;
 
-// The error for a response above kRangeResponseBytesMax.
-[[nodiscard]] net::GrpcStatus response_too_large_status();
-
 // Reads a few keys of a range at a pinned revision, in slices if the search is long, and encodes the RangeResponse.
 class RangeReadJob final : public Job, public KeyspaceListener {
  public:

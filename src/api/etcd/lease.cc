@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/call/call.h"
+#include "api/call/sliced_call.h"
 #include "api/call/stream_call.h"
 #include "base/assert.h"
 #include "base/mark.h"
@@ -157,7 +158,7 @@ class KeepAliveCall final : public StreamCall {
       keyspace::append_int64_field(message, 2, first.lease.value());
       keyspace::append_int64_field(message, 3, first.ttl_ms / 1000);
       unsent_renewals_.pop_front();
-      wire().send(std::move(message));
+      send_message(std::move(message));
     }
     if (half_closed_ && pending_renewals_.empty() && unsent_renewals_.empty()) finish({});
   }
@@ -176,11 +177,11 @@ class KeepAliveCall final : public StreamCall {
 };
 
 // A lease's keys are listed in slices, so a long list is not a consistent snapshot.
-class TimeToLiveCall final : public UnaryCall, public Job {
+class TimeToLiveCall final : public SlicedCall {
  public:
-  using UnaryCall::UnaryCall;
+  using SlicedCall::SlicedCall;
 
-  bool run(uint32_t& units) override {
+  bool build(uint32_t& units) override {
     // The lease may have gained keys since the last slice.
     if (const access::Check check = recheck_access(); !check.allows()) {
       deny(check);
@@ -190,6 +191,10 @@ class TimeToLiveCall final : public UnaryCall, public Job {
       const std::vector<std::string> keys = context().keyspace().lease_keys(lease_, scan_from_, kLeasesPerStep);
       for (const std::string& key : keys) keyspace::append_message_field(body_, 5, key);
       units -= std::min(units, static_cast<uint32_t>(keys.size()) + 1);
+      if (body_.size() > need_.bytes) {
+        need_ = {.bytes = 2 * body_.size(), .is_large = true};
+        if (!try_reserve(need_)) return begin_again();
+      }
       if (keys.size() < kLeasesPerStep) {
         answer(context().response(context().keyspace().revision(), body_));
         return true;
@@ -225,18 +230,23 @@ class TimeToLiveCall final : public UnaryCall, public Job {
     keyspace::append_int64_field(body_, 2, lease_.value());
     keyspace::append_int64_field(body_, 3, left_ms / 1000);
     keyspace::append_int64_field(body_, 4, lease->ttl_ms / 1000);
+    bytes_before_keys_ = body_.size();
     if (with_keys_) {
-      context().jobs().run_or_start(*this, payer());
+      start_slices();
     } else {
       answer(context().response(context().keyspace().revision(), body_));
     }
   }
-  void on_closed() override {
-    context().jobs().stop(*this);
-    UnaryCall::on_closed();
-  }
 
  private:
+  [[nodiscard]] net::AnswerHold::Need need() const override { return need_; }
+  // The list has outgrown its room, and must wait for more with empty hands.
+  bool begin_again() {
+    body_.resize(bytes_before_keys_);
+    body_.shrink_to_fit();
+    scan_from_.clear();
+    return false;
+  }
   void answer_without_lease() {
     keyspace::append_int64_field(body_, 2, lease_.value());
     keyspace::append_int64_field(body_, 3, -1);
@@ -245,16 +255,18 @@ class TimeToLiveCall final : public UnaryCall, public Job {
 
   LeaseId lease_;
   bool with_keys_ = false;
+  net::AnswerHold::Need need_{.bytes = kPageReservationBytes};
+  size_t bytes_before_keys_ = 0;
   std::string scan_from_;
   std::string body_;
 };
 
 // Lists leases by expiry time, as etcd does. Only the leader knows those times, so a follower lists them by id.
-class LeasesCall final : public UnaryCall, public Job {
+class LeasesCall final : public SlicedCall {
  public:
-  using UnaryCall::UnaryCall;
+  using SlicedCall::SlicedCall;
 
-  bool run(uint32_t& units) override {
+  bool build(uint32_t& units) override {
     access::Check check = check_caller();
     while (units > 0 && !has_scanned_all_) {
       const std::vector<keyspace::LeaseInfo> leases = context().keyspace().leases(last_scanned_lease_, kLeasesPerStep);
@@ -285,20 +297,20 @@ class LeasesCall final : public UnaryCall, public Job {
   }
 
  protected:
+  [[nodiscard]] net::AnswerHold::Need need() const override { return {.bytes = bytes_at_most_}; }
   void on_request(ByteView) override { read(); }
   void on_state_readable() override {
     started_at_ = context().now();
-    context().jobs().run_or_start(*this, payer());
-  }
-  void on_closed() override {
-    context().jobs().stop(*this);
-    UnaryCall::on_closed();
+    // Each lease is first in the queue and then in the answer.
+    bytes_at_most_ = 2 * sizeof(LeaseExpiry) * context().keyspace().tables().leases().size();
+    start_slices();
   }
 
  private:
   using LeaseExpiry =
       std::pair<int64_t, LeaseId>;  // a lease's remaining milliseconds at the start of the call, and its id
   Instant started_at_{};
+  size_t bytes_at_most_ = 0;
   LeaseId last_scanned_lease_{INT64_MIN};
   bool has_scanned_all_ = false;
   std::priority_queue<LeaseExpiry, std::vector<LeaseExpiry>, std::greater<>> expiries_;

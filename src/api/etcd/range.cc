@@ -3,14 +3,12 @@
 #include <optional>
 #include <utility>
 
-#include <fmt/format.h>
-
 #include "api/call/stream_call.h"
 #include "api/etcd/kv.h"
-#include "base/assert.h"
-#include "base/mark.h"
+#include "api/etcd/measured_read.h"
 #include "keyspace/commands/validate.h"
 #include "keyspace/common/wire.h"
+#include "keyspace/store/txn_read.h"
 
 namespace conclave::api {
 namespace {
@@ -19,11 +17,14 @@ using keyspace::ErrorId;
 using keyspace::GrpcCode;
 
 // The base of Range and RangeStream. It parses the request and waits until the state is recent enough.
-class RangeRequestCall : public UnaryCall {
+template <class Base>
+class RangeRequestCall : public Base {
  public:
-  using UnaryCall::UnaryCall;
+  using Base::Base;
 
  protected:
+  using Base::context, Base::fail, Base::read, Base::read_serializable, Base::save_request;
+
   // Starts reading the current state. The request's bytes stay valid as long as the call.
   virtual void begin(const keyspace::RangeRequest& request) = 0;
   // Lets a subclass adjust or reject a valid request. If it returns false, it must have ended the call.
@@ -56,154 +57,64 @@ class RangeRequestCall : public UnaryCall {
   keyspace::RangeRequest request_;
 };
 
-// A large response is produced as the client reads it. gRPC puts a message's size before its bytes, so the range is
-// read twice at the same revision: first for the size, and then to be sent.
-class RangeCall final : public RangeRequestCall, public Job, public KeyspaceListener {
+class RangeCall final : public RangeRequestCall<MeasuredRead> {
  public:
-  RangeCall(Context& context, net::ServerCall& wire, const Method& method) : RangeRequestCall(context, wire, method) {}
-
-  void on_drained() override {
-    if (!is_open() || !slices_) return;
-    slices_->slow_reader_timeout.stop();
-    context().jobs().start(*this, payer());
-  }
-  // A read has no effect, so the client can safely retry it.
-  void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
-  bool run(uint32_t& units) override {
-    // A slow reader keeps compacted history from being freed.
-    if (context().gate().memory_pressure() != MemoryPressure::kNone &&
-        revision_.value() < context().keyspace().store().compaction_revision()) {
-      fail(ErrorId::kCompacted);
-    }
-    while (is_open() && units > 0) {
-      if (wire().queued_bytes() >= kStreamBytesQueuedMax || !wire().has_room()) {
-        slices_->slow_reader_timeout.begin();
-        return true;  // on_drained() resumes the job
-      }
-      const uint32_t share = std::min(units, kRangePartUnits);
-      uint32_t left = share;
-      if (first_read_) {
-        measure(left);
-      } else {
-        send(left);
-      }
-      units -= share - left;
-    }
-    return !is_open();
-  }
+  using RangeRequestCall::RangeRequestCall;
 
  protected:
   void begin(const keyspace::RangeRequest& request) override {
     keyspace::Store& store = context().keyspace().store();
-    if (const ErrorId error = first_read_.emplace().begin(store, request); error != ErrorId::kNone) return fail(error);
-    // As in etcd, the header has the current revision even for a historical read. It is captured at the start, because
-    // clients begin their watch at the next revision.
-    revision_ = context().keyspace().revision();
-    unsent_ = context().response(revision_);
-    const size_t header_bytes = unsent_.size();
-    const uint32_t share = wire().has_room() ? std::min(context().jobs().units_left_for(payer()), kFairShareUnits) : 0;
-    uint32_t units = share;
-    const bool done = first_read_->step(units, unsent_);
-    context().jobs().spend(payer(), share - units);
-    if (done) return answer(std::move(unsent_));
-    REACHED(range_in_slices);
-    unsent_.erase(0, header_bytes);
-    slices_ = std::make_unique<Slices>(context(), [this] { fail(ErrorId::kTimeout); });
-    const ErrorId error = slices_->second_read.emplace().begin(store, request);
-    ASSERT(error == ErrorId::kNone);
-    discard_if_large();
-    context().jobs().start(*this, payer());
-    context().keyspace_listeners().add(*this);
+    if (const ErrorId error = read_.emplace().begin(store, request); error != ErrorId::kNone) return fail(error);
+    start_reading();
+    if (!is_open()) return;
+    pinned_request_ = std::make_unique<keyspace::RangeRequest>(request);
+    if (request.revision <= 0) pinned_request_->revision = store.visible_revision();
+    store.pin(pinned_request_->revision);
+  }
+  bool measure(uint32_t& units, std::string& out) override {
+    if (!read_->step(units, out)) return false;
+    read_.reset();
+    return true;
+  }
+  bool read_again(uint32_t& units, std::string& out) override {
+    if (!read_) keyspace::begin_pinned_read(read_.emplace(), context().keyspace().store(), *pinned_request_);
+    return read_->step(units, out);
   }
   void on_closed() override {
-    if (slices_) {
-      context().jobs().stop(*this);
-      context().keyspace_listeners().remove(*this);
-      slices_->slow_reader_timeout.stop();
-      // The timeout may be on the stack, so only the pin is given up here.
-      slices_->second_read.reset();
-    }
-    first_read_.reset();
+    if (pinned_request_) context().keyspace().store().unpin(pinned_request_->revision);
+    read_.reset();
     RangeRequestCall::on_closed();
   }
 
  private:
-  // What only a read of more than one slice needs.
-  struct Slices {
-    Slices(Context& context, std::function<void()> on_timeout) : slow_reader_timeout(context, std::move(on_timeout)) {}
-    SlowReaderTimeout slow_reader_timeout;
-    std::optional<keyspace::RangeRead> second_read;
-  };
-
-  // Keeps the response while it is small, and otherwise only its size.
-  void discard_if_large() {
-    if (discarded_bytes_ + unsent_.size() <= kWholeRangeBytesMax) return;
-    discarded_bytes_ += unsent_.size();
-    clear_unsent();
-  }
-  // A large value has grown the buffer, which a waiting call must not keep.
-  void clear_unsent() {
-    unsent_.clear();
-    if (unsent_.capacity() > kWholeRangeBytesMax) unsent_.shrink_to_fit();
-  }
-  void measure(uint32_t& units) {
-    const bool done = first_read_->step(units, unsent_);
-    discard_if_large();
-    if (discarded_bytes_ > kRangeResponseBytesMax) return finish(response_too_large_status());
-    if (!done) return;
-    if (discarded_bytes_ == 0) return answer(context().response(revision_, unsent_));
-    if (context().gate().memory_pressure() == MemoryPressure::kCritical) return fail(ErrorId::kTooManyRequests);
-    first_read_.reset();
-    std::string header = context().response(revision_);
-    wire().begin_message(header.size() + discarded_bytes_);
-    wire().send_part(std::move(header));
-  }
-  void send(uint32_t& units) {
-    const bool done = slices_->second_read->step(units, unsent_);
-    // Small parts are freed one by one as the client reads them.
-    for (size_t at = 0; at < unsent_.size(); at += kRangePartBytes)
-      wire().send_part(unsent_.substr(at, kRangePartBytes));
-    clear_unsent();
-    if (done) finish({});
-  }
-
-  std::optional<keyspace::RangeRead> first_read_;  // reset once the size is known
-  std::unique_ptr<Slices> slices_;
-  std::string unsent_;
-  size_t discarded_bytes_ = 0;
-  Revision revision_;
+  std::optional<keyspace::RangeRead> read_;
+  std::unique_ptr<keyspace::RangeRequest> pinned_request_;  // set if the read takes more than one slice
 };
 
 // Streams a range of any size in key order. The header, `more` and `count` are in the last message. The read pins its
 // revision, so a client that stops reading is disconnected.
-class RangeStreamCall final : public RangeRequestCall, public Job, public KeyspaceListener {
+class RangeStreamCall final : public RangeRequestCall<SlicedCall>, public KeyspaceListener {
  public:
   RangeStreamCall(Context& context, net::ServerCall& wire, const Method& method)
       : RangeRequestCall(context, wire, method), slow_reader_timeout_(context, [this] { fail(ErrorId::kTimeout); }) {}
 
-  void on_drained() override {
-    if (is_open() && read_) context().jobs().start(*this, payer());
-  }
   void before_state_replaced() override { fail(ErrorId::kLeaderChanged); }
-  bool run(uint32_t& units) override {
-    while (units > 0) {
-      // on_drained() resumes sending.
-      if (wire().queued_bytes() >= kStreamBytesQueuedMax || !wire().has_room()) return true;
-      const uint32_t share = std::min(units, kRangePartUnits);
-      uint32_t left = share;
-      const bool done = read_->step(left, part_);
-      units -= share - left;
-      if (done) {
-        send_part(context().response(revision_, part_));
-        finish({});
-        return true;
-      }
-      if (part_.size() >= kRangePartBytes) send_part(part_);
-    }
-    return false;
-  }
 
  protected:
+  [[nodiscard]] net::AnswerHold::Need need() const override { return {.is_large = true}; }
+  bool build(uint32_t& units) override {
+    const uint32_t share = std::min(units, kRangePartUnits);
+    uint32_t left = share;
+    const bool done = read_->step(left, part_);
+    units -= share - left;
+    if (done) {
+      send_keys(context().response(revision_, part_));
+      finish({});
+    } else if (part_.size() >= kRangePartBytes || (!part_.empty() && !try_reserve({.bytes = kRangePartBytes}))) {
+      send_keys(part_);
+    }
+    return done;
+  }
   bool prepare_request(keyspace::RangeRequest& request) override {
     // Like etcd, ignore the sort target if no sort order is given.
     if (request.sort_order == keyspace::SortOrder::kNone) request.sort_target = keyspace::SortTarget::kKey;
@@ -226,11 +137,10 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
     }
     revision_ = keyspace.revision();
     context().keyspace_listeners().add(*this);
-    context().jobs().start(*this, payer());
     slow_reader_timeout_.begin();
+    start_slices(0);
   }
   void on_closed() override {
-    context().jobs().stop(*this);
     slow_reader_timeout_.stop();
     context().keyspace_listeners().remove(*this);
     read_.reset();
@@ -238,11 +148,12 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
   }
 
  private:
-  void send_part(ByteView range_response) {
+  void send_keys(ByteView range_response) {
     std::string message;
     keyspace::append_message_field(message, 1, range_response);
-    part_.clear();
-    wire().send(std::move(message));
+    std::string().swap(part_);
+    release_room();
+    send_message(std::move(message));
     slow_reader_timeout_.begin();
   }
 
@@ -253,13 +164,6 @@ class RangeStreamCall final : public RangeRequestCall, public Job, public Keyspa
 };
 
 }  // namespace
-
-net::GrpcStatus response_too_large_status() {
-  return status_of(GrpcCode::kInvalidArgument,
-                   fmt::format("the response would be larger than {} MiB: read the range in pages with a limit, or "
-                               "with RangeStream",
-                               kRangeResponseBytesMax >> 20));
-}
 
 void RangeReadJob::start(const keyspace::RangeRequest& request) {
   keyspace::Keyspace& keyspace = context_.keyspace();

@@ -74,7 +74,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
       remaining_bytes_ += snapshot_padding_bytes(remaining_bytes_);
       return false;
     }
-    if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
+    if (!has_room()) return true;  // on_drained() resumes sending
     if (content_reader_->read(buffer_, share)) {
       has_read_all_content_ = true;
       content_reader_.reset();
@@ -138,7 +138,7 @@ class SnapshotCall final : public StreamCall, public Job, public KeyspaceListene
     response.set_remaining_bytes(remaining_bytes_);
     response.set_blob(blob);
     response.set_version(context().options().version);
-    wire().send(context().response() + response.SerializeAsString());
+    send_message(context().response() + response.SerializeAsString());
   }
 
   std::optional<keyspace::SnapshotReader> size_reader_;

@@ -19,6 +19,22 @@ namespace {
 
 using keyspace::ErrorId;
 
+// A revision with many events is collected over several turns, and its size is known only then.
+constexpr size_t kLargeRevisionReservationBytes = size_t{32} << 20;
+
+// Returns zero if the response has no event.
+int64_t revision_of_first_event(ByteView body) {
+  constexpr uint32_t kCancelReason = 6;
+  constexpr uint32_t kEvents = 11;
+  for (keyspace::WireReader fields(body); fields.next() && fields.field() != kCancelReason; (void)fields.varint()) {
+    if (fields.field() != kEvents) continue;
+    const ByteView bytes = fields.bytes();
+    mvccpb::Event event;
+    return event.ParseFromArray(bytes.data(), static_cast<int>(bytes.size())) ? event.kv().mod_revision() : 0;
+  }
+  return 0;
+}
+
 // Looks for the `compact_revision` field, which is encoded before any events.
 bool is_cancelled_by_compaction(ByteView body) {
   constexpr uint32_t kCompactRevision = 5;
@@ -47,7 +63,7 @@ std::string cancel_reason_of(ErrorId denial) {
   return fmt::format("rpc error: code = {} desc = {}", code, keyspace::error_text(denial));
 }
 
-class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceListener {
+class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceListener, public Job {
  public:
   WatchCall(Context& context, net::ServerCall& wire, const Method& method)
       : StreamCall(context, wire, method),
@@ -86,6 +102,11 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     return more;
   }
   keyspace::NamespaceId stream_payer() override { return payer(); }
+  // As a job, it only waits for the read rate.
+  bool run(uint32_t& /*units*/) override {
+    on_drained();
+    return true;
+  }
 
  protected:
   // Rechecks the active watches. Queued requests count too, because they were admitted under the old rules.
@@ -105,6 +126,7 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   }
   void on_closed() override {
     context().streams().remove(*stream_);
+    context().jobs().stop(*this);
     context().keyspace_listeners().remove(*this);
     context().timers().stop(progress_timer_);
     slow_reader_timeout_.stop();
@@ -148,13 +170,37 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
     queued_requests_.push_back({.message = std::string(message), .denial = denial});
   }
 
+  [[nodiscard]] bool may_send() {
+    if (is_in_history_ && context().accounts().read_delayed_until(payer())) {
+      context().jobs().start(*this, payer());
+      return false;
+    }
+    if (!stream_->pins_history()) release_room();
+    return has_room() &&
+           (!stream_->pins_history() || has_room({.bytes = kLargeRevisionReservationBytes, .is_large = true}));
+  }
+
+  // The write rate bounds new events, but old ones can be asked for again and again. So they count as reads.
+  void pay_for_history(ByteView body) {
+    const int64_t revision = revision_of_first_event(body);
+    if (revision == 0) return;
+    is_in_history_ = revision <= history_until_;
+    if (is_in_history_) context().accounts().of(payer())->read_rate.pay(context().now(), body.size());
+  }
+
   bool send_events(uint32_t& units) {
     keyspace::WatchResponse response;
-    while (wire().queued_bytes() < kStreamBytesQueuedMax) {
-      if (!stream_->next(units, response)) return stream_->has_more() && units == 0;
+    while (may_send()) {
+      if (!stream_->next(units, response)) {
+        if (!stream_->pins_history()) release_room();
+        if (!stream_->has_more()) is_in_history_ = false;
+        return stream_->has_more() && units == 0;
+      }
       // Like etcd, omit the header's revision when compaction cancels a watch, because the watcher has not reached it.
       const Revision revision = is_cancelled_by_compaction(response.body) ? Revision() : response.revision;
-      wire().send(context().response(revision, response.body));
+      send_message(context().response(revision, response.body));
+      release_room();
+      if (history_until_ != 0) pay_for_history(response.body);
       if (slow_reader_timeout_.is_running()) slow_reader_timeout_.begin();
       process_queued_requests();
       if (!is_open()) return false;
@@ -228,6 +274,12 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
       if (filter == etcdserverpb::WatchCreateRequest::NODELETE) create.no_delete = true;
     }
     stream_->create(create);
+    const int64_t revision = context().keyspace().revision().value();
+    if (create.start_revision > 0 && create.start_revision <= revision &&
+        context().accounts().of(payer())->read_rate.bytes_per_second() != 0) {
+      history_until_ = revision;
+      is_in_history_ = true;
+    }
     const Duration interval = context().options().watch_progress_interval;
     if (create.progress_notify && interval > Duration::zero() && !std::exchange(progress_timer_.is_running, true)) {
       context().timers().set(progress_timer_, context().now() + interval);
@@ -240,6 +292,8 @@ class WatchCall final : public StreamCall, public StreamOwner, public KeyspaceLi
   node::RequestId catch_up_request_id_ = 0;
   std::deque<Request> queued_requests_;
   size_t queued_request_bytes_ = 0;
+  int64_t history_until_ = 0;  // the revision at which a watch last began in the past, if there is a read rate
+  bool is_in_history_ = false;
 };
 
 // Refuses a stream that exceeds kWatchStreamsMax, or for which there is no memory.

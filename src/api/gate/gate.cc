@@ -62,11 +62,13 @@ void Permit::stamp(keyspace::CommandHeader& header, uint64_t rules) const {
 
 void Gate::load(const keyspace::Keyspace& keyspace) {
   rules_.load(keyspace.tables());
+  credits_.look_at_all(keyspace);
   accounts_.refresh(keyspace.namespaces());
   tokens_.clear();
 }
 
 bool Gate::on_applied(const keyspace::Keyspace& keyspace, const keyspace::Effects& effects) {
+  credits_.on_applied(keyspace, effects);
   bool changed = false;
   for (const keyspace::RecordChange& record : effects.records) {
     changed |= rules_.on_record(keyspace.tables(), record.key);
@@ -149,6 +151,7 @@ Gate::Admission Gate::admit(const keyspace::Keyspace& keyspace, access::Check& c
     return std::unexpected(refusal);
   if (!memory_.admits(command_, live_bytes(keyspace))) return std::unexpected(ErrorId::kTooManyRequests);
   permit->completed_claim_ = command_.completed_claim();
+  permit->credits_ = command_.take_credits();
   return permit;
 }
 

@@ -47,6 +47,7 @@ class Permit {
   std::optional<std::string> lease_key_ranges_;
   keyspace::NamespaceId lease_caller_;  // the caller's namespace, if the state machine is to check it against leases
   Charge charge_;
+  Credits credits_;
   CompletionsInFlight::ClaimId completed_claim_ = 0;
 };
 
@@ -72,7 +73,7 @@ class Gate {
   [[nodiscard]] VerifiedTokens& tokens() { return tokens_; }
   void set_memory_pressure(MemoryPressure pressure) { memory_.set_pressure(pressure); }
   [[nodiscard]] MemoryPressure memory_pressure() const { return memory_.pressure(); }
-  // The largest response that there is memory to build as a whole.
+  // The memory that there is for answers.
   void set_response_room(size_t bytes) { response_room_ = bytes; }
   [[nodiscard]] size_t response_room() const { return response_room_; }
 
@@ -91,10 +92,14 @@ class Gate {
   // Admits a command that the server itself derived from the current access rules, such as a task assignment.
   [[nodiscard]] Permit admit_server_decision() const;
   // Call these when a write is proposed, and when it has been applied or has failed.
-  void on_write_begun(uint64_t request_id, const Permit& permit) {
+  void on_write_begun(const keyspace::Keyspace& keyspace, uint64_t request_id, const Permit& permit) {
+    credits_.begin(keyspace, request_id, permit.credits_);
     if (permit.completed_claim_ != 0) completions_.begin(request_id, permit.completed_claim_);
   }
-  void on_write_ended(uint64_t request_id) { completions_.end(request_id); }
+  void on_write_ended(uint64_t request_id) {
+    completions_.end(request_id);
+    credits_.end(request_id);
+  }
 
  private:
   [[nodiscard]] Admission permit_for(const access::Check& check, uint32_t retries) const;
@@ -105,7 +110,8 @@ class Gate {
   VerifiedTokens tokens_;
   MemoryGuard memory_;
   CompletionsInFlight completions_;
-  Classification command_;  // of the proposal that is being admitted
+  CreditsInFlight credits_;
+  Classification command_{credits_};  // of the proposal that is being admitted
   size_t response_room_ = SIZE_MAX;
 };
 

@@ -15,6 +15,7 @@
 #include "api/json/json.h"
 #include "base/assert.h"
 #include "base/reasons.h"
+#include "net/answer_budget.h"
 
 namespace conclave::api {
 namespace {
@@ -88,11 +89,14 @@ class Batch final : public net::HttpHandler, public TimerTarget {
   }
 
   // ---- TimerTarget ----
-  // All answers of one turn leave in one piece, which the client reads at once.
+  // The small answers of one turn leave in one piece, which the client reads at once.
   void on_timer(Instant) override {
-    if (!std::exchange(has_begun_, true)) responder_->begin(stream_head(kBatchContentType));
-    responder_->send(answers_);
-    answers_.clear();
+    has_timer_ = false;
+    send_answers();
+    // A call that has ended may still have what it built its answer from.
+    for (Part& part : parts_) {
+      if (part.has_ended) part.call.reset();
+    }
   }
 
  private:
@@ -109,7 +113,10 @@ class Batch final : public net::HttpHandler, public TimerTarget {
     void send(std::string_view) override { UNREACHABLE(); }
     void finish() override { UNREACHABLE(); }
     [[nodiscard]] size_t queued_bytes() const override {
-      return batch_.responder_ == nullptr ? 0 : batch_.responder_->queued_bytes() + batch_.answers_.size();
+      return batch_.responder_ == nullptr ? 0 : batch_.responder_->queued_bytes();
+    }
+    [[nodiscard]] net::AnswerShare* answer_share() const override {
+      return batch_.responder_ == nullptr ? nullptr : batch_.responder_->answer_share();
     }
     [[nodiscard]] std::string client() const override {
       return batch_.responder_ == nullptr ? std::string() : batch_.responder_->client();
@@ -128,12 +135,19 @@ class Batch final : public net::HttpHandler, public TimerTarget {
 
   void add_answer(size_t index, const net::HttpResponse& response) {
     if (responder_ == nullptr) return;
-    const bool is_first_of_turn = answers_.empty();
     fmt::format_to(std::back_inserter(answers_), "{} {} ", index, response.status);
     answers_ += response.body;
     answers_ += '\n';
     if (--unanswered_ == 0) return finish();
-    if (is_first_of_turn) context_.timers().set(*this, context_.now());
+    // The budget counts an answer once the connection has it.
+    if (answers_.size() > net::kSmallAnswerBytesMax) send_answers();
+    if (!std::exchange(has_timer_, true)) context_.timers().set(*this, context_.now());
+  }
+
+  void send_answers() {
+    if (answers_.empty()) return;
+    if (!std::exchange(has_begun_, true)) responder_->begin(stream_head(kBatchContentType));
+    responder_->send(std::exchange(answers_, {}));
   }
 
   void finish() {
@@ -142,7 +156,7 @@ class Batch final : public net::HttpHandler, public TimerTarget {
     if (!has_begun_) {
       return responder.answer({.content_type = std::string(kBatchContentType), .body = std::move(answers_)});
     }
-    responder.send(answers_);
+    responder.send(std::exchange(answers_, {}));
     responder.finish();
   }
 
@@ -152,6 +166,7 @@ class Batch final : public net::HttpHandler, public TimerTarget {
   size_t unanswered_ = 0;
   std::string answers_;  // the lines that have not been sent yet
   bool has_begun_ = false;
+  bool has_timer_ = false;
 };
 
 }  // namespace

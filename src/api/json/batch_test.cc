@@ -157,15 +157,5 @@ TEST_F(BatchTest, LargeRangesAreAnsweredAsTheClientReads) {
   EXPECT_EQ(sent->count_of(200), 30U);
 }
 
-TEST_F(BatchTest, OtherLargeAnswersDoNotPileUp) {
-  ASSERT_EQ(batch("", put_line("k", 100'000))->count_of(200), 1U);
-  const std::string large = R"(/v3/kv/txn {"success":[{"request_range":{"key":"aw=="}}]})";
-  SentBatch sent(cluster_.service(server_id_), times(3, large + "\n") + put_line("small"), "");
-  sent.unread_bytes = (size_t{256} << 20) - 1;
-  cluster_.advance(std::chrono::milliseconds(1));
-  EXPECT_EQ(sent.statuses(), (Statuses{{0, 200}, {1, 400}, {2, 400}, {3, 200}}));
-  EXPECT_TRUE(sent.body.contains("APPLIED_BUT_ANSWER_TOO_LARGE"));
-}
-
 }  // namespace
 }  // namespace conclave::api

@@ -18,7 +18,6 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/mark.h"
-#include "base/reasons.h"
 #include "keyspace/common/errors.h"
 #include "net/grpc/grpc_framing.h"
 #include "net/http/http1.h"
@@ -62,11 +61,6 @@ Routes make_routes() {
 }
 
 constexpr std::string_view kJsonContentType = "application/json";
-
-// A batch may ask for hundreds of large answers at once. With this much unsent, it gets only small ones. That is twice
-// what a library can ask for with 64 reads of the largest value.
-constexpr size_t kUnsentBytesMax = size_t{256} << 20;
-constexpr size_t kSmallAnswerBytesMax = size_t{64} << 10;
 
 // Formats a native error's reason as google.rpc.ErrorInfo. etcd's errors have no details.
 Json details_of(const net::GrpcStatus& status) {
@@ -241,6 +235,11 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     return {};
   }
   [[nodiscard]] Instant deadline() const override { return deadline_; }
+  [[nodiscard]] net::AnswerShare* answer_share() const override { return responder_->answer_share(); }
+  // Base64 adds a third.
+  [[nodiscard]] size_t bytes_to_collect(size_t message_bytes) const override {
+    return message_bytes <= kJsonResponseBytesMax ? message_bytes + message_bytes / 3 : 0;
+  }
   [[nodiscard]] size_t queued_bytes() const override { return responder_->queued_bytes(); }
   [[nodiscard]] std::string client() const override { return responder_->client(); }
   [[nodiscard]] net::ClientIdentity identity() const override { return responder_->identity(); }
@@ -274,9 +273,7 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     std::string json;
     if (!status.ok()) {
       finish_with(status);
-    } else if (message_.size() > kSmallAnswerBytesMax && responder_->queued_bytes() > kUnsentBytesMax) {
-      finish_with(no_room_status());
-    } else if (is_too_large_ || (!descriptor_.server_streaming() && !to_json(message_, json))) {
+    } else if (is_too_large_ || (!descriptor_.server_streaming() && !to_json(std::exchange(message_, {}), json))) {
       finish_with(too_large_status());
     } else if (!descriptor_.server_streaming()) {
       std::exchange(responder_, nullptr)
@@ -304,12 +301,6 @@ class JsonCall final : public net::HttpHandler, public net::ServerCall, public T
     }
     return {.code = static_cast<uint32_t>(GrpcCode::kResourceExhausted),
             .message = "the answer is too large for JSON: ask with a limit, or over gRPC"};
-  }
-
-  [[nodiscard]] net::GrpcStatus no_room_status() const {
-    constexpr std::string_view kWhy = "the answers of its batch are too large together";
-    if (!method_.has(kReadOnly)) return applied_status(kWhy);
-    return status_of(native_error(GrpcCode::kResourceExhausted, reason::kOverloaded, kWhy));
   }
 
   [[nodiscard]] static net::GrpcStatus applied_status(std::string_view why) {

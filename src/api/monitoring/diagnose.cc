@@ -25,7 +25,7 @@ constexpr int64_t kLongWaitMsMax = int64_t{366} * 24 * 3600 * 1000;
 // A unary call that the server makes to itself on behalf of `outer`.
 class InnerCall final : public net::ServerCall {
  public:
-  InnerCall(net::ServerCall& outer, std::string_view path, std::function<void()> on_finished)
+  InnerCall(const net::ServerCall& outer, std::string_view path, std::function<void()> on_finished)
       : outer_(outer), path_(path), on_finished_(std::move(on_finished)) {}
   InnerCall(const InnerCall&) = delete;
   InnerCall& operator=(const InnerCall&) = delete;
@@ -44,6 +44,7 @@ class InnerCall final : public net::ServerCall {
   [[nodiscard]] std::string_view path() const override { return path_; }
   [[nodiscard]] std::string_view header(std::string_view name) const override { return outer_.header(name); }
   [[nodiscard]] Instant deadline() const override { return outer_.deadline(); }
+  [[nodiscard]] net::AnswerShare* answer_share() const override { return outer_.answer_share(); }
   [[nodiscard]] size_t queued_bytes() const override { return 0; }
   [[nodiscard]] std::string client() const override { return outer_.client(); }
   [[nodiscard]] net::ClientIdentity identity() const override { return outer_.identity(); }
@@ -54,7 +55,7 @@ class InnerCall final : public net::ServerCall {
   }
 
  private:
-  net::ServerCall& outer_;
+  const net::ServerCall& outer_;
   const std::string_view path_;
   const std::function<void()> on_finished_;
   std::unique_ptr<net::CallHandler> handler_;

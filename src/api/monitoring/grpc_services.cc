@@ -91,7 +91,7 @@ class HealthWatchCall final : public StreamCall {
     last_status_ = status;
     health::HealthCheckResponse response;
     response.set_status(status);
-    wire().send(response.SerializeAsString());
+    send_message(response.SerializeAsString());
   }
 
   HealthRoleListener role_listener_;
@@ -112,7 +112,7 @@ class ReflectionCall final : public StreamCall {
       return;
     }
     // A response can take 40 KiB, so close the stream if the client sends requests without reading.
-    if (wire().queued_bytes() > kStreamBytesQueuedMax) {
+    if (wire().queued_bytes() > kStreamBytesQueuedMax || !has_room_for_finished(net::kSmallAnswerBytesMax)) {
       fail(ErrorId::kTooManyRequests);
       return;
     }
@@ -120,7 +120,7 @@ class ReflectionCall final : public StreamCall {
     response.set_valid_host(request.host());
     reply(request, response);
     *response.mutable_original_request() = std::move(request);
-    wire().send(response.SerializeAsString());
+    send_message(response.SerializeAsString());
   }
   void on_client_half_closed() override {
     if (is_open()) finish({});

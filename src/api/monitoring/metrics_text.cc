@@ -207,7 +207,7 @@ void add_network(NodeId self, const NetworkMetrics& network, std::string& out) {
   count("connections_accepted_total", "Accepted connections.", &net::PortCounts::accepted);
   count("connections_refused_total", "Connections refused because of the limit.", &net::PortCounts::refused);
   count("connections_evicted_total", "Idle connections closed to make room for new ones.", &net::PortCounts::evicted);
-  count("connections_timed_out_total", "Connections closed because the other side was too slow to start.",
+  count("connections_timed_out_total", "Connections closed because the other side was too slow to start or to read.",
         &net::PortCounts::timeouts);
   head("tls_handshakes_total", "counter", "TLS handshakes with clients, by outcome.");
   out += fmt::format("conclave_tls_handshakes_total{{end=\"done\"}} {}\n", network.tls.handshakes);

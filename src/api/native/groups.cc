@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "api/call/context.h"
+#include "api/call/sliced_call.h"
 #include "api/call/stream_call.h"
 #include "api/common/limits.h"
 #include "api/native/group_feed.h"
@@ -86,11 +87,11 @@ class MemberReader {
   size_t bytes_ = 0;
 };
 
-class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListener {
+class ViewGroupCall final : public SlicedCall, public KeyspaceListener {
  public:
-  using UnaryCall::UnaryCall;
+  using SlicedCall::SlicedCall;
 
-  bool run(uint32_t& units) override {
+  bool build(uint32_t& units) override {
     const auto is_full = [this] { return view_.members_size() > page_size_ || read_->bytes() >= kPageBytesMax; };
     bool done = false;
     while (units > 0 && !done && !is_full()) done = read_->step(units, *view_.mutable_members());
@@ -137,14 +138,13 @@ class ViewGroupCall final : public UnaryCall, public Job, public KeyspaceListene
       return;
     }
     context().keyspace_listeners().add(*this);
-    context().jobs().run_or_start(*this, payer());
+    start_slices();
   }
   void refused(ErrorId error) override { fail(native_error(error)); }
   void on_closed() override {
-    context().jobs().stop(*this);
     context().keyspace_listeners().remove(*this);
     read_.reset();
-    UnaryCall::on_closed();
+    SlicedCall::on_closed();
   }
 
  private:
@@ -215,7 +215,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
     }
   }
   void on_change(const std::string& message, int64_t number) override {
-    if (stage_ == Stage::kStreamingChanges && wire().queued_bytes() < kStreamBytesQueuedMax) {
+    if (stage_ == Stage::kStreamingChanges && has_room()) {
       send(message, number);
     } else if (stage_ == Stage::kStreamingChanges) {
       REACHED(group_watcher_behind);
@@ -242,7 +242,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   // ---- Sending the full member list ----
   bool run(uint32_t& units) override {
     while (units > 0) {
-      if (wire().queued_bytes() >= kStreamBytesQueuedMax) return true;  // on_drained() resumes sending
+      if (!has_room()) return true;  // on_drained() resumes sending
       const bool done = member_reader_->step(units, *pending_change_.mutable_joined());
       if (done) {
         member_reader_.reset();
@@ -259,7 +259,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   keyspace::NamespaceId stream_payer() override { return payer(); }
   bool pump(uint32_t& units) override {
     keyspace::WatchResponse response;
-    while (wire().queued_bytes() < kStreamBytesQueuedMax && history_watch_->next(units, response)) {
+    while (has_room() && history_watch_->next(units, response)) {
       etcdserverpb::WatchResponse message;
       ASSERT(message.ParseFromString(response.body));
       history_bytes_ += response.body.size();
@@ -343,7 +343,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   void send_part(bool more) {
     pending_change_.set_number(feed_start_revision_);
     pending_change_.set_more(more);
-    wire().send(std::exchange(pending_change_, {}).SerializeAsString());
+    send_message(std::exchange(pending_change_, {}).SerializeAsString());
     slow_reader_timeout_.begin();
   }
 
@@ -382,7 +382,7 @@ class WatchGroupCall final : public StreamCall, public GroupWatcher, public Job,
   }
   void send(const std::string& message, int64_t number) {
     last_sent_revision_ = number;
-    wire().send(message);
+    send_message(message);
   }
 
   GroupFeeds& feeds_;

@@ -3,21 +3,21 @@
 #include <string>
 #include <utility>
 
-#include "api/call/call.h"
+#include "api/call/sliced_call.h"
 #include "api/native/session_stream_calls.h"
 #include "api/native/sessions_host.h"
 
 namespace conclave::api {
 namespace {
 
-class HostedInspection final : public UnaryCall, public Job, public TimerTarget, public coordination::InspectionHost {
+class HostedInspection final : public SlicedCall, public TimerTarget, public coordination::InspectionHost {
  public:
   HostedInspection(const ServiceParts& parts, net::ServerCall& wire, const Method& method,
                    coordination::InspectionFactory factory)
-      : UnaryCall(parts.context, wire, method), host_(parts.sessions), call_(factory(*this)) {}
+      : SlicedCall(parts.context, wire, method), host_(parts.sessions), call_(factory(*this)) {}
 
   // Keys must not be read while a large entry is only partly applied.
-  bool run(uint32_t& units) override { return !context().keyspace().is_busy() && call_->run_step(units); }
+  bool build(uint32_t& units) override { return !context().keyspace().is_busy() && call_->run_step(units); }
   void on_timer(Instant now) override { call_->on_timer(now); }
 
   // ---- coordination::InspectionHost ----
@@ -37,7 +37,7 @@ class HostedInspection final : public UnaryCall, public Job, public TimerTarget,
   access::Check check_caller() override { return UnaryCall::check_caller(); }
   const access::Rules& access_rules() override { return rules(); }
   void read() override { UnaryCall::read(); }
-  void begin() override { context().jobs().run_or_start(*this, payer()); }
+  void begin() override { start_slices(); }
   void write(const keyspace::CommandHeader& header, ByteView body) override {
     has_proposed_write_ = true;
     UnaryCall::write(header, body);
@@ -64,9 +64,8 @@ class HostedInspection final : public UnaryCall, public Job, public TimerTarget,
     fail(is_unknown ? native_error(coordination::kUnknownOutcome) : native_error(error));
   }
   void on_closed() override {
-    context().jobs().stop(*this);
     context().timers().stop(*this);
-    UnaryCall::on_closed();
+    SlicedCall::on_closed();
   }
 
  private:

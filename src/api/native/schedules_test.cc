@@ -274,6 +274,50 @@ TEST_F(SchedulesTest, AFullQuotaSkipsRunsAndStillAllowsAPauseAndADeletion) {
   call_expecting_ok("ann", path("Delete"), "name: 'a/s'");
 }
 
+TEST_F(SchedulesTest, ARunIsSkippedOnlyIfItsOwnTaskDoesNotFit) {
+  limit_ann("stored_bytes: 25000");
+  call_expecting_ok("", "/conclave.v1.Cluster/ChangeSettings", "settings { quota_bytes: 1048576 }");
+  create_hourly("allow_overlap: true value: '" + std::string(10'000, 'v') + "'");
+  EXPECT_EQ(outcome("", kPut, put_of("a/large", 30'000)), kNoSpace);
+  EXPECT_EQ(outcome("", kPut, put_of("large", 1'100'000)), kNoSpace);
+  set_clocks(1h);
+  set_clocks(2h);
+  EXPECT_EQ(take(), at(1));
+  EXPECT_EQ(skipped(), "1 NO_SPACE");
+}
+
+TEST_F(SchedulesTest, ARunWaitsForTheWriteRateAndHoldsUpNoOtherNamespace) {
+  create_hourly();
+  ASSERT_EQ(create("", "b/s", "expression: '@hourly' queue: 'b/q'"), "OK");
+  limit_ann("written_bytes_per_second: 1000");
+  call_expecting_ok("", kPut, put_of("a/debt", 20'000));
+  set_clocks(1h - 2100ms);
+  cluster_.advance(110ms);
+  EXPECT_EQ(cluster_.get("b/q/", "b/q0").count(), 1);
+  set_clocks(2h);
+  EXPECT_EQ(take(), Tasks());
+  cluster_.advance(20s);
+  EXPECT_EQ(take(), at(2));
+  EXPECT_EQ(skipped(), "1 MISSED");
+}
+
+TEST_F(SchedulesTest, ARunWaitsForMemoryAsAClientsTaskWouldBeRefused) {
+  create_hourly("value: '" + std::string(5000, 'v') + "'");
+  for (int i = 0; i < 40; ++i)
+    ASSERT_EQ(create("", fmt::format("b/{}", i), "expression: '@hourly' queue: 'b/q'"), "OK");
+  cluster_.service(server_id_).set_memory_pressure(MemoryPressure::kCritical);
+  set_clocks(1h);
+  EXPECT_EQ(cluster_.get("b/q/", "b/q0").count(), 0);
+  cluster_.service(server_id_).set_memory_pressure(MemoryPressure::kShort);
+  cluster_.advance(2s);
+  EXPECT_EQ(cluster_.get("b/q/", "b/q0").count(), 40);
+  EXPECT_EQ(take(), Tasks());
+  cluster_.service(server_id_).set_memory_pressure(MemoryPressure::kNone);
+  cluster_.advance(1s);
+  EXPECT_EQ(take(), at(1));
+  EXPECT_EQ(skipped(), "");
+}
+
 TEST_F(SchedulesTest, ANamespaceLimitsItsSchedulesAndHoldsThemWhileItIsClosed) {
   limit_ann("schedules: 1");
   create_hourly();
@@ -308,7 +352,7 @@ TEST_F(SchedulesTest, ATeamsBurstDoesNotHoldUpAnother) {
   ASSERT_EQ(create("", "b/s", "expression: '@hourly' queue: 'b/q'"), "OK");
   const Revision before = cluster_.keyspace(server_id_).revision();
   set_clocks(1h);
-  EXPECT_EQ(cluster_.get("b/q/", "b/q0").kvs().at(0).create_revision(), before.next().value());
+  EXPECT_LE(cluster_.get("b/q/", "b/q0").kvs().at(0).create_revision(), before.value() + 2);
   EXPECT_EQ(std::ssize(take()), kCount);
   const auto page = call("", path("List"), "prefix: 'a/' after: 'a/97' count: 1")->answer<v1::ScheduleList>();
   EXPECT_EQ(page.last(), "a/98");

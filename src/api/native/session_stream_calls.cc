@@ -42,7 +42,8 @@ class SessionPushCall : public StreamCall, public SessionsHost::Listener {
   using StreamCall::fail;
   void fail(const v1::Error& error) { finish(status_with_retry_delay(context(), error)); }
   void push(std::string message) {
-    wire().send(std::move(message));
+    if (!has_room_for_finished(message.size())) return fail(overloaded_error(kSlowReaderMessage));
+    send_message(std::move(message));
     (void)account_backlog();
   }
   // Returns the size of the queued requests.

@@ -161,6 +161,14 @@ void SessionsHost::write(coordination::BackendRequestId request_id, const keyspa
           header, body);
 }
 
+// The primitive has checked its users' permissions. The limits are those of the keys, even if a user is root.
+void SessionsHost::write_for_users(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
+                                   ByteView body) {
+  access::Check check;
+  const Proposal proposal{.kind = header.kind, .canonical = body, .quota_class = QuotaClass::kDecision};
+  propose(request_id, context_.gate().admit(context_.keyspace(), check, proposal), header, body);
+}
+
 void SessionsHost::write_checked(StreamId stream, coordination::BackendRequestId request_id,
                                  const keyspace::CommandHeader& header, ByteView body) {
   access::Check check = check_caller(stream);
@@ -200,6 +208,11 @@ bool SessionsHost::is_quota_full(ByteView queue) const {
   const uint64_t quota = context_.alarms().quota_bytes();
   if (quota != 0 && live_bytes(context_.keyspace()) >= quota) return true;
   return context_.alarms().is_full() || is_namespace_full(context_.keyspace(), context_.accounts(), queue);
+}
+
+bool SessionsHost::has_room_below(ByteView name, size_t bytes) const {
+  return context_.alarms().has_room_for_data(context_.keyspace(), bytes) &&
+         has_namespace_room(context_.keyspace(), name, bytes);
 }
 
 bool SessionsHost::may_queue_claim(StreamId stream, SessionId session, ByteView name) {

@@ -62,10 +62,13 @@ class SessionsHost final : public coordination::SessionsBackend, public Waiter, 
   [[nodiscard]] bool is_readable() const override { return !context_.keyspace().is_busy(); }
   [[nodiscard]] uint64_t feature_level() const override { return context_.replica().feature_level(); }
   void write(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) override;
+  void write_for_users(coordination::BackendRequestId request_id, const keyspace::CommandHeader& header,
+                       ByteView body) override;
   void read(coordination::BackendRequestId request_id) override;
   void keep_alive(coordination::BackendRequestId request_id, std::vector<LeaseId> leases) override;
   void lease_ttl(coordination::BackendRequestId request_id, LeaseId lease) override;
   [[nodiscard]] bool is_quota_full(ByteView queue) const override;
+  [[nodiscard]] bool has_room_below(ByteView name, size_t bytes) const override;
   [[nodiscard]] bool may_queue_claim(StreamId stream, SessionId session, ByteView name) override;
   [[nodiscard]] int64_t wall_milliseconds() const override { return context_.wall_milliseconds(); }
   [[nodiscard]] bool is_near_majority(Instant now, int64_t wall_ms) const override {

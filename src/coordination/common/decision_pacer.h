@@ -37,12 +37,13 @@ class DecisionPacer {
     if (outcome == ProposalOutcome::kDone) {
       batch_size_ = std::min(2 * batch_size_, batch_max_);
     } else if (outcome == ProposalOutcome::kGuardFailed) {
-      batch_size_ = std::max<size_t>(1, batch_size_ / 2);
+      shrink();
     } else {
       retry_at_ = now + kRetryDelay;
     }
     return true;
   }
+  void shrink() { batch_size_ = std::max<size_t>(1, batch_size_ / 2); }
   void forget() {
     is_in_flight_ = false;
     retry_at_ = kNever;

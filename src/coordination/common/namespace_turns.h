@@ -90,6 +90,22 @@ class NamespaceLines {
   }
   void on_served(const Entry& entry) { last_served_ = entry.owner; }
 
+  // For work that has a command for each namespace.
+  [[nodiscard]] std::vector<keyspace::NamespaceId> owners_due_at(Time time) const {
+    std::vector<keyspace::NamespaceId> owners;
+    for (auto at = fronts_.begin(); at != fronts_.end() && at->first <= time; ++at) owners.push_back(at->second);
+    return owners;
+  }
+  [[nodiscard]] std::vector<Entry> due_in_line(keyspace::NamespaceId owner, Time time, size_t count_max) const {
+    const std::string lowest_key;
+    std::vector<Entry> due;
+    for (auto at = entries_.lower_bound({.owner = owner, .time = Time::min(), .key = &lowest_key});
+         due.size() < count_max && is_in_line(at, owner) && at->time <= time; ++at) {
+      due.push_back(*at);
+    }
+    return due;
+  }
+
  private:
   using Position = typename std::set<Entry>::const_iterator;
 

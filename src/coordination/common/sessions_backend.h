@@ -31,7 +31,13 @@ class SessionsBackend {
   [[nodiscard]] virtual bool is_readable() const = 0;
   // Returns the feature level that all servers of the cluster support (node/common/features.h).
   [[nodiscard]] virtual uint64_t feature_level() const = 0;
+  // Proposes a command that gives back or drains, and so meets no limit of a namespace.
   virtual void write(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) = 0;
+  // Proposes a command of the leader that meets the quotas, the write rate and the limit of memory, as a client's does.
+  // It must put keys of only one namespace.
+  virtual void write_for_users(BackendRequestId request_id, const keyspace::CommandHeader& header, ByteView body) {
+    write(request_id, header, body);
+  }
   // Starts a linearizable read round. It completes once the state includes every write acknowledged before this call.
   virtual void read(BackendRequestId request_id) = 0;
   // Renews the leases. The result contains the TTL of each.
@@ -40,6 +46,8 @@ class SessionsBackend {
   virtual void lease_ttl(BackendRequestId request_id, LeaseId lease) = 0;
   // Returns whether the cluster's quota, or that of the queue's namespace, makes it refuse writes.
   [[nodiscard]] virtual bool is_quota_full(ByteView /*queue*/) const { return false; }
+  // Returns whether this much more data below the name would fit into the quotas.
+  [[nodiscard]] virtual bool has_room_below(ByteView /*name*/, size_t /*bytes*/) const { return true; }
   // Returns false if a new claim on the name would have to wait, and its namespace has reached its limit of waiters.
   [[nodiscard]] virtual bool may_queue_claim(StreamId, SessionId, ByteView /*name*/) { return true; }
   // Only schedules may use the wall clock, and the leader only a reading that is near those of a majority.

@@ -72,6 +72,12 @@ bool is_in_closed_namespace(const keyspace::View& view, ByteView name) {
   return space != nullptr && (space->is_closed || space->move.blocks_writes());
 }
 
+size_t bytes_of_run(const ScheduleDefinition& definition) {
+  // This covers the task's name twice, the overhead of two keys, and the counters.
+  constexpr size_t kFixedBytes = 1280;
+  return definition.value.size() + 3 * definition.queue.size() + kFixedBytes;
+}
+
 SkipCause obstacle_of(const SessionsBackend& backend, const ScheduleDefinition& definition) {
   const keyspace::View& view = backend.view();
   const std::string& queue = definition.queue;
@@ -80,7 +86,7 @@ SkipCause obstacle_of(const SessionsBackend& backend, const ScheduleDefinition& 
     return v1::SkippedRuns::NO_PERMISSION;
   if (view.get(pool_key(queue)) || (!is_queue(view, queue) && room_for(view, keyspace::Limit::kQueues, queue) <= 0))
     return v1::SkippedRuns::NO_QUEUE;
-  if (backend.is_quota_full(queue)) return v1::SkippedRuns::NO_SPACE;
+  if (!backend.has_room_below(queue, bytes_of_run(definition))) return v1::SkippedRuns::NO_SPACE;
   const std::string prefix = item_key(queue, {});
   const bool is_full = view.count(keyspace::KeyRange::of(prefix, claim_prefix_end(prefix))) >= kTasksPerQueueMax;
   return is_full ? v1::SkippedRuns::QUEUE_FULL : v1::SkippedRuns::NONE;

@@ -17,9 +17,17 @@ namespace {
 // The wall clock can jump, so the leader never relies on one reading for longer.
 constexpr std::chrono::milliseconds kWallClockReadInterval = std::chrono::seconds(1);
 constexpr Duration kClockAgreementPollInterval = std::chrono::milliseconds(50);
-// A command ends once it has this many bytes of values, or has counted through this many days.
+// A command ends once it has about this many bytes, or has counted through this many days.
 constexpr size_t kScheduledBytesPerCommand = size_t{128} << 10;
 constexpr int64_t kSettledDaysPerCommand = 1000;
+// Thousands of namespaces may be due at the same instant, which must not stall the leader.
+constexpr size_t kScheduleCommandsPerTurn = 8;
+
+// The namespace's clients wait until a command is paid for, so it uses at most a quarter of a second of their rate.
+size_t command_bytes_for(const keyspace::Namespace* space) {
+  const uint64_t rate = space == nullptr ? 0 : space->limit(keyspace::Limit::kWriteRate);
+  return rate == 0 ? kScheduledBytesPerCommand : std::min<size_t>(rate / 4 + 1, kScheduledBytesPerCommand);
+}
 
 }  // namespace
 
@@ -27,17 +35,17 @@ constexpr int64_t kSettledDaysPerCommand = 1000;
 struct Schedules::Batch {
   Instant now;
   int64_t wall_ms = 0;
+  size_t bytes_max = 0;
   CommandBuilder command;
   std::set<std::string> queues;
   Counts counts;
   size_t steps = 0;
   size_t bytes = 0;
+  size_t stored_bytes = 0;  // at most what it adds to the usage
   int64_t days = 0;
   bool declares_queue = false;  // a second declaration could exceed the limit on queues
 
-  [[nodiscard]] bool is_full() const {
-    return declares_queue || bytes >= kScheduledBytesPerCommand || days >= kSettledDaysPerCommand;
-  }
+  [[nodiscard]] bool is_full() const { return declares_queue || bytes >= bytes_max || days >= kSettledDaysPerCommand; }
 };
 
 // ---- The index ----
@@ -47,7 +55,7 @@ void Schedules::rebuild() {
   garbage_.take(entries_);
   next_key_to_load_.emplace();
   next_name_to_reassign_.reset();
-  pacer_.forget();
+  pacers_.clear();
 }
 
 void Schedules::on_applied(Instant now, const keyspace::Applied& applied) {
@@ -81,7 +89,9 @@ void Schedules::refresh(Instant now, ByteView name) {
     entries_.erase(entry);
     return;
   }
-  entry->second = {.due = due_time_of(name), .changed_at = now};
+  const std::optional<StoredSchedule> schedule = find_schedule(backend_.view(), name);
+  entry->second = {
+      .due = due_time_of(name), .changed_at = now, .queue = schedule ? schedule->definition.queue : entry->first};
   join_line(*entry);
 }
 
@@ -92,11 +102,11 @@ void Schedules::leave_line(const Entries::value_type& entry) {
 
 void Schedules::join_line(Entries::value_type& entry) {
   auto& [name, known] = entry;
-  known.owner = id_of(backend_.view().namespaces().of_name(name));
+  known.owner = id_of(backend_.view().namespaces().of_name(known.queue));
   known.is_closed = is_in_closed_namespace(backend_.view(), name);
   if (!known.due || known.is_closed) return;
   lines_.insert({.owner = known.owner, .time = *known.due, .key = &name});
-  look_at_ = {};
+  if (is_leader_) owners_to_look_at_.insert(known.owner);
 }
 
 void Schedules::load_some(Instant now) {
@@ -118,7 +128,8 @@ void Schedules::reassign_some() {
   auto at = entries_.lower_bound(std::exchange(next_name_to_reassign_, std::nullopt).value_or(""));
   for (size_t left = options_.pool_keys_per_turn; left > 0 && at != entries_.end(); --left, ++at) {
     const auto& [name, known] = *at;
-    if (known.owner == id_of(view.namespaces().of_name(name)) && known.is_closed == is_in_closed_namespace(view, name))
+    if (known.owner == id_of(view.namespaces().of_name(known.queue)) &&
+        known.is_closed == is_in_closed_namespace(view, name))
       continue;
     leave_line(*at);
     join_line(*at);
@@ -134,37 +145,79 @@ void Schedules::set_leader_term(Term term) {
 }
 
 Instant Schedules::next_deadline() const {
-  return may_propose() ? look_at_ : pacer_.next_deadline();
+  if (!may_propose()) return kNever;
+  return owners_to_look_at_.empty() ? look_at_ : Instant();
 }
 
 std::optional<Proposal> Schedules::next_proposal(Instant now) {
-  if (!may_propose() || now < look_at_) return std::nullopt;
+  if (now < next_deadline() || commands_since_tick_ >= kScheduleCommandsPerTurn) return std::nullopt;
   const std::chrono::milliseconds wall(backend_.wall_milliseconds());
   if (lines_.earliest() > wall) {
+    owners_to_look_at_.clear();
+    std::erase_if(pacers_, [](const auto& each) { return each.second->may_propose(); });
     look_at_ = now + std::min(lines_.earliest() - wall, kWallClockReadInterval);
     return std::nullopt;
   }
   if (!backend_.is_near_majority(now, wall.count())) {
     REACHED(schedule_waits_for_clocks);
+    owners_to_look_at_.clear();
     look_at_ = now + kClockAgreementPollInterval;
     return std::nullopt;
   }
-  Batch batch{.now = now, .wall_ms = wall.count()};
-  const auto is_due = [wall](std::chrono::seconds due) { return due <= wall; };
-  for (const Lines::Entry& due : lines_.due_in_turns(is_due, pacer_.batch_size())) {
-    if (batch.is_full()) break;
-    lines_.on_served(due);
-    add_step(*entries_.find(*due.key), batch);
+  const auto second = std::chrono::floor<std::chrono::seconds>(wall);
+  if (now >= look_at_) {
+    for (const keyspace::NamespaceId owner : lines_.owners_due_at(second)) owners_to_look_at_.insert(owner);
+    look_at_ = kNever;
   }
-  if (batch.steps == 0) return std::nullopt;
-  return Proposal{
-      .command = batch.command.build(),
-      .on_finished = [this, number = pacer_.begin(), counts = batch.counts](Instant at, ProposalOutcome outcome) {
-        (void)pacer_.finish(at, number, outcome);
-        if (outcome != ProposalOutcome::kDone) return;
-        counts_.runs += counts.runs;
-        for (size_t cause = 0; cause < kSkipCauseCount; ++cause) counts_.skipped.at(cause) += counts.skipped.at(cause);
-      }};
+  // Runs fall due at whole seconds.
+  look_at_ = std::min<Instant>(look_at_, now + (second + std::chrono::seconds(1) - wall));
+  while (!owners_to_look_at_.empty()) {
+    const auto next = owners_to_look_at_.upper_bound(last_owner_);
+    last_owner_ =
+        owners_to_look_at_.extract(next == owners_to_look_at_.end() ? owners_to_look_at_.begin() : next).value();
+    if (std::optional<Proposal> proposal = proposal_for(last_owner_, now, wall.count())) return proposal;
+  }
+  return std::nullopt;
+}
+
+std::optional<Proposal> Schedules::proposal_for(keyspace::NamespaceId owner, Instant now, int64_t wall_ms) {
+  std::shared_ptr<DecisionPacer>& pacer = pacers_[owner];
+  // A command's events must fit into the watchers' queues, and one of them may declare a queue.
+  if (!pacer) pacer = std::make_shared<DecisionPacer>(keyspace::kQueuedRevisionEventsMax - 1);
+  pacer->tick(now);
+  if (!pacer->may_propose()) {
+    look_at_ = std::min(look_at_, pacer->next_deadline());
+    return std::nullopt;
+  }
+  const std::vector<Lines::Entry> due =
+      lines_.due_in_line(owner, std::chrono::seconds(wall_ms / 1000), pacer->batch_size());
+  if (due.empty()) {
+    pacers_.erase(owner);
+    return std::nullopt;
+  }
+  Batch batch{
+      .now = now, .wall_ms = wall_ms, .bytes_max = command_bytes_for(backend_.view().namespaces().with_id(owner))};
+  for (const Lines::Entry& each : due) {
+    if (batch.is_full()) break;
+    add_step(*entries_.find(*each.key), batch);
+  }
+  if (batch.steps == 0) {
+    owners_to_look_at_.insert(owner);
+    return std::nullopt;
+  }
+  ++commands_since_tick_;
+  return Proposal{.command = batch.command.build(),
+                  .on_finished = [this, owner, pacer, number = pacer->begin(), counts = batch.counts](
+                                     Instant at, ProposalOutcome outcome) {
+                    (void)pacer->finish(at, number, outcome);
+                    owners_to_look_at_.insert(owner);
+                    // A server that is short of memory still takes small commands.
+                    if (outcome == ProposalOutcome::kRetryLater) pacer->shrink();
+                    if (outcome != ProposalOutcome::kDone) return;
+                    counts_.runs += counts.runs;
+                    for (size_t cause = 0; cause < kSkipCauseCount; ++cause)
+                      counts_.skipped.at(cause) += counts.skipped.at(cause);
+                  }};
 }
 
 void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
@@ -179,6 +232,11 @@ void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
     known.due = due_time_of(name);
     return join_line(entry);
   }
+  // The bound is generous, so a run that may not fit behind others is judged again when those have been applied.
+  const ScheduleDefinition& definition = schedule->definition;
+  if (batch.stored_bytes > 0 &&
+      !backend_.has_room_below(definition.queue, batch.stored_bytes + bytes_of_run(definition)))
+    return;
   ScheduleProgress& progress = schedule->progress;
   const auto skipped_before = progress.skipped;
   // The server that took the request may have a wrong clock, so the leader dates the change itself.
@@ -187,6 +245,7 @@ void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
   if (settled.due) add_run(name, *settled.due, *schedule, batch);
   add_schedule_progress(name, schedule->written_at, progress, batch.command);
   ++batch.steps;
+  batch.bytes += 2 * name.size() + 3 * progress.last_task.size();
   batch.days += settled.days;
   for (size_t cause = 0; cause < kSkipCauseCount; ++cause)
     batch.counts.skipped.at(cause) += progress.skipped.at(cause) - skipped_before.at(cause);
@@ -210,6 +269,7 @@ void Schedules::add_run(const std::string& name, int64_t instant, StoredSchedule
   ++progress.runs;
   ++batch.counts.runs;
   batch.bytes += definition.value.size();
+  batch.stored_bytes += bytes_of_run(definition);
 }
 
 // ---- Metrics and checks ----
@@ -244,7 +304,7 @@ void Schedules::check_state(StateCheck& check) const {
     check.expect(known.due == due_time_of(name), "the index has another due time");
     if (!known.due) return;
     ++in_line;
-    const keyspace::NamespaceId owner = id_of(check.view().namespaces().of_name(name));
+    const keyspace::NamespaceId owner = id_of(check.view().namespaces().of_name(known.queue));
     check.expect(lines_.contains({.owner = owner, .time = *known.due, .key = &entry->first}), "it is not in its line");
   });
   check.begin("schedules");

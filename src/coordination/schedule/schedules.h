@@ -1,13 +1,18 @@
 // Fires the schedules. Every server keeps them in the order in which they are due, so an idle leader looks only at the
 // first, and a new leader goes on at once. Only the leader reads its wall clock, and only while a majority agrees with
 // that. Its commands carry the instants, so servers with other clocks or other zone data apply the same.
+//
+// A run is a write of the namespace of its queue, and may have to wait for that one's limits. So each namespace has its
+// own command in flight.
 #pragma once
 
 #include <array>
 #include <chrono>
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "coordination/common/decision_pacer.h"
@@ -29,7 +34,7 @@ class Schedules final : public Primitive {
   void set_leader_term(Term term) override;
   [[nodiscard]] std::optional<Proposal> next_proposal(Instant now) override;
   [[nodiscard]] Instant next_deadline() const override;
-  void tick(Instant now) override { pacer_.tick(now); }
+  void tick(Instant /*now*/) override { commands_since_tick_ = 0; }
   [[nodiscard]] bool has_work() const override {
     return next_key_to_load_ || next_name_to_reassign_ || !garbage_.empty();
   }
@@ -42,7 +47,8 @@ class Schedules final : public Primitive {
   struct Entry {
     std::optional<std::chrono::seconds> due;  // in Unix time; zero if the leader is to look at it at once
     Instant changed_at;
-    keyspace::NamespaceId owner;
+    std::string queue;
+    keyspace::NamespaceId owner;  // of the queue
     bool is_closed = false;
   };
   using Entries = std::map<std::string, Entry, std::less<>>;
@@ -58,7 +64,8 @@ class Schedules final : public Primitive {
   void join_line(Entries::value_type& entry);
   void load_some(Instant now);
   void reassign_some();
-  [[nodiscard]] bool may_propose() const { return is_leader_ && pacer_.may_propose() && !lines_.empty(); }
+  [[nodiscard]] bool may_propose() const { return is_leader_ && !lines_.empty(); }
+  [[nodiscard]] std::optional<Proposal> proposal_for(keyspace::NamespaceId owner, Instant now, int64_t wall_ms);
   void add_step(Entries::value_type& entry, Batch& batch);
   void add_run(const std::string& name, int64_t instant, StoredSchedule& schedule, Batch& batch) const;
 
@@ -71,9 +78,11 @@ class Schedules final : public Primitive {
   std::optional<std::string> next_name_to_reassign_;
 
   bool is_leader_ = false;
-  // A command's events must fit into the watchers' queues, and one of them may declare a queue.
-  DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax - 1};
-  Instant look_at_{};  // when to read the wall clock again
+  std::map<keyspace::NamespaceId, std::shared_ptr<DecisionPacer>> pacers_;  // of the namespaces that have runs due
+  std::set<keyspace::NamespaceId> owners_to_look_at_;
+  keyspace::NamespaceId last_owner_;
+  size_t commands_since_tick_ = 0;
+  Instant look_at_{};  // when to look at all namespaces again
   Counts counts_;      // of the commands that this server has decided
 };
 

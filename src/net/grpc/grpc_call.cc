@@ -38,7 +38,7 @@ class GrpcCall final : public Http2Stream, public ServerCall {
   void send(std::string message) override;
   void begin_message(size_t bytes) override;
   void send_part(std::string part) override;
-  [[nodiscard]] bool has_room() override;
+  [[nodiscard]] AnswerShare* answer_share() const override { return &connection_.answers(); }
   void finish(const GrpcStatus& status) override;
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
@@ -101,9 +101,6 @@ GrpcCall::~GrpcCall() {
 
 void GrpcCall::begin() {
   if (head_.is_too_large()) return abort_with_status(grpc_code::kResourceExhausted, "request headers are too large");
-  if (connection_.quota().is_server_full()) {
-    return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this server", kRetryAfter);
-  }
   if (const std::string_view encoding = header("grpc-encoding"); encoding == "gzip") {
     reader_.allow_compressed();
   } else if (!encoding.empty() && encoding != "identity") {
@@ -116,7 +113,7 @@ void GrpcCall::begin() {
     if (*timeout == Duration::zero()) return on_deadline();
     start_deadline(*timeout);
   }
-  if (connection_.quota().has_room()) return open();
+  if (connection_.answers().takes_calls()) return open();
   early_input_ = std::make_unique<EarlyInput>();
   freeze_window();
   open_when_room();
@@ -138,10 +135,11 @@ void GrpcCall::start_deadline(Duration timeout) {
 
 void GrpcCall::open_when_room() {
   connection_.loop().cancel(std::exchange(patience_timer_, 0));
-  if (!connection_.quota().has_room() && connection_.stops_reading_at() <= connection_.loop().now()) {
+  if (!connection_.answers().takes_calls() && connection_.stops_reading_at() <= connection_.loop().now()) {
     return abort_with_status(grpc_code::kResourceExhausted, "too many unread answers on this connection");
   }
-  if (!has_room()) {
+  if (!connection_.answers().takes_calls()) {
+    if (!std::exchange(awaits_room_, true)) connection_.wait_for_room(id_);
     patience_timer_ = connection_.loop().call_at(connection_.stops_reading_at(), [this] {
       patience_timer_ = 0;
       open_when_room();
@@ -166,16 +164,9 @@ void GrpcCall::open() {
   handler_ = std::move(handler);
 }
 
-bool GrpcCall::has_room() {
-  if (connection_.quota().has_room()) return true;
-  if (!std::exchange(awaits_room_, true)) connection_.wait_for_room(id_);
-  return false;
-}
-
 void GrpcCall::on_room() {
   awaits_room_ = false;
-  if (early_input_) return open_when_room();
-  notify_drained();
+  if (early_input_) open_when_room();
 }
 
 void GrpcCall::stop_waiting() {

@@ -129,7 +129,7 @@ void OutboundMessages::take(size_t count, std::string& out) {
     if (first_segment_offset_ < segment.size()) break;
     first_segment_offset_ = 0;
     // Free a consumed segment immediately. The vector is compacted once half of it is consumed.
-    segment = std::string();
+    std::string().swap(segment);
     ++first_segment_;
   }
   if (queued_bytes_ == 0) {

@@ -302,7 +302,10 @@ void format_http1_head(const HttpResponse& response, bool keep_alive, bool chunk
 
 void format_http1_chunk(std::string_view piece, std::string& out) {
   if (piece.empty()) return;  // An empty chunk would end the body.
-  fmt::format_to(std::back_inserter(out), "{:x}\r\n{}\r\n", piece.size(), piece);
+  fmt::format_to(std::back_inserter(out), "{:x}\r\n", piece.size());
+  // Otherwise the line's end would double the capacity.
+  out.reserve(out.size() + piece.size() + 2);
+  out.append(piece).append("\r\n");
 }
 
 }  // namespace conclave::net

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mark.h"
+#include "net/grpc/grpc_framing.h"
 #include "net/http/http1.h"
 #include "net/http/http_exchange.h"
 #include "net/protocol.h"
@@ -24,13 +25,11 @@ class Http1Server final : public Protocol, private HttpResponder {
         service_(context.service),
         guard_(context.guard),
         buffered_bytes_(context.buffered_bytes),
+        answers_(context.buffered_bytes.answers, [&host] { host.close(); }),
         timeout_at_(loop_.now() + kHttpRequestTimeout) {}
   Http1Server(const Http1Server&) = delete;
   Http1Server& operator=(const Http1Server&) = delete;
-  ~Http1Server() override {
-    buffered_bytes_.requests -= counted_input_bytes_;
-    buffered_bytes_.responses -= counted_output_bytes_;
-  }
+  ~Http1Server() override { buffered_bytes_.requests -= counted_input_bytes_; }
 
   void on_bytes(ByteView bytes) override {
     if (finished_) return;
@@ -49,21 +48,18 @@ class Http1Server final : public Protocol, private HttpResponder {
   void produce_output(std::string& out, size_t bytes_max) override {
     exchange_.destroy_finished_handler();
     const size_t taken = std::min(queued_bytes(), bytes_max - std::min(bytes_max, out.size()));
-    out.append(output_, sent_output_bytes_, taken);
-    sent_output_bytes_ += taken;
-    if (sent_output_bytes_ == output_.size()) {
-      output_.clear();
-      sent_output_bytes_ = 0;
-      if (output_.capacity() > kHttp1HeaderBytesMax) output_ = std::string();
-    }
-    update_buffered_bytes();
+    output_.take(taken, out);
+    answers_.drop_unread(taken);
+    if (taken > 0 && has_received_request_ && !is_responding_) timeout_at_ = loop_.now() + kIdleTimeout;
+    if (answers_.takes_calls() && std::exchange(waits_for_reader_, false)) serve_later();
     if (above_drain_threshold_ && queued_bytes() < kHttpDrainThresholdBytes) {
       above_drain_threshold_ = false;
       exchange_.on_drained();
     }
   }
   [[nodiscard]] bool is_finished() const override { return finished_ && queued_bytes() == 0; }
-  [[nodiscard]] size_t queued_bytes() const override { return output_.size() - sent_output_bytes_; }
+  [[nodiscard]] size_t queued_bytes() const override { return output_.size(); }
+  [[nodiscard]] AnswerShare* answer_share() const override { return &answers_; }
   [[nodiscard]] std::string client() const override { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return host_.identity(); }
   [[nodiscard]] Instant timeout_at() const override { return timeout_at_; }
@@ -87,29 +83,38 @@ class Http1Server final : public Protocol, private HttpResponder {
     finished_ = true;
     exchange_.cancel();
     // An error response cannot be sent in the middle of another response.
-    if (!is_responding_) format_http1(http_refusal(status), false, false, output_);
+    if (!is_responding_) queue_formatted(format_http1, http_refusal(status), false, false);
     host_.request_flush();
   }
 
-  // Updates the server-wide count of buffered bytes.
+  void queue(std::string bytes) {
+    answers_.add_unread(bytes.size());
+    output_.add_bytes(std::move(bytes));
+    if (queued_bytes() > kHttpDrainThresholdBytes) above_drain_threshold_ = true;
+    host_.request_flush();
+  }
+  template <class Format, class... Arguments>
+  void queue_formatted(Format format, const Arguments&... arguments) {
+    std::string bytes;
+    format(arguments..., bytes);
+    queue(std::move(bytes));
+  }
+
+  // Updates the server-wide count of incomplete requests.
   void update_buffered_bytes() {
     const size_t input = input_.size() + current_request_.request.body.size();
     buffered_bytes_.requests += input - counted_input_bytes_;
-    buffered_bytes_.responses += queued_bytes() - counted_output_bytes_;
     counted_input_bytes_ = input;
-    counted_output_bytes_ = queued_bytes();
   }
 
   void serve() {
+    waits_for_reader_ = !answers_.takes_calls();
+    if (waits_for_reader_) return;
     if (!(chunked_body_ ? parse_chunked_body() : parse_next_request())) return;
     chunked_body_.reset();
     const Http1Request asked = std::exchange(current_request_, {});
     if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
     update_buffered_bytes();
-    if (buffered_bytes_.responses > kServerResponseBytesMax) {
-      REACHED(net_http1_answers_full);
-      return refuse(503);
-    }
     is_responding_ = true;
     has_received_request_ = true;
     timeout_at_ = kNever;
@@ -144,8 +149,7 @@ class Http1Server final : public Protocol, private HttpResponder {
 
   void send_continue() {
     if (!current_request_.expects_continue) return;
-    output_.append(kHttp1Continue);
-    host_.request_flush();
+    queue(std::string(kHttp1Continue));
   }
 
   bool check_parse_result(Http1ParseResult next) {
@@ -158,29 +162,25 @@ class Http1Server final : public Protocol, private HttpResponder {
 
   void answer(const HttpResponse& response) override {
     if (finished_) return;
-    format_http1(response, keeps_alive(), is_head_request_, output_);
+    queue_formatted(format_http1, response, keeps_alive(), is_head_request_);
     on_response_complete();
   }
   void begin(const HttpResponse& head) override {
     if (finished_) return;
     if (!is_http_1_1_) keep_alive_ = false;
-    format_http1_head(head, keeps_alive(), is_http_1_1_, output_);
-    host_.request_flush();
+    queue_formatted(format_http1_head, head, keeps_alive(), is_http_1_1_);
   }
   void send(std::string_view piece) override {
     if (finished_ || is_head_request_) return;
     if (is_http_1_1_) {
-      format_http1_chunk(piece, output_);
+      queue_formatted(format_http1_chunk, piece);
     } else {
-      output_.append(piece);
+      queue(std::string(piece));
     }
-    update_buffered_bytes();
-    if (queued_bytes() > kHttpDrainThresholdBytes) above_drain_threshold_ = true;
-    host_.request_flush();
   }
   void finish() override {
     if (finished_) return;
-    if (is_http_1_1_ && !is_head_request_) output_.append(kHttp1LastChunk);
+    if (is_http_1_1_ && !is_head_request_) queue(std::string(kHttp1LastChunk));
     on_response_complete();
   }
 
@@ -193,7 +193,11 @@ class Http1Server final : public Protocol, private HttpResponder {
     timeout_at_ = loop_.now() + kIdleTimeout;
     update_buffered_bytes();
     host_.request_flush();
-    // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
+    serve_later();
+  }
+
+  // Serve pipelined requests in a later turn, so that immediate responses do not recurse.
+  void serve_later() {
     if (!finished_ && !input_.empty()) {
       loop_.post([at = std::weak_ptr(alive_)] {
         const std::shared_ptr<Http1Server*> self = at.lock();
@@ -207,18 +211,18 @@ class Http1Server final : public Protocol, private HttpResponder {
   Service& service_;
   const OriginGuard& guard_;
   BufferedBytes& buffered_bytes_;
+  mutable AnswerShare answers_;  // the calls of the connection reserve their room in it
   const std::shared_ptr<Http1Server*> alive_ = std::make_shared<Http1Server*>(this);
   std::string input_;
   size_t bytes_needed_ = 0;  // the input size at which parsing is tried again
-  std::string output_;
-  size_t sent_output_bytes_ = 0;  // the bytes of output_ that were already sent
+  OutboundMessages output_;
   size_t counted_input_bytes_ = 0;
-  size_t counted_output_bytes_ = 0;
   Http1Request current_request_;             // the request whose body is being received
   std::optional<ChunkedBody> chunked_body_;  // set while a chunked body is being received
   HttpExchange exchange_;                    // the request that is being answered
   Instant timeout_at_;
   bool is_responding_ = false;
+  bool waits_for_reader_ = false;      // The next request is served when the client has read more.
   bool has_received_request_ = false;  // At least one complete request has arrived.
   bool keep_alive_ = false;
   bool is_head_request_ = false;

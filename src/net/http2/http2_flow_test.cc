@@ -111,6 +111,16 @@ TEST_F(Http2FlowTest, ACallIsRefusedOnceItsClientHasStoppedReading) {
   EXPECT_EQ(service.counts.opened, 1U);
 }
 
+TEST_F(Http2FlowTest, AConnectionThatDoesNotReadIsClosedOnlyIfItsRoomIsNeeded) {
+  auto peer = call_behind_unread_output();
+  for (int i = 0; i < 8; ++i) pass(seconds(1));
+  EXPECT_GT(server->queued_bytes(), 0U);
+  service.room_for_answers = size_t{100} << 20;
+  for (int i = 0; i < 8; ++i) pass(seconds(1));
+  EXPECT_TRUE(run_until([&] { return peer->is_closed(); }));
+  EXPECT_EQ(server->queued_bytes(), 0U);
+}
+
 TEST_F(Http2FlowTest, AMessageInPartsArrivesWholeOrFailsAsUnavailable) {
   const auto client = channel();
   for (const char* request : {"abcd", "ab"}) {

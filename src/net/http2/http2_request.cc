@@ -75,7 +75,8 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     connection_.request_queue().push(id_);
   }
   void serve() override {
-    if (connection_.quota().is_full()) return answer(http_refusal(503));
+    if (!connection_.answers().takes_calls() && !connection_.answers().takes_finished(kSmallAnswerBytesMax))
+      return answer(http_refusal(503));
     const HttpRequest request = std::exchange(request_, {});
     (void)reserve_quota(head_bytes_);  // The handler may keep the headers, so they stay counted.
     exchange_.begin(connection_.service(), request, *this);
@@ -112,6 +113,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     end();
     resume();
   }
+  [[nodiscard]] AnswerShare* answer_share() const override { return &connection_.answers(); }
   [[nodiscard]] size_t queued_bytes() const override { return out_.size(); }
   [[nodiscard]] std::string client() const override { return connection_.client(); }
   [[nodiscard]] ClientIdentity identity() const override { return connection_.identity(); }

@@ -143,6 +143,7 @@ Http2Server::Http2Server(ProtocolHost& host, const ProtocolContext& context, con
       service_(context.service),
       origin_guard_(context.guard),
       quota_(context.buffered_bytes),
+      answers_(context.buffered_bytes.answers, [&host] { host.close(); }),
       uploads_(context.uploads),
       created_at_(loop_.now()),
       last_received_at_(loop_.now()),
@@ -204,7 +205,7 @@ Instant Http2Server::stops_reading_at() const {
 }
 
 void Http2Server::notify_of_room() {
-  if (streams_awaiting_room_.empty() || !quota_.has_room()) return;
+  if (streams_awaiting_room_.empty() || !answers_.takes_calls()) return;
   for (const int32_t stream : std::exchange(streams_awaiting_room_, {})) {
     if (Http2Stream* found = find(stream)) found->on_room();
   }

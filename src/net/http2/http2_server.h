@@ -98,7 +98,7 @@ class Http2Server final : public Protocol {
   [[nodiscard]] bool is_finished() const override {
     return broken_ || (nghttp2_session_want_read(session_) == 0 && nghttp2_session_want_write(session_) == 0);
   }
-  [[nodiscard]] size_t queued_bytes() const override { return quota_.queued_bytes(); }
+  [[nodiscard]] size_t queued_bytes() const override { return answers_.unread_bytes(); }
   [[nodiscard]] Instant timeout_at() const override;
   [[nodiscard]] Activity activity() const override {
     if (broken_ || !has_received_request_) return Activity::kNoRequestYet;
@@ -120,9 +120,10 @@ class Http2Server final : public Protocol {
   [[nodiscard]] std::string client() const { return host_.client(); }
   [[nodiscard]] ClientIdentity identity() const { return host_.identity(); }
   BufferQuota& quota() { return quota_; }
+  AnswerShare& answers() { return answers_; }
   UploadQueue& uploads() { return uploads_; }
   UploadQueue::Sender& upload_sender() { return upload_sender_; }
-  // Calls the stream's on_room() when quota().has_room().
+  // Calls the stream's on_room() when answers().takes_calls().
   void wait_for_room(int32_t stream) { streams_awaiting_room_.push_back(stream); }
   // Called when the client has taken output, or has none to take.
   void on_output_progress() { output_progress_at_ = loop_.now(); }
@@ -163,6 +164,7 @@ class Http2Server final : public Protocol {
   Service& service_;
   const OriginGuard& origin_guard_;
   BufferQuota quota_;
+  AnswerShare answers_;
   UploadQueue& uploads_;
   UploadQueue::Sender upload_sender_;
   nghttp2_session* session_ = nullptr;

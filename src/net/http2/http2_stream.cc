@@ -9,7 +9,7 @@ constexpr size_t kDrainThresholdBytes = size_t{64} << 10;
 }  // namespace
 
 Http2Stream::~Http2Stream() {
-  connection_.quota().drop_queued(out_.size());
+  connection_.answers().drop_unread(out_.size());
   if (is_active_) connection_.on_active_stream_closed();
 }
 
@@ -18,8 +18,8 @@ void Http2Stream::on_stream_active() {
 }
 
 void Http2Stream::on_output_queued(size_t queued_before) {
-  if (connection_.quota().queued_bytes() == 0) connection_.on_output_progress();
-  connection_.quota().add_queued(out_.size() - queued_before);
+  if (connection_.answers().unread_bytes() == 0) connection_.on_output_progress();
+  connection_.answers().add_unread(out_.size() - queued_before);
   if (out_.size() > kDrainThresholdBytes) above_drain_threshold_ = true;
 }
 
@@ -62,7 +62,7 @@ ssize_t Http2Stream::read(size_t length, uint32_t* flags) {
 
 void Http2Stream::take(size_t count, std::string& out) {
   out_.take(count, out);
-  connection_.quota().drop_queued(count);
+  connection_.answers().drop_unread(count);
   if (above_drain_threshold_ && !finished_ && out_.size() < kDrainThresholdBytes) {
     above_drain_threshold_ = false;
     connection_.queue_drained_event(id_);

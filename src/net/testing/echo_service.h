@@ -135,6 +135,8 @@ class EchoService final : public Service {
     }
   }
   size_t upload_room() override { return room; }
+  size_t answer_room() override { return room_for_answers; }
+  size_t room_for_answers = SIZE_MAX;
 
   EchoCounts counts;
   size_t room = SIZE_MAX;
