@@ -19,6 +19,9 @@ NodeKnobs draw_team_knobs(const SwarmParameters& parameters, bool is_fault_free)
   knobs.replica.reads_pending_max = std::max<size_t>(knobs.replica.reads_pending_max, 128);
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
   knobs.replica.snapshot_threshold_bytes = 16'384;
+  // With smaller chunks, a slow link carries a snapshot more slowly than the teams write, and its server never catches
+  // up.
+  knobs.storage.chunk_bytes = std::max<size_t>(knobs.storage.chunk_bytes, 4096);
   knobs.storage.segment_bytes = std::min<uint64_t>(knobs.storage.segment_bytes, uint64_t{1} << 20);
   return knobs;
 }

@@ -100,7 +100,8 @@ class AlarmsTest : public ::testing::Test {
     Alarms alarms;
     alarms.refresh(cluster_.keyspace(1));
     const std::string body = command.build();
-    Classification classified;
+    const CreditsInFlight credits;
+    Classification classified(credits);
     classified.classify(cluster_.keyspace(1), keyspace::CommandKind::kInternal, body, QuotaClass::kCoordination, {});
     return alarms.refusal_of(cluster_.keyspace(1), classified) == keyspace::ErrorId::kNone;
   }
@@ -227,7 +228,8 @@ TEST(Growth, TheEstimateIsBoundedAndSeesAPartlyAppliedEntry) {
     put.set_key("j/0000");
     put.set_value(std::string(static_cast<size_t>((kKeys - 1) * key_bytes), 'v'));
     const std::string body = txn.SerializeAsString();
-    Classification command;
+    const CreditsInFlight credits;
+    Classification command(credits);
     command.classify(keyspace, keyspace::CommandKind::kTxn, body, QuotaClass::kData, {});
     return command.growth().bytes;
   };
@@ -331,6 +333,8 @@ TEST_F(AlarmsTest, ACorruptClusterTakesReadsAlone) {
   EXPECT_EQ(outcome("/etcdserverpb.KV/DeleteRange", remove), kCorrupt);
   etcdserverpb::TxnRequest txn;
   txn.add_success()->mutable_request_range()->set_key("a");
+  EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", txn), "OK");
+  txn.add_failure()->mutable_request_put()->set_key("a");
   EXPECT_EQ(outcome("/etcdserverpb.KV/Txn", txn), kCorrupt);
   etcdserverpb::CompactionRequest compact;
   compact.set_revision(2);

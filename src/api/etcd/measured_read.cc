@@ -86,10 +86,14 @@ void MeasuredRead::send_some(uint32_t& units) {
     missing_bytes_ = unsent_.size() + body_bytes_.value_or(0);
     begin_message(*missing_bytes_);
   }
-  const uint32_t share = std::min(units, kLowPrioritySliceUnits);
-  uint32_t left = share;
-  const bool done = read_again(left, unsent_);
-  units -= share - left;
+  bool done = false;
+  for (bool goes_on = true; goes_on;) {
+    const uint32_t share = std::min(units, kRangePartUnits);
+    uint32_t left = share;
+    done = read_again(left, unsent_);
+    units -= share - left;
+    goes_on = !done && units > 0 && wire().queued_bytes() + unsent_.size() < kStreamBytesQueuedMax;
+  }
   ASSERT_CMP(unsent_.size(), <=, *missing_bytes_);
   *missing_bytes_ -= unsent_.size();
   // Small parts are freed one by one as the client reads them.
