@@ -55,7 +55,7 @@ KINDS = [
     Kind("handshakes", bound_mib=64, tls=True),
     # Each call is refused with RESOURCE_EXHAUSTED.
     Kind("lengths", refused="received", statuses={"8"}),
-    # All connections may queue 128 MiB, and then each of the eight 4 MiB.
+    # Each call queues only a part of its range.
     Kind("ranges", bound_mib=128 + 8 * 4, refused=None, fill=True),
     # The transactions are deeply nested or malformed.
     Kind("transactions", refused="received", statuses={"0", "3"}),

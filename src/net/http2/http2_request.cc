@@ -75,8 +75,7 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     connection_.request_queue().push(id_);
   }
   void serve() override {
-    if (!connection_.answers().takes_calls() && !connection_.answers().takes_finished(kSmallAnswerBytesMax))
-      return answer(http_refusal(503));
+    if (has_too_much_unread()) return answer(http_refusal(503));
     const HttpRequest request = std::exchange(request_, {});
     (void)reserve_quota(head_bytes_);  // The handler may keep the headers, so they stay counted.
     exchange_.begin(connection_.service(), request, *this);
@@ -123,6 +122,15 @@ class Http2Request final : public Http2Stream, private HttpResponder {
     connection_.loop().cancel(std::exchange(timer_, 0));
     release_request();
     if (exchange_.is_open()) exchange_.end();
+  }
+
+  // Large reads fill a connection's share even if its client reads, so that alone is no reason to refuse.
+  [[nodiscard]] bool has_too_much_unread() const {
+    constexpr size_t kUnreadBytesMax = size_t{64} << 20;
+    const AnswerShare& answers = connection_.answers();
+    return !answers.takes_calls() &&
+           (answers.unread_bytes() > kUnreadBytesMax || !answers.takes_finished(kSmallAnswerBytesMax) ||
+            connection_.stops_reading_at() <= connection_.loop().now());
   }
 
   void release_request() {
