@@ -50,6 +50,9 @@ struct Charge {
   keyspace::ErrorId refusal = keyspace::ErrorId::kNone;  // set for kRefused
   // What the write will add to each namespace, which counts against their limits while it is in flight.
   std::vector<std::pair<std::shared_ptr<Account>, keyspace::Usage>> growth;
+  // A put with ignore_value stores its key's value once more, so it pays as if it had sent that.
+  std::vector<std::string> kept_keys;
+  size_t kept_value_bytes = 0;
 };
 
 // A write that waits for its turn (fair_writes.h).
@@ -80,7 +83,7 @@ struct Account {
   std::array<WriteLine, 3> lines;
   RateLimit completion_rate;
   RateLimit read_rate;
-  size_t kept_request_bytes = 0;  // of the large requests of its open calls
+  size_t kept_request_bytes = 0;  // of its waiting reads, and of the large requests of its other open calls
   size_t watches = 0;
   // Counting the waiters takes a while, so it is done once for each applied entry at most.
   size_t waiters = 0;

@@ -72,6 +72,16 @@ Growth Classification::growth(const Namespace* only) const {
   }
 }
 
+std::vector<std::string> Classification::kept_keys() const {
+  std::vector<std::string> keys;
+  if (kind_ == CommandKind::kPut && put_.ignore_value) keys.emplace_back(put_.key);
+  if (kind_ != CommandKind::kTxn) return keys;
+  for (const keyspace::PutRequest& put : reader_.transaction().puts) {
+    if (put.ignore_value) keys.emplace_back(put.key);
+  }
+  return keys;
+}
+
 const Namespace* Classification::moving_namespace() const {
   if (keyspace_->namespaces().blocked_by_moves().empty()) return nullptr;
   switch (kind_) {

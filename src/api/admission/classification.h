@@ -4,6 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -46,6 +47,8 @@ class Classification {
   [[nodiscard]] bool adds() const { return adds_; }
   // With `only`, just in that namespace. It is zero unless adds().
   [[nodiscard]] Growth growth(const keyspace::Namespace* only = nullptr) const;
+  // Returns the keys that it puts without sending their values.
+  [[nodiscard]] std::vector<std::string> kept_keys() const;
   // Returns the existing keys on which the results of growth() have counted.
   [[nodiscard]] Credits take_credits() { return std::move(credits_); }
   [[nodiscard]] const CreditsInFlight& credits_in_flight() const { return credits_in_flight_; }

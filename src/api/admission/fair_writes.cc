@@ -22,6 +22,14 @@ constexpr size_t kWaitingCostMax = size_t{128} << 20;
 
 }  // namespace
 
+size_t kept_value_bytes_of(const Charge& charge, const keyspace::Store& store) {
+  size_t bytes = 0;
+  for (const std::string& key : charge.kept_keys) {
+    if (const keyspace::Version* const head = store.live_version(key)) bytes += head->value_size;
+  }
+  return bytes;
+}
+
 bool FairWrites::wants_upload(const Account* account) const {
   if (account != nullptr) {
     return std::ranges::all_of(account->lines, [](const WriteLine& line) {
@@ -53,7 +61,9 @@ void FairWrites::write(Instant now, uint64_t request_id, const Charge& charge, c
                  body);
   }
   const WriteLine& line =
-      admitted_.emplace(request_id, Admitted{.charge = charge, .cost = body.size() + kWriteOverheadBytes})
+      admitted_
+          .emplace(request_id,
+                   Admitted{.charge = charge, .cost = body.size() + charge.kept_value_bytes + kWriteOverheadBytes})
           .first->second.line();
   for (const auto& [account, growth] : charge.growth) account->pending.add(growth);
   const bool is_too_fast = line.rate.opens_at() > now;
@@ -105,6 +115,14 @@ void FairWrites::forget(AdmittedWrites::iterator write) {
   const auto entry = admitted_.extract(write);
   const Charge& charge = entry.mapped().charge;
   for (const auto& [account, growth] : charge.growth) account->pending.add(growth, -1);
+}
+
+void FairWrites::pay_for_kept_values(Instant now, uint64_t request_id, const keyspace::Store& store) {
+  const auto found = admitted_.find(request_id);
+  if (found == admitted_.end()) return;
+  const Charge& charge = found->second.charge;
+  if (const size_t bytes = kept_value_bytes_of(charge, store); bytes > charge.kept_value_bytes)
+    charge.account->line(WriteKind::kOrdinary).rate.pay(now, bytes - charge.kept_value_bytes);
 }
 
 void FairWrites::on_finished(Instant now, uint64_t request_id, bool was_applied) {

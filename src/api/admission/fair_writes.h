@@ -13,9 +13,13 @@
 #include "api/admission/accounts.h"
 #include "base/bytes.h"
 #include "base/time.h"
+#include "keyspace/store/store.h"
 #include "node/common/write_window.h"
 
 namespace conclave::api {
+
+// Returns the size of the values that the charge's kept keys have now.
+[[nodiscard]] size_t kept_value_bytes_of(const Charge& charge, const keyspace::Store& store);
 
 class FairWrites {
  public:
@@ -35,6 +39,8 @@ class FairWrites {
 
   void write(Instant now, uint64_t request_id, const Charge& charge, const keyspace::CommandHeader& header,
              ByteView body);
+  // Call this first if the write was applied. Another write may have enlarged a value that it keeps.
+  void pay_for_kept_values(Instant now, uint64_t request_id, const keyspace::Store& store);
   // Call this with every result of a write that was sent. It ignores other requests.
   void on_finished(Instant now, uint64_t request_id, bool was_applied);
   // Sends or refuses the waiting writes whose time has come. Returns true if there were any.

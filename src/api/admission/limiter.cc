@@ -114,6 +114,9 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
     const ErrorId error = grow(*space, {.stored_bytes = growth.bytes}, growth.adds_user_data);
     if (error != ErrorId::kNone) return refused(*space, error);
   }
+  charge.kept_keys = command.kept_keys();
+  charge.kept_value_bytes = kept_value_bytes_of(charge, keyspace.store());
+  if (charge.kept_value_bytes > keyspace::kCompletionPutBytesMax) charge.kind = WriteKind::kOrdinary;
   if (command.is_padded_release() && charge.account->record.limit(Limit::kWriteRate) != 0)
     charge.kind = WriteKind::kOrdinary;
   if (command.is_completion() && !pay_for_completion(*charge.account, accounts.now(), command))

@@ -364,16 +364,24 @@ bool Call::continue_as_read() {
 // A call keeps its request while it waits, as for the read rate, for room or for a lock.
 bool Call::count_kept_request(size_t bytes) {
   if (bytes <= keyspace::kCompletionRequestBytesMax || (!is_read_ && !payer_.is_set())) return true;
-  const std::shared_ptr<Account>& account = context_.accounts().of(payer_);
-  if (account->kept_request_bytes > std::min(context_.gate().response_room(), net::AnswerBudget::kBytesMax) / 4) {
+  if (keeps_too_much()) {
     fail_before_handling(ErrorId::kTooManyRequests);
     return false;
   }
-  kept_request_account_ = account;
-  kept_request_bytes_ = bytes;
-  account->kept_request_bytes += bytes;
+  set_kept_bytes(bytes);
   if (is_read_) unpaid_bytes_ += static_cast<int64_t>(bytes);
   return true;
+}
+
+void Call::set_kept_bytes(size_t bytes) {
+  if (!kept_request_account_) kept_request_account_ = context_.accounts().of(payer_);
+  kept_request_account_->kept_request_bytes += bytes - std::exchange(kept_request_bytes_, bytes);
+}
+
+// It leaves out this call, so that no request is too large by itself.
+bool Call::keeps_too_much() const {
+  const size_t budget = std::min(context_.gate().response_room(), net::AnswerBudget::kBytesMax);
+  return context_.accounts().of(payer_)->kept_request_bytes > budget / 4 + kept_request_bytes_;
 }
 
 bool Call::wants_upload() {

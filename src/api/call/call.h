@@ -120,6 +120,8 @@ class Call : public net::CallHandler, public Waiter {
   void pay_for_output();
   // Returns false if it has ended the call.
   [[nodiscard]] bool count_kept_request(size_t bytes);
+  void set_kept_bytes(size_t bytes);
+  [[nodiscard]] bool keeps_too_much() const;
   net::ServerCall& leave_wire(uint32_t code);
   [[nodiscard]] access::Check check_access(ByteView message);
   void check_namespace(access::Check& check, ByteView message);
@@ -142,7 +144,7 @@ class Call : public net::CallHandler, public Waiter {
   net::AnswerShare* const share_;
   net::AnswerHold hold_;
   std::unique_ptr<LateAnswer> late_answer_;
-  std::shared_ptr<Account> kept_request_account_;  // null unless the request is large
+  std::shared_ptr<Account> kept_request_account_;  // null unless the request is large, or is a read that waits
   size_t kept_request_bytes_ = 0;
   std::optional<std::string> saved_request_;
   std::unique_ptr<HeldRequests> held_requests_;  // null until a request has to wait

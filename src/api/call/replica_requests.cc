@@ -64,6 +64,7 @@ void ReplicaRequests::refuse(uint64_t request_id, keyspace::ErrorId error) {
 
 void ReplicaRequests::on_write_applied(node::RequestId request_id, const keyspace::Reply& reply) {
   gate_.on_write_ended(request_id);
+  fair_writes_.pay_for_kept_values(clock_.now(), request_id, replica_.keyspace().store());
   fair_writes_.on_finished(clock_.now(), request_id, true);
   const Slot& slot = slots_[static_cast<uint32_t>(request_id)];
   // A command that needs no permission can still fail if access control was first enabled while it was in flight.

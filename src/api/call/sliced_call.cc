@@ -5,12 +5,24 @@
 
 namespace conclave::api {
 
+// A waiting read has its objects, its request, and that request's parsed form, which is larger if the keys are short.
+constexpr size_t kWaitingReadBytes = size_t{3} << 10;
+constexpr size_t kParsedRequestFactor = 16;
+constexpr size_t kParsedRequestBytesMax = size_t{2} << 20;
+
 void SlicedCall::start_slices(uint32_t units_max) {
   Jobs& jobs = context().jobs();
   const uint32_t share = std::min(jobs.units_left_for(payer()), units_max);
   uint32_t units = share;
   const bool done = (share > 0 || !is_read_) && run(units);
   jobs.spend(payer(), share - units);
+  if (!is_open()) return;
+  if (is_read_) {
+    const size_t bytes = saved_request().size();
+    set_kept_bytes(kWaitingReadBytes + bytes + std::min(kParsedRequestFactor * bytes, kParsedRequestBytesMax));
+    if (keeps_too_much() && context().accounts().read_delayed_until(payer()))
+      return fail_before_handling(keyspace::ErrorId::kTooManyRequests);
+  }
   if (!done) jobs.start(*this, payer());
 }
 
@@ -18,6 +30,11 @@ bool SlicedCall::run(uint32_t& units) {
   // A call that changes something has a small answer, and may be giving something back.
   if (!is_read_) return build(units);
   if (!has_room(need())) {
+    // A large answer may have begun, and the connections that hold up many of those are closed.
+    if (!need().is_large && keeps_too_much()) {
+      fail_before_handling(keyspace::ErrorId::kTooManyRequests);
+      return true;
+    }
     waits_for_room_ = true;
     on_waiting(true);
     return true;

@@ -56,14 +56,14 @@ std::vector<Case> greedy_cases() {
            "success { request_range { $range } }",
            "success { request_range { $range serializable: true } }",
            "success { request_txn { success { request_range { $range } } } }",
-           "success { request_delete_range { key: 'a/large' } } success { request_put { key: '$fresh' value: '$value' "
-           "} }",
+           "success [{ request_delete_range { key: 'a/large' } }, { request_put { key: '$fresh' value: '$value' } }]",
            "compare { key: 'a/none' target: VALUE value: 'x' } failure { request_delete_range { key: 'a/none' } }",
            "success { request_delete_range { key: 'a/none' } } success { request_range { $range } }",
        }) {
     cases.push_back({"/etcdserverpb.KV/Txn", txn});
   }
   cases.push_back({"/etcdserverpb.KV/Put", "key: '$fresh' value: '$value'"});
+  cases.push_back({"/etcdserverpb.KV/Put", "key: 'a/large' ignore_value: true"});
   cases.push_back({"/conclave.v1.Schedules/Create",
                    "name: '$fresh' settings { expression: '@every 1s' queue: 'a/jobs' allow_overlap: true }"});
   return cases;

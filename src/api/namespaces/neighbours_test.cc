@@ -92,6 +92,16 @@ TEST_F(Neighbours, OnlyTheWriteRateRefusesAPaddedDeletion) {
   call_expecting_ok("ann", kTxn, deletes("a/k"));
 }
 
+TEST_F(Neighbours, APutThatKeepsItsValuePaysForIt) {
+  const std::string keep = "success { request_put { key: 'a/k' ignore_value: true } }";
+  limit_ann("written_bytes_per_second: 10000");
+  EXPECT_EQ(passing({puts("a/k", 6000), keep, keep, keep, keep, keep, keep}), 7);
+  EXPECT_EQ(passing({puts("a/other", 1)}), 0) << "the value was unknown when they were admitted";
+  cluster_.advance(10s);
+  call_expecting_ok("root", kPut, put_of("a/k", 100'000));
+  EXPECT_EQ(passing({keep, keep, nested(keep)}), 1);
+}
+
 // ---- Reads ----
 
 TEST_F(Neighbours, ATransactionThatOnlyReadsWaitsOnlyForTheReadRate) {
@@ -162,6 +172,20 @@ TEST_F(Neighbours, LargeRequestsThatWaitDoNotPileUp) {
   const std::vector<std::string> padded(10, reads("key: 'a/" + std::string(100'000, 'k') + "'"));
   EXPECT_EQ(passing(padded), 3);
   EXPECT_EQ(passing(padded), 3);
+}
+
+TEST_F(Neighbours, SmallReadsThatWaitDoNotPileUp) {
+  cluster_.service(server_id_).set_response_room(1'000'000);
+  for (const bool waits_for_rate : {false, true}) {
+    if (waits_for_rate) limit_ann("read_bytes_per_second: 1");
+    Calls calls;
+    for (int i = 0; i < 200; ++i)
+      calls.emplace_back(send("ann", kTxn, reads("key: 'a/k'")))->is_connection_full = !waits_for_rate;
+    cluster_.advance(1ms);
+    const auto waiting = std::ranges::count(calls, "open", &FakeCall::outcome);
+    EXPECT_TRUE(waiting > 50 && waiting < 100) << waiting;
+    call_expecting_ok(waits_for_rate ? "bob" : "ann", kRange, waits_for_rate ? "key: 'b/k'" : "key: 'a/k'");
+  }
 }
 
 // ---- Unread answers ----
