@@ -23,6 +23,13 @@ constexpr std::string_view kMinRevisionHeader = "conclave-min-revision";
 // A change whose client hung up, or that timed out, may still take effect.
 constexpr std::string_view kUnknownVerdict = "unknown";
 
+// A waiting read has its objects, its request, and that request's parsed form, which is larger if the keys are short.
+constexpr size_t kWaitingReadBytes = size_t{3} << 10;
+constexpr size_t kParsedRequestFactor = 16;
+constexpr size_t kParsedRequestBytesMax = size_t{2} << 20;
+// A read of keys with a smaller request is counted only once it waits for its rate or for room, which few do.
+constexpr size_t kUncountedReadBytesMax = 256;
+
 bool fails_fast(Context& context, const net::ServerCall& wire) {
   return !context.role().has_leader() && context.is_cut_off() && asks_to_fail_fast(wire);
 }
@@ -363,7 +370,8 @@ bool Call::continue_as_read() {
 
 // A call keeps its request while it waits, as for the read rate, for room or for a lock.
 bool Call::count_kept_request(size_t bytes) {
-  if (bytes <= keyspace::kCompletionRequestBytesMax || (!is_read_ && !payer_.is_set())) return true;
+  const size_t uncounted = method_.has(kKeepsNoRequest) ? kUncountedReadBytesMax : keyspace::kCompletionRequestBytesMax;
+  if (bytes <= uncounted || (!is_read_ && !payer_.is_set())) return true;
   if (keeps_too_much()) {
     fail_before_handling(ErrorId::kTooManyRequests);
     return false;
@@ -374,6 +382,7 @@ bool Call::count_kept_request(size_t bytes) {
 }
 
 void Call::set_kept_bytes(size_t bytes) {
+  if (is_read_) bytes += kWaitingReadBytes + std::min(kParsedRequestFactor * bytes, kParsedRequestBytesMax);
   if (!kept_request_account_) kept_request_account_ = context_.accounts().of(payer_);
   kept_request_account_->kept_request_bytes += bytes - std::exchange(kept_request_bytes_, bytes);
 }

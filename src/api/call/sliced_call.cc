@@ -5,11 +5,6 @@
 
 namespace conclave::api {
 
-// A waiting read has its objects, its request, and that request's parsed form, which is larger if the keys are short.
-constexpr size_t kWaitingReadBytes = size_t{3} << 10;
-constexpr size_t kParsedRequestFactor = 16;
-constexpr size_t kParsedRequestBytesMax = size_t{2} << 20;
-
 void SlicedCall::start_slices(uint32_t units_max) {
   Jobs& jobs = context().jobs();
   const uint32_t share = std::min(jobs.units_left_for(payer()), units_max);
@@ -18,8 +13,7 @@ void SlicedCall::start_slices(uint32_t units_max) {
   jobs.spend(payer(), share - units);
   if (!is_open()) return;
   if (is_read_) {
-    const size_t bytes = saved_request().size();
-    set_kept_bytes(kWaitingReadBytes + bytes + std::min(kParsedRequestFactor * bytes, kParsedRequestBytesMax));
+    set_kept_bytes(saved_request().size());
     if (keeps_too_much() && context().accounts().read_delayed_until(payer()))
       return fail_before_handling(keyspace::ErrorId::kTooManyRequests);
   }

@@ -68,6 +68,7 @@ class Batch final : public net::HttpHandler, public TimerTarget {
         part.answer(invalid_request("a stream cannot be part of a batch"));
       } else {
         part.call = make_json_call(context_, service, fields, line.body, part, *method);
+        if (part.has_ended) part.call.reset();
       }
     }
   }

@@ -169,7 +169,7 @@ TEST_F(Neighbours, AWritesLargeAnswerAndOldEventsWaitForTheReadRate) {
 
 TEST_F(Neighbours, LargeRequestsThatWaitDoNotPileUp) {
   cluster_.service(server_id_).set_response_room(1'000'000);
-  const std::vector<std::string> padded(10, reads("key: 'a/" + std::string(100'000, 'k') + "'"));
+  const std::vector<std::string> padded(10, reads("key: 'a/" + std::string(5000, 'k') + "'"));
   EXPECT_EQ(passing(padded), 3);
   EXPECT_EQ(passing(padded), 3);
 }

@@ -113,7 +113,7 @@ class Http1Server final : public Protocol, private HttpResponder {
     if (!(chunked_body_ ? parse_chunked_body() : parse_next_request())) return;
     chunked_body_.reset();
     const Http1Request asked = std::exchange(current_request_, {});
-    if (input_.capacity() > kInputBytesMax / 2) input_.shrink_to_fit();
+    if (input_.capacity() > kPipelinedBytesMax) input_.shrink_to_fit();
     update_buffered_bytes();
     is_responding_ = true;
     has_received_request_ = true;
