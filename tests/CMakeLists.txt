@@ -39,6 +39,7 @@ add_test(NAME house.dependencies COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/to
 add_test(NAME house.planted COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/planted.py --check)
 add_test(NAME house.dependency_check COMMAND /usr/bin/python3 ${CMAKE_SOURCE_DIR}/tools/check_dependencies_test.py)
 add_test(NAME house.reasons COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/build/reasons.py --check)
+add_test(NAME house.messages COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/build/messages.py --check)
 add_test(NAME house.reasons_generator COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/build/reasons_test.py)
 add_test(NAME house.error_texts COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint/error_texts.py)
 add_test(NAME house.error_texts_check COMMAND /usr/bin/python3 -B ${CMAKE_SOURCE_DIR}/tools/lint/error_texts_test.py)

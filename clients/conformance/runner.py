@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Tests a client library against real servers under faults. README.md describes the driver.
 
-runner.py --driver 'COMMAND' [--conclave BINARY] [--old-conclave BINARY] [unittest's arguments]
+runner.py --driver 'COMMAND' [--conclave BINARY] [--old-conclave BINARY] [--only-http1] [unittest's arguments]
 """
 from addresses import Addresses
 from causes import Causes
@@ -14,20 +14,24 @@ from saved_settings import Settings
 from scenario import Judge
 from schedules import Schedules
 from sickness import Sickness
+from streams import Path, Streams
 from tls import Tls
 
 from harness import suite
 
-__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Primitives", "Schedules", "Settings",
-           "Sickness", "Tls", "Upgrade", "Watches"]
+__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Path", "Primitives", "Schedules",
+           "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
 
 
 def main():
     parser = suite.parser()
     parser.add_argument("--driver", required=True, help="the command that starts the library's driver")
     parser.add_argument("--old-conclave", help="the binary from which the rolling upgrade starts; by default the same as --conclave")
+    parser.add_argument("--only-http1", action="store_true", help="puts a proxy that passes no HTTP/2 before each endpoint")
     suite.parse(parser)
     Sickness.leave_out_what_the_language_cannot_have()
+    Path.leave_out_unless_it_applies()
+    Streams.leave_out_unless_it_applies()
     suite.main(parser)
 
 

@@ -9,9 +9,10 @@ import shutil
 import subprocess
 import unittest
 
-from harness import cluster, suite, wait
+from harness import HOST, cluster, suite, wait
 from harness.calls import encoded, fetch
 from harness.child import Child
+from harness.proxy import Http1Proxy
 from harness.wait import Timeout
 
 # The TTL of sessions that a test lets expire, in seconds.
@@ -20,6 +21,8 @@ PASSWORD = "pässword of app"
 # The first pattern that matches the end of the driver's command names its language.
 LANGUAGES = {r"driver\.py threads": "Python threads", r"driver\.py asyncio": "Python asyncio", r"\bDriver": "Java",
              r"conformance_driver": "C++", r"driver[^/ ]*": "Go"}
+# These speak gRPC where they can, and otherwise fall back to JSON.
+LANGUAGES_WITH_TWO_PATHS = ("Go", "Java")
 # In JSON, "???" reads "Pz8/". So a message with this key or value has MARK in it, in any encoding.
 MARK = b"Pz8/Pz8/"
 MARKED = MARK.decode() + "?" * 12
@@ -89,6 +92,10 @@ class Driver(Child):
                 self._events[event["event"]].append(event)
         return [event for event in self._events[kind] if name in (None, event.get("name"))]
 
+    def fallbacks(self):
+        """Returns how often the library has logged that it cannot use gRPC."""
+        return sum("falls back to JSON" in line for line in self.lines)
+
     def holding(self):
         """Returns the names that it holds now."""
         ended = {(hold["name"], hold["token"]) for hold in self.events("ended")}
@@ -124,6 +131,7 @@ class Scenario(unittest.TestCase):
 
     NODES = 1
     TLS = False
+    MAY_FALL_BACK = False
 
     @classmethod
     def setUpClass(cls):
@@ -139,6 +147,7 @@ class Scenario(unittest.TestCase):
     def tearDown(self):
         for driver in self.drivers:
             self.finish(driver)
+            self.assertLessEqual(driver.fallbacks(), int(self.MAY_FALL_BACK or suite.OPTIONS.only_http1), driver.lines[:10])
         holds = [hold for driver in self.drivers for hold in driver.events("ended")]
         self.assertEqual(len(holds), sum(len(driver.events("granted")) for driver in self.drivers))
         for name in {hold["name"] for hold in holds}:
@@ -154,7 +163,10 @@ class Scenario(unittest.TestCase):
     def driver(self, ttl=30, endpoints=None, timeout=30, password=None, wrapper=(), **settings):
         """Each setting becomes a variable, such as CONCLAVE_CERT for `cert`. The wrapper is a command that runs the driver."""
         login = {"user": "app", "password": password} if password else {}
-        self.drivers.append(Driver(self, endpoints or self.cluster.endpoints, ttl, timeout, login | settings, wrapper))
+        endpoints = endpoints or self.cluster.endpoints
+        if suite.OPTIONS.only_http1:
+            endpoints = re.sub(r"(?<=:)\d+", lambda port: str(self.enterContext(Http1Proxy([f"{HOST}:{port[0]}"])).port), endpoints)
+        self.drivers.append(Driver(self, endpoints, ttl, timeout, login | settings, wrapper))
         return self.drivers[-1]
 
     def line_up(self, holder, waiter):

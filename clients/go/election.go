@@ -74,7 +74,7 @@ func (c *Client) campaign(ctx, parent context.Context, name string, options Elec
 		return nil, err
 	}
 	claim := core.Claim{Kind: "campaign", Name: core.Name{Name: name}, Deadline: clock.Never,
-		Body: wire.Fields{"name": name, "value": encode(options.Value), "priority": options.Priority}}
+		Body: &wire.Campaign{Name: name, Value: bytes.Clone(options.Value), Priority: options.Priority}}
 	retries := c.retriesOf("campaign", name)
 	for {
 		term, err := c.win(ctx, contest{Claim: claim, ridesOut: options.RideOut, parent: parent})
@@ -130,10 +130,13 @@ type observer struct {
 }
 
 // resume begins with a linearizable read, so that the server is behind nothing that an earlier one has reported.
-func (o *observer) resume(ctx context.Context, server *transport.Server) (transport.Call, error) {
+func (o *observer) resume(ctx context.Context, server *transport.Server) (source[leadership], error) {
 	cluster := o.client.cluster
 	err := cluster.Post(ctx, server, transport.Call{Path: "/v1/election/leader", Body: o.request, Timeout: cluster.Timeout / 3}, &struct{}{})
-	return transport.Call{Path: "/v1/election/observe", Body: o.request}, err
+	if err != nil {
+		return nil, err
+	}
+	return listen[leadership](ctx, cluster, server, transport.Call{Path: "/v1/election/observe", Body: o.request})
 }
 
 func (o *observer) onMessage(now leadership) error {

@@ -1,15 +1,14 @@
 package conclave
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/limits"
-	"conclave.example/conclave/internal/transport"
 	"conclave.example/conclave/internal/wire"
 )
 
@@ -69,25 +68,25 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 	if err := options.check(queue, tasks); err != nil || len(tasks) == 0 {
 		return nil, err
 	}
-	results, listed, stem := make([]Enqueued, len(tasks)), make([]wire.Fields, len(tasks)), randomBytes(11)
+	results, listed, stem := make([]Enqueued, len(tasks)), make([]wire.NewTask, len(tasks)), randomBytes(11)
 	for i, task := range tasks {
 		if task.Name == "" {
 			task.Name = fmt.Sprintf("%s%x%02x", task.Prefix, stem, i)
 		}
 		results[i] = Enqueued{task.Name, Added}
-		listed[i] = wire.Fields{"task": task.Name, "payload": encode(task.Value), "delay_ms": wire.Milliseconds(task.Delay)}
+		// An enqueue with an unknown outcome goes on after this call has returned.
+		listed[i] = wire.NewTask{Task: task.Name, Payload: bytes.Clone(task.Value), DelayMs: wire.Uint(wire.Milliseconds(task.Delay))}
 	}
-	kind, body := "enqueue_many", wire.Fields{"tasks": listed, "if_absent": options.ifAbsent,
-		"unique_for_ms": wire.Milliseconds(options.uniqueFor), "guards": s.guard.keyGuards()}
-	if len(tasks) == 1 && options == (enqueueOptions{}) && s.guard == nil {
-		kind, body = "enqueue", listed[0] // Older servers know only this.
+	// Older servers know only the first form.
+	kind, body := "enqueue", any(&wire.Enqueue{Queue: queue, Task: listed[0].Task, Payload: listed[0].Payload, DelayMs: listed[0].DelayMs})
+	if len(tasks) > 1 || options != (enqueueOptions{}) || s.guard != nil {
+		kind, body = "enqueue_many", &wire.EnqueueMany{Queue: queue, Tasks: listed, IfAbsent: options.ifAbsent,
+			UniqueForMs: wire.Uint(wire.Milliseconds(options.uniqueFor)), Guards: s.guard.keyGuards()}
 	}
-	body["queue"] = queue
-	encoded := json.RawMessage(transport.Encode(body))
 
 	var answer wire.Answer
 	err := onceSupported(ctx, func() (err error) {
-		answer, err = s.client.performOnAnySession(ctx, kind, encoded)
+		answer, err = s.client.performOnAnySession(ctx, kind, body)
 		return err
 	})
 	if Reason(err) == "GUARD_FAILED" && errors.Is(err, ErrRejected) && s.guard != nil {
@@ -141,13 +140,12 @@ func (c *Client) performOnAnySession(ctx context.Context, kind string, body any)
 }
 
 // keyGuards cannot ask that a task exists, but the cluster takes a deleted task away from its worker at once.
-func (g *Grant) keyGuards() []wire.Fields {
-	guards := []wire.Fields{}
+func (g *Grant) keyGuards() (guards []wire.KeyGuard) {
 	if g != nil {
-		guards = append(guards, wire.Fields{"key": encode(g.key), "create_revision": g.token})
+		guards = append(guards, wire.KeyGuard{Key: []byte(g.key), CreateRevision: wire.Int(g.token)})
 	}
 	if g != nil && g.taskKey != "" {
-		guards = append(guards, wire.Fields{"key": encode(g.taskKey), "mod_revision_below": g.token})
+		guards = append(guards, wire.KeyGuard{Key: []byte(g.taskKey), ModRevisionBelow: wire.Int(g.token)})
 	}
 	return guards
 }

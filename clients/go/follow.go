@@ -13,9 +13,44 @@ var errReaderLeft = errors.New("the reader has left")
 
 // A feed is a stream of messages that can go on at another server. Its functions end it with an *Error or errReaderLeft.
 type feed[Message any] interface {
-	// resume returns the call that continues the stream at the server.
-	resume(ctx context.Context, server *transport.Server) (transport.Call, error)
+	// resume continues the stream at the server.
+	resume(ctx context.Context, server *transport.Server) (source[Message], error)
 	onMessage(message Message) error
+}
+
+// A source has a feed's messages from one server. It never ends without an error.
+type source[Message any] interface {
+	Next(message *Message) error
+	Close()
+}
+
+// errQuiet ends a source that cannot tell whether its server has nothing to say, or is dead.
+var errQuiet = &transport.NoAnswer{Message: "no answer in time"}
+
+// jsonSource has a connection of its own.
+type jsonSource[Message any] struct {
+	*transport.Stream
+	patience time.Duration
+}
+
+func listen[Message any](ctx context.Context, cluster *transport.Cluster, server *transport.Server, call transport.Call) (source[Message], error) {
+	call.Timeout = cluster.Timeout
+	askedAt := time.Now()
+	stream, err := cluster.OpenStream(ctx, server, call)
+	s := jsonSource[Message]{stream, call.Timeout}
+	return s, s.explain(err, askedAt)
+}
+
+func (s jsonSource[Message]) Next(message *Message) error {
+	askedAt := time.Now()
+	return s.explain(s.Stream.Next(s.patience, message), askedAt)
+}
+
+func (s jsonSource[Message]) explain(err error, askedAt time.Time) error {
+	if err != nil && transport.AsRefusal(err) == nil && time.Since(askedAt) >= s.patience {
+		return errQuiet
+	}
+	return err
 }
 
 // follow returns nil when ctx ends. It begins at the server of the client's calls, and a vain wait for the first message
@@ -26,7 +61,7 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 	defer failover.Close()
 	for ctx.Err() == nil {
 		server := failover.Server()
-		wasQuiet, err := read(ctx, c.cluster, server, f, func() {
+		err := read(ctx, server, f, func() {
 			hasBegun = true
 			failover.OnSuccess()
 		})
@@ -38,10 +73,10 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 			c.caller.failover.OnGivenUp(first, askedAt)
 		}
 		switch {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, err == transport.ErrBehind:
 		case refusal != nil && !refusal.IsServerTrouble():
 			return newError(ErrRejected, refusal.Reason, "%v", err)
-		case wasQuiet && hasBegun:
+		case err == errQuiet && hasBegun:
 			// A quiet stream looks like a dead connection. Resuming at the next server is cheap, and right in both cases.
 			failover.Advance()
 		default:
@@ -51,7 +86,7 @@ func follow[Message any](ctx context.Context, c *Client, f feed[Message]) error 
 	return nil
 }
 
-// followHere follows a feed on the reader's goroutine, so a slow reader holds up the server and needs no memory.
+// followHere follows a feed on the reader's goroutine, so its source knows when the reader is slow.
 func followHere[Message, T any](ctx context.Context, c *Client, f feed[Message], yield func(T, error) bool) {
 	following, cancel := c.untilClosed(ctx)
 	defer cancel()
@@ -60,29 +95,20 @@ func followHere[Message, T any](ctx context.Context, c *Client, f feed[Message],
 	}
 }
 
-func read[Message any](ctx context.Context, cluster *transport.Cluster, server *transport.Server, f feed[Message],
-	onAnswer func()) (wasQuiet bool, err error) {
-	call, err := f.resume(ctx, server)
+func read[Message any](ctx context.Context, server *transport.Server, f feed[Message], onAnswer func()) error {
+	source, err := f.resume(ctx, server)
 	if err != nil {
-		return false, err
+		return err
 	}
-	patience, heardAt := cluster.Timeout, time.Now()
-	defer func() { wasQuiet = time.Since(heardAt) >= patience }()
-	call.Timeout = patience
-	stream, err := cluster.OpenStream(ctx, server, call)
-	if err != nil {
-		return false, err
-	}
-	defer stream.Close()
+	defer source.Close()
 	for {
 		var message Message
-		if err := stream.Next(patience, &message); err != nil {
-			return false, err
+		if err := source.Next(&message); err != nil {
+			return err
 		}
 		if err := f.onMessage(message); err != nil {
-			return false, err
+			return err
 		}
 		onAnswer()
-		heardAt = time.Now()
 	}
 }

@@ -38,7 +38,7 @@ func (c *Client) Join(ctx context.Context, group, member string, value []byte) (
 	if err := c.begin(); err != nil {
 		return nil, err
 	}
-	m := &Membership{client: c, name: core.Name{Name: group, Member: member}, value: encode(value), left: make(chan struct{})}
+	m := &Membership{client: c, name: core.Name{Name: group, Member: member}, value: string(value), left: make(chan struct{})}
 	joining, cancel := c.untilClosed(ctx)
 	defer cancel()
 	if err := onceSupported(ctx, func() error { return m.join(joining, clock.Now()+c.cluster.Timeout, false) }); err != nil {
@@ -68,7 +68,7 @@ func (m *Membership) Update(ctx context.Context, value []byte) error {
 	}
 	m.updating.Lock()
 	defer m.updating.Unlock()
-	previous := m.swapValue(encode(value))
+	previous := m.swapValue(string(value))
 	err := m.publish(ctx)
 	if errors.Is(err, ErrRejected) {
 		m.swapValue(previous)
@@ -103,7 +103,7 @@ func (m *Membership) publish(ctx context.Context) error {
 	if !isHeld {
 		return nil
 	}
-	_, err := s.perform(ctx, "update", wire.Fields{"group": m.name.Name, "member": m.name.Member, "value": value})
+	_, err := s.perform(ctx, "update", &wire.UpdateMember{Group: m.name.Name, Member: m.name.Member, Value: []byte(value)})
 	if Reason(err) == "NOT_MEMBER" || s.hasEnded.Load() {
 		return nil
 	}
@@ -115,7 +115,7 @@ func (m *Membership) join(ctx context.Context, deadline clock.Instant, ifFree bo
 		s := m.client.session(0)
 		_, _, value := m.current()
 		claim, result := s.claim(core.Claim{Kind: "join", Name: m.name, Deadline: deadline, MayWait: ifFree,
-			Body: wire.Fields{"group": m.name.Name, "member": m.name.Member, "value": value, "if_free": ifFree}})
+			Body: &wire.Join{Group: m.name.Name, Member: m.name.Member, Value: []byte(value), IfFree: ifFree}})
 		m.mu.Lock()
 		m.session, m.claim = s, claim
 		m.mu.Unlock()

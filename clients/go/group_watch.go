@@ -34,7 +34,7 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 		}
 		following, cancel := c.untilClosed(ctx)
 		defer cancel()
-		w := &groupWatch{group: group, members: map[string]Member{}, newest: make(chan View, 1)}
+		w := &groupWatch{cluster: c.cluster, group: group, members: map[string]Member{}, newest: make(chan View, 1)}
 		var err error
 		c.cluster.Go(func() {
 			defer close(w.newest)
@@ -52,6 +52,7 @@ func (c *Client) WatchGroup(ctx context.Context, group string) iter.Seq2[View, e
 }
 
 type groupWatch struct {
+	cluster *transport.Cluster
 	group   string
 	number  int64
 	members map[string]Member
@@ -70,10 +71,10 @@ type groupChange struct {
 	}
 }
 
-func (w *groupWatch) resume(context.Context, *transport.Server) (transport.Call, error) {
+func (w *groupWatch) resume(ctx context.Context, server *transport.Server) (source[groupChange], error) {
 	w.parts = nil
-	return transport.Call{Path: "/v1/group/watch", WaitsForLeader: true,
-		Body: transport.Encode(wire.Fields{"group": w.group, "number": w.number})}, nil
+	return listen[groupChange](ctx, w.cluster, server, transport.Call{Path: "/v1/group/watch", WaitsForLeader: true,
+		Body: transport.Encode(wire.Fields{"group": w.group, "number": w.number})})
 }
 
 func (w *groupWatch) onMessage(change groupChange) error {

@@ -3,7 +3,6 @@ package conclave
 import (
 	"context"
 	"iter"
-	"maps"
 	"slices"
 
 	"conclave.example/conclave/internal/transport"
@@ -26,19 +25,20 @@ func (c *Client) Watch(ctx context.Context, key string, after int64) (iter.Seq2[
 	if key == "" {
 		return nil, newError(ErrRejected, "INVALID_REQUEST", "the key is empty")
 	}
-	return c.watch(ctx, wire.Fields{"key": encode(key)}, after)
+	return c.watch(ctx, []byte(key), nil, after)
 }
 
 // WatchPrefix is like [Client.Watch], for all keys that begin with the prefix.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) (iter.Seq2[Change, error], error) {
-	return c.watch(ctx, rangeOfPrefix(prefix), after)
+	key, end := boundsOfPrefix(prefix)
+	return c.watch(ctx, key, end, after)
 }
 
-func (c *Client) watch(ctx context.Context, keys wire.Fields, after int64) (iter.Seq2[Change, error], error) {
+func (c *Client) watch(ctx context.Context, key, end []byte, after int64) (iter.Seq2[Change, error], error) {
 	if after < 0 {
 		return nil, invalid("a revision cannot be negative")
 	}
-	start := keyWatch{cluster: c.cluster, keys: keys, revision: after}
+	start := keyWatch{cluster: c.cluster, key: key, end: end, revision: after}
 	var now struct{ Header header }
 	if err := c.call(ctx, rangePath, reading, start.probe(), &now); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func (c *Client) watch(ctx context.Context, keys wire.Fields, after int64) (iter
 
 type keyWatch struct {
 	cluster      *transport.Cluster
-	keys         wire.Fields
+	key, end     []byte
 	clusterID    string
 	yield        func(Change, error) bool
 	wasCancelled bool
@@ -67,22 +67,11 @@ type keyWatch struct {
 	reportedOfNext, toSkip int
 }
 
-type watchMessage struct {
-	Header                      header
-	Created, Canceled, Fragment bool
-	CancelReason                string   `json:"cancel_reason"`
-	CompactRevision             wire.Int `json:"compact_revision"`
-	Events                      []struct {
-		Type string
-		Kv   storedKey
-	}
-}
-
 // probe is a linearizable read. It covers all keys only if it must explain a refusal, because the server counts them.
 func (w *keyWatch) probe() wire.Fields {
-	request := wire.Fields{"key": w.keys["key"], "count_only": true}
+	request := wire.Fields{"key": encode(w.key), "count_only": true}
 	if w.wasCancelled {
-		maps.Copy(request, w.keys)
+		request["range_end"] = encode(w.end)
 	}
 	return request
 }
@@ -94,21 +83,50 @@ func (w *keyWatch) checkHistory(now header) error {
 	return nil
 }
 
-func (w *keyWatch) resume(ctx context.Context, server *transport.Server) (transport.Call, error) {
-	var now struct{ Header header }
-	probe := transport.Call{Path: rangePath, Body: transport.Encode(w.probe()), Timeout: w.cluster.Timeout / 3}
-	if err := w.cluster.Post(ctx, server, probe, &now); err != nil {
-		return probe, err
-	}
-	create := wire.Fields{"start_revision": w.revision + 1, "fragment": true}
-	maps.Copy(create, w.keys)
+func (w *keyWatch) resume(ctx context.Context, server *transport.Server) (source[wire.WatchResponse], error) {
 	w.toSkip = w.reportedOfNext
-	// Without a report of progress, a watch of quiet keys would fall behind the compaction.
-	body := slices.Concat(transport.Encode(wire.Fields{"create_request": create}), []byte(`{"progress_request":{}}`))
-	return transport.Call{Path: "/v3/watch", Body: body}, w.checkHistory(now.Header)
+	create := wire.WatchCreateRequest{Key: w.key, RangeEnd: w.end, StartRevision: wire.Int(w.revision + 1), Fragment: true}
+	shared := w.cluster.Subscribe(ctx, server)
+	isStarted, err := w.start(shared, create)
+	if isStarted {
+		return shared, nil
+	}
+	alone := watchInJSON{shared: shared}
+	if err == nil {
+		// Without a report of progress, a watch of quiet keys would fall behind the compaction.
+		body := slices.Concat(transport.Encode(wire.WatchRequest{CreateRequest: &create}), []byte(`{"progress_request":{}}`))
+		alone.source, err = listen[wire.WatchResponse](ctx, w.cluster, server, transport.Call{Path: "/v3/watch", Body: body})
+	}
+	if err != nil {
+		shared.Close()
+	}
+	return alone, err
 }
 
-func (w *keyWatch) onMessage(message watchMessage) error {
+func (w *keyWatch) start(shared *transport.Subscription, create wire.WatchCreateRequest) (bool, error) {
+	var now struct{ Header header }
+	probe := transport.Call{Path: rangePath, Body: transport.Encode(w.probe()), Timeout: w.cluster.Timeout / 3}
+	if err := shared.Post(probe, &now); err != nil {
+		return false, err
+	}
+	if err := w.checkHistory(now.Header); err != nil {
+		return false, err
+	}
+	return shared.Start(create, probe)
+}
+
+// watchInJSON stays with the hub, which then remembers for further watches that the stream does not work.
+type watchInJSON struct {
+	source[wire.WatchResponse]
+	shared *transport.Subscription
+}
+
+func (w watchInJSON) Close() {
+	w.source.Close()
+	w.shared.Close()
+}
+
+func (w *keyWatch) onMessage(message wire.WatchResponse) error {
 	switch w.wasCancelled = message.Canceled; {
 	case message.CompactRevision != 0:
 		return newError(ErrRejected, "COMPACTED", "the changes after revision %d have been compacted. Read the keys again", w.revision)

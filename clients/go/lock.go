@@ -117,7 +117,7 @@ func (o lockOptions) check() error {
 }
 
 func (o lockOptions) request(name string) *wire.Acquire {
-	request := &wire.Acquire{Names: []string{name}, Try: o.wait == 0, LockDelayMs: wire.Milliseconds(o.lockDelay), Note: shorten(o.note),
+	request := &wire.Acquire{Names: []string{name}, Try: o.wait == 0, LockDelayMs: uint32(wire.Milliseconds(o.lockDelay)), Note: shorten(o.note),
 		AtOnce: uint32(o.atOnce)}
 	if o.isShared {
 		request.AtOnce = math.MaxUint32

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"maps"
 
 	"conclave.example/conclave/internal/clock"
 	"conclave.example/conclave/internal/core"
@@ -43,8 +42,9 @@ func (c *Client) Serve(ctx context.Context, pool string, function func(context.C
 		checkRange("Weight", weight, 1, limits.WeightMax)); err != nil {
 		return err
 	}
+	room := uint32(capacity)
 	p := &poolRole{function: function, pool: pool, name: name, hasOwnName: options.Name != "",
-		serve: wire.Fields{"pool": pool, "worker": name, "address": encode(options.Address), "capacity": capacity, "weight": weight}}
+		serve: wire.Serve{Pool: pool, Worker: name, Address: bytes.Clone(options.Address), Capacity: &room, Weight: uint32(weight)}}
 	p.worker = c.newWorker(p, "serve", pool, options.RideOut)
 	return p.worker.run(ctx, capacity)
 }
@@ -53,20 +53,16 @@ type poolRole struct {
 	worker                *worker
 	function              func(context.Context, *Item) error
 	pool, name            string
-	serve                 wire.Fields
+	serve                 wire.Serve
 	hasOwnName, hasServed bool
 	claim                 *core.Operation
 }
 
-func (p *poolRole) serveWith(changes wire.Fields) wire.Fields {
-	body := maps.Clone(p.serve)
-	maps.Copy(body, changes)
-	return body
-}
-
 func (p *poolRole) register(ctx context.Context, s *session) error {
 	// After the first time, a successor may have taken the name, and must not be evicted.
-	claim, result := s.claim(core.Claim{Kind: "serve", Body: p.serveWith(wire.Fields{"if_free": p.hasServed}), MayWait: p.hasServed,
+	serve := p.serve
+	serve.IfFree = p.hasServed
+	claim, result := s.claim(core.Claim{Kind: "serve", Body: &serve, MayWait: p.hasServed,
 		Name: core.Name{Name: p.pool + core.WorkersSuffix, Member: p.name}, Deadline: clock.Never})
 	p.claim = claim
 	ended, ok := receive(ctx, result, clock.Never)
@@ -97,7 +93,9 @@ func (p *poolRole) keepMs() int64 {
 func (p *poolRole) unregister(s *shift) {
 	if p.keepMs() == 0 {
 		// The cluster then recalls each item for its next owner.
-		if _, err := s.perform(context.Background(), "serve", p.serveWith(wire.Fields{"capacity": 0, "update": true})); err != nil {
+		serve := p.serve
+		serve.Capacity, serve.Update = new(uint32), true
+		if _, err := s.perform(context.Background(), "serve", &serve); err != nil {
 			p.worker.stop()
 		}
 		return
@@ -116,7 +114,7 @@ func (p *poolRole) prepare(j *job, value []byte) func() error {
 	return func() error { return p.function(item.Context(), item) }
 }
 
-func (p *poolRole) report(j *job, result outcome) (string, wire.Fields) {
+func (p *poolRole) report(j *job, result outcome) (string, any) {
 	switch logger := p.worker.retries.logger; {
 	case result.wasInterrupted:
 	case result.failure != nil:
@@ -125,26 +123,24 @@ func (p *poolRole) report(j *job, result outcome) (string, wire.Fields) {
 		logger.Warn("Conclave: a function returned while it still owned its item, so the item is given back", "key", j.Key())
 	}
 	kind, body := j.giveBack()
-	if keep := p.keepMs(); keep > 0 {
-		body["keep_ms"] = keep
-	}
+	body.KeepMs = uint32(p.keepMs())
 	return kind, body
 }
 
-func (p *poolRole) onListed(j *job, item wire.Item) {
+func (p *poolRole) onListed(j *job, item wire.OwnedItem) {
 	known := j.item
 	if item.Revision <= known.Revision {
 		return
 	}
 	j.item = item
 	// If an older server has assigned the item, only the value shows whether a full list brings a change.
-	if known.Revision != 0 || item.IsLarge || !bytes.Equal(item.Value, known.Value) {
+	if known.Revision != 0 || item.Large || !bytes.Equal(item.Value, known.Value) {
 		j.shift.cluster.Go(func() { p.passOn(j, item) })
 	}
 }
 
 // passOn delivers a new value, unless a newer one comes first.
-func (p *poolRole) passOn(j *job, item wire.Item) {
+func (p *poolRole) passOn(j *job, item wire.OwnedItem) {
 	for s := j.shift; ; {
 		value, ok := p.worker.valueOf(j, item)
 		s.mu.Lock()

@@ -20,7 +20,12 @@ type header struct {
 
 // rangeOfPrefix returns the key and the range_end that cover the prefix. Zero bytes stand for the ends of the keyspace.
 func rangeOfPrefix(prefix string) wire.Fields {
-	end := []byte(prefix)
+	key, end := boundsOfPrefix(prefix)
+	return wire.Fields{"key": encode(key), "range_end": encode(end)}
+}
+
+func boundsOfPrefix(prefix string) (key, end []byte) {
+	end = []byte(prefix)
 	for len(end) > 0 && end[len(end)-1] == 0xff {
 		end = end[:len(end)-1]
 	}
@@ -32,7 +37,7 @@ func rangeOfPrefix(prefix string) wire.Fields {
 	if prefix == "" {
 		prefix = "\x00"
 	}
-	return wire.Fields{"key": encode(prefix), "range_end": encode(end)}
+	return []byte(prefix), end
 }
 
 // GetPrefix returns the keys that begin with the prefix, in order, as they all were at the revision that it returns too.

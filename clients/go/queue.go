@@ -52,17 +52,17 @@ func (c *Client) Work(ctx context.Context, queue string, function func(context.C
 // RetryAfter returns an error for a task's function that fails the attempt, and chooses the delay before the next one,
 // up to 30 days.
 func RetryAfter(delay time.Duration, err error) error {
-	return &verdict{err, "retry_after_ms", wire.Milliseconds(min(max(delay, 0), limits.TaskDelayMax))}
+	delayMs := wire.Uint(wire.Milliseconds(min(max(delay, 0), limits.TaskDelayMax)))
+	return &verdict{err, &delayMs}
 }
 
 // DoNotRetry returns an error for a task's function that moves the task to the queue QUEUE.dead at once.
-func DoNotRetry(err error) error { return &verdict{err, "do_not_retry", true} }
+func DoNotRetry(err error) error { return &verdict{err, nil} }
 
-// A verdict is a failure that sets a field of the operation Failed.
+// A verdict is a failure that decides about the next attempt.
 type verdict struct {
-	cause error
-	field string
-	value any
+	cause        error
+	retryAfterMs *wire.Uint // nil for never
 }
 
 func (v *verdict) Unwrap() error { return v.cause }
@@ -87,8 +87,8 @@ type queueRole struct {
 	atOnce   int
 }
 
-func (q *queueRole) consume(capacity int) wire.Fields {
-	return wire.Fields{"queues": q.queues, "worker": q.name, "capacity": capacity}
+func (q *queueRole) consume(capacity int) *wire.Consume {
+	return &wire.Consume{Queues: q.queues, Worker: q.name, Capacity: uint32(capacity)}
 }
 
 func (q *queueRole) register(ctx context.Context, s *session) error {
@@ -112,28 +112,27 @@ func (q *queueRole) unregister(s *shift) {
 
 func (q *queueRole) prepare(j *job, value []byte) func() error {
 	j.grant.taskKey = j.Key()
-	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.Key(), Value: value, Attempt: j.item.Attempts + 1}
+	task := &Task{Grant: j.grant, Queue: j.Source, Key: j.Key(), Value: value, Attempt: int(j.item.Attempts) + 1}
 	return func() error { return q.function(task.Context(), task) }
 }
 
 // onListed leaves the function alone, which may have put its task again itself. Its guard fails from now on.
-func (q *queueRole) onListed(*job, wire.Item) {}
+func (q *queueRole) onListed(*job, wire.OwnedItem) {}
 
-func (q *queueRole) report(j *job, result outcome) (string, wire.Fields) {
+func (q *queueRole) report(j *job, result outcome) (string, any) {
 	if result.wasInterrupted {
 		return j.giveBack()
 	}
-	body := wire.Fields{"queue": j.Source, "task": j.Name, "token": j.Token}
 	if result.failure == nil {
-		return "done", body
+		return "done", &wire.Done{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token)}
 	}
 	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "error", result.failure)
-	body["error"] = shorten(result.failure.Error())
+	body := &wire.Failed{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token), Error: shorten(result.failure.Error())}
 	if verdict := verdictOf(result.failure); verdict != nil {
-		body[verdict.field] = verdict.value
+		body.RetryAfterMs, body.DoNotRetry = verdict.retryAfterMs, verdict.retryAfterMs == nil
 	} else if own := asError(result.failure); own != nil && own.cause == nil &&
 		(own.Kind == ErrUnknown || reasons.IsClusterFault(own.Reason)) {
-		body["was_refused"] = true
+		body.WasRefused = true
 	}
 	return "failed", body
 }

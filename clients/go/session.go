@@ -43,7 +43,7 @@ type session struct {
 	// The calls in flight belong to this context. Once it has ended, their responses must not reach the core.
 	calls        context.Context
 	abandonCalls context.CancelFunc
-	lacksLogin   bool // The event stream was opened without the user's token.
+	link         link // of the last attachment
 }
 
 func newSession(client *Client, onItems func(core.ItemsUpdated)) *session {

@@ -2,7 +2,6 @@ package conclave
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,12 +15,8 @@ import (
 	"conclave.example/conclave/internal/wire"
 )
 
-const (
-	// Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
-	silenceMax = 25 * time.Second
-	// Behind a load balancer, a call tries this many connections to find the server that has the event stream.
-	connectionTries = 32
-)
+// Behind a load balancer, a call tries this many connections to find the server that has the event stream.
+const connectionTries = 32
 
 var paths = func() map[string]string {
 	paths := map[string]string{}
@@ -59,12 +54,17 @@ type exchange struct {
 
 // send needs the mutex.
 func (s *session) send(request core.Request) {
-	e := &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, true}}
 	if request.Sequence == 0 {
-		s.cluster.Go(e.run)
+		s.cluster.Go(s.exchangeOf(request).run)
 	} else {
-		e.operate()
+		s.link.operate(request)
 	}
+}
+
+// exchangeOf needs the mutex.
+func (s *session) exchangeOf(request core.Request) *exchange {
+	isBound := s.core.IsAttached && s.link.bindsCalls()
+	return &exchange{request, s, s.calls, s.failover.Server(), identity{s.core.ID, s.secret, s.core.Incarnation, request.Sequence, isBound}}
 }
 
 // reattach needs the mutex.
@@ -90,7 +90,7 @@ func (e *exchange) run() {
 	case "open":
 		err = e.open()
 	case "attach":
-		err = e.readEvents()
+		err = e.stayAttached()
 	case "keep_alive":
 		err = e.renew()
 	case "close":
@@ -141,33 +141,41 @@ func (e *exchange) open() error {
 	return err
 }
 
-func (e *exchange) readEvents() error {
-	cluster := e.session.cluster
-	attach := e.Body.(wire.Attach)
-	attach.Secret = e.identity.Secret
-	patience := cluster.AttemptTimeout()
-	stream, err := cluster.OpenStream(e.ctx, e.server, transport.Call{Path: paths["attach"], Timeout: patience, WaitsForLeader: true,
-		Body: transport.Encode(wire.Fields{"session": e.identity.Session, "attach": attach})})
+func (e *exchange) stayAttached() error {
+	link, err := e.openLink()
 	if err != nil {
 		return err
 	}
-	defer stream.Close()
-	for {
-		var event wire.Event
-		if err := stream.Next(patience, &event); err != nil {
+	defer link.close()
+	var responses []wire.SessionResponse
+	for e.ctx.Err() == nil {
+		if responses, err = link.receive(responses[:0]); err != nil {
 			return err
 		}
 		e.apply(func(s *session) {
-			s.lacksLogin = cluster.User != "" && !stream.HasToken
-			s.core.OnEvent(clock.Now(), &event)
+			s.link = link
+			if err := s.onResponses(responses); err != nil && s.core.NeedsServer() {
+				s.reattach(s.failover.OnFailure(e.server, err))
+			}
 		})
-		if event.Ended != nil {
+		clear(responses)
+	}
+	return nil
+}
+
+// onResponses needs the mutex. It returns an error once the attachment is over.
+func (s *session) onResponses(responses []wire.SessionResponse) error {
+	now := clock.Now()
+	for i := range responses {
+		response := &responses[i]
+		switch s.core.OnResponse(now, response); {
+		case response.Ended != nil:
 			return &transport.NoAnswer{Message: "it has sent the session away"}
-		}
-		if event.Attached != nil {
-			patience = silenceMax
+		case response.Error != nil && !s.core.IsAttached:
+			return &transport.Refusal{Reason: response.Error.Reason, Message: response.Error.Message}
 		}
 	}
+	return nil
 }
 
 func (e *exchange) renew() error {
@@ -186,7 +194,7 @@ func (e *exchange) renew() error {
 		s.core.OnPlace(answer.Place)
 		s.failover.OnSuccess()
 		s.wake()
-		lacksLogin = s.lacksLogin
+		lacksLogin = s.cluster.User != "" && !s.link.hasToken()
 	})
 	// A session from before access control is renewed without a token, but gets no new work until it has shown one.
 	if lacksLogin && e.session.cluster.LogInIfEnabled(e.ctx, e.server) {
@@ -195,12 +203,17 @@ func (e *exchange) renew() error {
 	return nil
 }
 
-// operate runs under the session's mutex, so a large body comes encoded.
+// operate makes the call in JSON. It may run under the session's mutex, so a large body is encoded elsewhere.
 func (e *exchange) operate() {
-	operation, isEncoded := e.Body.(json.RawMessage)
-	if !isEncoded {
-		operation = transport.Encode(e.Body)
+	if isLargeEnqueue(e.Request) {
+		e.session.cluster.Go(e.encodeAndStart)
+	} else {
+		e.encodeAndStart()
 	}
+}
+
+func (e *exchange) encodeAndStart() {
+	operation := transport.Encode(e.Body)
 	end := "}"
 	if e.Kind == "acquire" || e.Kind == "campaign" {
 		end = `,"answer_when_claimed":true}`

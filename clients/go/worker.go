@@ -27,9 +27,9 @@ type role interface {
 	// prepare returns the call of the application's function. It runs under the session's mutex, like onListed.
 	prepare(j *job, value []byte) func() error
 	// onListed handles the newest value of a job's key, which may be unchanged.
-	onListed(j *job, item wire.Item)
+	onListed(j *job, item wire.OwnedItem)
 	// report returns the operation that ends a job.
-	report(j *job, result outcome) (kind string, body wire.Fields)
+	report(j *job, result outcome) (kind string, body any)
 }
 
 // A worker runs the application's function for the items of a pool or the tasks of queues.
@@ -65,7 +65,7 @@ type shift struct {
 type job struct {
 	core.Assignment
 	shift       *shift
-	item        wire.Item
+	item        wire.OwnedItem
 	grant       *Grant // once the work has started
 	isCalledOff bool
 	newValues   chan []byte // of an item
@@ -188,7 +188,7 @@ func (w *worker) start(j *job) {
 }
 
 // send reports the end of the job, and waits a while for the answer.
-func (j *job) send(kind string, body wire.Fields) {
+func (j *job) send(kind string, body any) {
 	s, result := j.shift, make(chan core.Ended, 1)
 	s.mu.Lock()
 	delete(s.jobs, j.Assignment)
@@ -204,8 +204,8 @@ func (j *job) send(kind string, body wire.Fields) {
 	receive(context.Background(), result, s.cluster.Timeout)
 }
 
-func (j *job) giveBack() (string, wire.Fields) {
-	return "give_back", wire.Fields{"pool": j.Source, "item": j.Name, "token": j.Token}
+func (j *job) giveBack() (string, *wire.GiveBack) {
+	return "give_back", &wire.GiveBack{Pool: j.Source, Item: j.Name, Token: wire.Int(j.Token)}
 }
 
 func (w *worker) workOn(j *job) outcome {
@@ -277,8 +277,8 @@ func (w *worker) await(j *job, call func() error) (ranTooLong bool, failure erro
 }
 
 // valueOf reads a value that was too large for the event stream.
-func (w *worker) valueOf(j *job, item wire.Item) (value []byte, ok bool) {
-	if !item.IsLarge {
+func (w *worker) valueOf(j *job, item wire.OwnedItem) (value []byte, ok bool) {
+	if !item.Large {
 		return item.Value, true
 	}
 	found, err := w.client.Get(w.working, j.Key())

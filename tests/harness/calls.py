@@ -61,6 +61,12 @@ def metrics(to):
     return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines if not line.startswith("#"))}
 
 
+def calls_started(to, service, method):
+    """Returns how often a server has begun the method, in gRPC or JSON."""
+    return sum(count for name, count in metrics(to).items()
+               if name.startswith("grpc_server_started_total") and f'.{service}"' in name and f'"{method}"' in name)
+
+
 def encoded(data):
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 

@@ -162,6 +162,49 @@ class Recorder(Proxy):
             (self.requests if is_request else self.responses).extend(data)
 
 
+class Http1Proxy(Proxy):
+    """Passes only HTTP/1.1, also inside TLS. It cuts a connection that asks for HTTP/2, or lets it hang if `hangs` is set."""
+
+    def __init__(self, targets, hangs=False, **more):
+        self.hangs = hangs
+        self.passes_http2 = False
+        self.http2_refused = 0
+        super().__init__(targets, pieces=self._filter, **more)
+
+    def _filter(self, source, is_request):
+        pieces = as_it_comes(source, is_request)
+        first = next(pieces, b"")
+        if self.passes_http2 or not (is_request and asks_for_http2(first)):
+            yield first
+            yield from pieces
+            return
+        self.http2_refused += 1
+        while self.hangs and next(pieces, None):
+            pass
+
+
+class StreamCounter(Proxy):
+    """Keeps the open connections that have asked for HTTP/2."""
+
+    def __init__(self, targets):
+        self.open_streams = set()
+        super().__init__(targets, pieces=self._count)
+
+    def _count(self, source, is_request):
+        try:
+            for number, data in enumerate(as_it_comes(source, is_request)):
+                if number == 0 and is_request and asks_for_http2(data):
+                    self.open_streams.add(source)
+                yield data
+        finally:
+            self.open_streams.discard(source)
+
+
+def asks_for_http2(first_piece):
+    """In TLS, the client's first message lists the protocols in plain text."""
+    return first_piece.startswith(b"PRI * HTTP/2") or (first_piece.startswith(b"\x16") and b"\x02h2\x08http/1.1" in first_piece)
+
+
 def peer_proxy(server, pieces=as_it_comes):
     """Returns a proxy through which the server hears its peers. Call it before any server of the cluster has its --join."""
     address = f"{HOST}:{server.peer_port}"

@@ -27,7 +27,7 @@ const (
 type Change struct {
 	Kind ChangeKind
 	Assignment
-	Item wire.Item
+	Item wire.OwnedItem
 }
 
 // Assignments turns the server's lists of a session's items or tasks into changes. The zero value knows none.
@@ -58,7 +58,7 @@ func (a *Assignments) Apply(update ItemsUpdated) (changes []Change) {
 		return r.revision <= update.Revision
 	})
 	items := update.Items
-	identify := func(item wire.Item) Assignment { return Assignment{items.Source, item.Name, int64(item.Token)} }
+	identify := func(item wire.OwnedItem) Assignment { return Assignment{items.Pool, item.Item, int64(item.Token)} }
 	lose := func(assignment Assignment) {
 		delete(a.known, assignment)
 		changes = append(changes, Change{Kind: ItemLost, Assignment: assignment})
@@ -73,7 +73,7 @@ func (a *Assignments) Apply(update ItemsUpdated) (changes []Change) {
 			owned[identify(item)] = true
 		}
 		for known := range a.known {
-			if known.Source == items.Source && !owned[known] {
+			if known.Source == items.Pool && !owned[known] {
 				lose(known)
 			}
 		}

@@ -55,6 +55,8 @@ type Request struct {
 	Body     any
 	Sequence uint64
 	MayWait  bool
+
+	followsDoubt bool // An earlier attempt may have taken effect, or may still do so.
 }
 
 // Operation's exported fields are for reading only.
@@ -76,7 +78,7 @@ type Operation struct {
 	isClaim      bool
 	name         Name
 	revision     int64
-	early        []*wire.Event // notifications that have overtaken the answer
+	early        []wire.SessionResponse // notifications that have overtaken the answer
 	deadline     clock.Instant
 	cancelledAs  Outcome
 	cancelReason string

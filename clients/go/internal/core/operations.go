@@ -22,7 +22,7 @@ const (
 
 // Operations keeps the sequence numbers, retries and claims of one session.
 //
-// Answers and notifications travel on different connections, so either can overtake the other. A notification that
+// In JSON, answers and notifications travel on different connections, so either can overtake the other. A notification that
 // comes before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 type Operations struct {
 	events       []Event
@@ -81,13 +81,13 @@ func (o *Operations) Release(claim *Operation) *Operation {
 	name := claim.name
 	switch claim.Kind {
 	case "join":
-		return o.withdraw(claim, "leave", wire.Membership{Group: name.Name, Member: name.Member})
+		return o.withdraw(claim, "leave", &wire.Leave{Group: name.Name, Member: name.Member})
 	case "serve":
-		return o.withdraw(claim, "stop_serving", wire.Fields{"pool": strings.TrimSuffix(name.Name, WorkersSuffix), "worker": name.Member})
+		return o.withdraw(claim, "stop_serving", &wire.StopServing{Pool: strings.TrimSuffix(name.Name, WorkersSuffix), Worker: name.Member})
 	case "campaign":
-		return o.withdraw(claim, "resign", wire.Release{Name: name.Name, Token: claim.Token})
+		return o.withdraw(claim, "resign", &wire.Resign{Name: name.Name, Token: wire.Int(claim.Token)})
 	}
-	return o.withdraw(claim, "release", wire.Release{Name: name.Name, Token: claim.Token})
+	return o.withdraw(claim, "release", &wire.Release{Name: name.Name, Token: wire.Int(claim.Token)})
 }
 
 // Cancel ends the wait for a claim. It does nothing if the claim has been granted.
@@ -107,7 +107,7 @@ func (o *Operations) cancel(now clock.Instant, claim *Operation, outcome Outcome
 	o.unanswered = without(o.unanswered, claim)
 	claim.cancelledAs, claim.cancelReason = outcome, reason
 	o.setDeadline(claim, now+cancelTimeout)
-	body := wire.Fields{"operation": claim.Sequence, "names": []string{claim.name.Name}, "member": claim.name.Member}
+	body := &wire.Cancel{Operation: wire.Uint(claim.Sequence), Names: []string{claim.name.Name}, Member: claim.name.Member}
 	o.withdraw(claim, "cancel", body).isReported = true
 }
 
@@ -159,7 +159,7 @@ func (o *Operations) takeDue(now clock.Instant) (due []Request) {
 	}
 	for _, op := range o.unanswered {
 		if op.Stage == Ready && op.retryAt <= now {
-			op.Stage = Sent
+			op.Stage, op.followsDoubt = Sent, op.attemptsInDoubt > 0
 			op.attemptsInDoubt++
 			due = append(due, op.Request)
 		}

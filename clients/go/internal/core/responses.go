@@ -30,14 +30,14 @@ func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
 		return
 	}
 	o.unanswered = without(o.unanswered, op)
-	var state wire.Claim
+	var state wire.ClaimState
 	switch {
 	case op.name.Member != "":
-		state = wire.Claim{Granted: true, Token: answer.Revision}
+		state = wire.ClaimState{Granted: true, Token: answer.Revision}
 	case len(answer.Claims) > 0:
 		state = answer.Claims[0]
 	default: // This is a campaign, which has a token once it is elected.
-		state = wire.Claim{Granted: answer.Token != 0, Token: answer.Token}
+		state = wire.ClaimState{Granted: answer.Token != 0, Token: answer.Token}
 	}
 	op.revision = int64(cmp.Or(answer.Revision, state.Token))
 	if state.Granted {
@@ -50,7 +50,7 @@ func (o *Operations) OnAnswer(sequence uint64, answer wire.Answer) {
 		}
 	}
 	for _, event := range op.early {
-		o.onNotification(event)
+		o.onNotification(&event)
 	}
 	op.early = nil
 }
@@ -111,7 +111,7 @@ func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, messag
 }
 
 // reconcile compares the claims with the server's list, which is authoritative.
-func (o *Operations) reconcile(attached *wire.Attached) {
+func (o *Operations) reconcile(attached *wire.SessionAttached) {
 	listed := map[Name]wire.Claim{}
 	for _, claim := range attached.Claims {
 		listed[Name{Name: claim.Name}] = claim
@@ -132,12 +132,12 @@ func (o *Operations) reconcile(attached *wire.Attached) {
 	}
 }
 
-func (o *Operations) onNotification(event *wire.Event) {
-	notice := cmp.Or(event.Granted, event.Lost, event.Replaced, event.ReleaseRequested)
+func (o *Operations) onNotification(event *wire.SessionResponse) {
+	notice := event.Notice()
 	if notice == nil {
 		return // This is a heartbeat, or something from a newer server.
 	}
-	claims := o.claims[Name{cmp.Or(notice.Group, notice.Name), notice.Member}]
+	claims := o.claims[Name{notice.Name, notice.Member}]
 	if len(claims) == 0 {
 		return
 	}
@@ -148,7 +148,7 @@ func (o *Operations) onNotification(event *wire.Event) {
 	}
 	switch {
 	case claim.Stage == Sent:
-		claim.early = append(claim.early, event)
+		claim.early = append(claim.early, *event)
 	case claim.Stage != Queued && claim.Stage != Held, !isAboutClaim:
 	case event.Replaced != nil && notice.By != 0:
 		o.lose(claim, "REPLACED", "")

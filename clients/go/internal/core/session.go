@@ -101,7 +101,7 @@ func (s *Session) attachRequest(now clock.Instant) Request {
 	if s.isOpen {
 		// The new incarnation keeps requests that are still in flight from taking effect after their retries.
 		s.Incarnation++
-		return Request{Kind: "attach", Body: wire.Attach{Incarnation: s.Incarnation, Place: s.place, Members: s.memberships()}}
+		return Request{Kind: "attach", Body: &wire.AttachSession{Incarnation: wire.Uint(s.Incarnation), Place: s.place, Members: s.memberships()}}
 	}
 	// Each attempt has a new id. Otherwise a delayed attempt could revive the session after it has ended.
 	s.ID, s.openSentAt = s.newID(), now
@@ -157,7 +157,7 @@ func (s *Session) OnPlace(place wire.Place) {
 }
 
 // OnEvent handles a line of the event stream.
-func (s *Session) OnEvent(now clock.Instant, event *wire.Event) {
+func (s *Session) OnEvent(now clock.Instant, event *wire.SessionResponse) {
 	s.OnPlace(event.Place)
 	switch {
 	case event.Attached != nil:

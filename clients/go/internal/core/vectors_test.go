@@ -21,23 +21,25 @@ type step struct {
 	At                                                    *wire.Int
 	WaitMs                                                *wire.Int `json:"wait_ms"`
 	Call, As, Of, Name, Member, Item, Answer, Error, Link string
+	IfFree                                                bool `json:"if_free"`
 	Try                                                   bool
 	Times                                                 int
 	Token                                                 int64
 	Receive                                               json.RawMessage
 
-	Told, Items        []string
-	Sends, Holds, Owns *[]string
-	State              *State
-	SendsCount         *int      `json:"sends_count"`
-	SafeUntil          *wire.Int `json:"safe_until"`
-	SessionIDs         *int64    `json:"session_ids"`
-	NeedsServer        *bool     `json:"needs_server"`
+	Told, Items               []string
+	Sends, Again, Holds, Owns *[]string
+	State                     *State
+	SendsCount                *int      `json:"sends_count"`
+	SafeUntil                 *wire.Int `json:"safe_until"`
+	SessionIDs                *int64    `json:"session_ids"`
+	NeedsServer               *bool     `json:"needs_server"`
 }
 
 type player struct {
 	*Session
 	t           *testing.T
+	isOnStream  bool
 	now         clock.Instant
 	calls       map[string]*Operation
 	labels      map[*Operation]string
@@ -54,8 +56,9 @@ func TestVectors(t *testing.T) {
 	}
 	common, _ := filepath.Glob(directory + "/*.json")
 	overHTTP, _ := filepath.Glob(directory + "/http/*.json")
+	onStream, _ := filepath.Glob(directory + "/stream/*.json")
 	count := 0
-	for _, path := range append(common, overHTTP...) {
+	for _, path := range slices.Concat(common, overHTTP, onStream) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -72,7 +75,12 @@ func TestVectors(t *testing.T) {
 		}
 		for _, vector := range vectors {
 			count++
-			t.Run(vector.Name, func(t *testing.T) { play(t, vector.TTL.Duration(), vector.Steps) })
+			if !slices.Contains(onStream, path) {
+				t.Run("JSON/"+vector.Name, func(t *testing.T) { play(t, vector.TTL.Duration(), vector.Steps, false) })
+			}
+			if !slices.Contains(overHTTP, path) {
+				t.Run("stream/"+vector.Name, func(t *testing.T) { play(t, vector.TTL.Duration(), vector.Steps, true) })
+			}
 		}
 	}
 	if count < 60 {
@@ -80,10 +88,10 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-func play(t *testing.T, ttl time.Duration, steps []step) {
+func play(t *testing.T, ttl time.Duration, steps []step, isOnStream bool) {
 	var lastID int64
 	p := player{Session: NewSession(ttl, func() int64 { lastID++; return lastID }), t: t, calls: map[string]*Operation{},
-		labels: map[*Operation]string{}, running: map[Assignment]bool{}, returning: map[*Operation]Assignment{}}
+		labels: map[*Operation]string{}, running: map[Assignment]bool{}, returning: map[*Operation]Assignment{}, isOnStream: isOnStream}
 	for number, step := range steps {
 		p.act(step)
 		if p.check(step); t.Failed() {
@@ -142,7 +150,7 @@ func (p *player) call(s step, suffix string) {
 		p.returning[op] = Assignment{s.Name, s.Item, s.Token}
 		delete(p.running, p.returning[op])
 	default:
-		claim := Claim{Kind: s.Call, Name: Name{s.Name + suffix, s.Member}, IsTry: s.Try, Deadline: clock.Never}
+		claim := Claim{Kind: s.Call, Name: Name{s.Name + suffix, s.Member}, IsTry: s.Try, MayWait: s.IfFree, Deadline: clock.Never}
 		if s.Call == "serve" {
 			claim.Name.Name += WorkersSuffix
 		}
@@ -164,13 +172,15 @@ func decode[T any](t *testing.T, text []byte) (value T) {
 func (p *player) receive(text []byte) {
 	head := decode[struct {
 		Sequence wire.Int
-		Error    *wire.Notice
+		Error    *wire.Error
 	}](p.t, text)
 	switch {
+	case p.isOnStream, head.Sequence == 0:
+		response := decode[wire.SessionResponse](p.t, text)
+		p.OnResponse(p.now, &response)
+		response = wire.SessionResponse{} // The real owner uses its memory again.
 	case head.Error != nil:
 		p.OnError(p.now, uint64(head.Sequence), head.Error.Reason, "")
-	case head.Sequence == 0:
-		p.OnEvent(p.now, decode[*wire.Event](p.t, text))
 	default:
 		for field, answer := range decode[map[string]json.RawMessage](p.t, text) {
 			if field != "sequence" {
@@ -180,17 +190,21 @@ func (p *player) receive(text []byte) {
 	}
 }
 
-func (p *player) takeSent() (sent []string) {
+func (p *player) takeSent() (sent, again []string) {
 	for _, request := range p.TakeRequests(p.now) {
-		if attach, ok := request.Body.(wire.Attach); ok {
-			request.Sequence = attach.Incarnation
+		if attach, ok := request.Body.(*wire.AttachSession); ok {
+			request.Sequence = uint64(attach.Incarnation)
 		}
 		sent = append(sent, strings.TrimSuffix(fmt.Sprint(request.Kind, " ", request.Sequence), " 0"))
+		// The player's calls have no bodies.
+		if request.Body = (&wire.Done{}); request.ForStream(p.ID).Again {
+			again = append(again, sent[len(sent)-1])
+		}
 		if request.Kind == "keep_alive" {
 			p.renewals = append(p.renewals, p.now)
 		}
 	}
-	return sent
+	return sent, again
 }
 
 func (p *player) takeTold() (told, items []string) {
@@ -225,7 +239,7 @@ func (p *player) takeTold() (told, items []string) {
 }
 
 func (p *player) check(s step) {
-	sent := p.takeSent()
+	sent, again := p.takeSent()
 	told, items := p.takeTold()
 	var holds, owns []string
 	for label, op := range p.calls {
@@ -245,6 +259,7 @@ func (p *player) check(s step) {
 	expect(p.t, "told", told, &s.Told)
 	expect(p.t, "items", items, &s.Items)
 	expect(p.t, "sends", sent, s.Sends)
+	expect(p.t, "again", again, s.Again)
 	expect(p.t, "sends_count", len(sent), s.SendsCount)
 	expect(p.t, "holds", holds, s.Holds)
 	expect(p.t, "owns", owns, s.Owns)

@@ -1,5 +1,5 @@
-// Package transport makes JSON calls to the servers of one cluster. It keeps connections, chooses the cluster, logs
-// in and classifies errors.
+// Package transport makes JSON calls and opens gRPC streams to the servers of one cluster. It keeps connections, chooses
+// the cluster, logs in and classifies errors.
 package transport
 
 import (
@@ -36,6 +36,8 @@ type Cluster struct {
 	inquiries inquiries
 	members   members
 	names     names
+	fallback  fallback
+	watchHubs watchHubs
 
 	background context.Context
 	cancel     context.CancelFunc
@@ -51,6 +53,7 @@ func NewCluster(options Options) *Cluster {
 	c.login.isDue, c.login.attempts = options.User != "", map[string]*flight{}
 	c.choice.voterIDs, c.inquiries.latest = map[string]string{}, map[string]*flight{}
 	c.names.known, c.names.lookups = map[string][]string{}, map[string]*flight{}
+	c.watchHubs.byEndpoint = map[string]*watchHub{}
 	return c
 }
 
@@ -261,11 +264,7 @@ type Stream struct {
 
 // OpenStream starts a call, whose timeout limits the wait for the head of the response. The stream ends with ctx.
 func (c *Cluster) OpenStream(ctx context.Context, server *Server, call Call) (*Stream, error) {
-	token, err := c.currentToken(ctx, server)
-	if err != nil {
-		return nil, err
-	}
-	cluster, err := c.nameFor(ctx, server)
+	h, err := c.headersFor(ctx, server, call)
 	if err != nil {
 		return nil, err
 	}
@@ -273,10 +272,10 @@ func (c *Cluster) OpenStream(ctx context.Context, server *Server, call Call) (*S
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{HasToken: token != "", cluster: c, path: call.Path, token: token, connection: connection,
+	s := &Stream{HasToken: h.token != "", cluster: c, path: call.Path, token: h.token, connection: connection,
 		stop: context.AfterFunc(ctx, connection.close)}
 	connection.giveUpAfter(call.Timeout)
-	response, err := connection.send(call.request(token, cluster))
+	response, err := connection.send(request{call.Path, call.Body, h})
 	if err != nil {
 		s.Close()
 		return nil, noAnswer(err)

@@ -113,23 +113,9 @@ func (s *Server) connect(ctx context.Context) (*connection, error) {
 			}
 		})
 	}
-	host, port, _ := net.SplitHostPort(s.Endpoint)
-	socket, err := s.dial(ctx, host, port)
+	socket, stream, err := s.open(ctx, nil)
 	if err != nil {
 		return nil, err
-	}
-	stream := socket
-	if s.cluster.TLS != nil {
-		config := s.cluster.TLS().Clone()
-		if config.NextProtos = nil; config.ServerName == "" {
-			config.ServerName = host
-		}
-		secured := tls.Client(socket, config)
-		if err := secured.HandshakeContext(ctx); err != nil {
-			socket.Close()
-			return nil, err
-		}
-		stream = secured
 	}
 	c := &connection{socket: socket, stream: stream, reader: bufio.NewReader(stream), host: s.Endpoint}
 	if s.isLearned() {
@@ -139,6 +125,24 @@ func (s *Server) connect(ctx context.Context) (*connection, error) {
 		}
 	}
 	return c, nil
+}
+
+// open returns a new socket, and the same with TLS if that is on, for which it offers the protocols.
+func (s *Server) open(ctx context.Context, protocols []string) (socket, stream net.Conn, err error) {
+	host, port, _ := net.SplitHostPort(s.Endpoint)
+	if socket, err = s.dial(ctx, host, port); err != nil || s.cluster.TLS == nil {
+		return socket, socket, err
+	}
+	config := s.cluster.TLS().Clone()
+	if config.NextProtos = protocols; config.ServerName == "" {
+		config.ServerName = host
+	}
+	secured := tls.Client(socket, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		socket.Close()
+		return nil, nil, err
+	}
+	return socket, secured, nil
 }
 
 func (s *Server) dial(ctx context.Context, host, port string) (socket net.Conn, err error) {

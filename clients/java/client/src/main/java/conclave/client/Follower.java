@@ -7,11 +7,11 @@ import conclave.client.runtime.Clock;
 import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Steps;
 import conclave.client.runtime.Waker;
-import conclave.client.transport.Attempt;
 import conclave.client.transport.Failover;
 import conclave.client.transport.NoAnswer;
 import conclave.client.transport.Post;
 import conclave.client.transport.Refusals;
+import conclave.client.transport.Source;
 import conclave.client.wire.Message;
 import java.time.Duration;
 import java.util.List;
@@ -23,7 +23,7 @@ import java.util.function.BooleanSupplier;
 
 /**
  * Follows a stream through any outage, without a thread of its own, and hands what it says to a reader. While the reader is far behind,
- * the stream is not read.
+ * its source is not read.
  */
 abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   private static final int UNREAD_BYTES_MAX = 4 << 20;
@@ -39,7 +39,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   private final Monitor.Signal changed;
   // Only the steps use these.
   private Failover.Target target;
-  private Attempt attempt;
+  private Source attempt;
   private double retryAt = Double.NEGATIVE_INFINITY;
 
   private final Queue<Unread<T>> unread = new ConcurrentLinkedQueue<>();
@@ -54,7 +54,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
     changed = engine.monitor.newSignal();
   }
 
-  /** Resumes on the next server, with ask() or listen(). */
+  /** Resumes on the next server, with ask(), listen() or watch(). */
   abstract void begin();
 
   /** Handles an answer or a message of the stream. If an Error cuts this short, begin() follows. */
@@ -71,6 +71,10 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
 
   final void listen(String path, Message... requests) {
     attempt = engine.cluster.post(target.endpoint(), Post.watch(path, List.of(requests), engine.settings.timeout()), waker);
+  }
+
+  final void watch(Message create) {
+    attempt = engine.cluster.watch(target.endpoint(), create, waker);
   }
 
   /** The server has shown that it can serve this watch. */
@@ -187,7 +191,9 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
       if (error instanceof RejectedException refusal && !Refusals.isServerTrouble(refusal)) {
         throw refusal;
       }
-      if (error instanceof NoAnswer silence && silence.wasQuiet()) {
+      if (error instanceof NoAnswer end && end.isBehind()) {
+        leave(0);
+      } else if (error instanceof NoAnswer silence && silence.wasQuiet()) {
         // A quiet stream looks like a dead connection. Resuming at the next server is cheap, and right in both cases.
         failover.onSuccess();
         failover.advance();

@@ -106,7 +106,7 @@ public final class KeyWatch implements AutoCloseable {
       toSkip = publishedOfNext;
       // The progress keeps the watch of a quiet key from falling behind the history that the cluster keeps.
       Message create = range.toMessage().with(Message.of("start_revision", revision + 1, "fragment", true, "progress_notify", true));
-      listen("/v3/watch", Message.of("create_request", create), Message.of("progress_request", new Message()));
+      watch(create);
     }
 
     private void onEvent(Message event) {

@@ -9,9 +9,12 @@ import conclave.client.core.Request;
 import conclave.client.core.SessionCore;
 import conclave.client.runtime.Clock;
 import conclave.client.transport.Attempt;
+import conclave.client.transport.Duplex;
 import conclave.client.transport.Failover;
 import conclave.client.transport.NoAnswer;
+import conclave.client.transport.Opening;
 import conclave.client.transport.Post;
+import conclave.client.transport.Source;
 import conclave.client.wire.Message;
 import conclave.client.wire.Reasons;
 import java.util.HashSet;
@@ -19,10 +22,8 @@ import java.util.List;
 import java.util.Set;
 import java.util.function.Consumer;
 
-/** Connects a SessionCore to the servers, with one event stream and a short call per operation. Callers hold the monitor. */
+/** Connects a SessionCore to the servers, with an attachment and the calls beside it. Callers hold the monitor. */
 final class SessionLink {
-  /** Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead. */
-  private static final double SILENCE_MAX = 25;
   /** Behind a load balancer, a call tries this many connections to find the server that has the event stream. */
   private static final int CONNECTION_TRIES = 32;
   /** A shorter silence, in seconds, says nothing against a server. */
@@ -41,8 +42,8 @@ final class SessionLink {
 
   private final byte[] secret = ThisProcess.randomBytes(16);
   private final Set<Call> calls = new HashSet<>();
-  /** The event stream was opened without the user's token. */
-  private boolean lacksLogin;
+  /** The latest one. */
+  private Attachment attachment;
 
   private double heardAt = Double.NEGATIVE_INFINITY;
   private double silenceMin = SILENCE_MIN;
@@ -58,12 +59,20 @@ final class SessionLink {
 
   void send(Request request) {
     try {
-      Call call = new Call(request);
-      calls.add(call);
-      call.begin();
+      if (request.sequence() == 0) {
+        call(request);
+      } else {
+        attachment.operate(request);
+      }
     } catch (OutOfMemoryError noMemoryOrThread) {
       onError.run();
     }
+  }
+
+  private void call(Request request) {
+    Call call = new Call(request);
+    calls.add(call);
+    call.begin();
   }
 
   /** Starts over with the same server, as after an Error in this process, which may have cost a call or an event. */
@@ -76,7 +85,7 @@ final class SessionLink {
   void onCallerGaveUp() {
     double begunBy = now() - silenceMin;
     if (engine.settings.endpoints().size() > 1 && heardAt < begunBy) {
-      calls.stream().filter(call -> !call.request.waitsForName() && call.begunAt > heardAt && call.begunAt <= begunBy).findAny()
+      calls.stream().filter(call -> call.silentSince() <= begunBy).findAny()
           .ifPresent(unanswered -> {
             // If all servers are merely slow, impatient callers must not keep the session from being renewed.
             silenceMin *= 2;
@@ -112,7 +121,8 @@ final class SessionLink {
     private final double begunAt = now();
     private final Runnable onNews = this::onNews;
     private final Runnable read = this::read;
-    private Attempt attempt;
+    private Opening opening;
+    private Source attempt;
     private int tries;
 
     Call(Request request) {
@@ -120,6 +130,27 @@ final class SessionLink {
     }
 
     void begin() {
+      if (request.kind().equals("attach")) {
+        // The probe is a renewal that the session does not count, because it has yet to hear what it has lost.
+        Post probe = new Post(Post.Kind.ALONE, pathOf("keep_alive"), Message.of("identity", identity()), engine.settings.attemptTimeout());
+        opening = new Opening(engine.cluster, target.endpoint(), Attachment.OnStream.METHOD, probe, onNews);
+      } else {
+        attempt = post();
+      }
+    }
+
+    double silentSince() {
+      double own = !request.waitsForName() && begunAt > heardAt ? begunAt : Clock.NEVER;
+      return attempt instanceof Attachment carrier ? Math.min(own, carrier.silentSince()) : own;
+    }
+
+    private void attach(Duplex stream) {
+      Consumer<Request> call = SessionLink.this::call;
+      attachment = stream == null ? new Attachment.InJson(post(), call) : new Attachment.OnStream(stream, body(), call);
+      attempt = attachment;
+    }
+
+    private Attempt post() {
       Post.Kind kind = switch (request.kind()) {
         case "attach" -> Post.Kind.EVENTS;
         case "open", "keep_alive", "close" -> Post.Kind.ALONE;
@@ -127,10 +158,13 @@ final class SessionLink {
       };
       double patience = request.waitsForName() ? Clock.NEVER : engine.settings.attemptTimeout();
       tries++;
-      attempt = engine.cluster.post(target.endpoint(), new Post(kind, pathOf(request.kind()), body(), patience), onNews);
+      return engine.cluster.post(target.endpoint(), new Post(kind, pathOf(request.kind()), body(), patience), onNews);
     }
 
     void cancel() {
+      if (opening != null) {
+        opening.cancel();
+      }
       if (attempt != null) {
         attempt.cancel();
       }
@@ -148,8 +182,8 @@ final class SessionLink {
     }
 
     private Message identity() {
-      return Message.of(
-          "session", id, "secret", secret, "incarnation", incarnation, "sequence", request.sequence(), "requires_event_stream", true);
+      return Message.of("session", id, "secret", secret, "incarnation", incarnation, "sequence", request.sequence(),
+          "requires_event_stream", core.isAttached() && attachment.bindsCalls());
     }
 
     private void onNews() {
@@ -168,6 +202,9 @@ final class SessionLink {
 
     private void read() {
       try {
+        if (calls.contains(this) && attempt == null && opening != null && opening.poll()) {
+          attach(opening.result(engine.settings.attemptTimeout()));
+        }
         for (Message message; calls.contains(this) && attempt != null && (message = attempt.poll()) != null; ) {
           onMessage(message);
         }
@@ -193,7 +230,7 @@ final class SessionLink {
           // The call has ended, so the session still needs its event stream.
           core.attach(now());
         });
-        case "attach" -> onEvent(message);
+        case "attach" -> apply(() -> onResponses(message));
         case "keep_alive" -> onRenewal(message);
         case "close" -> finish(core::onClosed);
         default -> {
@@ -223,7 +260,9 @@ final class SessionLink {
 
     private void failOver(Exception error) {
       abandonCalls();
-      core.attach(now() + failover.onFailure(target, error));
+      if (core.needsServer()) {
+        core.attach(now() + failover.onFailure(target, error));
+      }
     }
 
     private void onRefusal(RejectedException refusal) {
@@ -239,16 +278,22 @@ final class SessionLink {
       }
     }
 
-    private void onEvent(Message event) throws NoAnswer {
-      apply(() -> {
-        lacksLogin = attempt.lacksLogin();
-        core.onEvent(now(), event);
-      });
-      if (event.has("ended")) {
-        throw new NoAnswer("it has sent the session away");
-      }
-      if (event.has("attached")) {
-        attempt.extendPatience(SILENCE_MAX);
+    /** Handles all that has arrived in one change. */
+    private void onResponses(Message first) {
+      double moment = now();
+      try {
+        for (Message response = first; response != null; response = attempt.poll()) {
+          core.onResponse(moment, response);
+          if (response.has("ended")) {
+            throw new NoAnswer("it has sent the session away");
+          }
+          if (response.has("error") && !core.isAttached()) {
+            failOver(new RejectedException(response.message("error").text("reason"), response.message("error").text("message")));
+            return;
+          }
+        }
+      } catch (NoAnswer error) {
+        failOver(error);
       }
     }
 
@@ -264,7 +309,7 @@ final class SessionLink {
         silenceMin = SILENCE_MIN;
         onRenewed.run();
       });
-      if (lacksLogin) {
+      if (attachment.lacksLogin()) {
         try {
           engine.threads.async(this::logIn);
         } catch (OutOfMemoryError noMemoryOrThread) {
@@ -277,7 +322,7 @@ final class SessionLink {
     private Void logIn() throws InterruptedException {
       if (engine.cluster.login().logInIfEnabled(target.endpoint())) {
         engine.monitor.run(() -> {
-          if (lacksLogin && core.isAttached()) {
+          if (attachment.lacksLogin() && core.isAttached()) {
             change.accept(SessionLink.this::reconnect);
           }
         });

@@ -23,8 +23,8 @@ import java.util.stream.Stream;
 /**
  * The operations of one session: their sequence numbers, retries and claims.
  *
- * <p>Answers and notifications travel on different connections, so either can overtake the other. A notification that comes before its
- * claim's answer is kept until then, and one from before the claim's revision is dropped.
+ * <p>In JSON, answers and notifications travel on different connections, so either can overtake the other. A notification that comes
+ * before its claim's answer is kept until then, and one from before the claim's revision is dropped.
  */
 public final class Operations {
   public static final double RETRY_DELAY = 0.2;
@@ -41,6 +41,9 @@ public final class Operations {
    */
   static final Set<String> GIVING_BACK =
       Set.of("cancel", "release", "resign", "leave", "stop_serving", "give_back", "done", "failed");
+
+  /** The answers on the stream, apart from those to claims, whose content a caller needs. */
+  private static final List<String> RESULTS = List.of("released", "task_ended", "enqueued", "given_back");
 
   record Deadline(double at, long order, Operation operation) {}
 
@@ -174,7 +177,7 @@ public final class Operations {
       if (operation.stage == Stage.READY && operation.retryAt <= now) {
         operation.stage = Stage.SENT;
         operation.attemptsInDoubt++;
-        due.add(new Request(operation.kind, operation.body, operation.sequence));
+        due.add(new Request(operation.kind, operation.body, operation.sequence, operation.attemptsInDoubt > 1));
       }
     }
     return due;
@@ -223,6 +226,37 @@ public final class Operations {
         grant(claim, found.number("token"));
       }
     }
+  }
+
+  void onStreamedAnswer(long sequence, Message response) {
+    Operation operation = unanswered.get(sequence);
+    if (operation == null) {
+      return;
+    }
+    if (operation.name == null) {
+      onAnswer(sequence, resultIn(response));
+    } else if (!operation.name.member().isEmpty()) {
+      // While another session has the member's name, the real answer is yet to come.
+      if (response.has("joined") && !response.message("joined").flag("waits")) {
+        onAnswer(sequence, response.message("joined"));
+      }
+    } else if (response.message("claimed").has("claims")) {
+      Message claimed = response.message("claimed");
+      if (operation.kind.equals("acquire") && claimed.messages("claims").get(0).number("token") == 0) {
+        lose(operation, "DELETED", "");
+      } else {
+        onAnswer(sequence, claimed);
+      }
+    }
+  }
+
+  private static Message resultIn(Message response) {
+    for (String kind : RESULTS) {
+      if (response.has(kind)) {
+        return response.message(kind);
+      }
+    }
+    return new Message();
   }
 
   public void onAnswer(long sequence, Message answer) {

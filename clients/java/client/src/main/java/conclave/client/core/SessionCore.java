@@ -207,6 +207,22 @@ public final class SessionCore {
     newestRevision = Math.max(newestRevision, place.number("revision"));
   }
 
+  /** Handles a message of the session's stream. Unlike a unary call, that also passes on what is no answer yet. */
+  public void onResponse(double now, Message response) {
+    long sequence = response.number("sequence");
+    if (response.has("kept")) {
+      return; // This only shows that the stream lives. It comes without an error even if it has renewed nothing.
+    }
+    if (response.has("error")) {
+      onError(now, sequence, response.message("error").text("reason"), response.message("error").text("message"));
+    } else if (sequence == 0) {
+      onEvent(now, response);
+    } else {
+      onPlace(response.message("place"));
+      operations.onStreamedAnswer(sequence, response);
+    }
+  }
+
   /** Handles a line of the event stream. */
   public void onEvent(double now, Message response) {
     onPlace(response.message("place"));

@@ -2,13 +2,16 @@ package conclave.client.transport;
 
 import conclave.client.RejectedException;
 import conclave.client.wire.Message;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
  * A call or stream to one server. It first waits for the login and for the choice of the cluster, and nothing in it blocks. Its caller
  * serialises all uses of it.
  */
-public final class Attempt implements Waiting.Pending<Message> {
+public final class Attempt implements Waiting.Pending<Message>, Source {
   private final Cluster cluster;
   private final Endpoint endpoint;
   private final Post post;
@@ -17,6 +20,7 @@ public final class Attempt implements Waiting.Pending<Message> {
   private CompletableFuture<String> survey;
   private CompletableFuture<String> awaited;
   private String token = "";
+  private String clusterName = "";
   private boolean isRepeated;
   private Exchange exchange;
   /** Why the request could not be sent, or null. */
@@ -90,6 +94,30 @@ public final class Attempt implements Waiting.Pending<Message> {
     }
   }
 
+  Endpoint endpoint() {
+    return endpoint;
+  }
+
+  String token() {
+    return token;
+  }
+
+  /** Returns whether it has got past the login and the choice of the cluster. */
+  boolean wasSent() {
+    return exchange != null;
+  }
+
+  /** Returns the headers of a gRPC call that is made like this one. */
+  List<Map.Entry<String, String>> headersForGrpc(String method) {
+    List<Map.Entry<String, String>> headers = new ArrayList<>(List.of(Map.entry(":method", "POST"),
+        Map.entry(":scheme", cluster.settings.tls() == null ? "http" : "https"), Map.entry(":authority", endpoint.toString()),
+        Map.entry(":path", method), Map.entry("content-type", "application/grpc"), Map.entry("te", "trailers"),
+        Map.entry("authorization", token), Map.entry("conclave-cluster", clusterName),
+        Map.entry("hasleader", post.requiresLeader() ? "true" : "")));
+    headers.removeIf(header -> header.getValue().isEmpty());
+    return headers;
+  }
+
   private boolean isLogin() {
     return post.path().equals(Login.PATH);
   }
@@ -107,7 +135,8 @@ public final class Attempt implements Waiting.Pending<Message> {
     if (!isDone(survey)) {
       return false;
     }
-    exchange = cluster.http.send(endpoint, post, token, cluster.choice.headerFor(endpoint, survey), onNews);
+    clusterName = cluster.choice.headerFor(endpoint, survey);
+    exchange = cluster.http.send(endpoint, post, token, clusterName, onNews);
     cluster.silenceWatch.add(exchange);
     return true;
   }

@@ -10,6 +10,8 @@ import conclave.client.runtime.Threads;
 import conclave.client.runtime.Waker;
 import conclave.client.wire.Message;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 
 /** Makes calls to the servers of a cluster. A server's refusal is a RejectedException. Any thread may use it. */
 public final class Cluster {
@@ -24,7 +26,9 @@ public final class Cluster {
   final ClusterChoice choice;
   final SilenceWatch silenceWatch;
   final Members members;
+  final Opening.Fallback fallback = new Opening.Fallback();
 
+  private final Map<Endpoint, WatchHub> watchHubs = new ConcurrentHashMap<>();
   private final Login login;
   private final Failover failover;
   private volatile double trustedUntil = Double.NEGATIVE_INFINITY;
@@ -55,6 +59,19 @@ public final class Cluster {
   /** Begins a call or stream on one server. The action is run on any thread, also on this one, when the attempt should be polled. */
   public Attempt post(Endpoint endpoint, Post post, Runnable onNews) {
     return new Attempt(this, endpoint, post, onNews);
+  }
+
+  /** Like {@link #post}, for a watch of keys, which shares a stream with the others where it can. */
+  public Source watch(Endpoint endpoint, Message create, Runnable onNews) {
+    watchHubs.values().removeIf(WatchHub::hasEnded);
+    while (true) {
+      WatchHub hub = watchHubs.computeIfAbsent(endpoint, absent -> new WatchHub(this, endpoint));
+      Source source = hub.subscribe(create, onNews);
+      if (source != null) {
+        return source;
+      }
+      watchHubs.remove(endpoint, hub);
+    }
   }
 
   private Message ask(Endpoint endpoint, Post post) throws NoAnswer, InterruptedException {

@@ -15,7 +15,7 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLHandshakeException;
 
 /** One connection, which carries one request at a time: an exchange, or a batch of them. Only the thread of the connections uses it. */
-final class Connection {
+final class Connection implements Link.Owner {
   private static final String BATCH_PATH = "/v1/batch";
   /** Servers close a connection that is idle for a minute, and a request that crossed that would have an unknown outcome. */
   private static final double IDLE_MAX = 30;
@@ -88,7 +88,8 @@ final class Connection {
     return output;
   }
 
-  void onReady() {
+  @Override
+  public void onReady() {
     link.onReady();
     advance();
   }

@@ -16,10 +16,11 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 
 /**
- * Posts JSON over HTTP/1.1. One thread owns all connections, so no interrupt of the application can close one.
+ * Posts JSON over HTTP/1.1, and runs gRPC streams. One thread owns all connections, so no interrupt of the application can close one.
  *
  * <p>An Error, as on a full heap, can cut anything short. The thread then closes all connections, fails all exchanges, and starts afresh.
  */
@@ -35,11 +36,14 @@ final class Http {
   /** Any thread runs this when something that a connection waits for is done. It allocates nothing. */
   final Runnable poke = this::poke;
 
+  private final List<Duplex> streams = new CopyOnWriteArrayList<>();
+
   // The lock of this object guards these. The changed exchanges are new, given up, or have room again.
   private Exchange firstChanged;
   private Exchange lastChanged;
   private boolean isStarted;
   private boolean isPoked;
+  private boolean hasStreamChanged;
   private boolean isClosed;
   private boolean hasStopped;
   /** This is set while the thread sleeps in it. */
@@ -85,6 +89,24 @@ final class Http {
     }
     wake();
     return exchange;
+  }
+
+  /** A probe has come before it, so the thread is running. */
+  void open(Duplex stream) throws NoAnswer {
+    synchronized (this) {
+      if (isClosed) {
+        throw NoAnswer.notSent(CLOSED);
+      }
+      streams.add(stream);
+    }
+    onStreamChange();
+  }
+
+  void onStreamChange() {
+    synchronized (this) {
+      hasStreamChanged = true;
+    }
+    wake();
   }
 
   /** Waits for the reply to a request that needs no login and no choice of a cluster first. */
@@ -148,6 +170,14 @@ final class Http {
   /** Returns the one buffer for reading, which is empty. */
   ByteBuffer input() {
     return input.clear();
+  }
+
+  Link newLink(Endpoint endpoint) {
+    return new Link(this, endpoint, hostOf(endpoint));
+  }
+
+  void forget(Duplex stream) {
+    streams.remove(stream);
   }
 
   void checkBy(double time) {
@@ -227,23 +257,25 @@ final class Http {
     if (now() >= checkAt) {
       checkDeadlines();
     }
+    streams.forEach(Duplex::advanceIfChanged);
     pools.values().removeIf(pool -> !pool.dispatch());
   }
 
   private static void onReady(SelectionKey key) {
     if (key.isValid()) {
-      ((Connection) key.attachment()).onReady();
+      ((Link.Owner) key.attachment()).onReady();
     }
   }
 
   private synchronized boolean fallAsleep() {
-    sleepsIn = firstChanged == null && !isPoked ? selector : null;
+    sleepsIn = firstChanged == null && !isPoked && !hasStreamChanged ? selector : null;
     return sleepsIn != null;
   }
 
   private synchronized boolean awake() {
     boolean wasPoked = isPoked;
     isPoked = false;
+    hasStreamChanged = false;
     sleepsIn = null;
     return wasPoked;
   }
@@ -280,7 +312,11 @@ final class Http {
   }
 
   private Pool newPool(Endpoint endpoint) {
-    return new Pool(this, endpoint, hosts.computeIfAbsent(endpoint.host(), absent -> new Host(endpoint)));
+    return new Pool(this, endpoint, hostOf(endpoint));
+  }
+
+  private Host hostOf(Endpoint endpoint) {
+    return hosts.computeIfAbsent(endpoint.host(), absent -> new Host(endpoint));
   }
 
   private void onPoked() {
@@ -296,6 +332,7 @@ final class Http {
       }
     }
     pools.values().forEach(Pool::advance);
+    streams.forEach(Duplex::advance);
   }
 
   private void giveUp(Exchange exchange, String why) {
@@ -340,6 +377,7 @@ final class Http {
       }
     }
     pools.values().forEach(pool -> pool.checkDeadlines(moment));
+    streams.forEach(stream -> stream.checkDeadline(moment));
     checkAt = Math.max(checkAt, moment + CHECK_INTERVAL_MIN);
   }
 
@@ -348,6 +386,10 @@ final class Http {
     awake();
     pools.values().forEach(Pool::close);
     pools.clear();
+    for (Duplex stream : streams) {
+      stream.fail(cutShort);
+      stream.close();
+    }
     if (selector != null) {
       selector.close();
       selector = null;

@@ -18,11 +18,17 @@ final class Link {
   /** The JDK copies all that it is asked to write, however little of it the socket takes. */
   private static final int WRITE_BYTES_MAX = 128 << 10;
 
+  /** The selector tells this when the socket is ready. */
+  interface Owner {
+    void onReady();
+  }
+
   private final Http http;
   private final Endpoint endpoint;
   private final Host host;
   private final LastGood<SSLContext> context;
-  private Connection owner;
+  private Owner owner;
+  private boolean asksForHttp2;
   /** This is null until the name has been looked up. */
   private List<InetAddress> addresses;
   private int first;
@@ -46,8 +52,16 @@ final class Link {
     }
   }
 
-  void attach(Connection connection) {
+  void attach(Owner connection) {
     owner = connection;
+  }
+
+  void askForHttp2() {
+    asksForHttp2 = true;
+  }
+
+  boolean asksForHttp2() {
+    return asksForHttp2;
   }
 
   boolean isOpen() {

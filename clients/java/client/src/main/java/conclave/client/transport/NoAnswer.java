@@ -8,6 +8,7 @@ public final class NoAnswer extends Exception {
   private final boolean mayHaveArrived;
   private final boolean isLate;
   private final boolean wasQuiet;
+  private boolean isBehind;
 
   public NoAnswer(String why) {
     this(why, true, false, false);
@@ -31,6 +32,17 @@ public final class NoAnswer extends Exception {
 
   static NoAnswer quiet() {
     return new NoAnswer(LATE, true, true, true);
+  }
+
+  static NoAnswer behind() {
+    NoAnswer end = new NoAnswer("the reader has fallen behind");
+    end.isBehind = true;
+    return end;
+  }
+
+  /** A watch was cancelled because its reader was too slow. The server is not to blame. */
+  public boolean isBehind() {
+    return isBehind;
   }
 
   boolean mayHaveArrived() {

@@ -66,7 +66,7 @@ public record Post(Kind kind, String path, List<Message> messages, double patien
     return lines.toString();
   }
 
-  private boolean requiresLeader() {
+  boolean requiresLeader() {
     if (kind.isStream()) {
       // Conclave's own streams end by themselves when their server is cut off from the others, but etcd's watch must ask for that.
       return path.startsWith("/v3/");

@@ -60,7 +60,7 @@ public final class Refusals {
 
   /** The cause is formatted as Go formats a status. It throws if the watch should begin again, which logs in first. */
   public static RejectedException ofCancelledWatch(String cause) throws NoAnswer {
-    String text = cause.replaceFirst("^rpc error: code = \\w+ desc = ", "");
+    String text = textOfStatus(cause);
     String reason = Reasons.ofText(text);
     if (text.isEmpty() || reason.equals("UNAUTHENTICATED")) {
       throw new NoAnswer("it has cancelled the watch: " + text);
@@ -68,6 +68,14 @@ public final class Refusals {
     // Otherwise a namespace has all the watches that it may have, or the request is invalid.
     String unlisted = cause.contains("ResourceExhausted") ? "GRPC_8" : "GRPC_3";
     return new RejectedException(reason.isEmpty() ? unlisted : reason, withoutPrefix(text, "etcdserver: "));
+  }
+
+  static String reasonOfCancelledWatch(String cause) {
+    return Reasons.ofText(textOfStatus(cause));
+  }
+
+  private static String textOfStatus(String cause) {
+    return cause.replaceFirst("^rpc error: code = \\w+ desc = ", "");
   }
 
   /** Returns the reason in the details of an error, also of a stream's, or an empty string. */

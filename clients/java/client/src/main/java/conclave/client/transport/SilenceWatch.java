@@ -7,19 +7,24 @@ import conclave.client.runtime.Threads;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Future;
+import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 
 /** Ends the calls to a leader that has fallen silent as soon as the cluster has replaced it, which is long before they would time out. */
 final class SilenceWatch {
   /** Another server is asked once a call has had no answer for this many seconds. */
-  private static final double SUSPECT_AFTER = 0.2;
+  static final double SUSPECT_AFTER = 0.2;
 
   private static final double ASK_INTERVAL_MIN = 0.1;
+
+  /** A call, or a stream's wait for the next byte. */
+  record Wait(Endpoint endpoint, double begunAt, BooleanSupplier hasEnded, Consumer<String> giveUp) {}
 
   private final Settings settings;
   private final ClusterChoice choice;
   private final Threads threads;
   /** The oldest call comes first. Those that have ended are taken out now and then. */
-  private final List<Exchange> waiting = new ArrayList<>();
+  private final List<Wait> waiting = new ArrayList<>();
 
   private int pruneAt;
   private boolean isCheckDue;
@@ -32,24 +37,30 @@ final class SilenceWatch {
   }
 
   void add(Exchange exchange) {
-    if (settings.endpoints().size() > 1 && !exchange.post.kind().isStream() && exchange.post.patience() < Clock.NEVER) {
-      watch(exchange);
+    if (!exchange.post.kind().isStream() && exchange.post.patience() < Clock.NEVER) {
+      add(new Wait(exchange.endpoint, exchange.begunAt, () -> exchange.hasEnded, exchange::giveUp));
     }
   }
 
-  private synchronized void watch(Exchange exchange) {
+  void add(Wait wait) {
+    if (settings.endpoints().size() > 1) {
+      watch(wait);
+    }
+  }
+
+  private synchronized void watch(Wait wait) {
     if (waiting.size() >= pruneAt) {
       prune();
     }
-    waiting.add(exchange);
+    waiting.add(wait);
     if (!isCheckDue) {
-      threads.at(exchange.begunAt + SUSPECT_AFTER, this::check);
+      threads.at(wait.begunAt + SUSPECT_AFTER, this::check);
       isCheckDue = true;
     }
   }
 
   private void prune() {
-    waiting.removeIf(exchange -> exchange.hasEnded);
+    waiting.removeIf(wait -> wait.hasEnded.getAsBoolean());
     pruneAt = 2 * waiting.size() + 64;
   }
 
@@ -59,7 +70,7 @@ final class SilenceWatch {
     if (!isCheckDue) {
       return;
     }
-    Exchange oldest = waiting.get(0);
+    Wait oldest = waiting.get(0);
     double waited = now() - oldest.begunAt;
     List<Endpoint> others = settings.endpoints().stream().filter(each -> !each.equals(oldest.endpoint)).toList();
     if (waited >= SUSPECT_AFTER && !others.isEmpty()) {
@@ -71,9 +82,9 @@ final class SilenceWatch {
   }
 
   private synchronized void giveUpOn(List<Endpoint> replaced) {
-    for (Exchange exchange : waiting) {
-      if (!exchange.hasEnded && replaced.contains(exchange.endpoint) && now() >= exchange.begunAt + SUSPECT_AFTER) {
-        exchange.giveUp("it is silent, and another server has replaced it as the leader");
+    for (Wait wait : waiting) {
+      if (!wait.hasEnded.getAsBoolean() && replaced.contains(wait.endpoint) && now() >= wait.begunAt + SUSPECT_AFTER) {
+        wait.giveUp.accept("it is silent, and another server has replaced it as the leader");
       }
     }
   }

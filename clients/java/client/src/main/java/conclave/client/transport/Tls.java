@@ -3,6 +3,7 @@ package conclave.client.transport;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
 import java.io.IOException;
+import java.net.ProtocolException;
 import java.nio.ByteBuffer;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
@@ -49,6 +50,9 @@ final class Tls {
       parameters.setServerNames(List.of(name));
     }
     parameters.setEndpointIdentificationAlgorithm(unusualName == null ? "HTTPS" : "");
+    if (link.asksForHttp2()) {
+      parameters.setApplicationProtocols(new String[] {"h2", "http/1.1"});
+    }
     engine.setSSLParameters(parameters);
     received = ByteBuffer.allocate(engine.getSession().getPacketBufferSize());
     unsent = ByteBuffer.allocate(received.capacity()).flip();
@@ -94,6 +98,9 @@ final class Tls {
       HandshakeStatus status = engine.getHandshakeStatus();
       if (status == HandshakeStatus.NOT_HANDSHAKING && !isOpen) {
         checkUnusualName();
+        if (link.asksForHttp2() && !"h2".equals(engine.getApplicationProtocol())) {
+          throw new ProtocolException("it does not offer HTTP/2");
+        }
         isOpen = true;
       }
       boolean wraps = status == HandshakeStatus.NEED_WRAP || (status == HandshakeStatus.NOT_HANDSHAKING && output.hasRemaining());

@@ -29,22 +29,30 @@ import org.junit.jupiter.api.TestFactory;
 /** Runs the conformance vectors (clients/conformance/README.md) on the session core. */
 class VectorsTest {
   private static final Set<String> INPUTS =
-      Set.of("at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token");
+      Set.of("at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token",
+          "if_free");
 
   @TestFactory
   Stream<DynamicTest> vectors() throws IOException {
-    List<Message> vectors = new ArrayList<>();
+    List<DynamicTest> tests = new ArrayList<>();
     try (Stream<Path> files = Files.walk(Path.of(System.getenv().getOrDefault("CONCLAVE_VECTORS", "../../conformance")))) {
       for (Path file : files.filter(each -> each.toString().endsWith(".json")).sorted().toList()) {
-        vectors.addAll(Json.parse("{\"all\":" + Files.readString(file) + "}").messages("all"));
+        for (Message vector : Json.parse("{\"all\":" + Files.readString(file) + "}").messages("all")) {
+          if (!file.getParent().endsWith("stream")) {
+            tests.add(dynamicTest("JSON: " + vector.text("name"), () -> check(vector, false)));
+          }
+          if (!file.getParent().endsWith("http")) {
+            tests.add(dynamicTest("stream: " + vector.text("name"), () -> check(vector, true)));
+          }
+        }
       }
     }
-    assertTrue(vectors.size() >= 40);
-    return vectors.stream().map(vector -> dynamicTest(vector.text("name"), () -> check(vector)));
+    assertTrue(tests.size() >= 40);
+    return tests.stream();
   }
 
-  private static void check(Message vector) {
-    Player player = new Player(vector.number("ttl_ms") / 1000.0);
+  private static void check(Message vector, boolean isOnStream) {
+    Player player = new Player(vector.number("ttl_ms") / 1000.0, isOnStream);
     for (Message step : vector.messages("steps")) {
       player.play(step);
       Map<String, Object> observed = player.observe().fields();
@@ -63,10 +71,12 @@ class VectorsTest {
     private final Assignments assignments = new Assignments();
     private final Set<Assignments.Id> running = new HashSet<>();
     private final Map<Operation, Assignments.Id> returning = new HashMap<>();
+    private final boolean isOnStream;
     private double now;
     private int steps;
 
-    Player(double ttl) {
+    Player(double ttl, boolean isOnStream) {
+      this.isOnStream = isOnStream;
       core = new SessionCore(ttl, new AtomicLong()::incrementAndGet);
       core.attach(now);
     }
@@ -102,16 +112,17 @@ class VectorsTest {
       String label = step.text("as") + suffix;
       String name = step.text("name") + suffix;
       double deadline = step.has("wait_ms") ? now + step.number("wait_ms") / 1000.0 : Double.POSITIVE_INFINITY;
+      Message body = Message.of("pool", name, "try", step.flag("try"), "if_free", step.flag("if_free"));
       switch (kind) {
         case "close" -> core.close();
         case "cancel" -> operations.cancel(now, calls.get(step.text("of")));
         case "release" -> calls.put(label, operations.release(calls.get(step.text("of"))));
         case "serve" ->
             calls.put(label,
-                operations.claim(kind, Message.of("pool", name), new ClaimName(name + ".workers", step.text("member")), deadline));
+                operations.claim(kind, body, new ClaimName(name + ".workers", step.text("member")), deadline));
         case "acquire", "campaign", "join" ->
             calls.put(label,
-                operations.claim(kind, Message.of("try", step.flag("try")), new ClaimName(name, step.text("member")), deadline));
+                operations.claim(kind, body, new ClaimName(name, step.text("member")), deadline));
         default -> calls.put(label, operations.submit(kind, new Message()));
       }
       if (step.has("token")) {
@@ -135,7 +146,9 @@ class VectorsTest {
     }
 
     private void receive(Message response) {
-      if (response.has("error")) {
+      if (isOnStream) {
+        core.onResponse(now, response);
+      } else if (response.has("error")) {
         core.onError(now, response.number("sequence"), response.message("error").text("reason"), "");
       } else if (response.has("sequence")) {
         String kind = response.fields().keySet().stream().filter(name -> !name.equals("sequence")).findFirst().orElseThrow();
@@ -147,8 +160,12 @@ class VectorsTest {
 
     Message observe() {
       List<String> sent = new ArrayList<>();
+      List<String> again = new ArrayList<>();
       for (Request request : core.takeRequests(now)) {
         sent.add((request.kind() + " " + (request.sequence() != 0 ? request.sequence() : request.body().text("incarnation"))).strip());
+        if (request.forStream(core.id()).flag("again")) {
+          again.add(sent.get(sent.size() - 1));
+        }
         if (request.kind().equals("keep_alive")) {
           renewals.add(now);
         }
@@ -167,7 +184,7 @@ class VectorsTest {
           calls.entrySet().stream().filter(each -> isSafe && each.getValue().isHeld())
               .map(each -> each.getKey() + " " + each.getValue().token()).toList();
       return Message.of("sends", sent, "sends_count", (long) sent.size(), "told", told.stream().sorted().toList(),
-          "state", words(core.state()),
+          "again", again, "state", words(core.state()),
           "safe_until", Math.round(core.safeUntil() * 1000), "holds", holds, "items", items.stream().sorted().toList(),
           "owns", isSafe ? describe(running, "") : List.of(), "session_ids", core.id(), "needs_server", core.needsServer());
     }

@@ -1,0 +1,103 @@
+package transport
+
+import (
+	"bufio"
+	"context"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"conclave.example/conclave/internal/wire"
+)
+
+const (
+	// One failure may be an accident, such as a connection that was cut.
+	streamTries = 2
+	// A proxy that waits for the end of a request never answers a stream.
+	greetingPatienceMax = time.Second
+	// A client that is known to be behind such a proxy must not spend its TTL on finding that out again.
+	greetingPatienceAfterFallback = 100 * time.Millisecond
+	// A greeting needs up to this many round trips, with TCP and TLS, where a probe may have needed one.
+	greetingRoundTrips = 4
+)
+
+// An Opening says how to find out whether a gRPC stream works at a server.
+type Opening struct {
+	Method string
+	// Probe is a harmless call in JSON, on a route that the fall-back needs too. The stream gets the same headers.
+	Probe Call
+	// Greeting has no effect, and the server answers it at once with one message.
+	Greeting wire.Request
+}
+
+type fallback struct {
+	isInUse atomic.Bool
+	report  sync.Once
+}
+
+// OpenDuplex returns a stream that has answered, and that ends with ctx. It returns nil without an error if the stream fails
+// at this server while JSON works. The probe comes first, so a server that is down or frozen is never taken for a proxy.
+func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Opening) (*Duplex, error) {
+	var failure error
+	for tries := 0; ; tries++ {
+		begunAt := time.Now()
+		err := c.Post(ctx, server, opening.Probe, &struct{}{})
+		if refusal := AsRefusal(err); err != nil && (refusal == nil || tries > 0 && refusal.IsServerTrouble()) {
+			return nil, err
+		}
+		if tries == streamTries {
+			c.fallback.isInUse.Store(true)
+			c.fallback.report.Do(func() {
+				c.Logger.Warn("Conclave: gRPC does not get through, so the client falls back to JSON, which is slower and needs "+
+					"a connection for each watch", "endpoint", server.Endpoint, "error", failure)
+			})
+			return nil, nil
+		}
+		h, err := c.headersFor(ctx, server, opening.Probe)
+		if err != nil {
+			return nil, err
+		}
+		var d *Duplex
+		if d, failure = c.greet(ctx, server, opening, h, c.greetingPatience(opening, time.Since(begunAt))); failure == nil {
+			c.fallback.isInUse.Store(false)
+			return d, nil
+		}
+	}
+}
+
+func (c *Cluster) greetingPatience(opening Opening, probeTook time.Duration) time.Duration {
+	patience := greetingPatienceMax
+	if c.fallback.isInUse.Load() {
+		patience = greetingPatienceAfterFallback
+	}
+	return min(patience+greetingRoundTrips*probeTook, opening.Probe.Timeout/streamTries)
+}
+
+func (c *Cluster) headersFor(ctx context.Context, server *Server, call Call) (headers, error) {
+	token, err := c.currentToken(ctx, server)
+	if err != nil {
+		return headers{}, err
+	}
+	cluster, err := c.nameFor(ctx, server)
+	return call.request(token, cluster).headers, err
+}
+
+func (c *Cluster) greet(ctx context.Context, server *Server, opening Opening, h headers, patience time.Duration) (*Duplex, error) {
+	d := &Duplex{cluster: c, endpoint: server.Endpoint, token: h.token, hasReady: make(chan struct{}, 1), isOwed: make(chan struct{}, 1),
+		outbox: outbox{ready: AppendFrame(nil, opening.Greeting), unanswered: map[uint64]int{}}}
+	d.ctx, d.fail = context.WithCancelCause(ctx)
+	signal(d.hasReady)
+	defer time.AfterFunc(patience, func() { d.fail(os.ErrDeadlineExceeded) }).Stop()
+	sending, stopSending := context.WithCancel(d.ctx)
+	body, err := server.callGRPC(d.ctx, opening.Method, h, requestBody{d, sending, stopSending})
+	if err == nil {
+		d.input = bufio.NewReaderSize(responseBody{d, body}, bufferBytes)
+		_, err = readFrame(d.input)
+	}
+	if err != nil {
+		defer d.Close()
+		return nil, d.explain(err)
+	}
+	return d, nil
+}

@@ -1,0 +1,178 @@
+package conclave
+
+import (
+	"math"
+	"sync"
+	"time"
+
+	"conclave.example/conclave/internal/core"
+	"conclave.example/conclave/internal/transport"
+	"conclave.example/conclave/internal/wire"
+)
+
+// A link carries the operations and events of one attachment. Opening, renewing and closing are calls beside it.
+type link interface {
+	// operate sends an operation without waiting. It needs the session's mutex.
+	operate(request core.Request)
+	// receive waits for a message, and appends all that have arrived.
+	receive(into []wire.SessionResponse) ([]wire.SessionResponse, error)
+	// hasToken reports whether the link was opened under the user's name.
+	hasToken() bool
+	// bindsCalls reports whether the session's calls must reach the server of the link.
+	bindsCalls() bool
+	close()
+}
+
+// openLink sends the request to attach, on the stream if that works at the server.
+func (e *exchange) openLink() (link, error) {
+	cluster := e.session.cluster
+	e.Body.(*wire.AttachSession).Secret = e.identity.Secret
+	// The probe is a renewal that the session does not count, because it has yet to hear what it has lost.
+	probe := e.call(transport.Encode(wire.Fields{"identity": e.identity}))
+	probe.Path = paths["keep_alive"]
+	stream, err := cluster.OpenDuplex(e.ctx, e.server, transport.Opening{Method: "/conclave.v1.Sessions/Session", Probe: probe, Greeting: ping})
+	if err != nil {
+		return nil, err
+	}
+	if stream != nil {
+		l := &streamLink{session: e.session, id: e.identity.Session, stream: stream}
+		stream.Guard(cluster.AttemptTimeout(), l.ping)
+		stream.Send(0, l.frameOf(e.Request), true)
+		return l, nil
+	}
+	events, err := cluster.OpenStream(e.ctx, e.server, e.call(transport.Encode(wire.Fields{"session": e.identity.Session, "attach": e.Body})))
+	return &jsonLink{e.session, events, cluster.AttemptTimeout()}, err
+}
+
+// ---- The gRPC stream ----
+
+const (
+	// No valid claim is this large. A request beyond the server's limit would end the stream, and again after each retry.
+	claimBytesMax = 128 << 10
+	// No operation has this sequence number.
+	pingID = math.MaxUint64
+)
+
+// ping names no session, so the server answers it without asking the leader.
+var ping = &wire.SessionRequest{KeepAlive: &wire.KeepSessions{Sessions: []wire.Int{0}}}
+
+type streamLink struct {
+	session *session
+	id      int64
+	stream  *transport.Duplex
+	message wire.SessionRequest
+	buffer  []byte
+	// These are the unanswered exchanges that the oldest servers do not know, by sequence number.
+	newer sync.Map
+}
+
+func (l *streamLink) hasToken() bool   { return l.stream.HasToken() }
+func (l *streamLink) bindsCalls() bool { return false }
+func (l *streamLink) close()           { l.stream.Close() }
+
+// ping sends nothing while an operation is unanswered, or its answer would hide that the operation is stuck.
+func (l *streamLink) ping() {
+	if !l.stream.AwaitsAnswer() {
+		l.stream.Send(pingID, transport.AppendFrame(nil, ping), true)
+	}
+}
+
+func (l *streamLink) frameOf(request core.Request) []byte {
+	l.message = request.ForStream(l.id)
+	frame := transport.AppendFrame(l.buffer[:0], &l.message)
+	if l.message = (wire.SessionRequest{}); len(frame) <= transport.StreamRequestBytesMax {
+		l.buffer = frame
+	}
+	return frame
+}
+
+func (l *streamLink) operate(request core.Request) {
+	var frame []byte
+	if !isLargeEnqueue(request) {
+		frame = l.frameOf(request)
+	}
+	if frame == nil || len(frame) > claimBytesMax {
+		l.session.exchangeOf(request).operate()
+		return
+	}
+	switch body := request.Body.(type) {
+	case *wire.Cancel:
+		l.stream.Withdraw(uint64(body.Operation))
+	case *wire.EnqueueMany:
+		l.newer.Store(request.Sequence, l.session.exchangeOf(request))
+	}
+	l.stream.Send(request.Sequence, frame, request.GivesBack())
+}
+
+func isLargeEnqueue(request core.Request) bool {
+	size := 0
+	switch body := request.Body.(type) {
+	case *wire.Enqueue:
+		size = len(body.Task) + len(body.Payload)
+	case *wire.EnqueueMany:
+		for _, task := range body.Tasks {
+			size += len(task.Task) + len(task.Payload)
+		}
+	}
+	return size > transport.StreamRequestBytesMax
+}
+
+func (l *streamLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse, error) {
+	for len(into) == 0 || l.stream.HasNext() {
+		into = append(into, wire.SessionResponse{})
+		response := &into[len(into)-1]
+		if err := l.stream.Next(response); err != nil {
+			return nil, err
+		}
+		if response.Kept != nil {
+			l.stream.OnAnswered(pingID)
+		} else if response.Sequence != 0 || response.Attached != nil {
+			l.stream.OnAnswered(uint64(response.Sequence))
+		}
+		if response.Error != nil && l.stream.NeedsLogin(response.Error.Reason) {
+			return nil, &transport.NoAnswer{Message: response.Error.Message}
+		}
+		if l.asksAgainInJSON(response) {
+			into = into[:len(into)-1]
+		}
+	}
+	return into, nil
+}
+
+// asksAgainInJSON tells an invalid request from a server that is too old for it, which look the same on the stream.
+func (l *streamLink) asksAgainInJSON(response *wire.SessionResponse) bool {
+	if response.Enqueued == nil && response.Error == nil {
+		return false
+	}
+	e, isNewer := l.newer.LoadAndDelete(uint64(response.Sequence))
+	if !isNewer || response.Error == nil || response.Error.Reason != "INVALID_REQUEST" {
+		return false
+	}
+	e.(*exchange).operate()
+	return true
+}
+
+// ---- The fall-back: a stream of events in JSON, and a call for each operation ----
+
+// Servers send a heartbeat every 10 seconds, so an event stream that is silent for this long is dead.
+const silenceMax = 25 * time.Second
+
+type jsonLink struct {
+	session  *session
+	events   *transport.Stream
+	patience time.Duration
+}
+
+func (l *jsonLink) operate(request core.Request) { l.session.exchangeOf(request).operate() }
+func (l *jsonLink) hasToken() bool               { return l.events.HasToken }
+func (l *jsonLink) bindsCalls() bool             { return true }
+func (l *jsonLink) close()                       { l.events.Close() }
+
+func (l *jsonLink) receive(into []wire.SessionResponse) ([]wire.SessionResponse, error) {
+	var event wire.SessionResponse
+	err := l.events.Next(l.patience, &event)
+	if event.Attached != nil {
+		l.patience = silenceMax
+	}
+	return append(into, event), err
+}
