@@ -82,6 +82,8 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 	if len(tasks) > 1 || options != (enqueueOptions{}) || s.guard != nil {
 		kind, body = "enqueue_many", &wire.EnqueueMany{Queue: queue, Tasks: listed, IfAbsent: options.ifAbsent,
 			UniqueForMs: wire.Uint(wire.Milliseconds(options.uniqueFor)), Guards: s.guard.keyGuards()}
+	} else if tasks[0].Name == "" {
+		body = mergeable{body.(*wire.Enqueue)}
 	}
 
 	var answer wire.Answer
@@ -99,6 +101,9 @@ func (s Store) EnqueueMany(ctx context.Context, queue string, tasks []NewTask, g
 	}
 	return results, nil
 }
+
+// mergeable marks an enqueue that may share an operation. Such calls are concurrent, so their tasks have no order.
+type mergeable struct{ *wire.Enqueue }
 
 func (o enqueueOptions) check(queue string, tasks []NewTask) error {
 	size := 0

@@ -76,6 +76,10 @@ func (s *session) claim(claim core.Claim) (*core.Operation, <-chan core.Ended) {
 func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.Ended) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if task, ok := body.(mergeable); ok {
+		op := s.core.SubmitMergeable(task.Enqueue)
+		return op, s.start(op)
+	}
 	op := s.core.Submit(kind, body)
 	return op, s.start(op)
 }

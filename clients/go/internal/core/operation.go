@@ -72,7 +72,9 @@ type Operation struct {
 	attemptsInDoubt int
 	refusalsInDoubt int
 	isReported      bool
-	target          *Operation // the claim that a release or cancel withdraws
+	target          *Operation   // the claim that a release or cancel withdraws
+	mergedBytes     int          // what it adds to a merged enqueue; zero if it goes alone
+	parts           []*Operation // of a merged enqueue
 
 	// The remaining fields belong to claims.
 	isClaim      bool

@@ -25,13 +25,15 @@ const (
 // In JSON, answers and notifications travel on different connections, so either can overtake the other. A notification that
 // comes before its claim's answer is kept until then, and one from before the claim's revision is dropped.
 type Operations struct {
-	events       []Event
-	hasEnded     bool
-	lastSequence uint64
-	givingBack   []*Operation // These wait for a number, and go first.
-	unnumbered   []*Operation // These wait for a number too.
-	refused      []*Operation // These have given up their numbers, and are sorted by retryAt.
-	unanswered   []*Operation // by sequence number
+	events        []Event
+	hasEnded      bool
+	lastSequence  uint64
+	givingBack    []*Operation // These wait for a number, and go first.
+	unnumbered    []*Operation // These wait for a number too.
+	refused       []*Operation // These have given up their numbers, and are sorted by retryAt.
+	unanswered    []*Operation // by sequence number
+	gathered      []*Operation // These enqueues wait for others, with which they are merged.
+	gatheredBytes int
 	// A session can have one claim on a name. The first operation of each list has it, and the others are blocked.
 	claims map[Name][]*Operation
 	timed  []*Operation // the unreported claims that have a deadline, by deadline
@@ -145,6 +147,9 @@ func (o *Operations) takeDue(now clock.Instant) (due []Request) {
 	for len(o.refused) > 0 && o.refused[0].retryAt <= now {
 		o.lineUp(takeFirst(&o.refused))
 	}
+	if len(o.gathered) > 0 && o.hasRoomForMerge() {
+		o.lineUpGathered()
+	}
 	for len(o.givingBack)+len(o.unnumbered) > 0 && !o.isWindowFull() {
 		line := &o.givingBack
 		if len(*line) == 0 {
@@ -152,6 +157,7 @@ func (o *Operations) takeDue(now clock.Instant) (due []Request) {
 		}
 		op := takeFirst(line)
 		if op.Stage == Ready {
+			op = o.withFollowers(op)
 			o.lastSequence++
 			op.Sequence = o.lastSequence
 			o.unanswered = append(o.unanswered, op)
@@ -205,7 +211,9 @@ func (o *Operations) lose(claim *Operation, reason, note string) {
 }
 
 func (o *Operations) report(ended Ended) {
-	if op := ended.Operation; !op.isReported {
+	if op := ended.Operation; op.parts != nil {
+		o.reportParts(ended)
+	} else if !op.isReported {
 		o.setDeadline(op, clock.Never)
 		op.isReported = true
 		o.events = append(o.events, ended)
@@ -248,7 +256,7 @@ func (o *Operations) endAll(reason, message string, isConfirmed bool) {
 	for _, claims := range o.claimsInOrder() {
 		all = append(all, claims...)
 	}
-	all = slices.Concat(all, o.unanswered, o.givingBack, o.unnumbered, o.refused)
+	all = slices.Concat(all, o.unanswered, o.givingBack, o.unnumbered, o.gathered, o.refused)
 	*o = Operations{events: o.events, hasEnded: true}
 	for _, op := range all {
 		op.Stage = Finished

@@ -62,6 +62,8 @@ func (o *Operations) onRefused(now clock.Instant, sequence uint64, reason, messa
 	}
 	op.attemptsInDoubt--
 	switch {
+	case op.parts != nil && op.attemptsInDoubt == 0:
+		o.split(now, op, reason, message)
 	case op.isRetriedAfter(reason):
 		o.retryLater(now, op, reason, message)
 	case reason == "NOT_MEMBER" && op.target != nil:
@@ -102,7 +104,12 @@ func (o *Operations) retryLater(now clock.Instant, op *Operation, reason, messag
 		}
 	}
 	o.unanswered = without(o.unanswered, op)
-	op.Sequence, op.early = 0, nil
+	o.rest(now, op)
+}
+
+// rest has an operation wait for its retry without a number.
+func (o *Operations) rest(now clock.Instant, op *Operation) {
+	op.Sequence, op.early, op.mergedBytes = 0, nil, 0
 	if !op.GivesBack() {
 		op.retryAt = now + RetryDelay*clock.Instant(min(1+len(o.refused)/limits.SequenceWindow, retryDelaysMax))
 	}

@@ -145,6 +145,8 @@ func (p *player) call(s step, suffix string) {
 		op = p.Release(p.calls[s.Of])
 	case "consume", "enqueue":
 		op = p.Submit(s.Call, nil)
+	case "enqueue_unnamed":
+		op = p.SubmitMergeable(&wire.Enqueue{Queue: s.Name})
 	case "give_back", "done", "failed":
 		op = p.Submit(s.Call, nil)
 		p.returning[op] = Assignment{s.Name, s.Item, s.Token}

@@ -2,6 +2,7 @@ package conclave.client;
 
 import static conclave.client.runtime.Clock.now;
 
+import conclave.client.core.Operation;
 import conclave.client.core.Operations;
 import conclave.client.runtime.Steps;
 import conclave.client.runtime.Waker;
@@ -12,10 +13,14 @@ import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Function;
 import java.util.stream.IntStream;
 
 /** Builds a call that enqueues up to 128 tasks with 1 MiB of values, all or none. It is not thread-safe. */
 public final class Batch {
+  private static final AtomicLong CALLS = new AtomicLong();
+
   private final Engine engine;
   private final String queue;
   private final List<NewTask> tasks = new ArrayList<>();
@@ -74,8 +79,9 @@ public final class Batch {
           "one call enqueues at most " + Limits.TASKS_PER_ENQUEUE_MAX + " tasks with 1 MiB of values, not "
               + tasks.size() + " with " + size + " bytes");
     }
-    // The tasks of one call start in the order of their names.
-    String stem = HexFormat.of().formatHex(ThisProcess.randomBytes(11));
+    // The tasks of one operation start in the order of their names, and several calls can share one. So a name begins with a count.
+    long call = CALLS.getAndIncrement();
+    String stem = HexFormat.of().toHexDigits((short) call) + HexFormat.of().formatHex(ThisProcess.randomBytes(9));
     List<Message> listed = new ArrayList<>();
     for (NewTask task : tasks) {
       String name = task.isNamed ? task.name : task.name + stem + HexFormat.of().toHexDigits((byte) listed.size());
@@ -87,21 +93,24 @@ public final class Batch {
     Message body = isPlain ? listed.get(0) : Message.of(
         "tasks", listed, "if_absent", ifAbsent, "unique_for_ms", uniqueForMillis, "guards", grant == null ? List.of() : grant.keyGuards());
     body.set("queue", queue);
-    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(isPlain ? "enqueue" : "enqueue_many", body, listed, grant);
+    if (isPlain && !tasks.get(0).isNamed) {
+      String series = tasks.get(0).name + " " + (call >>> Short.SIZE);
+      return new Enqueueing(all -> all.submitMergeable(body, series), listed, null);
+    }
+    String kind = isPlain ? "enqueue" : "enqueue_many";
+    return listed.isEmpty() ? waker -> List.of() : new Enqueueing(all -> all.submit(kind, body), listed, grant);
   }
 
   private final class Enqueueing implements Steps<List<Enqueued>> {
-    private final String kind;
-    private final Message body;
+    private final Function<Operations, Operation> submit;
     private final List<Message> listed;
     private final Grant grant;
     private final double startedAt = now();
     private double retryAt = startedAt;
     private Steps<Message> attempt;
 
-    Enqueueing(String kind, Message body, List<Message> listed, Grant grant) {
-      this.kind = kind;
-      this.body = body;
+    Enqueueing(Function<Operations, Operation> submit, List<Message> listed, Grant grant) {
+      this.submit = submit;
       this.listed = listed;
       this.grant = grant;
     }
@@ -111,7 +120,7 @@ public final class Batch {
       while (attempt != null || waker.hasCome(retryAt)) {
         try {
           if (attempt == null) {
-            attempt = engine.monitor.get(() -> engine.session(0)).performing(kind, body);
+            attempt = engine.monitor.get(() -> engine.session(0)).performing(submit);
           }
           Message answer = attempt.step(waker);
           return answer == null ? null : resultsOf(listed, answer);

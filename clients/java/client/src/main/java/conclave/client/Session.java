@@ -21,6 +21,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BiConsumer;
+import java.util.function.Function;
 import java.util.function.Supplier;
 
 /**
@@ -85,31 +86,29 @@ final class Session {
 
   /** Returns the answer to an operation. If its outcome is unknown at the timeout, it continues in the background. */
   Message perform(String kind, Message body) {
-    return performing(kind, body).awaitUninterruptibly();
+    return performing(all -> all.submit(kind, body)).awaitUninterruptibly();
   }
 
-  Steps<Message> performing(String kind, Message body) {
-    return new Performance(kind, body);
+  Steps<Message> performing(Function<Operations, Operation> submit) {
+    return new Performance(submit);
   }
 
   private final class Performance implements Steps<Message> {
-    private final String kind;
-    private final Message body;
+    private final Function<Operations, Operation> submit;
     private Operation operation;
     private CompletableFuture<Ended> result;
     private double abandonAt = now() + engine.settings.timeout();
     private double giveUpAt = Clock.NEVER;
 
-    Performance(String kind, Message body) {
-      this.kind = kind;
-      this.body = body;
+    Performance(Function<Operations, Operation> submit) {
+      this.submit = submit;
     }
 
     @Override
     public Message step(Waker waker) {
       if (result == null) {
         result = engine.monitor.get(() -> wholly(() -> {
-          operation = operations.submit(kind, body);
+          operation = submit.apply(operations);
           return start(operation);
         }));
         result.thenRun(waker);

@@ -37,6 +37,11 @@ public final class Operation {
   boolean isReported;
   /** For a release or cancel, this is the claim that it withdraws. */
   Operation target;
+  /** What it adds to a merged enqueue, or zero if it goes alone. */
+  int mergedBytes;
+  String series;
+  /** This is null except for a merged enqueue. */
+  List<Operation> parts;
 
   // The remaining fields belong to operations that make a claim.
   ClaimName name;

@@ -11,6 +11,7 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -53,6 +54,7 @@ public final class Operations {
   // These wait for a number, and those that give something back go first.
   private final Queue<Operation> givingBack = new ArrayDeque<>();
   private final Queue<Operation> unnumbered = new ArrayDeque<>();
+  private final Merging merging = new Merging(unnumbered);
   /** These have given up their numbers. */
   private final NavigableSet<Deadline> refused = new TreeSet<>(BY_TIME);
 
@@ -76,9 +78,21 @@ public final class Operations {
     if (hasEnded) {
       finish(operation, Outcome.LOST, "SESSION_EXPIRED", "");
     } else {
+      if (kind.startsWith("enqueue")) {
+        merging.lineUp(); // The tasks of a caller that does not wait for each stay in order.
+      }
       lineUp(operation);
     }
     return operation;
+  }
+
+  /**
+   * Starts an enqueue whose task has a random name. It may share an operation with others of its series, in which later names sort later,
+   * because the tasks of one operation start in the order of their names.
+   */
+  public Operation submitMergeable(Message task, String series) {
+    Operation operation = hasEnded ? null : merging.gather(task, series);
+    return operation != null ? operation : submit("enqueue", task);
   }
 
   /** Starts an acquire, campaign, join or serve. */
@@ -165,9 +179,11 @@ public final class Operations {
       rested.rest = null;
       lineUp(rested);
     }
+    merging.lineUpIfFewAre(unanswered.values());
     while (!(givingBack.isEmpty() && unnumbered.isEmpty()) && !isWindowFull()) {
       Operation operation = (givingBack.isEmpty() ? unnumbered : givingBack).remove();
       if (operation.stage == Stage.READY) {
+        operation = merging.withFollowers(operation);
         operation.sequence = ++lastSequence;
         unanswered.put(operation.sequence, operation);
       }
@@ -291,7 +307,10 @@ public final class Operations {
       return;
     }
     operation.attemptsInDoubt--;
-    if (Reasons.TRANSIENT.contains(reason) || (GIVING_BACK.contains(operation.kind) && !Reasons.NOTHING_TO_GIVE_BACK.contains(reason))) {
+    if (operation.parts != null && operation.attemptsInDoubt == 0) {
+      split(now, operation, reason, message);
+    } else if (Reasons.TRANSIENT.contains(reason)
+        || (GIVING_BACK.contains(operation.kind) && !Reasons.NOTHING_TO_GIVE_BACK.contains(reason))) {
       retryLater(now, operation, reason, message);
     } else if (reason.equals("NOT_MEMBER") && operation.target != null) {
       finish(operation, Outcome.DONE, "", "");
@@ -305,6 +324,22 @@ public final class Operations {
       finish(operation, Outcome.OUTCOME_UNKNOWN, reason, message);
     } else {
       finish(operation, Outcome.REJECTED, reason, message);
+    }
+  }
+
+  /** One task may be the cause of the refusal, or the server's age. */
+  private void split(double now, Operation merged, String reason, String message) {
+    unanswered.remove(merged.sequence);
+    for (Operation part : merged.parts) {
+      part.stage = Stage.READY;
+      part.mergedBytes = 0;
+      if (Reasons.TRANSIENT.contains(reason)) {
+        part.lastRefusal = message;
+        part.lastRefusalReason = reason;
+        rest(now, part);
+      } else {
+        lineUp(part);
+      }
     }
   }
 
@@ -335,9 +370,15 @@ public final class Operations {
       }
     }
     unanswered.remove(operation.sequence);
+    rest(now, operation);
+  }
+
+  /** Has an operation wait for its retry without a number. */
+  private void rest(double now, Operation operation) {
     operation.sequence = 0;
+    operation.mergedBytes = 0;
     operation.earlyNotifications.clear();
-    if (!givesBack) {
+    if (!GIVING_BACK.contains(operation.kind)) {
       int delays = Math.min(1 + refused.size() / Limits.SEQUENCE_WINDOW, RETRY_DELAYS_MAX);
       operation.retryAt = now + RETRY_DELAY * delays;
     }
@@ -393,10 +434,21 @@ public final class Operations {
 
   private void report(Ended ended) {
     Operation operation = ended.operation();
-    if (!operation.isReported) {
+    if (operation.parts != null) {
+      reportParts(ended);
+    } else if (!operation.isReported) {
       operation.isReported = true;
       setDeadline(operation, Double.POSITIVE_INFINITY);
       events.add(ended);
+    }
+  }
+
+  private void reportParts(Ended whole) {
+    Iterator<String> results = whole.answer().list("results", String.class).iterator();
+    for (Operation part : whole.operation().parts) {
+      part.stage = Stage.FINISHED;
+      Message answer = results.hasNext() ? Message.of("results", List.of(results.next())) : new Message();
+      report(new Ended(part, whole.outcome(), whole.reason(), whole.message(), answer));
     }
   }
 
@@ -431,6 +483,7 @@ public final class Operations {
   /** Ends everything with the session. Unless a server has confirmed its end, requests in flight may still take effect. */
   void endAll(String reason, String message, boolean isConfirmed) {
     hasEnded = true;
+    merging.lineUp();
     List<Operation> all = new ArrayList<>();
     claims.values().forEach(all::addAll);
     all.addAll(unanswered.values());

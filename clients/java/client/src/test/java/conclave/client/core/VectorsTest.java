@@ -117,6 +117,7 @@ class VectorsTest {
         case "close" -> core.close();
         case "cancel" -> operations.cancel(now, calls.get(step.text("of")));
         case "release" -> calls.put(label, operations.release(calls.get(step.text("of"))));
+        case "enqueue_unnamed" -> calls.put(label, operations.submitMergeable(Message.of("queue", step.text("name")), ""));
         case "serve" ->
             calls.put(label,
                 operations.claim(kind, body, new ClaimName(name + ".workers", step.text("member")), deadline));
