@@ -9,6 +9,7 @@ from faults import CutOffServer, Faults
 from keys import Keys, Watches
 from limits import Limits
 from operators import Operators, Upgrade
+from prefetch import Prefetch
 from primitives import Primitives
 from saved_settings import Settings
 from scenario import Judge
@@ -19,8 +20,8 @@ from tls import Tls
 
 from harness import suite
 
-__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Path", "Primitives", "Schedules",
-           "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
+__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Path", "Prefetch", "Primitives",
+           "Schedules", "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
 
 
 def main():
@@ -30,8 +31,8 @@ def main():
     parser.add_argument("--only-http1", action="store_true", help="puts a proxy that passes no HTTP/2 before each endpoint")
     suite.parse(parser)
     Sickness.leave_out_what_the_language_cannot_have()
-    Path.leave_out_unless_it_applies()
-    Streams.leave_out_unless_it_applies()
+    for scenario in Path, Prefetch, Streams:
+        scenario.leave_out_unless_it_applies()
     suite.main(parser)
 
 

@@ -46,6 +46,7 @@ func (c *Client) Work(ctx context.Context, queue string, function func(context.C
 	}
 	q.worker = c.newWorker(q, "work", strings.Join(q.queues, ","), options.RideOut)
 	q.worker.runMax = cmp.Or(options.RunMax, clock.Never)
+	q.worker.prefetcher = newPrefetcher(q)
 	return q.worker.run(ctx, q.atOnce)
 }
 
@@ -101,7 +102,15 @@ func (q *queueRole) register(ctx context.Context, s *session) error {
 		return err
 	}
 	q.worker.retries.onSuccess()
-	s.waitUntil(ctx, s.core.HasEnded)
+	living, cancel := context.WithCancel(ctx)
+	s.cluster.Go(func() {
+		defer cancel()
+		s.waitUntil(ctx, s.core.HasEnded)
+	})
+	if q.worker.prefetcher != nil {
+		q.worker.prefetcher.run(living, s)
+	}
+	<-living.Done()
 	return nil
 }
 
@@ -124,6 +133,7 @@ func (q *queueRole) report(j *job, result outcome) (string, any) {
 		return j.giveBack()
 	}
 	if result.failure == nil {
+		q.worker.prefetcher.onDone()
 		return "done", &wire.Done{Queue: j.Source, Task: j.Name, Token: wire.Int(j.Token)}
 	}
 	q.worker.retries.logger.Error("Conclave: a task has failed", "key", j.Key(), "error", result.failure)

@@ -112,6 +112,14 @@ func (s *session) perform(ctx context.Context, kind string, body any) (wire.Answ
 	return ended.Answer, s.errorOf(ended)
 }
 
+// abandon keeps an operation from being sent, if that is still possible.
+func (s *session) abandon(op *core.Operation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.core.Abandon(op)
+	s.advance()
+}
+
 // receive waits for the result of an operation. A nil channel stands for no operation.
 func receive(ctx context.Context, result <-chan core.Ended, timeout time.Duration) (ended core.Ended, ok bool) {
 	if result == nil {

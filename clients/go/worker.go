@@ -43,7 +43,8 @@ type worker struct {
 	ridesOut bool
 	runMax   time.Duration
 	// The cluster stops counting work that was lost, but its function may still be running.
-	slots chan struct{}
+	slots      chan struct{}
+	prefetcher *prefetcher // or nil
 
 	given     context.Context // by the application
 	working   context.Context // ends when the functions must stop
@@ -174,9 +175,11 @@ func (w *worker) start(j *job) {
 		if previous != nil {
 			<-previous
 		}
-		w.slots <- struct{}{}
-		result := w.workOn(j)
-		<-w.slots
+		result := outcome{wasInterrupted: true}
+		if w.prefetcher.takeSlot(w.slots) {
+			result = w.workOn(j)
+			<-w.slots
+		}
 		j.send(w.report(j, result))
 		w.mu.Lock()
 		defer w.mu.Unlock()

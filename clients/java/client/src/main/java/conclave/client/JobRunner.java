@@ -115,6 +115,12 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
   /** Handles the newest value of a job's key, which may be unchanged. */
   abstract void onValue(Job job, Message item);
 
+  /** Returns false if the job must go back instead. */
+  boolean takeSlot(Semaphore free, Job job) {
+    free.acquireUninterruptibly();
+    return true;
+  }
+
   Report giveBack(Job job) {
     return new Report("give_back", Message.of("pool", job.id.source(), "item", job.id.name(), "token", job.id.token()));
   }
@@ -246,9 +252,8 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
 
   private void launch(Job job) {
     try {
-      slots.acquireUninterruptibly();
-      job.hasSlot = true;
-      Bytes value = isTooLate(job) ? null : valueOf(job, job.item);
+      job.hasSlot = takeSlot(slots, job);
+      Bytes value = !job.hasSlot || isTooLate(job) ? null : valueOf(job, job.item);
       if (value == null) {
         takeBack(job);
       } else if (options.executor() == null) {

@@ -5,14 +5,20 @@ import conclave.client.runtime.Threads;
 import conclave.client.wire.Message;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
 
 /** Works on queues. */
 final class QueueRunner extends JobRunner<Task> {
   private final Message consume;
+  private final Prefetcher prefetcher;
+  private final boolean prefetches;
 
   QueueRunner(Engine engine, List<String> queues, QueueOptions options, Work<? super Task, ?> work) {
     super(engine, "work on " + queues, options.common, options.runMax, work);
     consume = Message.of("queues", queues.stream().map(Checks::name).toList(), "worker", name, "capacity", options.common.capacity());
+    prefetcher = new Prefetcher(engine, consume, () -> isDraining);
+    // The order of several queues, or of a single handler's tasks, would suffer.
+    prefetches = queues.size() == 1 && options.common.capacity() > 1;
   }
 
   @Override
@@ -23,6 +29,9 @@ final class QueueRunner extends JobRunner<Task> {
         throw engine.monitor.get(() -> session.errorOf(result.join()));
       }
       retries.onSuccess();
+      if (prefetches) {
+        prefetcher.run(session);
+      }
       awaitUnlessDraining(session, session.core::hasEnded);
     }
   }
@@ -38,6 +47,11 @@ final class QueueRunner extends JobRunner<Task> {
   }
 
   @Override
+  boolean takeSlot(Semaphore free, Job job) {
+    return prefetcher.takeSlot(free, job.session);
+  }
+
+  @Override
   Bytes taskKeyOf(Job job) {
     return Bytes.of(job.id.key());
   }
@@ -50,6 +64,9 @@ final class QueueRunner extends JobRunner<Task> {
   @Override
   Report reportOf(Job job, Throwable failure) {
     Message task = Message.of("queue", job.id.source(), "task", job.id.name(), "token", job.id.token());
+    if (failure == null) {
+      prefetcher.onDone(job.session);
+    }
     return failure == null ? new Report("done", task) : new Report("failed", task.with(Failures.report(failure)));
   }
 
