@@ -3,7 +3,7 @@ import asyncio
 import itertools
 
 import pytest
-from support import LIMIT, background, eventually, raises
+from support import LIMIT, background, eventually, raises, run_python
 from test_aio import asynchronous
 
 import conclave
@@ -116,3 +116,19 @@ async def test_a_cancelled_wait_loses_no_change(site):
             revision = await client.put("k", "")
             assert (await (anext(changes) if waiting.cancel() else waiting)).revision == revision
     assert not client._engine.get().activities
+
+
+def test_running_out_of_descriptors_is_named(site):
+    program = """
+import logging.handlers, os, queue, resource, threading, conclave
+records = queue.Queue()
+logging.getLogger().addHandler(logging.handlers.QueueHandler(records))
+client = conclave.connect()
+watches = [client.watch(f"key{number}") for number in range(32)]
+resource.setrlimit(resource.RLIMIT_NOFILE, (32, 32))
+for watch in watches:
+    threading.Thread(target=watch.__enter__, daemon=True).start()
+print(records.get().getMessage(), flush=True)
+os._exit(0)
+"""
+    assert "run out of file descriptors" in run_python(program, {})

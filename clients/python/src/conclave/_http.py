@@ -1,6 +1,7 @@
 """Posts JSON over HTTP/1.1. The standard library has no HTTP client for asyncio."""
 import asyncio
 import contextlib
+import errno
 import functools
 import json
 import os
@@ -190,6 +191,8 @@ def describe(error: BaseException) -> str:
         return "it closed the connection (if it always does, check the TLS options)"
     if isinstance(error, ConnectionError) and error.errno:
         return os.strerror(error.errno)
+    if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
+        return "this process has run out of file descriptors; each watch needs one, so watch prefixes, or raise `ulimit -n`"
     if isinstance(error, OSError | NoAnswer):
         return str(error)
     return f"its response cannot be read: {error}"
