@@ -15,7 +15,8 @@ from conclave._session_core import SessionCore
 DIRECTORY = pathlib.Path(os.environ.get("CONCLAVE_VECTORS", ROOT / "clients/conformance"))
 PATHS = sorted([*DIRECTORY.glob("*.json"), *DIRECTORY.glob("http/*.json")])
 VECTORS = [vector for path in PATHS for vector in json.loads(path.read_text())]
-INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token"}
+INPUTS = {"at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token",
+          "capacity"}
 assert len(VECTORS) >= 40
 
 
@@ -60,7 +61,7 @@ class Player:
         elif kind == "serve":
             self.calls[step["as"]] = operations.claim(kind, {"pool": step["name"]}, (step["name"] + ".workers", step["member"]))
         elif kind in ("consume", "enqueue", "give_back", "done", "failed"):
-            operation = self.calls[step["as"]] = operations.submit(kind, {})
+            operation = self.calls[step["as"]] = operations.submit(kind, {"capacity": step["capacity"]} if "capacity" in step else {})
             if "token" in step:
                 self.returning[operation] = AssignmentId(step["name"], step["item"], step["token"])
                 self.running.remove(self.returning[operation])

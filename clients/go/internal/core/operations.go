@@ -130,7 +130,8 @@ func (o *Operations) withdraw(claim *Operation, kind string, body any) *Operatio
 }
 
 func (o *Operations) lineUp(op *Operation) {
-	if op.GivesBack() {
+	// Until a worker has lowered its capacity, each task that it returns is replaced, so that line may never be empty.
+	if _, setsCapacity := op.Body.(*wire.Consume); setsCapacity || op.GivesBack() {
 		o.givingBack = append(o.givingBack, op)
 	} else {
 		o.unnumbered = append(o.unnumbered, op)

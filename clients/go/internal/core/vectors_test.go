@@ -23,6 +23,7 @@ type step struct {
 	Call, As, Of, Name, Member, Item, Answer, Error, Link string
 	IfFree                                                bool `json:"if_free"`
 	Try                                                   bool
+	Capacity                                              *uint32
 	Times                                                 int
 	Token                                                 int64
 	Receive                                               json.RawMessage
@@ -144,7 +145,11 @@ func (p *player) call(s step, suffix string) {
 	case "release":
 		op = p.Release(p.calls[s.Of])
 	case "consume", "enqueue":
-		op = p.Submit(s.Call, nil)
+		var body any
+		if s.Capacity != nil {
+			body = &wire.Consume{Capacity: *s.Capacity}
+		}
+		op = p.Submit(s.Call, body)
 	case "enqueue_unnamed":
 		op = p.SubmitMergeable(&wire.Enqueue{Queue: s.Name})
 	case "give_back", "done", "failed":

@@ -195,7 +195,9 @@ class Operations:
     # ---- Sending ----
 
     def _line_up(self, operation: Operation) -> None:
-        (self._giving_back if operation.kind in GIVING_BACK else self._unnumbered).append(operation)
+        # Until a worker has lowered its capacity, each task that it returns is replaced, so that line may never be empty.
+        sets_capacity = operation.kind == "consume" and "capacity" in operation.body
+        (self._giving_back if sets_capacity or operation.kind in GIVING_BACK else self._unnumbered).append(operation)
 
     def take_requests(self, now: float) -> list[Request]:
         rested = bisect.bisect_right(self._refused, now, key=lambda each: each.retry_at)

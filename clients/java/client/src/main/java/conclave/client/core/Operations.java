@@ -170,7 +170,9 @@ public final class Operations {
   // ---- Sending ----
 
   private void lineUp(Operation operation) {
-    (GIVING_BACK.contains(operation.kind) ? givingBack : unnumbered).add(operation);
+    // Until a worker has lowered its capacity, each task that it returns is replaced, so that line may never be empty.
+    boolean setsCapacity = operation.kind.equals("consume") && operation.body.has("capacity");
+    (setsCapacity || GIVING_BACK.contains(operation.kind) ? givingBack : unnumbered).add(operation);
   }
 
   List<Request> takeRequests(double now) {

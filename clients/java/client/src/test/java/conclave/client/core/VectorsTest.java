@@ -30,7 +30,7 @@ import org.junit.jupiter.api.TestFactory;
 class VectorsTest {
   private static final Set<String> INPUTS =
       Set.of("at", "call", "as", "of", "name", "member", "try", "wait_ms", "times", "answer", "error", "receive", "link", "item", "token",
-          "if_free");
+          "if_free", "capacity");
 
   @TestFactory
   Stream<DynamicTest> vectors() throws IOException {
@@ -124,7 +124,7 @@ class VectorsTest {
         case "acquire", "campaign", "join" ->
             calls.put(label,
                 operations.claim(kind, body, new ClaimName(name, step.text("member")), deadline));
-        default -> calls.put(label, operations.submit(kind, new Message()));
+        default -> calls.put(label, operations.submit(kind, Message.of("capacity", step.fields().get("capacity"))));
       }
       if (step.has("token")) {
         Assignments.Id id = new Assignments.Id(name, step.text("item"), step.number("token"));
