@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,7 @@ type session struct {
 	// Requests to release that arrived before the application had its grant.
 	releaseRequests map[*core.Operation]string
 	changed         chan struct{}
+	isGathering     bool
 	couldWork       bool
 	timer           *time.Timer
 	timerAt         clock.Instant
@@ -78,7 +80,9 @@ func (s *session) submit(kind string, body any) (*core.Operation, <-chan core.En
 	defer s.mu.Unlock()
 	if task, ok := body.(mergeable); ok {
 		op := s.core.SubmitMergeable(task.Enqueue)
-		return op, s.start(op)
+		result := s.resultOf(op)
+		s.gather()
+		return op, result
 	}
 	op := s.core.Submit(kind, body)
 	return op, s.start(op)
@@ -242,10 +246,28 @@ func (s *session) onTimer() {
 // ---- These need the mutex ----
 
 func (s *session) start(op *core.Operation) <-chan core.Ended {
-	result := make(chan core.Ended, 1)
-	s.results[op] = func(ended core.Ended) { result <- ended }
+	result := s.resultOf(op)
 	s.advance()
 	return result
+}
+
+func (s *session) resultOf(op *core.Operation) <-chan core.Ended {
+	result := make(chan core.Ended, 1)
+	s.results[op] = func(ended core.Ended) { result <- ended }
+	return result
+}
+
+// gather advances once the callers that can run now have added their enqueues. It lets go of the mutex meanwhile.
+func (s *session) gather() {
+	if s.isGathering {
+		return
+	}
+	s.isGathering = true
+	s.mu.Unlock()
+	runtime.Gosched()
+	s.mu.Lock()
+	s.isGathering = false
+	s.advance()
 }
 
 func (s *session) mayWork() bool { return !s.core.HasEnded() && clock.Now() < s.core.WorkUntil() }

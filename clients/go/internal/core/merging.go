@@ -13,7 +13,7 @@ import (
 // outcome: after a refusal they go singly, but never while an attempt is in doubt, which could add their tasks twice.
 const (
 	// While this many are under way, further enqueues gather until one is answered. No timer is involved.
-	mergesUnderWayMax = 2
+	mergesUnderWayMax = 4
 	// A server takes a command of 16 KiB for a bulk write, which waits behind others. This also keeps it below 128 tasks.
 	mergedBytesMax    = 15 << 10
 	taskOverheadBytes = 128

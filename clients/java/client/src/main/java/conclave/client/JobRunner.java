@@ -469,7 +469,7 @@ abstract class JobRunner<G extends Guard> implements Engine.Activity {
       if (job.grant != null) {
         job.grant.lose("RELEASED", "its work has ended");
       }
-      job.session.start(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
+      job.session.startSoon(job.session.operations.submit(report.kind(), report.body())).thenAccept(ended -> {
         // After any other outcome the event stream reports a loss, or the session has ended.
         if (ended.isDone()) {
           job.assignments.onReturned(job.id, ended.answer().number("revision"));

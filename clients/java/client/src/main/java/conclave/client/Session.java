@@ -59,6 +59,8 @@ final class Session {
   // These are made beforehand, because they are needed while the heap is full.
   private final BiConsumer<Object, Grant> tellGrant;
   private final Timer.Alarm repair;
+  private final Timer.Alarm advanceSoon;
+  private boolean isAdvanceDue;
   private boolean isDispatching;
   /** Why the session is written off, or null. */
   private volatile Throwable damage;
@@ -72,6 +74,7 @@ final class Session {
     tellGrant = (key, grant) -> tell(grant);
     Runnable repairNow = this::repair;
     repair = engine.threads.prepare(() -> engine.monitor.run(repairNow));
+    advanceSoon = engine.threads.prepare(() -> engine.monitor.run(this::advance));
     link = new SessionLink(engine, core, this::change, changed::wake, repair::runSoon);
     core.attach(now());
   }
@@ -81,6 +84,20 @@ final class Session {
     CompletableFuture<Ended> result = new CompletableFuture<>();
     results.put(operation, result);
     advance();
+    return result;
+  }
+
+  /** Like start(), but leaves the sending to the thread that must be woken for it anyway. Enqueues that come meanwhile are merged. */
+  CompletableFuture<Ended> startSoon(Operation operation) {
+    if (!core.isAttached() || core.hasEnded()) {
+      return start(operation);
+    }
+    CompletableFuture<Ended> result = new CompletableFuture<>();
+    results.put(operation, result);
+    if (!isAdvanceDue) {
+      isAdvanceDue = true;
+      engine.cluster.beforeSending(advanceSoon::runNow);
+    }
     return result;
   }
 
@@ -109,7 +126,7 @@ final class Session {
       if (result == null) {
         result = engine.monitor.get(() -> wholly(() -> {
           operation = submit.apply(operations);
-          return start(operation);
+          return startSoon(operation);
         }));
         result.thenRun(waker);
       }
@@ -294,6 +311,7 @@ final class Session {
   }
 
   private void carryOut() {
+    isAdvanceDue = false;
     watchDeadline();
     double moment = now();
     core.tick(moment);

@@ -14,7 +14,7 @@ import java.util.Queue;
  */
 final class Merging {
   /** While this many are under way, further enqueues gather until one is answered. No timer is involved. */
-  private static final int UNDER_WAY_MAX = 2;
+  private static final int UNDER_WAY_MAX = 4;
   /** A server takes a command of 16 KiB for a bulk write, which waits behind others. This also keeps it below 128 tasks. */
   private static final int BYTES_MAX = 15 << 10;
   private static final int TASK_OVERHEAD_BYTES = 128;

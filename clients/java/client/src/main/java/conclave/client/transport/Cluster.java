@@ -74,6 +74,11 @@ public final class Cluster {
     }
   }
 
+  /** Has the thread of the connections run a short action before it next writes. Some call must have started that thread. */
+  public void beforeSending(Runnable action) {
+    http.beforeSending(action);
+  }
+
   private Message ask(Endpoint endpoint, Post post) throws NoAnswer, InterruptedException {
     return Waiting.forAnswer(onNews -> post(endpoint, post, onNews));
   }

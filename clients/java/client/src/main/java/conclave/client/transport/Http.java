@@ -15,7 +15,9 @@ import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Queue;
 import java.util.Set;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 
@@ -37,6 +39,8 @@ final class Http {
   final Runnable poke = this::poke;
 
   private final List<Duplex> streams = new CopyOnWriteArrayList<>();
+  /** Each session adds one at a time. */
+  private final Queue<Runnable> actions = new ConcurrentLinkedQueue<>();
 
   // The lock of this object guards these. The changed exchanges are new, given up, or have room again.
   private Exchange firstChanged;
@@ -99,6 +103,11 @@ final class Http {
       }
       streams.add(stream);
     }
+    onStreamChange();
+  }
+
+  void beforeSending(Runnable action) {
+    actions.add(action);
     onStreamChange();
   }
 
@@ -248,6 +257,9 @@ final class Http {
     }
     boolean wasPoked = awake();
     thread.wakeCallers();
+    for (int count = actions.size(); count > 0; count--) {
+      actions.remove().run();
+    }
     while (takeChanged()) {
       onChanged(inHand);
     }
