@@ -6,6 +6,8 @@ has one client for all threads, and jetcd one lease that it keeps alive, as its 
 
 The rounds go to standard error. Standard output is one JSON object of medians: for LIBRARY conclave or jetcd and N holders, LIBRARY_N
 is the pairs a second, LIBRARY_N_client_us and LIBRARY_N_servers_us the CPU time of a pair, and ratio_N is conclave_N / jetcd_N.
+
+With --amqp it measures tasks instead, and the other library is amqp. The servers' CPU time is always that of Conclave's.
 """
 import argparse
 import contextlib
@@ -21,18 +23,17 @@ from harness import ROOT, cluster
 
 BUILD = ROOT / "build/bench-java"
 CLASS_PATH = f"{BUILD}:{BUILD}/*"
-LIBRARIES = ("conclave", "jetcd")
 
 
 def build() -> None:
     subprocess.run(["mvn", "--quiet", "--batch-mode", "dependency:copy-dependencies", f"-DoutputDirectory={BUILD}"],
                    cwd=ROOT / "bench/java", stdout=sys.stderr, check=True)
     sources = [path for path in (ROOT / "clients/java/client/src/main").rglob("*.java") if path.name != "module-info.java"]
-    subprocess.run(["javac", "-proc:none", "-cp", CLASS_PATH, "-d", BUILD, ROOT / "bench/java/Bench.java", *sources], check=True)
+    subprocess.run(["javac", "-proc:none", "-cp", CLASS_PATH, "-d", BUILD, *ROOT.glob("bench/java/*.java"), *sources], check=True)
 
 
-def start(endpoint: str, mode: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(["java", "-cp", CLASS_PATH, "Bench", endpoint, mode], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+def start(endpoint: str, *mode: str) -> subprocess.Popen[str]:
+    return subprocess.Popen(["java", "-cp", CLASS_PATH, "Bench", endpoint, *mode], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
 
 def cpu_seconds(process: subprocess.Popen[str]) -> float:
@@ -72,15 +73,16 @@ def measure(program: subprocess.Popen[str], servers: list[int], library: str, ho
 
 def compare(endpoint: str, servers: list[int], options: argparse.Namespace) -> dict[str, float]:
     rounds = []
-    with start(endpoint, "load") as program:
-        for library in LIBRARIES:
+    libraries = ("conclave", "amqp" if options.amqp else "jetcd")
+    with start(endpoint, *(("tasks", options.amqp) if options.amqp else ("locks",))) as program:
+        for library in libraries:
             measure(program, servers, library, 64, options.warm_up)
         for number in range(options.rounds):
             figures: dict[str, float] = {}
-            for holders in (1, 64):
-                for library in reversed(LIBRARIES) if number % 2 else LIBRARIES:
+            for holders in (64,) if options.amqp else (1, 64):
+                for library in reversed(libraries) if number % 2 else libraries:
                     figures |= measure(program, servers, library, holders, options.seconds)
-                figures[f"ratio_{holders}"] = figures[f"conclave_{holders}"] / figures[f"jetcd_{holders}"]
+                figures[f"ratio_{holders}"] = figures[f"conclave_{holders}"] / figures[f"{libraries[1]}_{holders}"]
             print(", ".join(f"{name} {value:.2f}" for name, value in sorted(figures.items()) if not name.endswith("_us")), file=sys.stderr)
             rounds.append(figures)
     return {name: round(statistics.median(figures[name] for figures in rounds), 2) for name in rounds[0]}
@@ -93,10 +95,11 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=1, help="the length of each load")
     parser.add_argument("--warm-up", type=float, default=30, help="the seconds in which the JVM compiles each library")
     parser.add_argument("--idle-seconds", type=float, default=60, help="zero skips the idle client")
+    parser.add_argument("--amqp", metavar="HOST:PORT", help="a node of RabbitMQ")
     options = parser.parse_args()
     build()
     with cluster.Cluster("conclave", 3, options.conclave) as servers:
-        endpoint = servers.leader().endpoint
+        endpoint = servers.endpoints if options.amqp else servers.leader().endpoint
         figures = compare(endpoint, [server.pid for server in servers.servers], options) if options.rounds else {}
         print(json.dumps(figures | (idle_percents(endpoint, options.idle_seconds) if options.idle_seconds else {})))
 

@@ -2,7 +2,7 @@
 """What a program gets from Conclave's libraries, and from their peers': one process beside three servers with real disks.
 
 Each round runs both sides of a row, and begins with the other side than the round before. A ratio is the median of those within
-the rounds. For locks, both libraries talk to Conclave's leader. For tasks, Conclave's libraries get all three endpoints, and
+the rounds. For locks, each library talks to its cluster's leader. For tasks, Conclave's libraries get all three endpoints, and
 RabbitMQ's get the node that leads their queue. Ends with 1 if a row could not be measured.
 """
 import argparse
@@ -25,12 +25,14 @@ AIO_PIKA = "aio-pika==10.2.1"
 ROWS = {
     "go-tasks": "Go, tasks, beside amqp091-go on RabbitMQ",
     "go-locks": "Go, 64 holders with a lock each, beside clientv3 on Conclave",
+    "go-locks-etcd": "Go, 64 holders with a lock each, beside clientv3 on a current etcd",
     "go-lock": "Go, one holder, beside clientv3 on Conclave",
     "go-one-lock": "Go, 64 holders of one lock, beside clientv3 on Conclave",
     "python-tasks": "Python with asyncio, tasks, beside aio-pika on RabbitMQ",
+    "java-tasks": "Java, tasks, beside amqp-client on RabbitMQ",
     "java-locks": "Java, 64 holders with a lock each, beside jetcd on Conclave",
 }
-HOLDERS_AND_LOCKS = {"go-locks": ("64", "64"), "go-lock": ("1", "1"), "go-one-lock": ("64", "1")}
+HOLDERS_AND_LOCKS = {"go-locks": ("64", "64"), "go-locks-etcd": ("64", "64"), "go-lock": ("1", "1"), "go-one-lock": ("64", "1")}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -84,13 +86,27 @@ def start_rabbitmq(stack: contextlib.ExitStack) -> str:
     return f"{HOST}:{ports[0]}"
 
 
+def start_etcd(stack: contextlib.ExitStack) -> str:
+    binary = cluster.find_etcd("current")
+    if binary is None:
+        raise Failed("a current etcd cannot be built")
+    stack.callback(shutil.rmtree, BUILD / "etcd", ignore_errors=True)
+    return str(stack.enter_context(cluster.Cluster("etcd", 3, binary, directory=BUILD / "etcd")).leader().endpoint)
+
+
+def measure_java(peer: str, flags: list[str], options: argparse.Namespace) -> Figures:
+    """The JVM must stay warm, so this script has its own rounds."""
+    figures = last_json([str(ROOT / "bench/java_client.py"), "--conclave", str(options.conclave), "--rounds", str(options.rounds),
+                         "--seconds", str(options.seconds), "--idle-seconds", "0", *flags], 1200 + options.rounds * options.seconds * 10)
+    return Figures(figures["conclave_64"], figures[f"{peer}_64"], figures["ratio_64"])
+
+
 def measure(row: str, options: argparse.Namespace) -> Figures:
     if row == "java-locks":
-        # The JVM must stay warm, so this script has its own rounds.
-        figures = last_json([str(ROOT / "bench/java_client.py"), "--conclave", str(options.conclave), "--rounds", str(options.rounds),
-                             "--seconds", str(options.seconds), "--idle-seconds", "0"], 1200 + options.rounds * options.seconds * 10)
-        return Figures(figures["conclave_64"], figures["jetcd_64"], figures["ratio_64"])
+        return measure_java("jetcd", [], options)
     with contextlib.ExitStack() as stack:
+        if row == "java-tasks":
+            return measure_java("amqp", ["--amqp", start_rabbitmq(stack)], options)
         servers = stack.enter_context(cluster.Cluster("conclave", 3, str(options.conclave), directory=BUILD / "conclave"))
         stack.callback(shutil.rmtree, BUILD / "conclave", ignore_errors=True)
         if row == "python-tasks":
@@ -102,8 +118,10 @@ def measure(row: str, options: argparse.Namespace) -> Figures:
             return alternate([*program, "-load", "tasks", "-endpoints", servers.endpoints],
                              [*program, "-load", "tasks", "-library", "amqp", "-endpoints", start_rabbitmq(stack)], "per_second", options)
         holders, locks = HOLDERS_AND_LOCKS[row]
-        program += ["-holders", holders, "-locks", locks, "-endpoints", servers.leader().endpoint]
-        return alternate(program, [*program, "-library", "etcd"], "per_second", options)
+        program += ["-holders", holders, "-locks", locks, "-endpoints"]
+        leader = servers.leader().endpoint
+        peer = start_etcd(stack) if row == "go-locks-etcd" else leader
+        return alternate([*program, leader], [*program, peer, "-library", "etcd"], "per_second", options)
 
 
 def main() -> int:

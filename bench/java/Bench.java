@@ -13,15 +13,17 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
-/** The program of bench/java_client.py: Bench ENDPOINT load|idle|empty. It ends with its input. */
+/** The program of bench/java_client.py: Bench ENDPOINT locks|idle|empty, or Bench ENDPOINTS tasks RABBITMQ. It ends with its input. */
 final class Bench {
-  private interface Pair {
-    void lockAndRelease(String name) throws Exception;
+  interface Step {
+    void take(String name) throws Exception;
   }
 
   public static void main(String[] arguments) throws Exception {
-    if (arguments[1].equals("load")) {
-      load(arguments[0]);
+    if (arguments[1].equals("locks")) {
+      compareLocks(arguments[0]);
+    } else if (arguments[1].equals("tasks")) {
+      compare(Tasks.ofConclave(arguments[0]), Tasks.ofRabbitMq(arguments[2]));
     } else {
       if (arguments[1].equals("idle")) {
         ConclaveClient.connect(arguments[0]).lock("idle");
@@ -32,39 +34,44 @@ final class Bench {
     System.exit(0);
   }
 
-  /** Answers each line "conclave|jetcd HOLDERS SECONDS" with the number of pairs and the seconds that they took. */
-  private static void load(String endpoint) throws Exception {
+  private static void compareLocks(String endpoint) throws Exception {
     ConclaveClient conclave = ConclaveClient.connect(endpoint);
     Client jetcd = Client.builder().endpoints("http://" + endpoint).build();
     long lease = jetcd.getLeaseClient().grant(10).get().getID();
     jetcd.getLeaseClient().keepAlive(lease, Observers.observer(renewed -> {}));
     Lock locks = jetcd.getLockClient();
-    Pair ours = name -> conclave.lock(name).close();
-    Pair theirs = name -> locks.unlock(locks.lock(ByteSequence.from(name, UTF_8), lease).get().getKey()).get();
+    Step ours = name -> conclave.lock(name).close();
+    Step theirs = name -> locks.unlock(locks.lock(ByteSequence.from(name, UTF_8), lease).get().getKey()).get();
+    compare(ours, theirs);
+  }
+
+  /** Answers each line "LIBRARY THREADS SECONDS" with the number of steps and the seconds that they took. */
+  private static void compare(Step ours, Step theirs) throws Exception {
     for (Scanner input = new Scanner(System.in, UTF_8); input.hasNext(); ) {
       System.out.println(measure(input.next().equals("conclave") ? ours : theirs, input.nextInt(), Double.parseDouble(input.next())));
     }
   }
 
-  private static String measure(Pair pair, int holders, double seconds) throws Exception {
+  private static String measure(Step step, int holders, double seconds) throws Exception {
     long begin = System.nanoTime();
     List<Callable<Long>> loops = new ArrayList<>();
     for (int holder = 0; holder < holders; holder++) {
       String name = "bench/" + holder;
       loops.add(() -> {
-        long pairs = 0;
-        for (; System.nanoTime() - begin < seconds * 1e9; pairs++) {
-          pair.lockAndRelease(name);
+        long steps = 0;
+        for (; System.nanoTime() - begin < seconds * 1e9; steps++) {
+          step.take(name);
         }
-        return pairs;
+        return steps;
       });
     }
     ExecutorService threads = Executors.newFixedThreadPool(holders);
-    long pairs = 0;
+    long steps = 0;
     for (Future<Long> counted : threads.invokeAll(loops)) {
-      pairs += counted.get();
+      steps += counted.get();
     }
     threads.shutdown();
-    return pairs + " " + (System.nanoTime() - begin) / 1e9;
+    Tasks.awaitAllHandled();
+    return steps + " " + (System.nanoTime() - begin) / 1e9;
   }
 }
