@@ -12,7 +12,7 @@ REQUESTS ?= 200000
 SEED ?= 1
 
 .PHONY: help setup build package test nightly interop console-test upgrade arm64-test demo compare hostile sim soak benchmarks bench fuzz asan tsan \
-  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane helm year fencing endurance \
+  tidy format btrfs plain arm64-test planted digests differential kubernetes control-plane helm streams year fencing endurance \
   machine pods power-cuts clean
 
 # $(call release,PURPOSE,TARGETS): installs what tools/setup.sh lists for the purpose, and builds those targets of the release preset.
@@ -60,7 +60,8 @@ console-test:
 
 ## make upgrade   before a release: servers of each earlier release replaced by this build, and back, under load
 upgrade:
-	$(call release,test,conclave client_holder client_conformance_driver)
+	$(call release,all,conclave client_holder client_conformance_driver)
+	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
 	@tests/upgrade/upgrade.py
 	@tests/upgrade/upgrade.py --from 207e9a1
 	@tests/upgrade/upgrade.py --from 32a7e8ae
@@ -185,6 +186,12 @@ control-plane:
 helm:
 	$(call release,kubernetes,conclave)
 	@tests/kubernetes/helm_test.py -v
+
+## make streams   Go and Java through HAProxy and nginx, and on their fall-back; fuzzing of their readers
+streams:
+	$(call release,developer,conclave)
+	cd clients/java && mvn --batch-mode --quiet --activate-profiles checks test-compile
+	@tools/test/streams.sh
 
 ## make year      a year in twenty minutes: renewed certificates, dead machines and reboots, under all four libraries; YEAR_SECONDS=1200
 year:

@@ -10,6 +10,7 @@ whatever it is given finds nothing.
 
 A finder may also be a script of the tree, named by its path. It runs in the copy's build directory, and the group's `targets`
 lists the programs that it needs. If a bug has `finder_says`, the finder must print that text, so that no other failure counts.
+Bugs may be in Go and Java too, which their finder compiles.
 """
 import argparse
 import concurrent.futures
@@ -36,6 +37,10 @@ inline bool planted(int number) {
   static const int chosen = [] { const char* text = std::getenv("CONCLAVE_PLANTED"); return text ? std::atoi(text) : 0; }();
   return chosen == number;
 }
+"""
+GO_SWITCH = """
+import ("os"; "strconv")
+func planted(number int) bool { return os.Getenv("CONCLAVE_PLANTED") == strconv.Itoa(number) }
 """
 
 
@@ -80,14 +85,25 @@ def edited(bugs: list[dict[str, Any]]) -> dict[str, str]:
     return texts
 
 
+def with_switches(texts: dict[str, str]) -> dict[str, str]:
+    """The edited files, and what gives `planted(N)` its meaning in each language."""
+    files = {"src/planted.h": HEADER}
+    for name, text in texts.items():
+        if name.endswith(".go"):
+            files[name] = text
+            files[f"{os.path.dirname(name)}/planted.go"] = re.findall(r"^package \w+", text, re.M)[0] + GO_SWITCH
+        elif name.endswith(".java"):
+            files[name] = re.sub(r"planted\((\d+)\)", r'"\1".equals(System.getenv("CONCLAVE_PLANTED"))', text)
+        else:
+            at = text.index("#pragma once") + len("#pragma once\n") if "#pragma once" in text else 0
+            files[name] = text[:at] + '#include "planted.h"\n' + text[at:]
+    return files
+
+
 def make_copy(bugs: list[dict[str, Any]]) -> None:
     listed = subprocess.run(["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, check=True, capture_output=True, text=True)
     wanted = {name for name in listed.stdout.splitlines() if (ROOT / name).is_file()}
-    texts = edited(bugs)
-    for name, text in texts.items():
-        at = text.index("#pragma once") + len("#pragma once\n") if "#pragma once" in text else 0
-        texts[name] = text[:at] + '#include "planted.h"\n' + text[at:]
-    texts["src/planted.h"] = HEADER
+    texts = with_switches(edited(bugs))
     # Only what differs is written, so that the copy builds incrementally.
     for name in sorted(wanted | set(texts)):
         target = COPY / name
@@ -99,11 +115,14 @@ def make_copy(bugs: list[dict[str, Any]]) -> None:
             shutil.copymode(ROOT / name, target)
     for path in sorted(COPY.rglob("*")):
         if path.is_file() and not path.is_relative_to(COPY / "build") and path.relative_to(COPY).as_posix() not in wanted \
-                and path.name != "planted.h":
+                and path.relative_to(COPY).as_posix() not in texts:
             path.unlink()
 
 
 def build(targets: set[str], jobs: int) -> None:
+    if not targets:
+        BUILD.mkdir(parents=True, exist_ok=True)
+        return
     subprocess.run(["cmake", "--preset", "release"], cwd=COPY, check=True, stdout=subprocess.DEVNULL)
     subprocess.run(["cmake", "--build", str(BUILD), "-j", str(jobs), "--target", *sorted(targets)], cwd=COPY, check=True,
                    stdout=subprocess.DEVNULL)

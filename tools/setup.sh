@@ -93,6 +93,7 @@ for_all() {
   need_file /usr/lib/go/bin/go golang-go Go
   need_file /usr/share/gocode/src/go.etcd.io/etcd golang-etcd-server-dev "the sources of etcd's Go client"
   need_file /usr/lib/python3/dist-packages/etcd3/client.py python3-etcd3 python-etcd3
+  need_module google.protobuf python3-protobuf "protobuf for Python"
   need_header grpcpp/grpcpp.h libgrpc++-dev "gRPC for C++"
   need_command grpc_cpp_plugin protobuf-compiler-grpc
   need_command node nodejs Node.js
@@ -310,4 +311,9 @@ if [ "$purpose" = developer ]; then
   # For `make compare`. Erlang is unpacked too, because its package starts epmd.
   unpack rabbitmq-server rabbitmq-server \
     erlang-{asn1,base,crypto,eldap,inets,mnesia,os-mon,parsetools,public-key,runtime-tools,ssl,syntax-tools,tools,xmerl}
+  # For `make streams`. The libraries that HAProxy needs differ between Debian's releases.
+  mapfile -t libraries < <(apt-cache depends haproxy libopentracing-c-wrapper0 2> /dev/null |
+    awk '$1 == "Depends:" && $2 ~ /^lib(lua|opentracing|jemalloc)/ {print $2}')
+  unpack haproxy haproxy "${libraries[@]}"
+  unpack nginx nginx
 fi

@@ -37,8 +37,8 @@ class Path(TwoPaths):
         for name in "abc":
             self.put(name)
         driver.expect("change", 3)
-        self.assertEqual([self.started("Sessions", "Session") > 0, self.started("Locks", "Acquire") == 0, self.started("Watch", "Watch") < 3],
-                         [not suite.OPTIONS.only_http1] * 3)
+        signs = [self.started("Sessions", "Session") > 0, self.started("Locks", "Acquire") == 0, self.started("Watch", "Watch") < 3]
+        self.assertEqual(signs, [not suite.OPTIONS.only_http1] * 3)
         wait_until("a fall-back is logged", lambda: driver.fallbacks() == suite.OPTIONS.only_http1)
 
 

@@ -62,6 +62,15 @@ add_test(NAME client.conformance
 set_tests_properties(client.conformance PROPERTIES LABELS interop COST 100 TIMEOUT 900 ENVIRONMENT PYTHONDONTWRITEBYTECODE=1)
 conclave_long_tests(client.conformance PROGRAMS client_conformance_driver)
 
+if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
+  foreach(language Go Java)
+    add_test(NAME conformance.codecs.${language} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/codecs_test.py ${language})
+    set_tests_properties(conformance.codecs.${language} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77)
+    conclave_long_tests(conformance.codecs.${language})
+  endforeach()
+  set_tests_properties(conformance.codecs.Java PROPERTIES FIXTURES_REQUIRED java_client)
+endif()
+
 # The other languages' cores replay what the C++ core did in the simulator.
 if(TARGET simulate AND NOT CONCLAVE_SANITIZE)
   foreach(language Python Go Java)

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """A library's codecs agree with protobuf's own on seeded messages: codecs_test.py Go|Java [COUNT]
 
-Its converter reads lines of a type and a message. It prints a request, which comes as JSON, in hexadecimal, and a response the other way round.
+Its converter reads lines of a type and a message. It turns a request from JSON into hexadecimal, and a response the other way.
 """
 import base64
 import json

@@ -2,7 +2,8 @@
 """Workers in C++, Python, Go and Java share a lock, a pool and a queue on three servers. A fenced resource judges them.
 
 In each round, every worker has another fault for longer than its TTL, while the leader is killed or a follower is frozen in most rounds.
-A cycle of rounds gives each worker every fault that its language can have, and ends with a full quota.
+A cycle of rounds gives each worker every fault that its language can have, and ends with a full quota. After each round, the
+workers in Go and Java must be on gRPC streams, and on new ones if their fault was to break the old ones.
 
 A worker takes the arguments ENDPOINTS RESOURCE ID TTL_SECONDS, and does three things at once until it is killed:
 - It takes "fleet-lock" again and again, and visits the subject "lock" for four steps. However that ends, it then puts the key
@@ -28,6 +29,7 @@ It also reads a word from each line of its input, does the following, and prints
 import argparse
 import collections
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -38,13 +40,14 @@ import subprocess
 import sys
 import time
 
+import balancers
 from fenced_resource import Resource, check_the_judge, serving
 
 import conclave
 from harness import GIVEN_ADDRESSES_ONLY, HOST, ROOT, SKIPPED, cluster, current_go
 from harness.calls import decoded
 from harness.child import Child
-from harness.proxy import Proxy
+from harness.proxy import Proxy, StreamCounter
 from harness.wait import wait_until
 
 # The sicknesses that only some languages can have. Python's worker uses threads, so it has no executor or callback.
@@ -53,6 +56,7 @@ SICKNESSES = {"c++": {"callback"}, "python": {"log"}, "go": {"log", "callback", 
 # Workers get neighbours in this list, so there is always one that can take over from the others.
 FAULTS = ("kill", "burst", "pause", "executor", "blocked", "heap", "partition", "exit", "throwing")
 SERVER_FAULTS = (None, "kill", "freeze", "kill")
+BREAKING_FAULTS = ("kill", "pause", "blocked", "partition", "exit", "throwing")
 TTL = 5
 FAULT_SECONDS = 7
 BURST = 1300
@@ -72,13 +76,14 @@ def surely(write):
 
 
 class Worker:
-    def __init__(self, language, command, servers, resource, resource_endpoint):
+    def __init__(self, language, command, servers, resource, resource_endpoint, balancer=None):
         self.language = language
         self.process = self._child = None
         self.suffered = collections.Counter()
         self._command = command
         self._servers = servers
         self._resource = resource
+        self._balancer = balancer
         self._resource_endpoint = resource_endpoint
         self._life = contextlib.ExitStack()
         self._proxies = []
@@ -91,9 +96,12 @@ class Worker:
 
     def start(self):
         self._lives += 1
-        self._proxies = [self._life.enter_context(Proxy([server])) for server in self._servers.servers]
+        targets = [self._balancer] if self._balancer else self._servers.servers
+        self._proxies = [self._life.enter_context(StreamCounter([target])) for target in targets]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("CONCLAVE_")} | GIVEN_ADDRESSES_ONLY
         environment["PYTHONPATH"] = str(ROOT / "clients/python/src")
+        if self._servers.tls:
+            environment["CONCLAVE_CACERT"] = self._servers.tls.path("ca.pem")
         command = [*self._command, ",".join(proxy.endpoint for proxy in self._proxies), self._resource_endpoint, self.id, TTL]
         self._child = self._life.enter_context(Child(command, limit=LIMIT, stdin=subprocess.PIPE, stderr=None, env=environment))
         self.process = self._child.process
@@ -114,6 +122,13 @@ class Worker:
     def ask(self, word):
         self.tell(word)
         return self.answer_to(word)
+
+    def streams(self):
+        return set().union(*(proxy.open_streams.copy() for proxy in self._proxies))
+
+    def is_on_streams(self, other_than):
+        """Each of its three sessions has one, but a process that stalls while it attaches may take that for a proxy."""
+        return self.language not in ("go", "java") or len(self.streams() - other_than) >= 2
 
     def can_have(self, fault):
         return fault not in ("executor", "heap") or fault in SICKNESSES[self.language]
@@ -179,6 +194,7 @@ class Fleet:
         self._resource = resource
         self._workers = workers
         self._is_quota_full = False
+        self.left_out = []
         self.rounds = 0
         self.tasks = []
 
@@ -214,13 +230,14 @@ class Fleet:
         self._fill_the_quota()
 
     def _disturb(self, faults):
-        faults = {worker: fault for worker, fault in faults.items() if worker.can_have(fault)}
+        faults = {worker: fault for worker, fault in faults.items() if worker.can_have(fault) and fault not in self.left_out}
         server_fault = SERVER_FAULTS[self.rounds % len(SERVER_FAULTS)]
         self.rounds += 1
         print(f"round {self.rounds}: servers {server_fault or 'well'}", *(f"{worker.id} {fault}" for worker, fault in faults.items()),
               sep=", ", flush=True)
         if server_fault == "freeze":
             self._enqueue(128)
+        broken = {worker: worker.streams() if faults.get(worker) in BREAKING_FAULTS else set() for worker in self._workers}
         # Workers that stand still are resumed first and servers next, because a burst or an exit needs them all to end.
         with contextlib.ExitStack() as late, contextlib.ExitStack() as early:
             early.enter_context(self._servers_suffering(server_fault))
@@ -233,6 +250,7 @@ class Fleet:
             self.keep_busy_until("the round ends", lambda: time.monotonic() > end)
         self.wait_until_all_work()
         for worker in self._workers:
+            self.keep_busy_until(f"{worker.id} is on gRPC streams", functools.partial(worker.is_on_streams, broken[worker]))
             worker.ask("heal")
 
     @contextlib.contextmanager
@@ -269,8 +287,8 @@ class Fleet:
         self.wait_until_all_work()
 
     def _set_quota(self, size):
-        surely(lambda: subprocess.run([self._servers.binary, "setting", "quota", size, "--endpoints", self._servers.endpoints],
-                                      stdout=subprocess.DEVNULL, check=True, timeout=LIMIT))
+        surely(lambda: subprocess.run([self._servers.binary, "setting", "quota", size, "--endpoints", self._servers.endpoints,
+                                       *self._servers.client_arguments()], stdout=subprocess.DEVNULL, check=True, timeout=LIMIT))
 
     def _keys_in_order_of_writing(self, prefix):
         answer = subprocess.run(["etcdctl", "--endpoints", self._servers.endpoints, "--command-timeout=60s", "get", "--prefix",
@@ -310,6 +328,8 @@ def parse_options():
     parser.add_argument("--build", type=pathlib.Path, required=True, help="a directory for the Go worker")
     parser.add_argument("--without", action="append", choices=list(SICKNESSES), default=[], help="leaves a language out; may be repeated")
     parser.add_argument("--seconds", type=float, default=0, help="adds cycles until this time has passed; the first cycle is always whole")
+    parser.add_argument("--without-fault", action="append", choices=FAULTS, default=[], help="may be repeated")
+    parser.add_argument("--through", choices=list(balancers.ALL), help="the workers' only endpoint, configured as in the manual")
     options = parser.parse_args()
     if not options.native and "c++" not in options.without:
         parser.error("give --native, or --without c++")
@@ -321,6 +341,9 @@ def parse_options():
 def main():
     options = parse_options()
     check_the_judge()
+    if options.through and not balancers.program(options.through):
+        print(f"{options.through} is not installed; tools/setup.sh unpacks it")
+        return SKIPPED
     try:
         programs = {language: command_of(language, options) for language in SICKNESSES if language not in options.without}
     except current_go.Missing as missing:
@@ -331,16 +354,21 @@ def main():
     system_limits.setrlimit(system_limits.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
     resource = Resource()
     with contextlib.ExitStack() as stack:
-        servers = stack.enter_context(cluster.make(options, 3))
-        client = stack.enter_context(conclave.connect(servers.endpoints, ttl=LIMIT, timeout=LIMIT))
+        if options.through:
+            servers, balancer = stack.enter_context(balancers.ALL[options.through](options))
+        else:
+            servers, balancer = stack.enter_context(cluster.make(options, 3)), None
+        cacert = servers.tls.path("ca.pem") if servers.tls else None
+        client = stack.enter_context(conclave.connect(servers.endpoints, cacert=cacert, ttl=LIMIT, timeout=LIMIT))
         client.create_pool("fleet-pool", shards=12)
         client.create_queue("fleet-queue", attempts=1000, backoff=0.1, backoff_max=1)
         where = stack.enter_context(serving(resource, HOST))
-        workers = [Worker(language, command, servers, resource, where) for language, command in programs.items()]
+        workers = [Worker(language, command, servers, resource, where, balancer) for language, command in programs.items()]
         for worker in workers:
             stack.callback(worker.kill)
             worker.start()
         fleet = Fleet(servers, client, resource, workers)
+        fleet.left_out = options.without_fault
         fleet.wait_until_all_work()
         end = time.monotonic() + options.seconds
         fleet.run_cycle(float("inf"))

@@ -59,10 +59,17 @@ class Library(unittest.TestCase):
 
 class Conformance(unittest.TestCase):
     def test_the_whole_suite_passes_under_the_race_detector(self):
+        self.run_suite()
+
+    def test_a_part_passes_on_the_fall_back(self):
+        """`make streams` runs the rest."""
+        self.run_suite("--only-http1", "Path", "Primitives", "Keys")
+
+    def run_suite(self, *arguments):
         with tempfile.TemporaryDirectory() as directory:
             go(CLIENT, "build", "-race", "-o", directory, "./internal/driver")
             subprocess.run([sys.executable, ROOT / "clients/conformance/runner.py", "--conclave", suite.OPTIONS.conclave, "--driver",
-                            shlex.join(["env", "GORACE=atexit_sleep_ms=0", f"{directory}/driver"])], check=True)
+                            shlex.join(["env", "GORACE=atexit_sleep_ms=0", f"{directory}/driver"]), *arguments], check=True)
 
 
 if __name__ == "__main__":
