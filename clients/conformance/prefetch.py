@@ -2,12 +2,12 @@
 import itertools
 
 from scenario import wait_until
-from streams import TwoPaths
+from streams import ForSomeLanguages
 
 from harness.calls import encoded, metrics
 
 
-class Prefetch(TwoPaths):
+class Prefetch(ForSomeLanguages):
     def setUp(self):
         super().setUp()
         self.numbers = itertools.count()

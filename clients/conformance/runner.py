@@ -9,6 +9,7 @@ from faults import CutOffServer, Faults
 from keys import Keys, Watches
 from limits import Limits
 from operators import Operators, Upgrade
+from outages import Outages
 from prefetch import Prefetch
 from primitives import Primitives
 from saved_settings import Settings
@@ -20,8 +21,8 @@ from tls import Tls
 
 from harness import suite
 
-__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Path", "Prefetch", "Primitives",
-           "Schedules", "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
+__all__ = ["Addresses", "Causes", "CutOffServer", "Faults", "Judge", "Keys", "Limits", "Operators", "Outages", "Path", "Prefetch",
+           "Primitives", "Schedules", "Settings", "Sickness", "Streams", "Tls", "Upgrade", "Watches"]
 
 
 def main():
@@ -31,7 +32,7 @@ def main():
     parser.add_argument("--only-http1", action="store_true", help="puts a proxy that passes no HTTP/2 before each endpoint")
     suite.parse(parser)
     Sickness.leave_out_what_the_language_cannot_have()
-    for scenario in Path, Prefetch, Streams:
+    for scenario in Outages, Path, Prefetch, Streams:
         scenario.leave_out_unless_it_applies()
     suite.main(parser)
 

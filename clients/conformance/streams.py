@@ -10,12 +10,15 @@ from harness.calls import calls_started, encoded
 from harness.proxy import Http1Proxy, Proxy, as_it_comes, asks_for_http2
 
 
-class TwoPaths(IsolatedScenario):
+class ForSomeLanguages(IsolatedScenario):
+    """Each test has a server of its own, whose metrics show what the library has called."""
+
+    LANGUAGES = LANGUAGES_WITH_TWO_PATHS
     NEEDS_HTTP2 = False
 
     @classmethod
     def leave_out_unless_it_applies(cls):
-        if language() not in LANGUAGES_WITH_TWO_PATHS or (cls.NEEDS_HTTP2 and suite.OPTIONS.only_http1):
+        if language() not in cls.LANGUAGES or (cls.NEEDS_HTTP2 and suite.OPTIONS.only_http1):
             for name in [name for name in vars(cls) if name.startswith("test_")]:
                 delattr(cls, name)
 
@@ -27,7 +30,7 @@ class TwoPaths(IsolatedScenario):
         return calls_started(self.cluster.servers[0], service, method)
 
 
-class Path(TwoPaths):
+class Path(ForSomeLanguages):
     def test_this_run_takes_the_path_that_it_means_to_test(self):
         driver = self.driver()
         driver.answer_to("lock", times=1)
@@ -42,7 +45,7 @@ class Path(TwoPaths):
         wait_until("a fall-back is logged", lambda: driver.fallbacks() == suite.OPTIONS.only_http1)
 
 
-class Streams(TwoPaths):
+class Streams(ForSomeLanguages):
     NEEDS_HTTP2 = MAY_FALL_BACK = True
 
     def check_changes_of_path(self, hangs):

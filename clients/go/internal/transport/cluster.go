@@ -38,6 +38,7 @@ type Cluster struct {
 	names     names
 	fallback  fallback
 	watchHubs watchHubs
+	outage    outage
 
 	background context.Context
 	cancel     context.CancelFunc

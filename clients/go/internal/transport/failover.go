@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"conclave.example/conclave/internal/core"
@@ -14,6 +15,12 @@ import (
 
 // Calls that give up sooner than this say little about a server, and a busy client would keep changing servers for them.
 const evidentSilence = 50 * time.Millisecond
+
+// An outage is what the failovers of one client share, since each watch and session has its own.
+type outage struct {
+	failed     sync.Map // the given endpoints that have not worked since they failed
+	isReported atomic.Bool
+}
 
 // A Failover goes through the endpoints until one works, and warns once per outage.
 type Failover struct {
@@ -31,12 +38,19 @@ type Failover struct {
 	fallbacks []*Server
 }
 
-// NewFailover begins at any given endpoint, unless the client has had to leave them all.
+// NewFailover begins at a given endpoint that is not known to fail, unless the client has had to leave them all.
 func (c *Cluster) NewFailover() *Failover {
 	if last := c.members.lastHeard.Load(); last != nil && last.isLearned() {
 		return c.NewFailoverAt(last)
 	}
-	return c.NewFailoverAt(&Server{Endpoint: c.Endpoints[rand.IntN(len(c.Endpoints))]})
+	choices := slices.DeleteFunc(slices.Clone(c.Endpoints), func(endpoint string) bool {
+		_, hasFailed := c.outage.failed.Load(endpoint)
+		return hasFailed
+	})
+	if len(choices) == 0 {
+		choices = c.Endpoints
+	}
+	return c.NewFailoverAt(&Server{Endpoint: choices[rand.IntN(len(choices))]})
 }
 
 // NewFailoverAt begins at the endpoint of the server, but shares no connections with it.
@@ -104,6 +118,10 @@ func (f *Failover) OnSuccess() {
 	defer f.mu.Unlock()
 	f.failures, f.search, f.fallbacks = 0, nil, nil
 	clear(f.causes)
+	if !f.isQuiet {
+		f.cluster.outage.failed.Delete(f.server.Endpoint)
+		f.cluster.outage.isReported.Store(false)
+	}
 }
 
 // OnFailure moves to the next server, and returns how long to wait before trying it.
@@ -114,8 +132,11 @@ func (f *Failover) OnFailure(server *Server, err error) time.Duration {
 	// Concurrent calls fail together, and only the first of them counts.
 	if server == f.server {
 		f.causes[server.Endpoint] = err
+		if !server.isLearned() {
+			f.cluster.outage.failed.Store(server.Endpoint, true)
+		}
 		f.moveOn()
-		if f.failures++; f.failures == servers+2 && !f.isQuiet && !f.server.isLearned() {
+		if f.failures++; f.failures == servers+2 && !f.isQuiet && !f.server.isLearned() && !f.cluster.outage.isReported.Swap(true) {
 			_, message := f.trouble()
 			f.cluster.Logger.Warn("Conclave: still trying to reach the cluster", "error", message)
 		}

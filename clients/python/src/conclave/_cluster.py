@@ -10,7 +10,7 @@ from ._batches import SILENCE_MIN, Call, Judge, Server
 from ._choice import ClusterChoice
 from ._connections import ConnectionPool, Dialer
 from ._errors import NotApplied, Rejected, Unknown
-from ._failover import Failover
+from ._failover import Failover, Outage
 from ._http import NoAnswer, NotSent, body_of, header_lines
 from ._log import log
 from ._members import Members
@@ -47,6 +47,7 @@ class Cluster:
         dialer = Dialer(options)
         self._choice = ClusterChoice(dialer)
         self._members = Members(dialer, self._choice, lambda: self._token)
+        self._outage = Outage()
         self._failover = self.new_failover()
         self._trusted_until = 0.0
         # How long the current server has left calls unanswered that their callers then gave up, and up to when that is counted.
@@ -59,7 +60,7 @@ class Cluster:
         self._failover.close()
 
     def new_failover(self) -> Failover:
-        return Failover(self.options, self._members, self._server_at)
+        return Failover(self.options, self._members, self._outage, self._server_at)
 
     def _server_at(self, pool: ConnectionPool) -> Server:
         return Server(pool, Judge(functools.partial(self._refusal, pool),

@@ -17,12 +17,22 @@ from ._operations import RETRY_DELAY
 from ._options import Endpoint, Options
 
 
+class Outage:
+    """What the failovers of one client share, since each watch and session has its own."""
+
+    def __init__(self) -> None:
+        self.failed: set[Endpoint] = set()  # the given endpoints that have not worked since they failed
+        self.is_reported = False
+
+
 class Failover:
-    def __init__(self, options: Options, members: Members, server_at: Callable[[ConnectionPool], Server]) -> None:
+    def __init__(self, options: Options, members: Members, outage: Outage, server_at: Callable[[ConnectionPool], Server]) -> None:
         self._options = options
         self._members = members
         self._server_at = server_at
-        self._index = random.SystemRandom().randrange(len(options.endpoints))
+        self._outage = outage
+        choices = [each for each in options.endpoints if each not in outage.failed] or options.endpoints
+        self._index = options.endpoints.index(choices[random.SystemRandom().randrange(len(choices))])
         self._learned_index = random.SystemRandom().randrange(1 << 16)
         self._failures = 0
         self._given_failures_in_a_row = 0
@@ -41,6 +51,8 @@ class Failover:
         self._failures = self._given_failures_in_a_row = 0
         self._causes.clear()
         self._reasons.clear()
+        self._outage.failed.discard(self.server.endpoint)
+        self._outage.is_reported = False
 
     def on_failure(self, server: Server, error: Exception) -> float:
         """Moves to the next server, and returns how long to wait before trying it."""
@@ -50,7 +62,10 @@ class Failover:
             self._causes[server.endpoint] = error.message if isinstance(error, Rejected) else describe(error)
             self._reasons[server.endpoint] = error.reason if isinstance(error, Rejected) else "NO_SERVER"
             self._failures += 1
-            if self._failures == given + 2:
+            if not server.pool.learned_from:
+                self._outage.failed.add(server.endpoint)
+            if self._failures == given + 2 and not self._outage.is_reported:
+                self._outage.is_reported = True
                 log.warning("Conclave: %s; still trying", self.trouble())
             self._given_failures_in_a_row = 0 if server.pool.learned_from else self._given_failures_in_a_row + 1
             learned = self._members.learned() if self._given_failures_in_a_row >= given else []

@@ -29,6 +29,7 @@ public final class Cluster {
   final Opening.Fallback fallback = new Opening.Fallback();
 
   private final Map<Endpoint, WatchHub> watchHubs = new ConcurrentHashMap<>();
+  private final Failover.Outage outage = new Failover.Outage();
   private final Login login;
   private final Failover failover;
   private volatile double trustedUntil = Double.NEGATIVE_INFINITY;
@@ -49,7 +50,7 @@ public final class Cluster {
   }
 
   public Failover newFailover() {
-    return new Failover(settings, members::learned);
+    return new Failover(settings, outage, members::learned);
   }
 
   public void close() {

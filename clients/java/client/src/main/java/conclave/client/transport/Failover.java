@@ -11,7 +11,10 @@ import conclave.client.wire.Reasons;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
 /**
@@ -24,7 +27,15 @@ public final class Failover {
 
   private record Cause(String reason, String message) {}
 
+  /** What the failovers of one client share, since each watch and session has its own. */
+  static final class Outage {
+    /** The given endpoints that have not worked since they failed. */
+    private final Set<Endpoint> failed = ConcurrentHashMap.newKeySet();
+    private final AtomicBoolean isReported = new AtomicBoolean();
+  }
+
   private final Settings settings;
+  private final Outage outage;
   private final Supplier<List<Endpoint>> learned;
   private final Map<Endpoint, Cause> causes = new LinkedHashMap<>();
   private volatile Target target;
@@ -37,10 +48,13 @@ public final class Failover {
   private int learnedLeft;
   private double learnedUntil;
 
-  Failover(Settings settings, Supplier<List<Endpoint>> learned) {
+  Failover(Settings settings, Outage outage, Supplier<List<Endpoint>> learned) {
     this.settings = settings;
     this.learned = learned;
-    givenIndex = ThreadLocalRandom.current().nextInt(settings.endpoints().size());
+    this.outage = outage;
+    List<Endpoint> working = settings.endpoints().stream().filter(each -> !outage.failed.contains(each)).toList();
+    List<Endpoint> choices = working.isEmpty() ? settings.endpoints() : working;
+    givenIndex = settings.endpoints().indexOf(choices.get(ThreadLocalRandom.current().nextInt(choices.size())));
     target = new Target(settings.endpoints().get(givenIndex), 0);
   }
 
@@ -60,6 +74,8 @@ public final class Failover {
     failuresInRound = 0;
     learnedLeft = 0;
     causes.clear();
+    outage.failed.remove(target.endpoint());
+    outage.isReported.set(false);
   }
 
   /** Moves to the next server, and returns how many seconds to wait before trying it. */
@@ -73,7 +89,8 @@ public final class Failover {
       List<Endpoint> known = learned.get();
       causes.keySet().removeIf(endpoint -> endpoint.isLearned() && !known.contains(endpoint));
       if (!failed.endpoint().isLearned()) {
-        if (++failures == servers + 2L) {
+        outage.failed.add(failed.endpoint());
+        if (++failures == servers + 2L && !outage.isReported.getAndSet(true)) {
           LOG.log(WARNING, "Conclave: " + trouble() + "; still trying");
         }
         // A lone endpoint is often a load balancer, which may only have dropped a connection.
