@@ -27,7 +27,8 @@ size_t kept_value_bytes_of(const Charge& charge, const keyspace::Store& store) {
   for (const std::string& key : charge.kept_keys) {
     if (const keyspace::Version* const head = store.live_version(key)) bytes += head->value_size;
   }
-  return bytes;
+  // More would overflow the arithmetic of a rate.
+  return std::min(bytes, size_t{4} << 30);
 }
 
 bool FairWrites::wants_upload(const Account* account) const {

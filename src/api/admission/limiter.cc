@@ -24,6 +24,8 @@ using keyspace::Namespace;
 constexpr uint64_t kNamespaceReserveBytesMin = uint64_t{1} << 20;
 // Completions have the namespace's write rate once more, and may get ahead of it by this much.
 constexpr int64_t kCompletionBurstBytes = int64_t{1} << 20;
+// A transaction that scans many keys may get as far ahead of the write rate as other writes wait for it.
+constexpr Duration kScansAheadOfRateMax = std::chrono::seconds(2);
 
 constexpr int64_t kNearlyFullBytes = 4096;
 constexpr Duration kFullAfterRefusalFor = std::chrono::seconds(10);
@@ -80,6 +82,47 @@ bool pay_for_completion(Account& account, Instant now, const Classification& com
   return true;
 }
 
+// Estimates the bytes that a range returns from the sizes of its first keys.
+uint64_t bytes_read_by(const keyspace::Store& store, const keyspace::RangeRequest& request) {
+  constexpr int64_t kSampledKeys = 16;
+  if (request.count_only) return 0;
+  const auto range = keyspace::KeyRange::of(request.key, request.range_end);
+  int64_t keys = range.is_point() ? 1 : store.tree().totals(range).live_keys;
+  if (request.limit > 0) keys = std::min(keys, request.limit);
+  int64_t sampled = 0;
+  uint64_t bytes = 0;
+  for (auto at = store.tree().lower_bound(range.begin); !at.is_end() && sampled < std::min(keys, kSampledKeys);
+       store.tree().advance_to_live(at)) {
+    const keyspace::Key& key = *keyspace::KeyTree::key_at(at);
+    if (!range.contains(key.bytes())) break;
+    if (key.head->is_tombstone()) continue;
+    bytes += keyspace::Store::live_bytes_of(key.bytes().size(), request.keys_only ? 0 : key.head->value_size);
+    ++sampled;
+  }
+  return sampled == 0 ? 0 : bytes * static_cast<uint64_t>(keys) / static_cast<uint64_t>(sampled);
+}
+
+// All other writes wait while a transaction is applied. Returns the written bytes that would take about as long as its
+// compares and reads.
+uint64_t cost_of_scans(const keyspace::Store& store, const Classification& command) {
+  constexpr uint64_t kCostOfComparedKey = 4;
+  constexpr uint64_t kReadBytesPerWrittenByte = 16;
+  // More would overflow the arithmetic of a rate.
+  constexpr uint64_t kCostMax = uint64_t{1} << 30;
+  keyspace::ParsedTxn program;
+  if (command.kind() != CommandKind::kTxn || keyspace::parse(command.canonical(), program) != ErrorId::kNone) return 0;
+  uint64_t cost = 0;
+  for (const keyspace::Compare& compare : program.compares) {
+    if (const auto range = keyspace::KeyRange::of(compare.key, compare.range_end); !range.is_point())
+      cost += kCostOfComparedKey * static_cast<uint64_t>(store.tree().totals(range).live_keys);
+  }
+  for (const keyspace::RangeRequest& range : program.ranges) {
+    // A claim has only one completion, which may read single keys.
+    if (!command.is_completion()) cost += bytes_read_by(store, range) / kReadBytesPerWrittenByte;
+  }
+  return std::min(cost, kCostMax);
+}
+
 }  // namespace
 
 Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, const access::Check& check,
@@ -119,6 +162,19 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
   if (charge.kept_value_bytes > keyspace::kCompletionPutBytesMax) charge.kind = WriteKind::kOrdinary;
   if (command.is_padded_release() && charge.account->record.limit(Limit::kWriteRate) != 0)
     charge.kind = WriteKind::kOrdinary;
+  RateLimit& rate = charge.account->line(WriteKind::kOrdinary).rate;
+  const uint64_t scans = rate.bytes_per_second() == 0 ? 0 : cost_of_scans(keyspace.store(), command);
+  if (scans > keyspace::kCompletionRequestBytesMax) {
+    // It pays here, and so must not also wait in line for its own debt.
+    if (rate.opens_at() > accounts.now() + kScansAheadOfRateMax) {
+      return {.account = charge.account,
+              .kind = WriteKind::kRefused,
+              .refusal = charge.account->refuse(accounts.now(), ErrorId::kNamespaceWriteRate)};
+    }
+    rate.pay(accounts.now(), scans + command.canonical().size() + charge.kept_value_bytes);
+    charge.kind = WriteKind::kRelease;
+    return charge;
+  }
   if (command.is_completion() && !pay_for_completion(*charge.account, accounts.now(), command))
     charge.kind = WriteKind::kOrdinary;
   return charge;

@@ -102,6 +102,24 @@ TEST_F(Neighbours, APutThatKeepsItsValuePaysForIt) {
   EXPECT_EQ(passing({keep, keep, nested(keep)}), 1);
 }
 
+TEST_F(Neighbours, ATransactionThatScansManyKeysPaysTheWriteRate) {
+  std::string keys;
+  std::string compares;
+  for (int i = 0; i < 100; ++i) {
+    keys += puts(fmt::format("a/k{}", i), 7000);
+    compares += "compare { key: 'a/k' range_end: 'a/l' result: GREATER } ";
+  }
+  call_expecting_ok("ann", kTxn, keys);
+  limit_ann("written_bytes_per_second: 10000");
+  const std::string range = "key: 'a/k' range_end: 'a/l' ";
+  for (const std::string& txn :
+       {compares + deletes("a/z"), nested(compares) + puts("a/z", 1), reads(range) + deletes("a/z")}) {
+    EXPECT_EQ(passing({txn, txn, txn}), 1);
+    call_expecting_ok("ann", kTxn, reads(range + "limit: 1") + deletes("a/z"));
+    cluster_.advance(10s);
+  }
+}
+
 // ---- Reads ----
 
 TEST_F(Neighbours, ATransactionThatOnlyReadsWaitsOnlyForTheReadRate) {
