@@ -99,6 +99,20 @@ class Streams(ForSomeLanguages):
         self.driver(endpoints=proxy.endpoint).answer_to("lock", times=1)
         self.assertEqual((has_lost.is_set(), self.started("Locks", "Acquire")), (True, 0))
 
+    def test_a_server_that_takes_no_new_connections_is_no_reason_to_fall_back(self):
+        refused = []
+
+        def pieces(source, is_request):
+            for number, data in enumerate(as_it_comes(source, is_request)):
+                if is_request and number == 0 and (refused or asks_for_http2(data)) and len(refused) < 4:
+                    refused.append(data)
+                    return
+                yield data
+
+        driver = self.driver(endpoints=self.enterContext(Proxy(self.cluster.servers, pieces=pieces)).endpoint)
+        driver.answer_to("lock", times=1)
+        self.assertEqual((len(refused), driver.fallbacks(), self.started("Locks", "Acquire")), (4, 0, 0))
+
     def test_an_idle_stream_that_dies_is_replaced_although_renewals_work(self):
         is_dying = threading.Event()
         proxy, has_lost = self.proxy_that_loses(lambda _, is_http2: is_http2 and is_dying.is_set())

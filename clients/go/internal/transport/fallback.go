@@ -63,6 +63,10 @@ func (c *Cluster) OpenDuplex(ctx context.Context, server *Server, opening Openin
 			c.fallback.isInUse.Store(false)
 			return d, nil
 		}
+		// An old connection may work while no new one does, as when a certificate is no longer trusted.
+		for idle := server.takeIdle(); idle != nil; idle = server.takeIdle() {
+			idle.close()
+		}
 	}
 }
 

@@ -211,6 +211,10 @@ public final class Duplex implements Link.Owner {
     if (link != null) {
       link.close();
     }
+    if (pingAt == Clock.NEVER) {
+      // It was never greeted. The next probe must show that a new connection works, since a certificate may no longer be trusted.
+      cluster.http.closeIdle(probe.endpoint());
+    }
     onNews.run();
     cluster.http.forget(this);
   }

@@ -185,6 +185,12 @@ final class Http {
     return new Link(this, endpoint, hostOf(endpoint));
   }
 
+  void closeIdle(Endpoint endpoint) {
+    if (pools.containsKey(endpoint)) {
+      pools.get(endpoint).closeIdle();
+    }
+  }
+
   void forget(Duplex stream) {
     streams.remove(stream);
   }

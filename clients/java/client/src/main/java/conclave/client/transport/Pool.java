@@ -154,6 +154,10 @@ final class Pool {
     connections.forEach(Connection::closeLink);
   }
 
+  void closeIdle() {
+    List.copyOf(idle).forEach(Connection::close);
+  }
+
   // ---- What connections report ----
 
   void onOpened(Connection connection, Lane lane) {
@@ -185,7 +189,7 @@ final class Pool {
 
   /** Where one connection has fallen silent, the idle ones are probably dead too. What waits behind it can still go to another server. */
   void onSilence(Lane lane) {
-    List.copyOf(idle).forEach(Connection::close);
+    closeIdle();
     if (lane != alone && lane.heardAt < now() - http.settings.detourTimeout()) {
       lane.failWaiting(NoAnswer.late(false));
     }
