@@ -17,8 +17,9 @@ class Prefetch(ForSomeLanguages):
                    if name.startswith("conclave_session_operations_total") and f'"{kind}"' in name)
 
     def add(self, value, count):
-        puts = [{"request_put": {"key": encoded(f"{self.name}/{next(self.numbers):06}"), "value": encoded(value)}} for _ in range(count)]
-        self.ask("/v3/kv/txn", success=puts)
+        keys = {f"{self.name}/{next(self.numbers):06}" for _ in range(count)}
+        self.ask("/v3/kv/txn", success=[{"request_put": {"key": encoded(key), "value": encoded(value)}} for key in keys])
+        return keys
 
     def count(self, state):
         return sum(task.get("state", "WAITING") == state for task in self.tasks(self.name).values())
@@ -42,8 +43,10 @@ class Prefetch(ForSomeLanguages):
 
         def has_given_back():
             self.keep_busy_until("it has more tasks than handlers", lambda: self.count("RUNNING") > 2)
-            self.add("hold", 12)
-            wait_until("only the two that have begun are running", lambda: (self.count("WAITING"), self.count("RUNNING")) == (10, 2))
+            long_ones = self.add("hold", 12)
+            # Tasks that arrive together begin in any order, so a short one may be left waiting too.
+            wait_until(lambda: f"only two long ones are running: {self.tasks(self.name)}",
+                       lambda: len(driver.holding() & long_ones) == 2 and self.count("RUNNING") == 2)
             wait_until("all are done", lambda: driver.unlock() or not self.tasks(self.name))
             return self.operations("give_back")
 
