@@ -104,7 +104,8 @@ class CheckDependenciesTest(unittest.TestCase):
             self.assertEqual([], self.problems({"src/api/cluster/members.cc": text, "src/api/etcd/kv_test.cc": text}))
 
     def test_no_write_goes_round_the_gate(self):
-        self.assert_found("may not write to the replica", "src/api/etcd/kv.cc", "context().mutable_replica().write(now, id, header, body);\n")
+        self.assert_found("may not write to the replica", "src/api/etcd/kv.cc",
+                          "context().mutable_replica().write(now, id, header, body);\n")
 
     def test_one_file_includes_cli11(self):
         for text in ("#include <CLI/CLI.hpp>\n", '#include "CLI/App.hpp"\n'):

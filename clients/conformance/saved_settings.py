@@ -29,6 +29,8 @@ class Settings(IsolatedScenario):
         return paths
 
     def test_a_holder_uses_renewed_files_and_ignores_half_renewed_ones(self):
+        # Cuts in quick succession can hit both tries of a stream, which a client cannot tell from a proxy that refuses it.
+        self.MAY_FALL_BACK = True
         renewed = self.own_cluster_with_tls()
         (server,) = self.cluster.servers
         old, new = texts_of(self.cluster.tls), texts_of(renewed)

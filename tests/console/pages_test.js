@@ -64,7 +64,7 @@ pageTest('a pool has a cell for each item, and says why an item has no owner', a
   await eventually(async () => {
     const states = await rowsOf(tableAfter(page, 'Moving or unassigned'), 'State');
     assert.deepEqual(states.map(([text]) => text.split(',')[0]).sort(),
-      [...Array(2).fill('all workers are full, drained or set aside'), 'moving to w3']);
+      [...Array(2).fill('all workers are full'), 'moving to w3']);
   });
 
   const { items } = await cluster.call('/v1/pool/items', { pool: 'shards' });

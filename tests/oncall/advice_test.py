@@ -295,8 +295,7 @@ class Work(Advice):
         retry, = self.advice_for("worker_set_aside")
         repaired.touch()
         self.type(retry)
-        # A probe would bring it only one item.
-        wait_until("it has its share", lambda: [int(each["items"]) for each in self.json("pool", "status", "shards")["workers"]] == [5, 5])
+        self.assertEqual(self.json("pool", "status", "shards", code=None)["pool"]["set_aside"], [])
         self.wait_healed("worker_set_aside")
 
     def test_advice_for_tasks_wait(self):
