@@ -29,8 +29,6 @@ class Settings(IsolatedScenario):
         return paths
 
     def test_a_holder_uses_renewed_files_and_ignores_half_renewed_ones(self):
-        # Cuts in quick succession can hit both tries of a stream, which a client cannot tell from a proxy that refuses it.
-        self.MAY_FALL_BACK = True
         renewed = self.own_cluster_with_tls()
         (server,) = self.cluster.servers
         old, new = texts_of(self.cluster.tls), texts_of(renewed)
@@ -51,6 +49,9 @@ class Settings(IsolatedScenario):
             swap_to(folder, texts)
             proxy.cut()
             driver.insist_on_put(name="key")
+            # A grant shows that the session is back. Otherwise two cuts could hit both tries of its stream and cause a fall-back.
+            driver.lock(name=folder)
+            driver.expect("granted", name=folder)
 
         swap_to("second", new)
         renewed.issue_server(server.name)
@@ -60,7 +61,7 @@ class Settings(IsolatedScenario):
         self.cluster.wait_healthy()
         driver.insist_on_put(name="key")
         driver.unlock()
-        self.assertEqual(driver.expect("ended")["reason"], "")
+        self.assertEqual(driver.expect("ended", name=self.name)["reason"], "")
 
     def test_files_from_windows_and_a_list_with_spaces(self):
         self.own_cluster_with_tls()
