@@ -296,6 +296,7 @@ class Work(Advice):
         repaired.touch()
         self.type(retry)
         self.assertEqual(self.json("pool", "status", "shards", code=None)["pool"]["set_aside"], [])
+        wait_until("it has its share", lambda: [int(each["items"]) for each in self.json("pools", "shards")["workers"]] == [5, 5])
         self.wait_healed("worker_set_aside")
 
     def test_advice_for_tasks_wait(self):
