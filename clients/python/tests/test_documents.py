@@ -10,7 +10,8 @@ from support import LIMIT, ROOT, background, eventually, python_blocks, run_pyth
 
 pytestmark = pytest.mark.parametrize("site", ["plain", "secured"], indirect=True)
 
-FIRST_PROGRAM, OVERVIEW, _, TASKS, KEYS, PREFIXES, ASYNCIO = python_blocks("docs/clients/python.md")  # tests/manual runs the third
+# tests/manual runs the third, and test_testing.py the last.
+FIRST_PROGRAM, OVERVIEW, _, TASKS, KEYS, PREFIXES, ASYNCIO, _ = python_blocks("docs/clients/python.md")
 CONNECT, LOCK, ELECTION, GROUP, POOL, QUEUE = OVERVIEW.split("\n\n")
 
 

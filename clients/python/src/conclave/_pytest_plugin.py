@@ -1,0 +1,20 @@
+"""The fixtures that pytest finds once the package is installed. Nothing else imports this module."""
+from collections.abc import Iterator
+
+import pytest
+
+from ._threads import Client
+from .testing import Server
+
+
+@pytest.fixture
+def conclave_server() -> Iterator[Server]:
+    """An empty Conclave server for one test."""
+    with Server() as server:
+        yield server
+
+
+@pytest.fixture
+def conclave_client(conclave_server: Server) -> Client:
+    """A client of `conclave_server`, which is closed when the test ends."""
+    return conclave_server.connect()

@@ -1,0 +1,32 @@
+"""A program that runs the server of testing.py until a line or the end of its input, so that a test that is killed leaves nothing behind.
+
+It prints the server's line "ready", or else the server's log.
+"""
+import pathlib
+import subprocess
+import sys
+import tempfile
+import threading
+
+START_TIMEOUT = 60
+
+
+def keep(directory: pathlib.Path, binary: str, *flags: str) -> None:
+    command = [binary, "start", "--data", str(directory / "data"), "--client-listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", *flags]
+    with (directory / "log").open("wb") as log, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log) as server:
+        timer = threading.Timer(START_TIMEOUT, server.kill)
+        try:
+            timer.start()
+            ready = next((line for line in server.stdout or () if line.startswith(b"ready client=")), None)
+            timer.cancel()
+            sys.stdout.buffer.write(ready or (directory / "log").read_bytes())
+            sys.stdout.buffer.flush()
+            if ready:
+                sys.stdin.readline()
+        finally:
+            server.kill()
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="conclave-testing-") as name:
+        keep(pathlib.Path(name), *sys.argv[1:])

@@ -1,0 +1,57 @@
+"""The throw-away server for users' tests."""
+import asyncio
+import os
+import subprocess
+import sys
+import tomllib
+
+import pytest
+from support import LIMIT, ROOT, eventually, python_blocks, run_python
+
+import conclave
+from conclave.testing import Server
+
+
+@pytest.fixture(autouse=True)
+def environment(request, monkeypatch, tmp_path):
+    monkeypatch.setenv("CONCLAVE_BINARY", request.config.getoption("--conclave"))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    for variable in "USER", "CACERT", "CLUSTER_ID", "JOIN":
+        monkeypatch.setenv(f"CONCLAVE_{variable}", "of production")
+
+
+def test_it_serves_until_it_is_stopped(tmp_path):
+    async def read():
+        async with server.connect_async() as client:
+            return await client.get("k")
+
+    with Server() as server:
+        server.connect().create_schedule("nightly", "30 2 * * *", "jobs", "")
+        server.connect().put("k", "v")
+        assert asyncio.run(read()).value == b"v"
+        server.stop()
+        assert os.listdir(tmp_path) == []
+        with pytest.raises(conclave.NotApplied):
+            server.connect(timeout=0.2).get("k")
+
+
+def test_a_test_that_is_killed_leaves_nothing(tmp_path):
+    program = "import os, conclave.testing as t; s = t.Server(); print(len(os.listdir(os.environ['TMPDIR'])), flush=True); os._exit(0)"
+    assert run_python(program, {}) == "1\n"
+    eventually(lambda: os.listdir(tmp_path) == [])
+
+
+def test_a_failed_start_names_its_cause(monkeypatch, tmp_path):
+    with pytest.raises(RuntimeError, match="--no-such-flag"):
+        Server("--no-such-flag")
+    assert os.listdir(tmp_path) == []
+    monkeypatch.setenv("CONCLAVE_BINARY", "missing")
+    with pytest.raises(FileNotFoundError, match="CONCLAVE_BINARY"):
+        Server()
+
+
+def test_the_fixtures_as_the_manual_uses_them(tmp_path):
+    plugin = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]["conclave"]
+    (tmp_path / "test_backup.py").write_text(python_blocks("docs/clients/python.md")[-1])
+    subprocess.run([sys.executable, "-m", "pytest", "-p", plugin], cwd=tmp_path, check=True, timeout=LIMIT,
+                   env={**os.environ, "PYTHONPATH": str(ROOT / "clients/python/src")})
