@@ -1,4 +1,5 @@
 """How a task's function fails: what it can ask for, and what is reported to the cluster."""
+import gc
 import traceback
 from collections.abc import Iterator
 
@@ -41,8 +42,19 @@ def report_of(failure: BaseException) -> Message:
 
 def release_frames(failure: BaseException) -> None:
     """An exception and its frames refer to each other, so their variables would stay until a full garbage collection."""
+    # An asyncio task keeps the traceback too.
+    release_variables(failure)
     for each in _related(failure, with_context=True):
         each.__traceback__ = None
+
+
+def release_variables(failure: BaseException) -> None:
+    """Frees the variables of the functions that have failed, and keeps the traceback's lines."""
+    for each in _related(failure, with_context=True):
+        for frame, _ in traceback.walk_tb(each.__traceback__):
+            # A frame is tracked only once its function has ended. Clearing that of a suspended coroutine would end the coroutine.
+            if gc.is_tracked(frame):
+                frame.clear()
 
 
 def _is_refusal(error: BaseException) -> bool:

@@ -13,7 +13,7 @@ import time
 from queue import SimpleQueue
 from typing import NamedTuple
 
-from ._failures import release_frames
+from ._failures import release_frames, release_variables
 from ._replies import Reply
 
 # Further lines are dropped and counted while this many wait.
@@ -45,6 +45,7 @@ class Log:
         self._lines: SimpleQueue[_Line | Reply[None]] = SimpleQueue()
         self._dropped = 0
         self._is_started = False
+        self._is_delivering = False
 
     def start(self) -> None:
         if not self._is_started:
@@ -74,6 +75,9 @@ class Log:
                 if error is not None:
                     release_frames(error)
                 return
+            # A handler may report an error's variables, but they must not pile up behind one that is slow.
+            if error is not None and (self._is_delivering or not self._lines.empty()):
+                release_variables(error)
             caller = sys._getframe(2)
             self._lines.put(_Line(level, message, arguments, error, time.time(), caller.f_code.co_filename, caller.f_lineno,
                                   caller.f_code.co_name, contextvars.copy_context()))
@@ -94,9 +98,11 @@ class Log:
         if isinstance(line, Reply):
             line.set_result(None)
             return
+        self._is_delivering = True
         try:
             line.context.run(_emit, line)
         finally:
+            self._is_delivering = False
             if line.error is not None:
                 release_frames(line.error)
 

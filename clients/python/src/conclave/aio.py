@@ -478,7 +478,7 @@ def _cancelling(grant: Grant) -> Iterator[None]:
         if grant.loss():
             cancel()
         else:
-            timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
+            timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)  # noqa: F821
 
     timer = task.get_loop().call_later(grant.time_to_jeopardy(), watch_clock)
     try:
@@ -492,5 +492,7 @@ def _cancelling(grant: Grant) -> Iterator[None]:
     finally:
         is_active = False
         timer.cancel()
+        # It refers to itself, and so would keep the task and its exception until a garbage collection.
+        del watch_clock
         if cause:
             task.uncancel()
