@@ -212,7 +212,11 @@ OperationId SessionOperations::transfer(Instant now, const std::string& name, in
 }
 
 void SessionOperations::line_up(OperationId id) {
-  (gives_back(operations_.at(id).request) ? giving_back_ : unnumbered_).push_back(id);
+  const v1::SessionRequest& request = operations_.at(id).request;
+  // Until a worker has stopped, each task that it returns is replaced, so that line may never be empty. It must not
+  // overtake an earlier capacity.
+  const bool stops = request.has_consume() && request.consume().capacity() == 0 && unnumbered_.empty();
+  (stops || gives_back(request) ? giving_back_ : unnumbered_).push_back(id);
 }
 
 // Sends every request that is ready. Retries go first, because they have the lowest sequence numbers.

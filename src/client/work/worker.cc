@@ -60,7 +60,7 @@ class Worker::State final : public WorkingSession {
   void set_capacity(uint32_t capacity) {
     post_to_worker([this, capacity] {
       options_.capacity = capacity;
-      if (is_registered_) serve(false);
+      is_registered_ ? serve(false) : on_unregistered();
     });
   }
   bool drain(std::chrono::milliseconds timeout) {
@@ -84,6 +84,14 @@ class Worker::State final : public WorkingSession {
  private:
   // ---- WorkingSession, on its thread ----
   void register_worker() override { serve(!is_starting()); }
+
+  // A worker that waits for its name or for a session gets no items, so its drain has nothing to wait for.
+  void on_unregistered() {
+    is_registered_ = false;
+    const std::lock_guard lock(mutex_);
+    is_drained_ = is_leaving_ || options_.capacity == 0;
+    changed_.notify_all();
+  }
 
   // The items are given back only after this, because the cluster would otherwise assign them to this worker again.
   void leave() {
@@ -114,21 +122,22 @@ class Worker::State final : public WorkingSession {
     request.set_capacity(options_.capacity);
     request.set_weight(options_.weight);
     request.set_if_free(if_free);
-    const bool drains = request.capacity() == 0;
     submit([request = std::move(request)](SessionCore& core,
                                           Instant now) mutable { return core.serve(now, std::move(request)); },
-           [this, drains](const OperationEnded& ended) { on_serve_result(ended, drains); });
+           [this, capacity = options_.capacity](const OperationEnded& ended) { on_serve_result(ended, capacity); });
     if (if_free) report_status(fmt::format("waiting to serve '{}' as {}", pool_, options_.name));
   }
 
-  void on_serve_result(const OperationEnded& ended, bool drains) {
+  void on_serve_result(const OperationEnded& ended, uint32_t capacity) {
+    const bool drains = capacity == 0;
     if (is_leaving_ && ended.claims.empty()) return;
     if (ended.outcome == Outcome::kDone) {
-      is_registered_ = true;
+      const bool was_registered = std::exchange(is_registered_, true);
       if (!ended.claims.empty()) membership_token_ = ended.claims.front().token;
       if (is_leaving_) return leave();
       report_status(fmt::format("serving '{}' as {}", pool_, options_.name));
       start();
+      if (!was_registered && capacity != options_.capacity) return serve(false);
       const std::lock_guard lock(mutex_);
       is_drained_ = drains;
       changed_.notify_all();
@@ -157,15 +166,15 @@ class Worker::State final : public WorkingSession {
       changed_.notify_all();
     } else if (const auto* const lost = std::get_if<ClaimLost>(&event)) {
       if (lost->name != worker_name(pool_, options_.name)) return;
-      is_registered_ = false;
+      on_unregistered();
       report_status(lost->by == 0 ? fmt::format("'{}' was taken out of '{}'", options_.name, pool_)
                                   : fmt::format("another worker has the name {}", options_.name));
       serve(true);
     } else if (const auto* const state = std::get_if<StateChanged>(&event)) {
       if (state->state != SessionState::kExpired && state->state != SessionState::kClosed) return;
+      on_unregistered();
       const std::lock_guard lock(mutex_);
       changes = items_.lose_all();
-      is_registered_ = false;
       has_left_ = is_leaving_;
       changed_.notify_all();
     }
@@ -193,7 +202,7 @@ class Worker::State final : public WorkingSession {
     const WorkItem item = work_item_of(change.item);
     switch (change.kind) {
       case OwnedItems::Change::Kind::kAssigned:
-        if (is_leaving_) return return_item(item.name);
+        if (is_leaving_ || (is_drained_ && options_.capacity == 0)) return return_item(item.name);
         if (options_.assigned) call_back([this, item] { options_.assigned(item); });
         return;
       case OwnedItems::Change::Kind::kRecalled:
@@ -228,9 +237,9 @@ class Worker::State final : public WorkingSession {
 
   const std::string pool_;
   WorkerOptions options_;
-  OwnedItems items_;            // guarded by mutex_; written only by the worker's thread
-  bool is_drained_ = false;     // The cluster has confirmed a capacity of zero. Guarded by mutex_.
-  bool has_left_ = false;       // guarded by mutex_
+  OwnedItems items_;         // guarded by mutex_; written only by the worker's thread
+  bool is_drained_ = false;  // The application gets no further items. Guarded by mutex_.
+  bool has_left_ = false;    // guarded by mutex_
   std::map<std::pair<std::string, int64_t>, WorkItem> new_values_;  // by name and token; guarded by mutex_
   // Only the worker's thread uses the remaining fields.
   bool is_registered_ = false;
