@@ -60,6 +60,7 @@ final class Engine {
   private boolean isDraining;
 
   Engine(Settings settings) {
+    EarlyClasses.initialise();
     this.settings = settings;
     cluster = new Cluster(settings, threads);
   }
