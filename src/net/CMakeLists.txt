@@ -34,6 +34,7 @@ conclave_test(net_test ${cpu_bound}
     http2/http2_request_test.cc identity_test.cc keep_alive_test.cc loop/alarm_test.cc peer/tls_links_test.cc
     grpc/gzip_test.cc http/http1_test.cc http/request_fields_test.cc http2/http2_hostile_test.cc loop/loop_test.cc
     peer/peer_links_test.cc server_test.cc tcp/address_test.cc tcp/dialer_test.cc tls/tls_test.cc grpc/status_reason_test.cc
+    http/buffer_quota_test.cc
   DEPENDS conclave_net
   BATCHED PRIVATE_NAMES Fields)
 # This one has a program of its own, because it replaces the system's lookup of names.

@@ -30,10 +30,17 @@ class ProtocolHost {
 
 // The incomplete requests and the answers of all connections of a server.
 struct BufferedBytes {
+  static constexpr size_t kRequestBytesMax = size_t{512} << 20;
+  // A connection may always have this much, so that the stalled uploads of others cannot cost it a renewal.
+  static constexpr size_t kSmallRequestBytesMax = size_t{16} << 10;
+
+  [[nodiscard]] bool has_room_for_requests(size_t of_connection) const {
+    return requests <= kRequestBytesMax || of_connection <= kSmallRequestBytesMax;
+  }
+
   size_t requests = 0;
   AnswerBudget answers;
 };
-inline constexpr size_t kServerRequestBytesMax = size_t{512} << 20;
 
 // A connection's activity. When the port is full, connections are evicted in this order.
 enum class Activity : uint8_t {

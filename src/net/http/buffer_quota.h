@@ -16,8 +16,8 @@ class BufferQuota {
   [[nodiscard]] bool resize_request(size_t before, size_t after) {
     partial_request_bytes_ += after - before;
     server_total_.requests += after - before;
-    return after <= before ||
-           (partial_request_bytes_ <= kPartialRequestBytesMax && server_total_.requests <= kServerRequestBytesMax);
+    return after <= before || (partial_request_bytes_ <= kPartialRequestBytesMax &&
+                               server_total_.has_room_for_requests(partial_request_bytes_));
   }
 
  private:

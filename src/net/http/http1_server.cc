@@ -37,7 +37,7 @@ class Http1Server final : public Protocol, private HttpResponder {
     if (input_.size() + bytes.size() > (is_responding_ ? kPipelinedBytesMax : kInputBytesMax)) return refuse(400);
     input_.append(bytes);
     update_buffered_bytes();
-    if (buffered_bytes_.requests > kServerRequestBytesMax) {
+    if (!buffered_bytes_.has_room_for_requests(counted_input_bytes_)) {
       REACHED(net_http1_requests_full);
       return refuse(503);
     }
