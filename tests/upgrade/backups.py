@@ -92,20 +92,19 @@ def run(options):
         expect(new, first, "setting", "feature-level", "raise")
         wait_until("feature level 8", lambda: level() >= 8)
         expect(new, first, "user", "grant", "cron", "backup")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    try:
-        run(parser.parse_args())
-    except Problem as problem:
-        print(problem)
-        return 1
     print("upgrade: backups work in a mixed cluster, and their role at feature level 8")
+
+
+def main(steps, description, release):
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
+    parser.add_argument("--before", help=f"a binary of {release}; by default it is built")
+    try:
+        steps(parser.parse_args())
+    except Problem as problem:
+        return str(problem)
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))

@@ -4,15 +4,13 @@ the old one after it, and the new command line ends what the old one has begun.
 
 moves.py [--conclave BINARY] [--before BINARY]
 """
-import argparse
 import json
 import subprocess
 import sys
 
-from backups import RELEASE, Problem, expect
+from backups import RELEASE, expect, main
 from upgrade import MixedCluster, build_of
 
-from harness import ROOT
 from harness.calls import call
 from harness.wait import wait_until
 
@@ -86,20 +84,8 @@ def run(options):
             expect(old, first, "namespace", "set", name, "--open", code=1)
         expect(new, there, "namespace", "move", "moved", "--to", first.endpoint, "--yes")
         expect(old, first, "kv", "get", "moved/key", says="value")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    try:
-        run(parser.parse_args())
-    except Problem as problem:
-        print(problem)
-        return 1
     print("upgrade: moves of version 0.2 are ended or refused, and new ones work at feature level 8")
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))

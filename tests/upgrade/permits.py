@@ -3,14 +3,12 @@
 
 permits.py [--conclave BINARY] [--before BINARY]
 """
-import argparse
 import json
 import sys
 
-from backups import Problem, expect
+from backups import expect, main
 from upgrade import MixedCluster, build_of
 
-from harness import ROOT
 from harness.codes import FALSE, NOT_ACQUIRED
 from harness.wait import wait_until
 
@@ -42,8 +40,8 @@ def run(options):
         restart(first, new, leader=last)
         restart(second, new, leader=first)
         restart(second, new, leader=last)
-        for server in first, last:
-            expect(new, server, "pool", "weigh", "shards", "0=5", code=FALSE, says="feature level 9")
+        for server, cause in (first, "feature level 9"), (last, "NOT_YET: the server is too old"):
+            expect(new, server, "pool", "weigh", "shards", "0=5", code=FALSE, says=cause)
         restart(last, new, leader=first)
         print("old and new leaders grant and end the permits of old and new servers", flush=True)
 
@@ -55,16 +53,5 @@ def run(options):
         print("at level 9 a pool can be tuned, and the old command line still declares it", flush=True)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    try:
-        run(parser.parse_args())
-    except Problem as problem:
-        return str(problem)
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))

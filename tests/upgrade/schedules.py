@@ -4,14 +4,12 @@ that keeps the servers from going back.
 
 schedules.py [--conclave BINARY] [--before BINARY]
 """
-import argparse
 import json
 import sys
 
-from backups import RELEASE, Problem, expect
+from backups import RELEASE, expect, main
 from upgrade import MixedCluster, build_of
 
-from harness import ROOT
 from harness.wait import wait_until
 
 CREATE = ("schedule", "create", "team/tick", "@every 1s", "--queue", "team/q")
@@ -53,20 +51,8 @@ def run(options):
         wait_until("feature level 8", lambda: level() >= 8)
         expect(new, first, *CREATE)
         expect(old, first, "queue", "take", "team/q", "--wait", "30s", "-o", "json", says="team.tick:")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    try:
-        run(parser.parse_args())
-    except Problem as problem:
-        print(problem)
-        return 1
     print("upgrade: schedules fire from feature level 8 on, and workers of version 0.2 take their tasks")
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))

@@ -3,14 +3,13 @@
 
 spares.py [--conclave BINARY] [--before BINARY]
 """
-import argparse
 import json
 import sys
 
-from backups import RELEASE, Problem, expect
+from backups import RELEASE, Problem, expect, main
 from upgrade import MixedCluster, build_of
 
-from harness import HOST, ROOT
+from harness import HOST
 from harness.cluster import free_ports
 from harness.wait import wait_until
 
@@ -57,16 +56,5 @@ def run(options):
         print("at level 8 they work, and the old command line shows them", flush=True)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    try:
-        run(parser.parse_args())
-    except Problem as problem:
-        return str(problem)
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))
