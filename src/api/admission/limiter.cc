@@ -26,6 +26,8 @@ constexpr uint64_t kNamespaceReserveBytesMin = uint64_t{1} << 20;
 constexpr int64_t kCompletionBurstBytes = int64_t{1} << 20;
 // A transaction that scans many keys may get as far ahead of the write rate as other writes wait for it.
 constexpr Duration kScansAheadOfRateMax = std::chrono::seconds(2);
+// Under a write rate, it may scan this many keys more than exist. Paying afterwards does not shorten the others' wait.
+constexpr int64_t kRescannedKeysMax = 1'000'000;
 
 constexpr int64_t kNearlyFullBytes = 4096;
 constexpr Duration kFullAfterRefusalFor = std::chrono::seconds(10);
@@ -102,25 +104,48 @@ uint64_t bytes_read_by(const keyspace::Store& store, const keyspace::RangeReques
   return sampled == 0 ? 0 : bytes * static_cast<uint64_t>(keys) / static_cast<uint64_t>(sampled);
 }
 
-// All other writes wait while a transaction is applied. Returns the written bytes that would take about as long as its
-// compares and reads.
-uint64_t cost_of_scans(const keyspace::Store& store, const Classification& command) {
-  constexpr uint64_t kCostOfComparedKey = 4;
-  constexpr uint64_t kReadBytesPerWrittenByte = 16;
-  // More would overflow the arithmetic of a rate.
-  constexpr uint64_t kCostMax = uint64_t{1} << 30;
+// Returns whether a range may have to look at all its keys, however few it returns (keyspace/store/range_read.cc).
+bool may_scan_all(const keyspace::RangeRequest& request) {
+  if (request.revision > 0) return true;
+  if (request.count_only) return false;
+  if (request.min_mod_revision != 0 || request.max_mod_revision != 0) return true;
+  // The tree finds the oldest or newest key by itself, which is how etcd's locks look for their holder.
+  if (request.sort_target == keyspace::SortTarget::kCreate && request.limit == 1) return false;
+  return request.sort_target != keyspace::SortTarget::kKey || request.min_create_revision != 0 ||
+         request.max_create_revision != 0;
+}
+
+// All other writes wait while a transaction's compares and reads are applied.
+struct Scans {
+  int64_t keys = 0;
+  uint64_t read_bytes = 0;
+
+  // Returns the written bytes that would take about as long.
+  [[nodiscard]] uint64_t cost() const {
+    constexpr uint64_t kCostOfKey = 4;
+    constexpr uint64_t kReadBytesPerWrittenByte = 16;
+    // More would overflow the arithmetic of a rate.
+    constexpr uint64_t kCostMax = uint64_t{1} << 30;
+    return std::min((kCostOfKey * static_cast<uint64_t>(keys)) + (read_bytes / kReadBytesPerWrittenByte), kCostMax);
+  }
+};
+
+Scans scans_of(const keyspace::Store& store, const Classification& command) {
   keyspace::ParsedTxn program;
-  if (command.kind() != CommandKind::kTxn || keyspace::parse(command.canonical(), program) != ErrorId::kNone) return 0;
-  uint64_t cost = 0;
-  for (const keyspace::Compare& compare : program.compares) {
-    if (const auto range = keyspace::KeyRange::of(compare.key, compare.range_end); !range.is_point())
-      cost += kCostOfComparedKey * static_cast<uint64_t>(store.tree().totals(range).live_keys);
-  }
+  if (command.kind() != CommandKind::kTxn || keyspace::parse(command.canonical(), program) != ErrorId::kNone) return {};
+  Scans scans;
+  const auto scan = [&](const keyspace::KeyRange& range) {
+    if (!range.is_point()) scans.keys += store.tree().totals(range).live_keys;
+  };
+  for (const keyspace::Compare& compare : program.compares)
+    scan(keyspace::KeyRange::of(compare.key, compare.range_end));
+  // A claim has only one completion, which may read single keys.
+  if (command.is_completion()) return scans;
   for (const keyspace::RangeRequest& range : program.ranges) {
-    // A claim has only one completion, which may read single keys.
-    if (!command.is_completion()) cost += bytes_read_by(store, range) / kReadBytesPerWrittenByte;
+    if (may_scan_all(range)) scan(keyspace::KeyRange::of(range.key, range.range_end));
+    scans.read_bytes += bytes_read_by(store, range);
   }
-  return std::min(cost, kCostMax);
+  return scans;
 }
 
 }  // namespace
@@ -163,15 +188,20 @@ Charge charge_for(const keyspace::Keyspace& keyspace, const Accounts& accounts, 
   if (command.is_padded_release() && charge.account->record.limit(Limit::kWriteRate) != 0)
     charge.kind = WriteKind::kOrdinary;
   RateLimit& rate = charge.account->line(WriteKind::kOrdinary).rate;
-  const uint64_t scans = rate.bytes_per_second() == 0 ? 0 : cost_of_scans(keyspace.store(), command);
-  if (scans > keyspace::kCompletionRequestBytesMax) {
+  const Scans scans = rate.bytes_per_second() == 0 ? Scans{} : scans_of(keyspace.store(), command);
+  if (scans.cost() > keyspace::kCompletionRequestBytesMax) {
+    if (scans.keys >
+        kRescannedKeysMax + keyspace.store().tree().totals({.kind = keyspace::KeyRange::Kind::kFrom}).live_keys) {
+      charge.account->count_refusal(accounts.now(), Limit::kWriteRate);
+      return {.account = charge.account, .kind = WriteKind::kRefused, .refusal = ErrorId::kTooManyOperations};
+    }
     // It pays here, and so must not also wait in line for its own debt.
     if (rate.opens_at() > accounts.now() + kScansAheadOfRateMax) {
       return {.account = charge.account,
               .kind = WriteKind::kRefused,
               .refusal = charge.account->refuse(accounts.now(), ErrorId::kNamespaceWriteRate)};
     }
-    rate.pay(accounts.now(), scans + command.canonical().size() + charge.kept_value_bytes);
+    rate.pay(accounts.now(), scans.cost() + command.canonical().size() + charge.kept_value_bytes);
     charge.kind = WriteKind::kRelease;
     return charge;
   }

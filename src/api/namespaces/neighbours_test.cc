@@ -120,6 +120,30 @@ TEST_F(Neighbours, ATransactionThatScansManyKeysPaysTheWriteRate) {
   }
 }
 
+TEST_F(Neighbours, UnderAWriteRateATransactionCannotScanTheSameKeysWithoutEnd) {
+  const auto times = [](int count, const std::string& text) {
+    std::string all;
+    for (int i = 0; i < count; ++i) all += text;
+    return all;
+  };
+  for (int i = 0; i < 10; ++i) {
+    std::string keys;
+    for (int k = 0; k < 100; ++k) keys += puts(fmt::format("a/k{}.{}", i, k), 1);
+    call_expecting_ok("ann", kTxn, keys);
+  }
+  const std::string range = "key: 'a/k' range_end: 'a/l' ";
+  for (const std::string& scan :
+       {"compare { " + range + "result: GREATER } ", reads(range + "limit: 1 sort_order: DESCEND sort_target: MOD"),
+        reads(range + "limit: 1 min_mod_revision: 1000000")}) {
+    const std::string txn = times(20, nested(times(60, scan))) + deletes("a/z");
+    limit_ann("written_bytes_per_second: 0");
+    call_expecting_ok("ann", kTxn, txn);
+    limit_ann("written_bytes_per_second: 100000000");
+    EXPECT_TRUE(outcome("ann", kTxn, txn).contains("too many operations")) << scan;
+    call_expecting_ok("ann", kTxn, times(60, scan) + deletes("a/z"));
+  }
+}
+
 // ---- Reads ----
 
 TEST_F(Neighbours, ATransactionThatOnlyReadsWaitsOnlyForTheReadRate) {
