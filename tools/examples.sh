@@ -12,17 +12,12 @@ finish() {
   rm -rf "$directory"
 }
 trap finish EXIT
-read -r client peer <<< "$(/usr/bin/python3 -c '
-import socket
-sockets = [socket.socket() for _ in range(2)]
-for each in sockets: each.bind(("127.0.0.1", 0))
-print(*[each.getsockname()[1] for each in sockets])')"
-"$conclave" start --name n1 --data "$directory/data" --client-listen "127.0.0.1:$client" --peer-listen "127.0.0.1:$peer" \
+"$conclave" start --name n1 --data "$directory/data" --client-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 \
   > "$directory/out" 2> "$directory/err" &
 server=$!
 for _ in $(seq 100); do grep -q ready "$directory/out" && break; sleep 0.1; done
 grep ready "$directory/out"
-servers=127.0.0.1:$client
+servers=$(sed -n 's/^ready client=\([^ ]*\).*/\1/p' "$directory/out")
 set -x
 "$examples/session" "$servers"
 "$examples/lock" "$servers" 3

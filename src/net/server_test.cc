@@ -25,7 +25,7 @@ class ServerTest : public LoopTest {
     });
     start();
   }
-  void start(const ServerOptions& options = {}) {
+  void start(const ServerOptions& options = {.port = test_port()}) {
     auto made = Server::listen(loop, service, options);
     ASSERT_TRUE(made.has_value()) << made.error().message;
     server = std::move(*made);

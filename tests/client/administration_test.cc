@@ -1,8 +1,5 @@
 // Tests the administrative calls, and some other guarantees of the library, against a real in-process server.
 
-#include <netinet/in.h>
-#include <sys/socket.h>
-
 #include <cstdlib>
 #include <filesystem>
 #include <memory>
@@ -14,27 +11,13 @@
 
 #include "client/testing/recorder.h"
 #include "conclave/client.h"
+#include "net/testing/test_port.h"
 #include "tests/client/real_server.h"
 
 namespace conclave::client {
 namespace {
 
 using namespace std::chrono_literals;
-
-// Returns an unused loopback port. The socket stays open so that the kernel gives the port to no other process. A server
-// of this test can still listen there.
-uint16_t free_port() {
-  const int socket = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  const int yes = 1;
-  EXPECT_EQ(setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof(yes)), 0);
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  socklen_t size = sizeof(address);
-  EXPECT_EQ(bind(socket, reinterpret_cast<sockaddr*>(&address), size), 0);
-  EXPECT_EQ(getsockname(socket, reinterpret_cast<sockaddr*>(&address), &size), 0);
-  return ntohs(address.sin_port);
-}
 
 // The result of an asynchronous lock or campaign. Read it only after it was granted.
 template <class T>
@@ -328,8 +311,8 @@ TEST_F(AdministrationOnAServerTest, InvalidNamesAreRejected) {
 
 // A request that an uninitialized server refuses is reported as not applied.
 TEST(AdministrationTest, AServerThatHasNotBegunHasDoneNothing) {
-  const RealServer server("n1=127.0.0.1:" + std::to_string(free_port()) +
-                          ",n2=127.0.0.1:" + std::to_string(free_port()));
+  const RealServer server("n1=127.0.0.1:" + std::to_string(net::test_port()) +
+                          ",n2=127.0.0.1:" + std::to_string(net::test_port()));
   auto client = Client::open({.endpoints = server.endpoint(), .request_timeout = 200ms});
   ASSERT_TRUE(client);
   const auto asked = client->request_release("a lock");

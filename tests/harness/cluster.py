@@ -68,6 +68,7 @@ def _reserve(port):
 
 
 def free_ports(count):
+    """src/net/testing/test_port.h does the same for C++."""
     ports = []
     held = []
     try:
@@ -78,8 +79,9 @@ def free_ports(count):
             port = random.SystemRandom().randrange(12000, 24000)
             probe = socket.socket()
             try:
-                probe.bind((HOST, port))
+                # The reservation comes first, because a probe would take the port from its owner for a moment.
                 _reserve(port)
+                probe.bind((HOST, port))
             except OSError:
                 probe.close()
                 continue

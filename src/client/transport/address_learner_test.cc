@@ -85,7 +85,7 @@ struct NotingServer final : net::Service {
   bool is_silent = false;
   etcdserverpb::MemberListResponse members;
   Lines calls;
-  uint16_t number = 0;
+  uint16_t number = net::test_port();
   std::unique_ptr<net::Server> port;
 };
 
@@ -108,7 +108,6 @@ class AddressLearnerTest : public net::LoopTest {
 
   void listen(NotingServer& server) {
     server.port = net::Server::listen(loop, server, {.port = server.number}).value();
-    server.number = server.port->port();
   }
   void list(const std::vector<size_t>& voters, const std::vector<size_t>& learners = {}) {
     etcdserverpb::MemberListResponse members;

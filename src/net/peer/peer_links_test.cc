@@ -48,7 +48,7 @@ class PeerLinksTest : public LoopTest {
     });
   }
 
-  Machine& start(uint64_t id, uint64_t boot = 1, uint16_t port = 0, ClusterId cluster = kCluster) {
+  Machine& start(uint64_t id, uint64_t boot = 1, uint16_t port = test_port(), ClusterId cluster = kCluster) {
     Machine& machine = machines[id];
     auto made = PeerLinks::listen(loop, machine.recorder,
                                   {.cluster = cluster, .self = NodeId(id), .boot = BootNumber(boot), .port = port});

@@ -278,9 +278,12 @@ class TlsPeersTest : public LoopTest {
   static std::string name_of(uint64_t id) { return "n" + std::to_string(id); }
   void start(uint64_t id, const TlsFiles& files) { start(id, load_tls(TlsRole::kPeer, files)); }
   void start(uint64_t id, std::shared_ptr<const TlsContext> tls) {
-    auto made =
-        PeerLinks::listen(loop, machines[id].receiver,
-                          {.cluster = ClusterId(7), .self = NodeId(id), .boot = BootNumber(1), .tls = std::move(tls)});
+    auto made = PeerLinks::listen(loop, machines[id].receiver,
+                                  {.cluster = ClusterId(7),
+                                   .self = NodeId(id),
+                                   .boot = BootNumber(1),
+                                   .port = test_port(),
+                                   .tls = std::move(tls)});
     ASSERT_TRUE(made.has_value()) << made.error().message;
     machines[id].links = std::move(*made);
   }

@@ -63,10 +63,9 @@ TEST_F(DialTest, ConnectErrorsAreReported) {
 }
 
 TEST_F(DialTest, AHeldPortIsTakenAndSilent) {
-  uint16_t port = 0;
+  const uint16_t port = test_port();
   {
-    const auto listener = listen("127.0.0.1");
-    port = listener->port();
+    const auto listener = listen("127.0.0.1", port);
     const auto refused = PortReservation::take(loop, "127.0.0.1", port);
     ASSERT_FALSE(refused);
     EXPECT_EQ(refused.error().message,

@@ -10,6 +10,7 @@
 #include "env/posix/clock.h"
 #include "net/loop/loop.h"
 #include "net/tcp/tcp.h"
+#include "net/testing/test_port.h"
 
 namespace conclave::net {
 
@@ -60,13 +61,12 @@ class LoopTest : public testing::Test {
   void run_for(Duration time) {
     (void)run_until([] { return false; }, time);
   }
-  // Destroys a listener and returns its port, which stays reserved until the test ends. Otherwise the kernel could give
-  // it to another process, which would answer this test's calls or keep it from listening there again.
+  // Destroys a listener and returns its port.
   template <class Listener>
-  uint16_t stop_listening(std::unique_ptr<Listener>& listener) {
+  static uint16_t stop_listening(std::unique_ptr<Listener>& listener) {
     const uint16_t port = listener->port();
     listener.reset();
-    reservations_.push_back(PortReservation::take(loop, "127.0.0.1", port).value());
+    EXPECT_LT(port, kTestPortEnd) << "listen on test_port(), or another process may get this one";
     return port;
   }
 
@@ -75,7 +75,6 @@ class LoopTest : public testing::Test {
 
  private:
   std::function<bool()> stop_condition_;
-  std::vector<std::unique_ptr<PortReservation>> reservations_;
 };
 
 }  // namespace conclave::net
