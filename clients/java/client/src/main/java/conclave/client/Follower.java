@@ -2,7 +2,6 @@ package conclave.client;
 
 import static conclave.client.runtime.Clock.now;
 
-import conclave.client.core.Operations;
 import conclave.client.runtime.Clock;
 import conclave.client.runtime.Monitor;
 import conclave.client.runtime.Steps;
@@ -40,6 +39,7 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   // Only the steps use these.
   private Failover.Target target;
   private Source attempt;
+  private boolean wasCutShort;
   private double retryAt = Double.NEGATIVE_INFINITY;
 
   private final Queue<Unread<T>> unread = new ConcurrentLinkedQueue<>();
@@ -149,6 +149,10 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
   public final Boolean step(Waker given) {
     waker = given;
     try {
+      if (wasCutShort) {
+        leave(0);
+        wasCutShort = false;
+      }
       for (int turns = 0; !isClosed; turns++) {
         if (turns == MESSAGES_PER_STEP_MAX) {
           given.run();
@@ -158,16 +162,20 @@ abstract class Follower<T> implements Engine.Activity, Steps<Boolean> {
           return null;
         }
       }
-    } catch (OutOfMemoryError full) {
-      leave(Operations.RETRY_DELAY);
-      given.hasCome(retryAt);
-      return null;
+    } catch (Error error) {
+      wasCutShort = true;
+      throw error;
     } catch (RuntimeException error) {
       failure = error;
     } finally {
       changed.wake();
     }
     leave(0);
+    return true;
+  }
+
+  @Override
+  public final boolean outlastsErrors() {
     return true;
   }
 

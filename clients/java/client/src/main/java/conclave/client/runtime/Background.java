@@ -96,6 +96,9 @@ final class Background {
         try {
           value = steps.step(this);
         } catch (RuntimeException | Error error) {
+          if (steps.outlastsErrors()) {
+            throw error;
+          }
           failure = error;
         }
       }
