@@ -8,6 +8,8 @@ from harness.calls import encoded, metrics
 
 
 class Prefetch(ForSomeLanguages):
+    LANGUAGES = ("Go", "Java", "Python threads", "Python asyncio")
+
     def setUp(self):
         super().setUp()
         self.numbers = itertools.count()

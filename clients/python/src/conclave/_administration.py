@@ -326,6 +326,16 @@ async def describe_queue(engine: Engine, queue: str) -> QueueDescription:
     return _queue_of(await _call(engine, "queue/describe", {"name": checked_name(queue)}))
 
 
+async def may_tasks_wait(engine: Engine, queue: str) -> bool:
+    """This is false for a queue with a limit, which a task that waits at a worker would use up.
+
+    A server that reports no settings is so old that it would count an attempt for the waiting tasks of a worker that crashes.
+    """
+    settings = (await _call(engine, "queue/describe", {"name": queue})).get("settings")
+    limits = ("running_max", "running_per_key_max", "starts_per_second")
+    return settings is not None and not any(float(settings.get(limit, 0)) for limit in limits)
+
+
 async def list_queues(engine: Engine) -> list[QueueDescription]:
     return [_queue_of(queue) for queue in await _list(engine, "queue/list", {}, "queues", "name")]
 

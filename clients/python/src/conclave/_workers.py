@@ -25,6 +25,7 @@ from ._log import log
 from ._operations import RETRY_DELAY, Ended, ItemsUpdated, Operation, Stage
 from ._outcomes import INTERRUPTED, Outcome, outcome_of
 from ._periods import Schedule
+from ._prefetch import Prefetcher
 from ._replies import Reply
 from ._runtime import NoThread, io_loop, spawn
 from ._session import Session
@@ -112,6 +113,10 @@ class Worker(abc.ABC):
     def _on_value(self, job: Job, item: Message) -> None:
         """Handles the newest value of an assignment's key, which may be unchanged."""
 
+    async def _take_slot(self, job: Job) -> bool:
+        """Returns False if the job must go back instead."""
+        return await self._slots.acquire()
+
     def _give_back(self, job: Job) -> tuple[str, Message]:
         return "give_back", {"pool": job.id.source, "item": job.id.name, "token": job.id.token}
 
@@ -184,8 +189,13 @@ class Worker(abc.ABC):
             # An item that was lost can come back with a new token while its old function is still stopping.
             if previous_run:
                 await asyncio.wait([previous_run])
-            async with self._slots:
-                report = await self._work_on(job)
+            if await self._take_slot(job):
+                try:
+                    report = await self._work_on(job)
+                finally:
+                    self._slots.release()
+            else:
+                report = self._give_back(job)
             reported = job.session.start(job.session.operations.submit(*report))
             reported.add_done_callback(on_reported)
             await job.session.patience.wait_for(reported)
@@ -346,13 +356,21 @@ class QueueWorker(Worker):
         if run_max is not None and not checked_milliseconds("run_max", run_max, _limits.TASK_DELAY_MAX):
             raise Rejected("INVALID_OPTIONS", "run_max must be above zero, or None for no limit")
         self._run_max = run_max
+        self._prefetcher = Prefetcher(engine, self._consume)
+        # The order of several queues, or of a single function's tasks, would suffer.
+        self._prefetches = len(names) == 1 and at_once > 1
 
     async def _register(self, session: Session) -> None:
         ended = await session.start(session.operations.submit("consume", self._consume))
         if ended.outcome != "done":
             raise session.error_of(ended)
         self._retries.on_success()
+        if self._prefetches:
+            await self._prefetcher.run(session)
         await session.wait_until(lambda: session.core.has_ended)
+
+    async def _take_slot(self, job: Job) -> bool:
+        return await self._prefetcher.take_slot(self._slots, job.session)
 
     async def _unregister(self, session: Session) -> None:
         with contextlib.suppress(Error):
@@ -366,6 +384,7 @@ class QueueWorker(Worker):
     def _report_of(self, job: Job, failure: Message | None) -> tuple[str, Message]:
         task = {"queue": job.id.source, "task": job.id.name, "token": job.id.token}
         if failure is None:
+            self._prefetcher.on_done(job.session)
             return "done", task
         return "failed", task | failure
 
