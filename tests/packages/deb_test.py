@@ -72,6 +72,12 @@ class Unit(InDebian):
         print(rating)
         self.assertLessEqual(float(re.search(r"\d+\.\d", rating)[0]), EXPOSURE_MAX)
 
+    def test_it_requires_the_disk_of_the_data_but_not_that_of_the_backups(self) -> None:
+        root = self.debian("systemd")
+        install(root)
+        dump = run(*roots.inside(root, "systemd-analyze", "verify", "--man=no", f"/{UNIT}", environment={"SYSTEMD_LOG_LEVEL": "debug"}))
+        self.assertEqual(re.findall(r"RequiresMountsFor: (/var/lib/\S+)", dump), ["/var/lib/conclave"])
+
 
 class Installation(InDebian):
     def record_calls_to_systemd(self, root):
@@ -134,7 +140,7 @@ class Installation(InDebian):
 
 
 class Service:
-    """Runs the unit's commands as systemd would: as its user, and with nothing writable but its state directories."""
+    """Runs the unit's commands as systemd would: as its user, and with nothing writable but the directories that it names."""
 
     def __init__(self, machine, root):
         self.root, self.unit = root, read_unit(root)
@@ -144,6 +150,8 @@ class Service:
         for path in state:
             (root / path[1:]).mkdir(int(self.unit["StateDirectoryMode"][0], 8))
             os.chown(root / path[1:], *self.user)
+        run(*roots.inside(root, *shlex.split(self.unit["ExecStartPre"][0].removeprefix("-+").replace("$$", "$"))))
+        state += [path.removeprefix("-") for path in self.unit["ReadWritePaths"]]
         self.notifications = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.notifications.settimeout(LIMIT)
         self.notifications.bind(str(root / "run/notify"))

@@ -15,9 +15,12 @@
 #include "cli/output/json.h"
 #include "cli/output/table.h"
 #include "net/http/origin_guard.h"
+#include "server/backup/backup_place.h"
+#include "server/data/data_directory.h"
 #include "server/data/identity.h"
 #include "server/log/log.h"
 #include "server/monitoring/zones.h"
+#include "server/plan.h"
 #include "server/ports/client_urls.h"
 #include "server/server.h"
 #include "text/durations.h"
@@ -198,6 +201,8 @@ int run(const StartOptions& options, const ConfigReloader& configuration, const 
     server::log_notice(server::LogLevel::kWarning, "unknown_variable", escape_controls(line));
   const auto wanted = server_options(options);
   if (!wanted) return report(wanted.error());
+  if (const auto doubt = server::doubt_about_backup_directory(wanted->backups.directory, wanted->data))
+    server::log_notice(server::LogLevel::kWarning, "backup_dir_doubtful", escape_controls(*doubt));
 
   auto server = start_when_host_resolves(*wanted, signals);
   if (!server) return report(server.error());
@@ -349,6 +354,27 @@ void print(const std::vector<Setting>& settings, const ShowOptions& options) {
   fmt::print("{}", options.json ? list.text() + "\n" : table.text());
 }
 
+Status check_tls_flags(const server::ServerOptions& options) {
+  const net::TlsFiles& client = options.client_tls;
+  if (client != net::TlsFiles() && (client.certificate.empty() || client.key.empty()))
+    return fail(ErrorCode::kInvalidArgument, "TLS with clients needs both --client-cert and --client-key");
+  const net::TlsFiles& peer = options.peer_tls;
+  if (peer != net::TlsFiles() && (peer.certificate.empty() || peer.key.empty() || peer.ca.empty()))
+    return fail(ErrorCode::kInvalidArgument, "TLS between servers needs --peer-cert, --peer-key and --peer-ca");
+  return {};
+}
+
+// Checks the values as a start does. It opens no port, key or data, because those may be a running server's.
+Status check_values(const StartOptions& options) {
+  ASSIGN_OR_RETURN(const server::ServerOptions wanted, server_options(options));
+  RETURN_IF_ERROR(server::make_startup_plan(wanted));
+  RETURN_IF_ERROR(check_tls_flags(wanted));
+  RETURN_IF_ERROR(server::check_data_path(wanted.data));
+  if (const auto doubt = server::doubt_about_backup_directory(wanted.backups.directory, wanted.data))
+    print_progress(escape_controls(*doubt));
+  return {};
+}
+
 }  // namespace
 
 void add_start(const Command& top) {
@@ -372,7 +398,10 @@ void add_start(const Command& top) {
   add_output_flag(show, display_value->json);
   show.on_run([show, display_value] {
     print(resolve_settings(show, get_environment_variable), *display_value);
-    return kOk;
+    // The settings come first, because they tell where a refused value is from.
+    std::fflush(stdout);
+    const Status checked = check_values(display_value->start);
+    return checked ? int{kOk} : cli::report(usage_failure(checked.error()));
   });
 }
 

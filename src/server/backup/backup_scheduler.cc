@@ -204,6 +204,12 @@ void BackupScheduler::on_written(Instant now, const BackupThread::Outcome& outco
            {{"file", outcome.newest->name},
             {"revision", fmt::to_string(outcome.newest->revision)},
             {"took_ms", fmt::to_string(whole_milliseconds(now - attempt_began_at_))}});
+  // Nothing declares a disk that was mounted by hand, so its absence cannot be told from a choice.
+  if (std::exchange(had_own_disk_, outcome.has_own_disk) && !outcome.has_own_disk) {
+    log_warning("backup_disk_shared",
+                "the backups are on the disk of the data or the system. Mount another, or copy them elsewhere",
+                {{"directory", options_.backups.directory}});
+  }
   if (!outcome.error.empty())
     log_warning("backup_not_pruned", "cannot delete an old backup", {{"error", outcome.error}});
   context_.timers().set(*this, std::max(now, attempt_began_at_ + options_.backups.every));

@@ -57,6 +57,7 @@ class BackupScheduler final : private api::Waiter,
   const std::function<ClusterName()> cluster_;
   const Instant started_at_;
   bool has_searched_ = false;  // the directory has been searched for the last backup
+  bool had_own_disk_ = true;   // at the last backup
   std::optional<GoodBackup> last_good_;
   std::string error_;
   Duration retry_delay_{};

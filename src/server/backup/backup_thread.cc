@@ -1,7 +1,6 @@
 #include "server/backup/backup_thread.h"
 
 #include <pthread.h>
-#include <sys/stat.h>
 
 #include <filesystem>
 #include <system_error>
@@ -10,17 +9,12 @@
 
 #include "env/posix/disk.h"
 #include "server/background_thread.h"
+#include "server/backup/backup_place.h"
 
 namespace conclave::server {
 namespace {
 
 constexpr size_t kBackupPiecesQueuedMax = 8;
-
-bool share_file_system(const std::string& one, const std::string& other) {
-  struct stat first{};
-  struct stat second{};
-  return ::stat(one.c_str(), &first) == 0 && ::stat(other.c_str(), &second) == 0 && first.st_dev == second.st_dev;
-}
 
 }  // namespace
 
@@ -73,12 +67,16 @@ void BackupThread::run() noexcept {
   lower_own_priority();
   Outcome outcome;
   if (const Status done = work_in_directory(outcome.newest); !done) outcome.error = done.error().message;
+  for (const std::string& other : {work_.data_directory, work_.data_directory + "/..", std::string("/")}) {
+    if (share_file_system(work_.directory, other)) outcome.has_own_disk = false;
+  }
   const std::lock_guard lock(mutex_);
   outcome_ = std::move(outcome);
   changed_.notify_all();
 }
 
 Status BackupThread::work_in_directory(std::optional<BackupFile>& newest) {
+  RETURN_IF_ERROR(check_backup_disk_is_mounted(work_.directory, work_.data_directory));
   // The directory is opened anew each time, because a disk may have been mounted there meanwhile.
   std::error_code error;
   if (std::filesystem::create_directories(work_.directory, error))

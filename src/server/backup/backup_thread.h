@@ -20,7 +20,7 @@ class BackupThread {
   struct Work {
     std::string directory;
     std::string owner;
-    // If this is false, it only looks for the newest backup, and needs none of the fields below.
+    // If this is false, it only looks for the newest backup.
     bool writes = false;
     int64_t unix_seconds = 0;
     uint64_t keep = 0;
@@ -31,6 +31,7 @@ class BackupThread {
   struct Outcome {
     std::optional<BackupFile> newest;  // the backup that was found or written
     std::string error;                 // may also be set beside a new backup, if older ones could not be deleted
+    bool has_own_disk = true;          // the directory is on neither the data's file system nor the system's
   };
 
   explicit BackupThread(Work work) : work_(std::move(work)) {}
