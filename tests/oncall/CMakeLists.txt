@@ -9,7 +9,7 @@ if(NOT CONCLAVE_SANITIZE AND NOT CONCLAVE_FUZZ)
   add_library(faulty_backup_disk MODULE faulty_backup_disk.cc)
   set(faulty_backup_disk FAULTY_BACKUP_DISK=$<TARGET_FILE:faulty_backup_disk>)
 endif()
-foreach(part snapshot_save scheduled_backup schedules backup_place)
+foreach(part snapshot_save scheduled_backup schedules backup_place restore_in_place)
   add_test(NAME oncall.${part}
     COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/${part}_test.py --conclave $<TARGET_FILE:conclave>)
   set_tests_properties(oncall.${part} PROPERTIES TIMEOUT 600 ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1;${faulty_backup_disk}")

@@ -224,6 +224,8 @@ void add_snapshot(const Command& top) {
       "the new cluster's servers, NAME=HOST:PORT,...: the same on all of them; omit it for a single server");
   verb.add_number("--above", options->above, {0, server::kBaseRevisionMax},
                   "the highest revision or token ever issued; needed only if the clock is not above it");
+  verb.add_string("--move-old-to", "DIR", options->move_old_to,
+                  "rename an existing --data to this once the file is verified; each name serves for one restore");
   verb.on_run([options] { return run_restore(*options); });
 }
 

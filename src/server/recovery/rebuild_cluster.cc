@@ -10,6 +10,7 @@
 #include "node/membership/placement.h"
 #include "server/data/data_directory.h"
 #include "server/data/formation_files.h"
+#include "server/recovery/old_directory.h"
 #include "server/recovery/prepared_state.h"
 #include "server/recovery/restored_join.h"
 
@@ -70,6 +71,7 @@ Result<RebuiltCluster> rebuild_cluster(keyspace::Keyspace& keyspace, const NewSe
   begun.cluster = cluster_id_of(server.servers, ClusterId(source), old.last);
   const Identity identity{
       .cluster = begun.cluster, .node = node_id_of(server.name), .name = server.name, .is_prepared = true};
+  if (!server.move_old_to.empty()) RETURN_IF_ERROR(move_old_directory(server.data, server.move_old_to));
   ASSIGN_OR_RETURN(const auto disk, begin_directory(server.data));
   RETURN_IF_ERROR(write_generation(*disk, {.has_data = true}));
   RETURN_IF_ERROR(write_restored_join(*disk, server.servers));

@@ -21,6 +21,7 @@ struct NewServer {
   std::string data;  // the data directory, which must be missing or empty
   std::string name;
   std::vector<JoinEntry> servers;  // all servers of the new cluster, including this one
+  std::string move_old_to;         // if set, `data` need not be empty (old_directory.h)
 };
 struct OldState {
   ClusterId cluster;

@@ -27,6 +27,7 @@ struct RestoreOptions {
   std::string join;  // the new cluster's --join list; empty for a single server
   // For a clock that cannot be used (formation/first_revision.h). It must be the same for all servers.
   int64_t above = 0;
+  std::string move_old_to;  // if set, `data` need not be empty (old_directory.h)
 };
 // Creates the data directory of one server of the new cluster. Use the same file for every server.
 [[nodiscard]] Result<RebuiltCluster> restore(const RestoreOptions& options);
