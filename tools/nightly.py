@@ -92,7 +92,8 @@ def all_steps() -> Iterator[Step]:
     yield Step("upgrade", "make upgrade", ALL_CODE)
     yield Step("kubernetes", "make kubernetes", ALL_CODE)
     yield Step("control-plane", "make control-plane", ALL_CODE)
-    yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "tests/harness/", "tests/kubernetes/", "tools/manifests.py"))
+    yield Step("helm", "make helm", (*BUILD_FILES, "deploy/", "src/cli/", "src/server/recovery/", "tests/harness/", "tests/kubernetes/",
+                                     "tools/manifests.py"))
     yield Step("streams", "make streams", ALL_CODE)
     yield Step("year", "make year", ALL_CODE)
     yield Step("fencing", "make fencing", ALL_CODE)

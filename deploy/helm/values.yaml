@@ -1,7 +1,7 @@
 image:
-  # Where you have pushed the image of `make package`.
+  # Where you have pushed the image of `make package`. It may end in a tag or a digest, which then overrides `tag`.
   repository: conclave
-  # The default is the chart's version.
+  # A tag or a digest. The default is the chart's version.
   tag: ""
   pullSecrets: []
 
@@ -33,6 +33,11 @@ tls:
     # The default is a CA of the cluster's own. Another issuer must fill in ca.crt, and should serve only this cluster.
     issuerRef: {}
     duration: 8760h
+    # More host names or IP addresses that clients dial, such as a load balancer's.
+    extraNames: []
+
+# Leaves out the pods' user, group and fsGroup, for a platform that assigns them, as OpenShift does.
+platformAssignsUser: false
 
 placement:
   # Turn this off only for a trial, because one node can then take the quorum with it.
@@ -43,14 +48,29 @@ placement:
 
 backups:
   enabled: false
+  # A duration as the server takes it, such as 30min or 1d.
   every: 1h
   keep: 24
   # A ReadWriteMany claim that all servers share. Without it, each server keeps its backups on its own volume.
   existingClaim: ""
 
+# While `file` is set, THE SERVERS ARE STOPPED, and Jobs restore a backup to their volumes. See docs/operate/kubernetes.md.
+restore:
+  # The file's path within `claim`, or "-" to send it with `kubectl attach`.
+  file: ""
+  # The default is backups.existingClaim.
+  claim: ""
+  # A word that no earlier restore had. Each volume keeps its old data in before-NAME.
+  name: ""
+
+# An upgrade is refused while a pod is not ready. If it is the repair, set this to the revision that the refusal names.
+repairRevision: 0
+
 # These need the Prometheus Operator.
 monitoring:
+  # Scrapes this release, and alerts if its pods are gone.
   podMonitor: false
+  # The other alerts. They cover all clusters, so one release is enough.
   alerts: false
   # The labels by which your Prometheus selects the two objects.
   labels: {}

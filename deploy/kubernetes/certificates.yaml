@@ -30,13 +30,16 @@ spec:
     - conclave-0
     - conclave-1
     - conclave-2
-    # Clients dial these names. The last two contain the namespace.
+    # Clients dial these names. The last five contain the namespace.
     - conclave
     - conclave-0.conclave-peer
     - conclave-1.conclave-peer
     - conclave-2.conclave-peer
     - conclave.conclave.svc
     - "*.conclave-peer.conclave.svc"
+    - conclave.conclave
+    - conclave.conclave.svc.cluster.local
+    - "*.conclave-peer.conclave.svc.cluster.local"
   privateKey:
     algorithm: ECDSA
   issuerRef:

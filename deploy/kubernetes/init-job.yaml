@@ -6,6 +6,10 @@ metadata:
   name: conclave-init
   labels:
     app.kubernetes.io/name: conclave
+  # Argo CD would otherwise miss the finished Job, and create it again and again. It runs a Sync hook beside the servers.
+  annotations:
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
   # It fails until the last server has its node and its volume. This allows more than an hour for that.
   backoffLimit: 20

@@ -135,7 +135,10 @@ spec:
             secretName: "conclave-server-tls"
             defaultMode: 0440
   volumeClaimTemplates:
-    - metadata:
+    # The API server fills in the kind, which a tool that compares would take for a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

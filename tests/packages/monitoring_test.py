@@ -20,7 +20,7 @@ RULES_FILE = ROOT / "deploy/alerts.yml"
 RULE_TESTS_FILE = ROOT / "tests/packages/alerts_test.yml"
 RULES = [rule for group in yaml.safe_load(RULES_FILE.read_text())["groups"] for rule in group["rules"]]
 DASHBOARD = json.loads((ROOT / "deploy/dashboard.json").read_text())
-PANEL_QUERIES = [target["expr"].replace("$job", "conclave").replace("$__rate_interval", "1m")
+PANEL_QUERIES = [target["expr"].replace("$job", "conclave").replace("$namespace", ".*").replace("$__rate_interval", "1m")
                  for panel in DASHBOARD["panels"] for target in panel["targets"]]
 SELECTOR = re.compile(r"\w+\{[^}]*\}")
 
@@ -32,6 +32,11 @@ class Rules(packaged.Case):
     def test_promtool_tests_them(self):
         run(tool("promtool", "prometheus/usr/bin"), "test", "rules", RULE_TESTS_FILE)
 
+    def test_no_rule_mixes_the_clusters_of_two_namespaces(self) -> None:
+        for rule in RULES:
+            for labels in re.findall(r"\b(?:by|on) \((.*?)\)", rule["expr"]):
+                self.assertLessEqual({"namespace", "job"}, set(labels.split(", ")), rule["alert"])
+
     def test_each_alert_is_tested_both_firing_and_silent(self):
         checks = [check for test in yaml.safe_load(RULE_TESTS_FILE.read_text())["tests"] for check in test["alert_rule_test"]]
         self.assertEqual({(check["alertname"], bool(check["exp_alerts"])) for check in checks},
@@ -41,7 +46,8 @@ class Rules(packaged.Case):
 class Runbook(packaged.Case):
     def test_each_alert_links_to_its_own_section(self):
         sections = re.findall(r"^### (Conclave\w+)$", (ROOT / "docs/operate/monitoring.md").read_text(), re.M)
-        self.assertEqual(sections, [rule["alert"] for rule in RULES])
+        of_chart = re.findall(r"- alert: (\w+)", (ROOT / "deploy/helm/templates/monitoring.yaml").read_text())
+        self.assertEqual(sections, of_chart + [rule["alert"] for rule in RULES])
         for rule in RULES:
             self.assertEqual(rule["annotations"]["runbook_url"], f"docs/operate/monitoring.md#{rule['alert'].lower()}")
 

@@ -1,5 +1,7 @@
 {{- $name := include "conclave.name" . -}}
 {{- $settings := .Values.tls.certManager -}}
+{{- $duration := include "conclave.certificateDuration" . -}}
+{{- $addresses := list -}}
 {{- if $settings.enabled -}}
 {{- if not $settings.issuerRef -}}
 # It signs the cluster's own CA.
@@ -43,20 +45,33 @@ metadata:
 spec:
   secretName: {{ include "conclave.serverSecret" . }}
   commonName: {{ $name }}-server
-  duration: {{ $settings.duration }}
+  duration: {{ $duration }}
   usages: [digital signature, server auth, client auth]
   dnsNames:
     # A server accepts a peer whose certificate has the member's name.
     {{- range until (int .Values.servers) }}
     - {{ $name }}-{{ . }}
     {{- end }}
-    # Clients dial these names. The last two contain the namespace.
+    # Clients dial these names. The last five contain the namespace.
     - {{ $name }}
     {{- range until (int .Values.servers) }}
     - {{ $name }}-{{ . }}.{{ $name }}-peer
     {{- end }}
     - {{ $name }}.{{ .Release.Namespace }}.svc
     - "*.{{ $name }}-peer.{{ .Release.Namespace }}.svc"
+    - {{ $name }}.{{ .Release.Namespace }}
+    - {{ $name }}.{{ .Release.Namespace }}.svc.cluster.local
+    - "*.{{ $name }}-peer.{{ .Release.Namespace }}.svc.cluster.local"
+    {{- range $settings.extraNames }}
+    {{- if regexMatch "^[0-9.]+$|:" . }}
+    {{- $addresses = append $addresses . }}
+    {{- else }}
+    - {{ quote . }}
+    {{- end }}
+    {{- end }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
+  {{- end }}
   privateKey:
     algorithm: ECDSA
   issuerRef: {{- include "conclave.issuerRef" . | nindent 4 }}
@@ -68,7 +83,7 @@ metadata:
 spec:
   secretName: {{ include "conclave.clientSecret" . }}
   commonName: operator
-  duration: {{ $settings.duration }}
+  duration: {{ $duration }}
   usages: [digital signature, client auth]
   privateKey:
     algorithm: ECDSA

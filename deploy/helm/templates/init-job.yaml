@@ -4,9 +4,10 @@
 {{- $endpoints = append $endpoints (printf "https://%s-%d.%s-peer:2379" $name . $name) -}}
 {{- end -}}
 {{- /*
-This is no hook: with --wait, Helm runs hooks once the servers are ready, which they are only after this Job. Each upgrade has a
+This is no hook of Helm: with --wait, Helm runs hooks once the servers are ready, which they are only after this Job. Each upgrade has a
 Job of its own, because a Job cannot be changed, and the first one may have failed for a wrong value.
 */ -}}
+{{- if not (include "conclave.restoreJobs" .) -}}
 # Creates the cluster once all servers are running. If the cluster exists, `conclave init` changes nothing and succeeds.
 apiVersion: batch/v1
 kind: Job
@@ -14,6 +15,10 @@ metadata:
   name: {{ $name }}-init{{ if .Release.IsUpgrade }}-{{ .Release.Revision }}{{ end }}
   labels:
     app.kubernetes.io/name: {{ $name }}
+  # Argo CD would otherwise miss the finished Job, and create it again and again. It runs a Sync hook beside the servers.
+  annotations:
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
   # It fails until the last server has its node and its volume. This allows more than an hour for that.
   backoffLimit: 20
@@ -30,10 +35,7 @@ spec:
       restartPolicy: OnFailure
       {{- include "conclave.podSettings" . | nindent 6 }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        {{- include "conclave.user" . | nindent 8 }}
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -65,3 +67,4 @@ spec:
           secret:
             secretName: {{ include "conclave.clientSecret" . }}
             defaultMode: 0440
+{{- end }}

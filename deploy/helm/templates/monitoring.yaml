@@ -14,12 +14,32 @@ spec:
   podMetricsEndpoints:
     - port: ops
 {{- end }}
-{{- if .Values.monitoring.alerts }}
+{{- /* Some collectors define the kind PodMonitor, but take no rules. */}}
+{{- $kinds := .Capabilities.APIVersions }}
+{{- $takesNoRules := and ($kinds.Has "monitoring.coreos.com/v1/PodMonitor") (not ($kinds.Has "monitoring.coreos.com/v1/PrometheusRule")) }}
+{{- if or .Values.monitoring.alerts (and .Values.monitoring.podMonitor (not $takesNoRules)) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
+spec:
+  groups:
+    {{- if .Values.monitoring.alerts }}
+    {{- (.Files.Get "alerts.yml" | fromYaml).groups | toYaml | nindent 4 }}
+    {{- end }}
+    {{- if .Values.monitoring.podMonitor }}
+    # Without pods there are no series, so only a rule that knows the cluster's name can miss them.
+    - name: conclave-release
+      rules:
+        - alert: ConclaveServersGone
+          expr: absent(up{job="{{ $name }}", namespace="{{ .Release.Namespace }}"})
+          for: 3m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Prometheus finds no server of the cluster {{ .Release.Namespace }}/{{ $name }}."
+            runbook_url: docs/operate/monitoring.md#conclaveserversgone
+    {{- end }}
 {{- end }}

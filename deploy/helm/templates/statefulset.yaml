@@ -1,10 +1,12 @@
 {{- $name := include "conclave.name" . -}}
 {{- include "conclave.refuseAnotherSize" . -}}
+{{- include "conclave.refuseUnsafeUpgrade" . -}}
+{{- $restore := include "conclave.restoreJobs" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
 {{- $backups := .Values.backups -}}
-{{- $members := list -}}
-{{- range until (int .Values.servers) -}}
-{{- $members = append $members (printf "%s-%d=%s-%d.%s-peer:2380" $name . $name . $name) -}}
+{{- $every := include "conclave.seconds" (list "backups.every" $backups.every) | int64 -}}
+{{- if and $backups.enabled (or (lt $every 1) (gt $every (mul 366 86400))) -}}
+{{- fail "backups.every must be at least 1s, and at most a year" -}}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -12,12 +14,22 @@ metadata:
   name: {{ $name }}
   labels:
     app.kubernetes.io/name: {{ $name }}
+  {{- with $restore }}
+  annotations:
+    conclave/restore-jobs: {{ . }}
+  {{- end }}
 spec:
   # Changing this number does not change the cluster's members. See docs/operate/kubernetes.md.
-  replicas: {{ .Values.servers }}
+  replicas: {{ if $restore }}0{{ else }}{{ .Values.servers }}{{ end }}
   serviceName: {{ $name }}-peer
   # No server is ready before `conclave init`, which needs all of them.
   podManagementPolicy: Parallel
+  {{- if include "conclave.isRepair" . }}
+  # A rolling update would begin with the highest pod, although the quorum may depend on it.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null
+  {{- end }}
   # During an update, clients get this long to reconnect before the next server stops.
   minReadySeconds: 10
   selector:
@@ -44,10 +56,7 @@ spec:
           labelSelector:
             matchLabels: {{- include "conclave.serverLabels" . | nindent 14 }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        {{- include "conclave.user" . | nindent 8 }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -56,7 +65,7 @@ spec:
           image: {{ include "conclave.image" . }}
           args:
             - start
-            - --join={{ join "," $members }}
+            - --join={{ include "conclave.join" . }}
             - --data=/var/lib/conclave/data
             - --client-listen={{ $any }}:2379
             - --client-advertise=https://$(CONCLAVE_NAME).{{ $name }}-peer.$(POD_NAMESPACE).svc:2379
@@ -71,7 +80,7 @@ spec:
             - --log-format=json
             {{- if $backups.enabled }}
             - --backup-dir={{ if $backups.existingClaim }}/var/lib/conclave-backups{{ else }}/var/lib/conclave/backups{{ end }}
-            - --backup-every={{ $backups.every }}
+            - --backup-every={{ trim $backups.every }}
             - --backup-keep={{ int $backups.keep }}
             {{- end }}
             {{- range .Values.extraArgs }}
@@ -147,7 +156,10 @@ spec:
             claimName: {{ quote $backups.existingClaim }}
         {{- end }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server fills in the kind, which a tool that compares would take for a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         {{- /* This field cannot be changed, so Kubernetes also refuses another size to tools that only render the chart. */}}
         {{- if ne (int .Values.servers) 3 }}

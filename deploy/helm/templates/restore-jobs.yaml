@@ -1,0 +1,92 @@
+{{- /*
+A restore is a state of the release in which no server runs, so nobody can leave it switched on unawares. restore.name keeps a
+rollback or an old values file from doing it again.
+*/ -}}
+{{- with $jobs := include "conclave.restoreJobs" . -}}
+{{- $name := include "conclave.name" $ -}}
+{{- $restore := $.Values.restore -}}
+{{- $isPiped := eq $restore.file "-" -}}
+{{- $source := ternary "" ($restore.claim | default $.Values.backups.existingClaim) $isPiped -}}
+{{- if not $restore.name -}}
+{{- fail "restore.file needs restore.name: a word that no earlier restore had, such as monday" -}}
+{{- end -}}
+{{- if not (or $isPiped $source) -}}
+{{- fail "restore.file needs restore.claim, the claim that holds the file. For a file on your own machine, set restore.file=-" -}}
+{{- end -}}
+{{- range $number := until (int $.Values.servers) }}
+{{- $data := printf "data-%s-%d" $name $number }}
+{{- if lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+{{- range compact (list $data $source) }}
+{{- if not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace .) }}
+{{- fail (printf "the restore needs the claim %s, which does not exist" .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- /* A pod that names one claim twice may never start. */}}
+{{- $mountsSource := and (not $isPiped) (ne $source $data) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $jobs }}-{{ $number }}
+  labels:
+    app.kubernetes.io/name: {{ $name }}
+    app.kubernetes.io/component: restore
+spec:
+  # It fails until its server has stopped.
+  backoffLimit: 6
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: {{ $name }}
+        app.kubernetes.io/component: restore
+    spec:
+      # A failed pod stays, with its log.
+      restartPolicy: Never
+      {{- include "conclave.podSettings" $ | nindent 6 }}
+      securityContext:
+        {{- include "conclave.user" $ | nindent 8 }}
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: restore
+          image: {{ include "conclave.image" $ }}
+          args:
+            - snapshot
+            - restore
+            - {{ ternary "-" (print (ternary "/source/" "/var/lib/conclave/" $mountsSource) $restore.file) $isPiped | quote }}
+            - --name={{ $name }}-{{ $number }}
+            - --join={{ include "conclave.join" $ }}
+            - --data=/var/lib/conclave/data
+            - --move-old-to=/var/lib/conclave/before-{{ $restore.name }}
+          {{- if $isPiped }}
+          stdin: true
+          stdinOnce: true
+          {{- end }}
+          # Like a server, it holds all data in memory.
+          resources: {{- toYaml $.Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/conclave
+            {{- if $mountsSource }}
+            - name: source
+              mountPath: /source
+              readOnly: true
+            {{- end }}
+      volumes:
+        - name: data
+          persistentVolumeClaim:
+            claimName: {{ $data }}
+        {{- if $mountsSource }}
+        - name: source
+          persistentVolumeClaim:
+            claimName: {{ quote $source }}
+        {{- end }}
+{{- end }}
+{{- end }}
