@@ -182,10 +182,11 @@ control-plane:
 	$(call release,kubernetes,conclave)
 	@tests/kubernetes/control_plane_test.py -v
 
-## make helm      the Helm chart, installed and upgraded on a real API server; needs micromamba
+## make helm      the Helm chart, installed, upgraded and restored on a real API server; needs micromamba
 helm:
 	$(call release,kubernetes,conclave)
 	@tests/kubernetes/helm_test.py -v
+	@tests/kubernetes/restore_test.py -v
 
 ## make streams   Go and Java through HAProxy and nginx, and on their fall-back; fuzzing of their readers
 streams:
@@ -222,11 +223,11 @@ power-cuts:
 	$(call release,machine,conclave power_cut_small_segments)
 	@tests/machine/power_cut_test.py
 
-## make pods      the Helm chart under a kubelet in qemu; needs root and micromamba
+## make pods      the Helm chart under a kubelet in qemu; needs root and micromamba. One test: ONLY=upgrade_and_restore
 pods:
 	$(call release,pods,conclave)
 	@tools/package/build_packages.sh
-	@tests/machine/pods_test.py
+	@tests/machine/pods_test.py $(if $(ONLY),-k $(ONLY))
 
 clean:
 	rm -rf build

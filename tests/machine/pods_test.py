@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """A real kubelet runs the Helm chart, and a client keeps its lock while the servers are upgraded, deleted and given new certificates.
+A second test has an upgrade refused and repeated, and restores two backups.
 
 pods_test.py [--from COMMIT] [--conclave BINARY] [unittest's arguments]
 Needs root, qemu and the packages of `make package`. Takes helm, kubectl, CoreDNS and Kubernetes' programs from PATH, and ends with 77
@@ -34,6 +35,7 @@ SERVERS = ["conclave-0", "conclave-1", "conclave-2"]
 HELM = f"conclave {ROOT}/deploy/helm --wait --timeout {2 * LIMIT}s --set placement.onePerNode=false"
 ISSUE_SERVER_CERTIFICATE = """
 names=DNS:conclave,DNS:conclave.conclave.svc,DNS:*.conclave-peer.conclave.svc
+names=$names,DNS:conclave.conclave,DNS:conclave.conclave.svc.cluster.local
 for n in 0 1 2; do names=$names,DNS:conclave-$n,DNS:conclave-$n.conclave-peer; done
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 365 -subj /CN=conclave-server -CA ca.pem -CAkey ca.key \
     -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
@@ -44,13 +46,14 @@ CLIENT_SECRET = ("secret generic conclave-client-tls --from-file=tls.crt=client-
                  "--from-file=ca.crt=ca.pem")
 CLIENT_ENVIRONMENT = {"CONCLAVE_ENDPOINTS": "https://conclave.conclave.svc:2379", "CONCLAVE_CACERT": "/tls/ca.crt",
                       "CONCLAVE_CERT": "/tls/tls.crt", "CONCLAVE_KEY": "/tls/tls.key"}
+CHANGE = f"helm -n conclave upgrade conclave {ROOT}/deploy/helm --reuse-values"
 TIMEOUT = f"--timeout {LIMIT // 3}s"
 
 
 class Pods(unittest.TestCase):
-    def setUp(self) -> None:
+    def start_node(self, old: releases.Release) -> None:
         self.directory = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        old, new = releases.old(), releases.new()
+        new = releases.new()
         self.machine = self.enterContext(VirtualMachine(megabytes=4096))
         self.plane = control_plane.ControlPlane(self.directory, OPTIONS.conclave)
         store = self.enterContext(cluster.make(OPTIONS, 1))
@@ -67,6 +70,7 @@ class Pods(unittest.TestCase):
         self.stored: list[str] = []
 
     def test_a_lock_outlives_everything(self) -> None:
+        self.start_node(releases.old())
         for step in self.install, self.upgrade, self.renew_secret, self.delete_leader, self.lose_volume, self.hand_over:
             print(time.strftime("%X"), step.__name__, flush=True)
             try:
@@ -74,6 +78,17 @@ class Pods(unittest.TestCase):
                 self.check_data_and_add(step.__name__)
                 if step != self.hand_over:
                     self.check_lock()
+            except Exception:
+                print(self.node.logs(), self.shell("kubectl -n conclave get pods,events"))
+                raise
+
+    def test_upgrade_and_restore(self) -> None:
+        # Another tag is enough to replace the pods, so no earlier release has to be built.
+        self.start_node(releases.new())
+        for step in self.install_servers, self.refuse_upgrade, self.upgrade_tag, self.restore_from_claim, self.restore_from_pipe:
+            print(time.strftime("%X"), step.__name__, flush=True)
+            try:
+                step()
             except Exception:
                 print(self.node.logs(), self.shell("kubectl -n conclave get pods,events"))
                 raise
@@ -143,7 +158,7 @@ class Pods(unittest.TestCase):
         claims = json.loads(self.conclave("locks held -o json"))["claims"]
         self.assertEqual([int(each["token"]) for each in claims if each["state"] == "holds"], [self.first_token])
 
-    def install(self) -> None:
+    def install_servers(self) -> None:
         self.shell(f"""
             kubectl create namespace conclave
             kubectl label namespace conclave pod-security.kubernetes.io/enforce=restricted
@@ -155,11 +170,18 @@ class Pods(unittest.TestCase):
             helm -n conclave install {HELM} --set image.tag=old""")
         # The emulated machine stalls for longer than the default.
         self.as_admin("setting election-timeout 10s")
+
+    def install(self) -> None:
+        self.install_servers()
         self.start_client("holder")
         self.first_token = self.wait("the holder has the lock", lambda: self.token("holder"))
         self.start_client("waiter")
 
+    def wait_until_ready(self) -> None:
+        self.wait("all servers are ready", lambda: all(self.container(name).get("ready") for name in SERVERS))
+
     def upgrade(self) -> None:
+        self.wait_until_ready()
         before = {self.container(name)["imageID"] for name in SERVERS}
         self.shell(f"helm -n conclave upgrade {HELM} --wait-for-jobs --set backups.enabled=true")
         self.assertEqual({self.container(name)["imageID"] for name in SERVERS} - before, {self.container("holder")["imageID"]})
@@ -191,6 +213,43 @@ class Pods(unittest.TestCase):
         """The holder is process 1, which ignores SIGTERM unless it handles it. Kubernetes would then wait longer than this test."""
         self.shell("kubectl -n conclave delete pod holder --wait=false --grace-period 86400")
         self.assertGreater(self.wait("the waiter has the lock", lambda: self.token("waiter")), self.first_token)
+
+    def refuse_upgrade(self) -> None:
+        self.as_admin("kv put state saved")
+        self.shell(f"kubectl cordon {kubernetes_node.NAME}; kubectl -n conclave delete pod conclave-0")
+        others = [self.pod(name)["metadata"]["uid"] for name in SERVERS[1:]]
+        self.assertIn("not ready: conclave-0", self.shell(f"! {CHANGE} --set image.tag= 2>&1"))
+        self.shell(f"kubectl uncordon {kubernetes_node.NAME}")
+        self.wait_until_ready()
+        self.assertEqual([self.pod(name)["metadata"]["uid"] for name in SERVERS[1:]], others)
+
+    def upgrade_tag(self) -> None:
+        self.shell(f"{CHANGE} --wait --timeout {2 * LIMIT}s --set image.tag=,backups.enabled=true")
+        self.assertEqual({self.pod(name)["spec"]["containers"][0]["image"] for name in SERVERS}, {self.image})
+
+    def restore(self, values: str, send: str = "") -> None:
+        self.as_admin("kv put state later")
+        self.shell(f"""
+            {CHANGE} --set {values}
+            kubectl -n conclave wait --for=delete --timeout={LIMIT}s pod {" ".join(SERVERS)}
+            jobs=$(kubectl -n conclave get jobs -o name -l app.kubernetes.io/name=conclave,app.kubernetes.io/component=restore)
+            {send}
+            kubectl -n conclave wait --for=condition=Complete --timeout={LIMIT}s $jobs
+            {CHANGE} --wait --timeout {LIMIT}s --set restore.file=,restore.name=,restore.claim=""")
+        self.wait_until_ready()
+        self.assertEqual(self.as_admin("kv get state -o value").strip(), "saved")
+
+    def restore_from_claim(self) -> None:
+        saved = self.wait("conclave-0 has made a backup", lambda: [
+            json.loads(line) for line in self.log("conclave-0").splitlines() if '"backup_saved"' in line])
+        self.restore(f"restore.name=first,restore.claim=data-conclave-0,restore.file=backups/{saved[0]['file']}")
+        self.assertEqual(len(self.machine.run("ls /volumes/*/before-first/identity").split()), len(SERVERS))
+
+    def restore_from_pipe(self) -> None:
+        self.as_admin("snapshot save - > today.db")
+        self.restore("restore.name=second,restore.file=-", f"""
+            kubectl -n conclave wait --for=jsonpath={{.status.ready}}=1 --timeout={LIMIT}s $jobs
+            for job in $jobs; do kubectl -n conclave attach -i $job < today.db; done""")
 
 
 if __name__ == "__main__":
