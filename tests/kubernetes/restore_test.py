@@ -13,7 +13,7 @@ from typing import Any
 from chart import CHART, SERVERS, OnControlPlane, main, render, run
 from control_plane import LIMIT
 
-from harness import machines
+from harness import ROOT, machines
 from harness.child import Child
 from harness.suite import OPTIONS
 from harness.wait import wait_until
@@ -106,6 +106,11 @@ class Restore(OnControlPlane):
                 job["status"].get("succeeded", 0) for job in self.objects("jobs", "batch").values()), LIMIT, pause=0.2)
 
     def finish(self) -> None:
+        page = (ROOT / "docs/operate/kubernetes.md").read_text().partition("## Restoring")[2]
+        waits = "\n".join(re.findall(r"^\$ (.*kubectl .*)", page, re.M)).replace("-n conclave", f"-n {self.namespace}")
+        if shutil.which("kubectl"):
+            done = self.attempt("sh", "-ec", waits)
+            self.assertEqual((done.returncode, len(re.findall(r"job.* condition met", done.stdout))), (0, 3), done.stderr)
         self.upgrade(FINISH)
         self.start_and_expect("saved")
 
