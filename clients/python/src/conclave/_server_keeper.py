@@ -1,6 +1,6 @@
 """A program that runs the server of testing.py until a line or the end of its input, so that a test that is killed leaves nothing behind.
 
-It prints the server's line "ready", or else the server's log.
+It prints the server's address, or else an empty line and the server's log.
 """
 import pathlib
 import subprocess
@@ -19,7 +19,8 @@ def keep(directory: pathlib.Path, binary: str, *flags: str) -> None:
             timer.start()
             ready = next((line for line in server.stdout or () if line.startswith(b"ready client=")), None)
             timer.cancel()
-            sys.stdout.buffer.write(ready or (directory / "log").read_bytes())
+            address = ready.split()[1].removeprefix(b"client=") if ready else b""
+            sys.stdout.buffer.write(address + b"\n" + (b"" if ready else (directory / "log").read_bytes()))
             sys.stdout.buffer.flush()
             if ready:
                 sys.stdin.readline()

@@ -38,12 +38,11 @@ class Server:
         self._keeper = subprocess.Popen([sys.executable, "-I", str(pathlib.Path(__file__).with_name("_server_keeper.py")), binary, *flags],
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment, start_new_session=True)
         assert self._keeper.stdout
-        first = self._keeper.stdout.readline().decode(errors="replace")
-        if not first.startswith("ready client="):
-            log = first + self._keeper.stdout.read().decode(errors="replace")
+        self.endpoint = self._keeper.stdout.readline().decode().strip()
+        if not self.endpoint:
+            log = self._keeper.stdout.read().decode(errors="replace")
             self.stop()
             raise RuntimeError(f"{binary} has ended, or was not ready within a minute:\n{log}")
-        self.endpoint = first.removeprefix("ready client=").split()[0]
 
     def __enter__(self) -> Self:
         return self
