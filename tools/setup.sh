@@ -10,6 +10,8 @@
 # `setup.sh package [amd64|arm64]` is `server` plus what `make package` needs for that architecture.
 # The purposes `fencing`, `kubernetes`, `machine` and `pods` add the databases, control plane, qemu and kubelet of the larger tests.
 #
+# The time zone rules are compiled in, so each purpose also upgrades tzdata if apt knows a newer one, and `package` asks for that.
+#
 # It installs with apt, as root or with sudo. Where nothing is missing, it needs neither root nor a network. Without apt it
 # lists what is missing and succeeds, because CMake may still find a library in a place that only CMake knows.
 set -euo pipefail
@@ -241,6 +243,25 @@ install_missing() {
   if [ ${#offered[@]} -gt 0 ]; then install_packages "${offered[@]}"; fi
 }
 
+has_old_zone_rules() {
+  LC_ALL=C apt-cache policy tzdata 2> /dev/null |
+    awk '$1 == "Installed:" {have = $2} $1 == "Candidate:" {offered = $2} END {exit have == offered}'
+}
+
+# A developer can go on with old rules, but a package must not carry them to users.
+update_zone_rules() {
+  local as_root=()
+  [ "$purpose" = package ] || has_old_zone_rules || return 0
+  [ "$(id -u)" -eq 0 ] || as_root=(sudo)
+  if has_command "${as_root[0]:-apt-get}"; then
+    "${as_root[@]}" apt-get update -qq || echo "setup: apt-get update has failed, so there may be newer time zone rules" >&2
+    if has_old_zone_rules; then install_packages tzdata || true; fi
+  fi
+  has_old_zone_rules || return 0
+  echo "setup: the time zone rules are out of date, so schedules may run an hour off. As root: apt-get install tzdata" >&2
+  [ "$purpose" != package ]
+}
+
 install_packages() {
   local uris count megabytes log
   echo "setup: $* will be installed"
@@ -285,6 +306,7 @@ esac
 if [ ${#missing[@]} -gt 0 ]; then
   if has_command apt-get; then install_missing; else list_missing >&2; fi
 fi
+if has_command apt-get; then update_zone_rules; fi
 case $purpose in
   all | lint | developer | kubernetes)
     unpack etcd-server etcd

@@ -9,6 +9,7 @@ import unittest
 BASIC_TOOLS = ["awk", "bash", "cat", "cmp", "dirname", "env", "grep", "mkdir", "mktemp", "rm", "tail", "tee", "touch", "wc"]
 # apt knows every package that is not in $HOME/unknown, once it has its lists.
 APT_CACHE = """
+if [ "$1" = policy ]; then printf 'Installed: %s\\nCandidate: new\\n' "$(cat "$HOME/zones" || echo new)"; exit; fi
 [ -e "$HOME/lists" ] || exit 0
 for name in "${@:2}"; do grep -qxF -- "$name" "$HOME/unknown" || echo " $name | 1 | a mirror Packages"; done
 """
@@ -19,6 +20,7 @@ case $1 in
   install) for name; do if grep -qxF -- "$name" "$HOME/unknown"; then exit 100; fi; done ;;
   *) exit 100 ;;
 esac
+if [[ $* = "install -y "*tzdata ]]; then rm -f "$HOME/zones"; fi
 """
 HEAVY = {"default-jdk-headless", "maven", "nodejs", "chromium", "libgrpc++-dev", "lintian", "systemd"}
 
@@ -76,6 +78,17 @@ class Setup(unittest.TestCase):
             self.assertLessEqual(added, now - before, purpose)
             before = now
         self.assertEqual(self.installed_for(), before)
+
+    def test_old_zone_rules_are_upgraded_and_never_packaged(self):
+        self.have_all_for_the_server_but("nothing")
+        self.write("zones", "old")
+        self.assertEqual(self.installed_for("server"), {"tzdata"})
+        self.assertEqual((self.run_setup("server"), self.calls), ("", []))
+        self.assertEqual((self.run_setup("package"), self.calls), ("", [["update", "-qq"]]))
+        self.write("zones", "old")
+        self.program("id", "echo 1000")
+        self.assertIn("out of date", self.run_setup("server"))
+        self.assertIn("out of date", self.run_setup("package", code=1))
 
     def test_other_servers_are_fetched_only_for_all_tests(self):
         for purpose, wanted in ("server", []), ("test", []), ("all", ["etcd-server", "prometheus", "kubernetes-client"]):
