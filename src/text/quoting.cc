@@ -6,16 +6,29 @@
 #include <fmt/format.h>
 
 namespace conclave {
+namespace {
+
+// Returns the length of the control character at the start of the UTF-8 text, or zero.
+size_t control_bytes_at(std::string_view text) {
+  const auto byte = [text](size_t at) { return at < text.size() ? static_cast<unsigned char>(text[at]) : 0; };
+  if (byte(0) < 0x20 || byte(0) == 0x7f) return 1;
+  // Terminals also obey U+0080 to U+009F.
+  if (byte(0) == 0xc2 && byte(1) >= 0x80 && byte(1) <= 0x9f) return 2;
+  // U+2028 to U+202E and U+2066 to U+2069 break a line or reverse the rest of it.
+  const bool rearranges = (byte(1) == 0x80 && byte(2) >= 0xa8 && byte(2) <= 0xae) ||
+                          (byte(1) == 0x81 && byte(2) >= 0xa6 && byte(2) <= 0xa9);
+  return byte(0) == 0xe2 && rearranges ? 3 : 0;
+}
+
+}  // namespace
 
 std::string escape_controls(std::string_view text) {
   std::string shown;
-  for (const char letter : text) {
-    const auto byte = static_cast<unsigned char>(letter);
-    if (byte >= 0x20 && byte != 0x7f) {
-      shown.push_back(letter);
-    } else {
-      shown += fmt::format("\\x{:02x}", byte);
-    }
+  while (!text.empty()) {
+    const size_t bytes = control_bytes_at(text);
+    if (bytes == 0) shown.push_back(text.front());
+    for (const unsigned char byte : text.substr(0, bytes)) shown += fmt::format("\\x{:02x}", byte);
+    text.remove_prefix(std::max<size_t>(bytes, 1));
   }
   return shown;
 }
