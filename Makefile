@@ -72,6 +72,7 @@ upgrade:
 	@tests/upgrade/moves.py
 	@tests/upgrade/spares.py
 	@tests/upgrade/schedules.py
+	@tests/upgrade/schedule_runs.py
 	@tests/upgrade/libraries.py
 
 ## make arm64-test  the arm64 binary under qemu-user, alone and in one cluster with this machine's

@@ -37,6 +37,8 @@ constexpr uint64_t bit(uint64_t number) {
   return uint64_t{1} << number;
 }
 
+constexpr uint64_t kLastDay = bit(0);
+
 std::vector<std::string_view> split(std::string_view text, std::string_view separators) {
   std::vector<std::string_view> parts;
   for (size_t end = 0; end != std::string_view::npos; text.remove_prefix(std::min(end + 1, text.size()))) {
@@ -62,11 +64,12 @@ Result<unsigned> parse_value(const Field& field, std::string_view text) {
                             (text.size() <= 3 && (text.ends_with('l') || text.ends_with('w')));
   return fail(ErrorCode::kInvalidArgument, "the {} '{}' is not a number from {} to {}{}{}", field.name, text, field.min,
               field.max, field.names.empty() ? "" : fmt::format(" or a name such as {}", field.names[1].substr(0, 3)),
-              is_extension ? "; ?, L, W and # are not supported" : "");
+              is_extension ? "; ?, W and # are not supported, and L only as the day of the month" : "");
 }
 
 // A term is a star, a value or a range, and may have a step. A value with a step goes on to the field's end.
 Result<uint64_t> parse_term(const Field& field, std::string_view term) {
+  if (&field == &kDay && term == "l") return kLastDay;
   const size_t slash = term.find('/');
   const std::string_view range = term.substr(0, slash);
   unsigned from = field.min;
@@ -134,9 +137,14 @@ Result<Cron> Cron::parse(std::string_view text) {
   return cron;
 }
 
+bool Cron::has_last_day() const {
+  return (days_ & kLastDay) != 0;
+}
+
 bool Cron::matches_day(int64_t day) const {
   const std::chrono::year_month_day date = date_of(day);
-  const bool has_day = (days_ & bit(static_cast<unsigned>(date.day()))) != 0;
+  const bool has_day = (days_ & bit(static_cast<unsigned>(date.day()))) != 0 ||
+                       (has_last_day() && date_of(day + 1).month() != date.month());
   const bool has_weekday = (weekdays_ & bit(std::chrono::weekday(date).c_encoding())) != 0;
   return (months_ & bit(static_cast<unsigned>(date.month()))) != 0 &&
          (needs_both_days_ ? has_day && has_weekday : has_day || has_weekday);

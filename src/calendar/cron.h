@@ -21,6 +21,7 @@ class Cron {
   // Returns whether neither the minute nor the hour begins with a star. Debian's cron treats only such times specially
   // when the clocks change.
   [[nodiscard]] bool is_fixed_time() const { return is_fixed_time_; }
+  [[nodiscard]] bool has_last_day() const;
   // Returns the first match after `time`, unless there is none within kSearchedSeconds.
   [[nodiscard]] std::optional<LocalSeconds> next_after(LocalSeconds time) const;
 
@@ -36,7 +37,7 @@ class Cron {
   // Returns the bits of the matching minutes of that hour, from one minute of the day to another inclusive.
   [[nodiscard]] uint64_t minutes_in(int64_t hour, int64_t from, int64_t to) const;
 
-  // Each has a bit for each number. Sunday is 0.
+  // Each has a bit for each number. Sunday is 0, and so is the last day of the month.
   uint64_t minutes_ = 0;
   uint64_t hours_ = 0;
   uint64_t days_ = 0;

@@ -22,6 +22,8 @@ class Recurrence {
   [[nodiscard]] static Result<Recurrence> parse(std::string_view expression, std::string_view zone);
 
   [[nodiscard]] const TimeZone& zone() const { return zone_; }
+  [[nodiscard]] bool is_fixed_time() const { return cron_ && cron_->is_fixed_time(); }
+  [[nodiscard]] bool has_last_day() const { return cron_ && cron_->has_last_day(); }
   // Returns nullopt if it is never due again.
   [[nodiscard]] std::optional<UnixSeconds> next_after(UnixSeconds instant) const;
 

@@ -66,7 +66,9 @@ TEST(Recurrence, RefusalsNameTheCause) {
                                           {"0 24 * * *", "the hour '24'"},
                                           {"0 0 0 * *", "the day of the month '0'"},
                                           {"0 0 * * mo", "the day of the week 'mo'"},
-                                          {"0 0 L * *", "not supported"},
+                                          {"0 0 LW * *", "not supported"},
+                                          {"0 0 L-2 * *", "L only as the day"},
+                                          {"0 0 * * 5L", "L only as the day"},
                                           {"1,,2 * * * *", "the minute ''"},
                                           {"0 22-2 * * *", "22-23,0-2"},
                                           {"*/0 * * * *", "the step"},
@@ -85,6 +87,27 @@ TEST(Recurrence, RefusalsNameTheCause) {
     EXPECT_TRUE(refusal("@daily", zone).ends_with("did you mean Europe/Berlin?"));
   for (const char* const zone : {"", "localtime", "/usr/share/zoneinfo/UTC", "../zoneinfo/UTC", "CEST", "+02:00"})
     EXPECT_TRUE(refusal("@daily", zone).starts_with("there is no time zone")) << zone;
+}
+
+TEST(Recurrence, LIsTheLastDayOfEachMonth) {
+  EXPECT_EQ(next_runs("0 0 L 2,4 *", "UTC", kBeforeSummer),
+            "Fri 2027-04-30 00:00 UTC, Tue 2028-02-29 00:00 UTC, Sun 2028-04-30 00:00 UTC");
+}
+
+TEST(TimeZones, NoHintHasTheOppositeSignAndMisleadingNamesGetAWarning) {
+  for (const char* const zone : {"GMT+2", "gmt-10", "UTC+2", "etc/gmt+2"})
+    EXPECT_FALSE(TimeZone::named(zone).error().message.contains("did you mean")) << zone;
+  EXPECT_TRUE(warning_about_zone("EST").contains("America/New_York"));
+  EXPECT_TRUE(warning_about_zone("MST").contains("America/Denver"));
+  EXPECT_TRUE(warning_about_zone("Etc/GMT+2").contains("is UTC-2"));
+  for (const char* const zone : {"", "UTC", "Etc/GMT", "Etc/GMT0", "Etc/GMT+0", "EST5EDT"})
+    EXPECT_EQ(warning_about_zone(zone), "");
+}
+
+TEST(TimeZones, OnlyWhatIsFormattedAsUtcIsParsed) {
+  EXPECT_EQ(parse_utc(format_utc(kBeforeSummer)), kBeforeSummer);
+  for (const char* const text : {"", "2027-02-30T00:00:00Z", "1969-12-31T23:59:59Z", "2027-01-01 00:00:00Z"})
+    EXPECT_FALSE(parse_utc(text)) << text;
 }
 
 TEST(Recurrence, TimesThatTheZoneAlwaysSkipsNeverCome) {

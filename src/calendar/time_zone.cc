@@ -19,6 +19,9 @@ using ZoneSource = absl::time_internal::cctz::ZoneInfoSource;
 
 constexpr absl::CivilSecond kLocalEpoch(1970, 1, 1, 0, 0, 0);
 constexpr size_t kQuotedZoneBytesMax = 64;
+// Abseil asks for a zone only by its name, so the bytes of a file follow this in place of one.
+constexpr std::string_view kBytesMark = "bytes:";
+constexpr std::string_view kFixedOffsetZones = "Etc/GMT";
 
 const ZoneFile* find_zone_file(std::string_view name) {
   const std::span<const ZoneFile> files = zone_files();
@@ -47,8 +50,16 @@ class EmbeddedZoneSource final : public ZoneSource {
 // It never falls back to Abseil's own source, which would open any path that a client names.
 std::unique_ptr<ZoneSource> open_embedded_zone(const std::string& name,
                                                const std::function<std::unique_ptr<ZoneSource>(const std::string&)>&) {
+  if (name.starts_with(kBytesMark))
+    return std::make_unique<EmbeddedZoneSource>(std::string_view(name).substr(kBytesMark.size()));
   const ZoneFile* const file = find_zone_file(name);
   return file == nullptr ? nullptr : std::make_unique<EmbeddedZoneSource>(file->bytes);
+}
+
+// These zones count as POSIX does, so Etc/GMT+2 is behind UTC.
+bool has_opposite_sign(std::string_view name) {
+  return name.starts_with(kFixedOffsetZones) && name.size() > kFixedOffsetZones.size() + 1 &&
+         name[kFixedOffsetZones.size() + 1] != '0';
 }
 
 // Finds the zone whose name or city differs only in case, or in blanks for underscores.
@@ -57,6 +68,7 @@ std::string_view zone_meant_by(std::string_view typed) {
   const auto city_of = [](std::string_view name) { return name.substr(name.rfind('/') + 1); };
   std::string_view meant;
   for (const ZoneFile& file : zone_files()) {
+    if (has_opposite_sign(file.name)) continue;
     if (std::ranges::equal(file.name, typed, {}, fold, fold)) return file.name;
     if (meant.empty() && std::ranges::equal(city_of(file.name), city_of(typed), {}, fold, fold)) meant = file.name;
   }
@@ -80,6 +92,16 @@ Result<TimeZone> TimeZone::named(std::string_view name) {
   if (!absl::LoadTimeZone(std::string(name), &zone))
     return fail(ErrorCode::kMalformed, "the data of the time zone {} cannot be read", name);
   return TimeZone(zone);
+}
+
+std::optional<TimeZone> TimeZone::from_file(std::string_view bytes) {
+  absl::TimeZone zone;
+  if (!absl::LoadTimeZone(std::string(kBytesMark).append(bytes), &zone)) return std::nullopt;
+  return TimeZone(zone);
+}
+
+std::string TimeZone::abbreviation_at(UnixSeconds instant) const {
+  return zone_.At(absl::FromUnixSeconds(instant)).zone_abbr;
 }
 
 LocalSeconds TimeZone::local_time_at(UnixSeconds instant) const {
@@ -109,6 +131,28 @@ std::string TimeZone::describe(UnixSeconds instant) const {
   return fmt::format("{} {}-{:02}-{:02} {:02}:{:02}{} {}", kDays[static_cast<size_t>(absl::GetWeekday(time))],
                      time.year(), time.month(), time.day(), time.hour(), time.minute(),
                      time.second() == 0 ? "" : fmt::format(":{:02}", time.second()), info.zone_abbr);
+}
+
+std::string warning_about_zone(std::string_view name) {
+  if (name == "EST" || name == "MST") {
+    return fmt::format("the zone {} has no daylight saving time; if you want that, use {}", name,
+                       name == "EST" ? "America/New_York" : "America/Denver");
+  }
+  if (!has_opposite_sign(name)) return {};
+  const std::string_view offset = name.substr(kFixedOffsetZones.size());
+  return fmt::format("the zone {} is UTC{}{}, because such names have the opposite sign", name,
+                     offset.starts_with('+') ? '-' : '+', offset.substr(1));
+}
+
+std::optional<UnixSeconds> parse_utc(std::string_view text) {
+  const auto shape_of = [](unsigned char c) { return std::isdigit(c) != 0 ? '0' : static_cast<char>(c); };
+  if (!std::ranges::equal(text, std::string_view("0000-00-00T00:00:00Z"), {}, shape_of)) return std::nullopt;
+  const auto pair_at = [text](size_t at) { return 10 * (text[at] - '0') + (text[at + 1] - '0'); };
+  const absl::CivilSecond time(100 * pair_at(0) + pair_at(2), pair_at(5), pair_at(8), pair_at(11), pair_at(14),
+                               pair_at(17));
+  const UnixSeconds instant = time - kLocalEpoch;
+  // Abseil takes 30 February for a day in March.
+  return instant >= 0 && instant <= kEndOfTime && format_utc(instant) == text ? std::optional(instant) : std::nullopt;
 }
 
 std::string format_utc(UnixSeconds instant) {

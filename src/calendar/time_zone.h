@@ -28,6 +28,8 @@ class TimeZone {
  public:
   // The error suggests a name if one is close.
   [[nodiscard]] static Result<TimeZone> named(std::string_view name);
+  // Reads other rules than the compiled ones, from the bytes of a TZif file. They stay in memory.
+  [[nodiscard]] static std::optional<TimeZone> from_file(std::string_view bytes);
 
   [[nodiscard]] LocalSeconds local_time_at(UnixSeconds instant) const;
   // Returns the first instant after this one at which the zone's rules change.
@@ -40,6 +42,8 @@ class TimeZone {
   };
   [[nodiscard]] Occurrence occurrence_of(LocalSeconds time) const;
 
+  // Returns a text such as "CET" or "+0545".
+  [[nodiscard]] std::string abbreviation_at(UnixSeconds instant) const;
   // Returns a text such as "Sat 2027-03-27 02:30 CET", with seconds unless they are zero.
   [[nodiscard]] std::string describe(UnixSeconds instant) const;
 
@@ -49,7 +53,12 @@ class TimeZone {
   absl::TimeZone zone_;
 };
 
+// Returns why a valid name may not be the zone that its user means, or an empty string.
+[[nodiscard]] std::string warning_about_zone(std::string_view name);
+
 // Returns a text such as "2027-03-27T01:30:00Z".
 [[nodiscard]] std::string format_utc(UnixSeconds instant);
+// Accepts only what format_utc() returns, from 1970 to kEndOfTime.
+[[nodiscard]] std::optional<UnixSeconds> parse_utc(std::string_view text);
 
 }  // namespace conclave::calendar

@@ -39,14 +39,14 @@ conclave_library(conclave_commands
     operate/setting.cc operate/top.cc output/screen.cc
     operate/status.cc operate/backup_ages.cc operate/snapshot_output.cc operate/snapshot_sources.cc
     kv/restore.cc kv/restore_calls.cc kv/restore_plan.cc kv/restore_progress.cc kv/restore_queue.cc kv/restore_report.cc
-    operate/may_stop.cc
+    operate/may_stop.cc operate/zone_rules.cc
     coordinate/schedule.cc coordinate/schedule_report.cc
   DEPENDS conclave_cli conclave_diagnosis conclave_mover conclave_server conclave_wal ZLIB::ZLIB
   LIGHTLY_OPTIMISED
   BATCHED PRIVATE_NAMES Arguments kRetryDelay print_table APART operate/status.cc coordinate/schedule.cc coordinate/schedule_report.cc)
 conclave_library(conclave_history_command
-  SOURCES history/history.cc history/history_output.cc history/typed_times.cc
-  DEPENDS conclave_cli conclave_timeline_proto
+  SOURCES history/history.cc history/history_output.cc history/local_zone.cc history/typed_times.cc
+  DEPENDS conclave_calendar conclave_cli conclave_timeline_proto
   LIGHTLY_OPTIMISED)
 conclave_test(typed_times_test SOURCES history/typed_times_test.cc DEPENDS conclave_history_command)
 target_link_libraries(conclave_commands PUBLIC conclave_history_command)

@@ -114,7 +114,7 @@ int main(int argc, char** argv) {
   conclave::cli::CommandLine command_line(
       "conclave", "Conclave: locks, leader election, sessions and etcd's key-value API over a replicated log.");
   const conclave::cli::Command top = command_line.top();
-  top.add_version_flag("conclave " + conclave::server::build_description());
+  top.add_version_flag(conclave::server::version_line());
   top.require_subcommand();
   // Keep the child's command away from CLI11, which would split arguments that look like a list, such as `[ -d / ]`.
   std::vector<std::string> command;

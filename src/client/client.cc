@@ -11,6 +11,7 @@
 #include "client/core/limits.h"
 #include "client/core/refusals.h"
 #include "client/session/session_handle.h"
+#include "client/session_description.h"
 #include "client/transport/io.h"
 #include "client/transport/unary.h"
 #include "conclave/v1/election.pb.h"
@@ -125,7 +126,7 @@ std::expected<Session, Error> Client::open_session(const std::shared_ptr<Io>& io
   SessionCoreOptions core{.id = static_cast<int64_t>(random.next() >> 1 | 1),
                           .secret = random_secret(random),
                           .ttl = options.ttl,
-                          .description = options.description,
+                          .description = options.description.empty() ? describe_own_session({}) : options.description,
                           .jeopardy_max = clamp_timeout(options.jeopardy_max),
                           .request_timeout = io->request_timeout()};
   const auto handle =

@@ -15,7 +15,7 @@ conclave_library(conclave_coordination
     timer/timer_state_check.cc claims/holders.cc move/copy_calls.cc move/prefix_calls.cc move/step_call.cc move/transitions.cc
     schedule/firing.cc schedule/schedule_calls.cc schedule/schedule_description.cc schedule/schedule_records.cc schedule/schedules.cc
     pool/failures.cc pool/placement.cc pool/pool_upkeep.cc pool/tune_call.cc queue/consumer_failures.cc work/balance_records.cc
-    work/failure_streak.cc
+    work/failure_streak.cc schedule/runs.cc
   DEPENDS conclave_access conclave_base conclave_calendar conclave_keyspace conclave_proto
   BATCHED PRIVATE_NAMES kFormatVersion kNotOwner kRetryDelay APART schedule/firing.cc)
 

@@ -55,6 +55,8 @@ std::string_view describe_skip_cause(v1::SkippedRuns::Cause cause) {
       return "the queue was full";
     case v1::SkippedRuns::NO_QUEUE:
       return "the queue was deleted and could not be declared again";
+    case v1::SkippedRuns::NOT_STARTED:
+      return "no worker started it in time";
     default:
       return "of a cause that only a newer version knows";
   }
@@ -83,6 +85,22 @@ Problems schedule_problems(const v1::ScheduleDescription& schedule) {
         fmt::format("the schedule '{}' has been due since {}", schedule.name(), schedule.overdue_since().local()),
         "A run waits while the clocks disagree or the leader is short of memory, which `conclave status` shows, and "
         "for its namespace's write rate, which `conclave namespaces` shows.")};
+  }
+  if (keeps_failing(schedule)) {
+    return {make_problem(
+        subject, kWarning, "schedule_failing",
+        fmt::format("the last {} runs of the schedule '{}' have died, or were dropped before a worker started them",
+                    schedule.failed_in_a_row(), schedule.name()),
+        fmt::format("`conclave history {0}` shows why. After the repair: `conclave schedule run {0}`.", name))};
+  }
+  if (keeps_skipping(schedule)) {
+    return {make_problem(
+        subject, kWarning, "schedule_skipped",
+        fmt::format("the schedule '{}' has skipped {} runs in a row, the last because {}", schedule.name(),
+                    schedule.skipped_in_a_row(), describe_skip_cause(schedule.last_skip_cause())),
+        schedule.blocking_task().empty() ? fmt::format("`conclave history {}` shows them.", name)
+                                         : fmt::format("`conclave history {}` shows the task that it waits for.",
+                                                       quote_final_argument(schedule.blocking_task())))};
   }
   if (schedule.last_skipped().time_ms() <= schedule.last().time_ms()) return {};
   const bool is_blocked = schedule.is_unfinished() && !schedule.settings().allow_overlap();

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "calendar/zone_files.h"
 #include "server/commit.h"
 
 namespace conclave::server {
@@ -17,6 +18,14 @@ std::string_view build_commit() {
 std::string build_description() {
   return build_commit().empty() ? std::string(build_version())
                                 : fmt::format("{} ({})", build_version(), build_commit());
+}
+
+std::string_view build_time_zone_rules() {
+  return calendar::zone_files_version();
+}
+
+std::string version_line() {
+  return fmt::format("conclave {} with time zone rules {}", build_description(), build_time_zone_rules());
 }
 
 }  // namespace conclave::server

@@ -11,5 +11,9 @@ namespace conclave::server {
 [[nodiscard]] std::string_view build_commit();
 // Returns the version and the commit, as in "0.2.0 (16045f8bc10d)".
 [[nodiscard]] std::string build_description();
+// Returns the edition of the time zone rules that are compiled in, such as "2026f".
+[[nodiscard]] std::string_view build_time_zone_rules();
+// Returns the line that `conclave version` prints.
+[[nodiscard]] std::string version_line();
 
 }  // namespace conclave::server

@@ -470,6 +470,7 @@ void ServerProcess::feed_watchdog() {
 v1::ServerCondition ServerProcess::condition() const {
   v1::ServerCondition condition;
   condition.set_build(build_description());
+  condition.set_time_zone_rules(std::string(build_time_zone_rules()));
   storage_->describe(loop_.now(), condition);
   if (backups_ != nullptr) *condition.mutable_backups() = backups_->condition();
   if (const Duration lag = replica_ ? replica_->lag(loop_.now()) : Duration::max(); lag != Duration::max()) {

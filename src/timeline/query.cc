@@ -45,6 +45,8 @@ bool Query::matches(const Record& record) const {
   // The prefix "team/" also matches the lock "team", because that lock has its keys there.
   const bool is_prefix_itself = prefix.ends_with('/') && record.name == ByteView(prefix).substr(0, prefix.size() - 1);
   if (!record.name.starts_with(prefix) && !is_prefix_itself) return false;
+  if (!task.empty() && (record.kind != Kind::kTask || record.name.substr(record.name.rfind('/') + 1) != task))
+    return false;
   if (!ids.empty() && !ids.contains(record.id())) return false;
   if (!holder.empty() && !is_held_by(record, holder)) return false;
   if (!readable) return true;
@@ -104,6 +106,8 @@ std::string encode(const Query& query) {
   for (const uint64_t id : query.ids) writer.varint(id);
   writer.varint(query.readable ? 1 : 0);
   if (query.readable) writer.sized(query.readable->encode());
+  // An older build does not answer such a query, so its part of the history counts as a gap.
+  if (!query.task.empty()) writer.sized(query.task);
   return out;
 }
 
@@ -124,6 +128,10 @@ std::optional<Query> decode_query(ByteView bytes) {
   if (reader.varint() != 0) {
     query.readable = keyspace::KeySet::decode(reader.sized());
     if (!query.readable) return std::nullopt;
+  }
+  if (!reader.rest().empty()) {
+    query.task = reader.sized();
+    if (query.task.empty()) return std::nullopt;
   }
   if (!reader.finished() || query.limit == 0 || query.limit > kQueryLimitMax) return std::nullopt;
   return query;

@@ -20,12 +20,13 @@ using KindSet = uint64_t;
   return KindSet{1} << static_cast<unsigned>(kind);
 }
 inline constexpr KindSet kAllKinds = (KindSet{1} << kKindCount) - 1;
-inline constexpr KindSet kClusterKinds = kAllKinds & ~(set_of(Kind::kLeader) - 1);
+inline constexpr KindSet kClusterKinds = 2 * set_of(Kind::kSystem) - set_of(Kind::kLeader);
 
 struct Query {
   std::string name;
   std::string prefix;
   std::string holder;
+  std::string task{};  // a task's name without its queue
   int64_t token = 0;
   std::set<uint64_t> ids{};  // of Record::id(); servers ask each other for these
   KindSet kinds = kAllKinds;

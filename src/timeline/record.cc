@@ -11,12 +11,15 @@ namespace conclave::timeline {
 namespace {
 
 constexpr std::array<std::string_view, kKindCount> kKindNames = {
-    "lock",   "term",    "member",    "item", "task", "pool",  "queue",   "leader",
-    "server", "setting", "namespace", "user", "role", "alarm", "restore", "system"};
+    "lock",    "term",      "member", "item", "task",  "pool",    "queue",  "leader",  "server",
+    "setting", "namespace", "user",   "role", "alarm", "restore", "system", "schedule"};
 constexpr std::array<std::string_view, kCauseCount> kCauseNames = {
-    "",     "unknown", "released", "expired",   "closed", "killed",  "handed_over", "broken", "replaced",
-    "done", "failed",  "dead",     "cancelled", "put",    "retried", "changed",     "deleted"};
+    "",         "unknown", "released", "expired", "closed",    "killed", "handed_over", "broken",
+    "replaced", "done",    "failed",   "dead",    "cancelled", "put",    "retried",     "changed",
+    "deleted",  "created", "paused",   "resumed", "skipped",   "reset"};
 
+// Servers of different builds compare ids, so this does not grow with the kinds.
+constexpr uint64_t kIdsPerCause = 16;
 // The two enums, the session, and 17 varints.
 constexpr size_t kFixedFieldsBytesMax = 2 + 8 + 17 * 10;
 
@@ -67,11 +70,14 @@ ByteView Record::owner_name() const {
 }
 
 uint64_t Record::id() const {
+  // One entry can end several runs of a schedule, or skip some for each of two causes.
+  if (kind == Kind::kSchedule)
+    return keyspace::hash_bytes(name, keyspace::hash_bytes(note, keyspace::mix(static_cast<uint64_t>(cause), attempt)));
   // These are identified by the server's id, because servers may learn each other's names at different times.
   const bool is_named_by_session = kind == Kind::kLeader || kind == Kind::kServer;
   const uint64_t numbers = keyspace::mix(static_cast<uint64_t>(token), static_cast<uint64_t>(session));
   // One entry can delete both a task and a dead task of the same name.
-  const uint64_t event = kind == Kind::kTask && is_event() ? static_cast<uint64_t>(cause) * kKindCount : 0;
+  const uint64_t event = kind == Kind::kTask && is_event() ? static_cast<uint64_t>(cause) * kIdsPerCause : 0;
   return keyspace::hash_bytes(is_named_by_session ? ByteView() : name, numbers + static_cast<uint64_t>(kind) + event);
 }
 

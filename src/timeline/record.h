@@ -29,9 +29,10 @@ enum class Kind : uint8_t {
   kRole,
   kAlarm,
   kRestore,
-  kSystem,  // any other record that the cluster keeps about itself
+  kSystem,    // any other record that the cluster keeps about itself
+  kSchedule,  // written from feature level 9 on, like the last five causes, because older builds cannot read it
 };
-inline constexpr uint8_t kKindCount = 16;
+inline constexpr uint8_t kKindCount = 17;
 
 enum class Cause : uint8_t {
   kNone,     // the grant lasts
@@ -51,13 +52,18 @@ enum class Cause : uint8_t {
   kRetried,
   kChanged,
   kDeleted,
+  kCreated,
+  kPaused,
+  kResumed,
+  kSkipped,
+  kReset,
 };
-inline constexpr uint8_t kCauseCount = 17;
+inline constexpr uint8_t kCauseCount = 22;
 
 [[nodiscard]] std::string_view to_string(Kind kind);
 [[nodiscard]] std::string_view to_string(Cause cause);
 [[nodiscard]] constexpr bool is_of_cluster(Kind kind) {
-  return kind >= Kind::kLeader;
+  return kind >= Kind::kLeader && kind <= Kind::kSystem;
 }
 
 // A log entry, and the Unix milliseconds between which it was committed.
@@ -88,18 +94,18 @@ struct Record {
   Moment begin;
   Moment end;  // the same as `begin` for an event
   std::optional<uint64_t> waited_ms;
-  uint64_t attempt = 0;
+  uint64_t attempt = 0;     // for skipped runs, the number of their cause
   uint64_t lost_after = 0;  // with Cause::kUnknown, an entry after which the grant still lasted
   ByteView description;
   ByteView worker;
   ByteView user;
-  ByteView note;
+  ByteView note;  // for a schedule's run, the key of its task
   ByteView by;
   ByteView detail;
 
   [[nodiscard]] bool is_open() const { return cause == Cause::kNone; }
   [[nodiscard]] bool is_event() const { return session == 0 || is_of_cluster(kind); }
-  // Returns the lock, election, group, pool or queue whose permissions apply.
+  // Returns the lock, election, group, pool, queue or schedule whose permissions apply.
   [[nodiscard]] ByteView owner_name() const;
   // The id is the same on all servers, and before and after the end.
   [[nodiscard]] uint64_t id() const;

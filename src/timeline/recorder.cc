@@ -167,6 +167,7 @@ void Recorder::scan_state() {
   record_events_.load(*keyspace_);
 
   const keyspace::KeyspaceView view(*keyspace_);
+  progress_events_.load(view);
   for (const Queue* queue : queues_.all()) {
     if (!coordination::is_queue(view, queue->name)) remove_queue(*queue);
   }
@@ -336,6 +337,9 @@ void Recorder::on_record(const keyspace::RecordChange& change) {
     if (task != nullptr && find_queue(name->queue) != nullptr) ready_since_[task->key] = exact_now();
   } else if (change.deleted && change.key.starts_with(coordination::kTaskRecordPrefix)) {
     on_failures_erased(change.key);
+  } else if (change.key.starts_with(coordination::kScheduleRecordPrefix)) {
+    for (const ScheduleEvent& each : progress_events_.on_change(keyspace::KeyspaceView(*keyspace_), change.key))
+      write_schedule_event(each);
   } else if (std::optional<ClusterEvent> event = record_events_.on_change(*keyspace_, change)) {
     if (event->kind == Kind::kServer) event->name = options_.name_of_server(event->server);
     // A server's own alarms and records look like an operator's commands, but have no author.
@@ -413,6 +417,7 @@ void Recorder::end(Grant& grant, const Ending& ending) {
   write(grant.stream, record, grant.is_listed || (batch_.lists_all_open && grant.begin.index <= batch_.after.index));
   grant.state = Grant::State::kEnded;
   if (grant.kind != Kind::kTask) return;
+  on_task_record(record);
   count(grant.name, ending.cause, grant.since ? std::optional(stamp_.now - *grant.since) : std::nullopt);
 }
 
@@ -607,6 +612,10 @@ void Recorder::remove_queue(const Queue& queue) {
 
 void Recorder::on_declaration(const Version& event) {
   const ByteView key = event.key->bytes();
+  if (key.starts_with(coordination::kScheduleKeyPrefix)) {
+    if (const std::optional<ScheduleEvent> change = event_of_definition(event)) write_schedule_event(*change);
+    return;
+  }
   const bool is_queue = key.starts_with(keyspace::kQueuesKind);
   if (!is_queue && !key.starts_with(keyspace::kPoolsKind)) return;
   const ByteView name = key.substr((is_queue ? keyspace::kQueuesKind : keyspace::kPoolsKind).size());
@@ -680,6 +689,7 @@ void Recorder::write_task_event(Record event) {
   event.kind = Kind::kTask;
   event.token = keyspace_->revision().value();
   write_event(stream_of(id_of(keyspace_->namespaces().of_key(event.name)).value(), true), event);
+  on_task_record(event);
 }
 
 void Recorder::on_task(const Version& event) {
@@ -737,6 +747,9 @@ Recorder::Ending Recorder::ending_of_task(ByteView name) {
   if (header_.session.is_set()) return {.cause = Cause::kDone};
   // The queue counts a task as done if a transaction or a plain deletion removes its key.
   if (header_.kind != CommandKind::kInternal) return {.cause = Cause::kDone, .by = author()};
+  // The leader deletes a task for no other reason.
+  if (header_.term != Term())
+    return {.cause = Cause::kCancelled, .by = author(), .detail = "it had not started in time"};
   const std::optional<std::string> origin = name_before_death(name);
   return {.cause = origin && dead_tasks_retried_now_.contains(*origin) ? Cause::kRetried : Cause::kCancelled,
           .by = author()};
@@ -794,6 +807,28 @@ void Recorder::count(ByteView task, Cause cause, std::optional<Duration> ran) {
     ++counters.failed;
   }
   if (ran) counters.running.add(*ran);
+}
+
+// ---- Schedules ----
+
+// These go to the stream of the grants, so that a busy queue does not push out the past of a nightly job.
+void Recorder::write_schedule_event(const ScheduleEvent& event) {
+  if (options_.feature_level() < coordination::kRunsFeatureLevel) return;
+  const std::string by = is_operators_call() ? author() : "";
+  write_event(stream_of(id_of(keyspace_->namespaces().of_name(event.schedule)).value(), false),
+              {.kind = Kind::kSchedule,
+               .cause = event.cause,
+               .name = event.schedule,
+               .attempt = event.skip_cause,
+               .note = event.task,
+               .by = by,
+               .detail = event.detail});
+}
+
+void Recorder::on_task_record(const Record& task) {
+  // A run that the leader drops is recorded as skipped.
+  if (task.cause == Cause::kCancelled && header_.term != Term()) return;
+  if (const auto event = event_of_run(keyspace::KeyspaceView(*keyspace_), task)) write_schedule_event(*event);
 }
 
 }  // namespace conclave::timeline

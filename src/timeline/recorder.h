@@ -21,6 +21,7 @@
 #include "timeline/object_table.h"
 #include "timeline/queue_metrics.h"
 #include "timeline/record.h"
+#include "timeline/schedule_events.h"
 
 namespace conclave::timeline {
 
@@ -166,6 +167,10 @@ class Recorder {
   void note_revision(int64_t revision);
   void count(ByteView task, Cause cause, std::optional<Duration> ran);
 
+  // ---- Schedules ----
+  void write_schedule_event(const ScheduleEvent& event);
+  void on_task_record(const Record& task);
+
   const Options options_;
   const uint64_t stored_;
   const keyspace::Keyspace* keyspace_ = nullptr;
@@ -190,6 +195,7 @@ class Recorder {
   ObjectTable<Client> clients_;                                               // by session
   const Client etcd_client_;
   RecordEvents record_events_;
+  ProgressEvents progress_events_;
 
   ObjectTable<Queue> queues_;
   Queue* last_queue_ = nullptr;  // the last result of find_queue()

@@ -119,11 +119,17 @@ def kind_of_difference(name, start, expression, ours, theirs):
     return None
 
 
+def with_last_day(draw, name, start, expression):
+    minute, hour, day, month, weekday = expression.split()
+    return name, start, " ".join([minute, hour, "L" if "*" in day else draw.choice((f"L,{day}", f"{day},l")), month, weekday])
+
+
 def main():
     count = int(sys.argv[2]) if len(sys.argv) > 2 else 6000
     draw = random.Random(1)
     changes = {name: changes_of(zoneinfo.ZoneInfo(name)) for name in ZONES}
     cases = [draw_case(draw, changes) for _ in range(count)]
+    cases += [with_last_day(draw, *draw_case(draw, changes)) for _ in range(count // 10)]
     lines = "".join(f"{name} {start} {RUNS} {expression}\n" for name, start, expression in cases)
     # The program must not need the machine's zones.
     output = subprocess.run([sys.argv[1]], input=lines, capture_output=True, text=True, check=True, env=os.environ | {"TZDIR": "/nowhere"})

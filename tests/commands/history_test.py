@@ -69,7 +69,8 @@ class OneServer(Case):
         self.assertIn("session expired", table)
         self.assertNotIn("\x1b", table)
         self.assertIn("history of that time is complete; it does not record plain keys",
-                      self.refusal("history", "billing/run", "--at", "2020-01-01", code=FALSE))
+                      self.refusal("history", "billing/none", code=FALSE))
+        self.assertIn("does not reach back that far", self.refusal("history", "billing/run", "--at", "2020-01-01", code=FALSE))
         self.assertIn("is not a time", self.refusal("history", "--at", "soon", code=USAGE))
         self.assertIn("must be one of", self.refusal("history", "--kind", "locks", code=USAGE))
         for flag in [], ["--prefix"], ["--holder"], ["--kind"]:

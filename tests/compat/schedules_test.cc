@@ -62,5 +62,23 @@ TEST(Schedules, WhatWasWrittenIsRead) {
   EXPECT_EQ(golden.at("task"), "billing.v1%2E2%3Aa%25:2027-03-27T01:30:00Z");
 }
 
+TEST(Schedules, TheFieldsOfLevel9AreWrittenAndReadAsTheyWere) {
+  ScheduleValues values;
+  values.definition.start_within_ms = 60'000;
+  values.progress.skipped.back() = 9;
+  values.progress.tracking = {.settled_local = 1'806'202'800,
+                              .unstarted_from = 1'806'111'000,
+                              .last_end = v1::LastRun::DEAD,
+                              .failed_in_a_row = 2,
+                              .skipped_in_a_row = 3,
+                              .earlier_queues = {"billing/old"}};
+  expect_golden_text("9/schedules.txt", "Schedules: docs/internals/coordination.md",
+                     {{"definition", encode(values.definition)}, {"progress", encode(values.progress)}});
+  const auto golden = read_golden_text("9/schedules.txt");
+  ScheduleValues read;
+  EXPECT_TRUE(decode(golden.at("definition"), read.definition) && read.definition == values.definition);
+  EXPECT_TRUE(decode(golden.at("progress"), read.progress) && read.progress == values.progress);
+}
+
 }  // namespace
 }  // namespace conclave::compat

@@ -43,6 +43,27 @@ class Schedules(Advice):
         self.wait_healed("schedule_blocked")
         self.wait_for_run()
 
+    def test_advice_for_schedule_failing(self):
+        self.conclave("queue", "create", "q", "--attempts", "1")
+        self.conclave("schedule", "create", "s", "0 0 29 2 *", "--queue", "q")
+        self.start("queue", "work", "q", "--", "test", "-e", "repaired")
+        for _ in range(2):
+            self.conclave("schedule", "run", "s")
+            wait_until("it dies", lambda: self.json("schedules", "s")["last_run"] == "dead", pause=0.2)
+        history, run = self.advice_for("schedule_failing")
+        self.type(history)
+        (self.directory / "repaired").touch()
+        self.type(run)
+        self.wait_healed("schedule_failing")
+
+    def test_advice_for_schedule_skipped(self):
+        self.conclave("schedule", "create", "s", "@every 1s", "--queue", "q")
+        wait_until("it keeps skipping", lambda: self.json("schedules", "s")["state"] == "skipping", pause=0.2)
+        history, = self.advice_for("schedule_skipped")
+        self.type(history)
+        self.start("queue", "work", "q", "--", "true")
+        self.wait_healed("schedule_skipped")
+
     def test_advice_for_schedule_ahead(self):
         # No test may set a clock. So this imports what a cluster whose clocks were a day ahead would have stored.
         definition = b"\1\1" + sized(b"@every 1s") + sized(b"UTC") + sized(b"q") + bytes(3)

@@ -110,6 +110,37 @@ TEST_F(SchedulesTest, ARunIsSkippedWhileTheOneBeforeIsNotFinished) {
   EXPECT_EQ(take(), (Tasks{"a.s:2027-03-27T02:00:02Z-manual-1", at(4)[0]}));
 }
 
+TEST_F(SchedulesTest, ARunThatNoWorkerStartsInTimeIsDroppedAndMakesRoomForTheNext) {
+  create_hourly("start_within_ms: 3600000");
+  set_clocks(1h);
+  set_clocks(2h - 3s);
+  EXPECT_EQ(skipped(), "");
+  cluster_.advance(2s);
+  EXPECT_EQ(skipped(), "1 NOT_STARTED");
+  EXPECT_EQ(schedule().blocking_task(), "a/q/" + at(2)[0]);
+  update("settings { paused: true }");
+  set_clocks(3h);
+  EXPECT_EQ(schedule().last_run().state(), v1::LastRun::DROPPED);
+  call_expecting_ok("", path("Run"), "name: 'a/s'");
+  set_clocks(9h + 1min);
+  EXPECT_EQ(skipped(), "2 NOT_STARTED");
+  EXPECT_EQ(schedule().last_run().state(), v1::LastRun::WAITING);
+  update("settings { paused: false }");
+  EXPECT_TRUE(advice().starts_with("schedule_failing"));
+}
+
+TEST_F(SchedulesTest, AFullQuotaStopsNeitherADropNorACancellation) {
+  create_hourly("start_within_ms: 5400000 allow_overlap: true");
+  set_clocks(1h);
+  set_clocks(2h);
+  call_expecting_ok("", "/etcdserverpb.Maintenance/Alarm", "action: ACTIVATE memberID: 1 alarm: NOSPACE");
+  ASSERT_NE(reason("", path("Run"), "name: 'a/s'"), "OK");
+  set_clocks(2h + 30min);
+  EXPECT_EQ(skipped(), "1 NOT_STARTED");
+  call_expecting_ok("", "/conclave.v1.Queues/Purge", "queue: 'a/q'");
+  EXPECT_EQ(schedule().last_run().state(), v1::LastRun::CANCELLED);
+}
+
 TEST_F(SchedulesTest, NeitherAPauseNorANewExpressionIsMadeUp) {
   create_hourly("paused: true");
   set_clocks(3h + 40min);

@@ -11,6 +11,8 @@
 #include "api/timeline/timeline.h"
 #include "conclave/v1/timeline.pb.h"
 #include "coordination/common/recipe.h"
+#include "coordination/schedule/schedule_records.h"
+#include "node/common/features.h"
 #include "timeline/merge.h"
 
 namespace conclave::api {
@@ -86,8 +88,12 @@ void write_record(const timeline::Record& record, bool shows_detail, v1::Timelin
   out.set_description(as_text(record.description));
   out.set_worker(as_text(record.worker));
   out.set_user(as_text(record.user));
-  out.set_note(as_text(record.note));
-  out.set_attempt(static_cast<uint32_t>(record.attempt));
+  if (record.kind == Kind::kSchedule) {
+    out.set_task(as_text(record.note));
+  } else {
+    out.set_note(as_text(record.note));
+    out.set_attempt(static_cast<uint32_t>(record.attempt));
+  }
   if (record.waited_ms) out.set_waited_ms(static_cast<int64_t>(*record.waited_ms));
   if (!record.is_open()) write_time(record.end, *out.mutable_ended());
   out.set_cause(std::string(to_string(record.cause)));
@@ -104,6 +110,31 @@ void write_gap(const timeline::Gap& gap, v1::TimelineGap& out) {
   if (gap.stream > timeline::kClusterStream) out.set_only(timeline::has_tasks(gap.stream) ? "tasks" : "grants");
   out.set_after_index(gap.after.index);
   out.set_through_index(gap.through.index);
+}
+
+// A task's error can quote its value, which a monitor must not see.
+bool may_see_detail(const access::Check& check, const timeline::Record& record) {
+  if (record.kind == Kind::kSchedule && !record.note.empty())
+    return check.may_read_below(coordination::name_of(record.note));
+  return record.kind != Kind::kTask || check.may_read_below(record.owner_name());
+}
+
+// Returns the time before which the cluster may have had schedules without recording them, or zero. `levels` has the
+// changes of the feature level, oldest first, of which the last was made at the entry `raised_at`.
+int64_t start_of_schedule_records(const timeline::Answer& levels, uint64_t raised_at) {
+  int64_t since_ms = 0;
+  for (const timeline::Gap& gap : levels.gaps) {
+    if (gap.after.index < raised_at) since_ms = std::max(since_ms, gap.through.ms);
+  }
+  bool had_lower_level = since_ms != 0;
+  for (const std::string& bytes : levels.records) {
+    const timeline::Record record = timeline::decoded(bytes);
+    uint64_t level = 0;
+    std::from_chars(record.detail.data(), record.detail.data() + record.detail.size(), level);
+    if (level >= coordination::kRunsFeatureLevel) return had_lower_level ? record.end.latest_ms : 0;
+    had_lower_level = true;
+  }
+  return since_ms;
 }
 
 class TimelineQueryCall final : public UnaryCall, public TimerTarget {
@@ -161,7 +192,8 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
 
   // Returns what is wrong with the request, or an empty string.
   std::string read_request(const v1::TimelineQuery& request) {
-    if (std::max({request.name().size(), request.prefix().size(), request.holder().size()}) > kFilterBytesMax) {
+    if (std::max({request.name().size(), request.prefix().size(), request.holder().size(), request.task().size()}) >
+        kFilterBytesMax) {
       return "a name, a prefix or a holder has at most 2,048 bytes";
     }
     if (request.limit() > timeline::kQueryLimitMax) return "the limit is at most 1,000";
@@ -174,12 +206,14 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     query_ = {.name = request.name(),
               .prefix = request.prefix(),
               .holder = request.holder(),
+              .task = request.task(),
               .token = request.token(),
-              .kinds = *kinds,
+              .kinds = request.task().empty() ? *kinds : *kinds & set_of(Kind::kTask),
               .since_ms = request.since_ms(),
               .until_ms = request.until_ms() == 0 ? INT64_MAX : request.until_ms(),
               .is_oldest_first = request.oldest_first()};
     if (request.limit() != 0) query_.limit = request.limit();
+    is_first_page_ = request.cursor().empty();
     if (request.cursor().empty()) return {};
     const std::optional<Cursor> cursor = parse_cursor(request.cursor());
     if (!cursor) return "the cursor is not one that a server has returned";
@@ -195,6 +229,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
       query_.namespaces = {space->id.value()};
     }
     if (check.allows_everything()) return;
+    is_partial_ = may_hide_matches(check);
     query_.kinds &= ~(check.may_monitor() ? set_of(Kind::kUser) | set_of(Kind::kRole) : timeline::kClusterKinds);
     if (check.may_monitor()) return;
     query_.readable = check.rights()->readable;
@@ -204,6 +239,11 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
       if (space.id != check.namespace_id() && may_read_part_of(space.prefix))
         query_.namespaces.push_back(space.id.value());
     }
+  }
+
+  [[nodiscard]] bool may_hide_matches(const access::Check& check) const {
+    // Only a monitor sees the past of a deleted namespace, whose names may be the caller's now.
+    return !check.may_monitor() || (query_.kinds & (set_of(Kind::kUser) | set_of(Kind::kRole))) != 0;
   }
 
   [[nodiscard]] bool may_read_part_of(ByteView prefix) const {
@@ -272,9 +312,7 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
     v1::TimelinePage page;
     for (const std::string& bytes : merged.records) {
       const timeline::Record record = timeline::decoded(bytes);
-      // A task's error can quote its value, which a monitor must not see.
-      write_record(record, record.kind != Kind::kTask || check.may_read_below(record.owner_name()),
-                   *page.add_records());
+      write_record(record, may_see_detail(check, record), *page.add_records());
     }
     for (const timeline::Gap& gap : gaps_of_page(query_, merged)) write_gap(gap, *page.add_gaps());
     if (const int64_t now_ms = context().wall_milliseconds();
@@ -294,13 +332,38 @@ class TimelineQueryCall final : public UnaryCall, public TimerTarget {
       page.set_cursor(Cursor{.generation = generation(), .place = next}.text());
     }
     page.set_servers(static_cast<uint32_t>(answers_.size()));
-    answer(page.SerializeAsString());
+    page.set_partial(is_partial_);
+    const auto is_of_schedule = [](const v1::TimelineRecord& record) { return record.kind() == "schedule"; };
+    if (!is_first_page_ || page.more() ||
+        !(page.records().empty() || std::ranges::any_of(page.records(), is_of_schedule)))
+      return answer(page.SerializeAsString());
+    answer_with_start_of_schedules(std::move(page));
+  }
+
+  void answer_with_start_of_schedules(v1::TimelinePage page) {
+    context().timers().stop(*this);
+    for (const Timeline::RequestId id : {own_request_, peers_request_}) timeline_.cancel(id);
+    const bool wants_schedules = (query_.kinds & set_of(Kind::kSchedule)) != 0;
+    page.set_schedules_since_ms(wants_schedules ? context().wall_milliseconds() : 0);
+    const keyspace::Record* const level = context().keyspace().system_record(node::kFeatureLevelRecordKey);
+    if (!wants_schedules || level == nullptr || context().replica().feature_level() < coordination::kRunsFeatureLevel)
+      return answer(page.SerializeAsString());
+    own_request_ = timeline_.ask_own_store(
+        {.name = std::string(node::kFeatureLevelRecordKey), .kinds = set_of(Kind::kSetting), .is_oldest_first = true},
+        caller_namespace_,
+        [this, page, raised_at = level->last_write_index.value()](const timeline::Answer& levels) mutable {
+          page.set_schedules_since_ms(start_of_schedule_records(levels, raised_at));
+          answer(page.SerializeAsString());
+        });
+    if (own_request_ == 0) answer(page.SerializeAsString());
   }
 
   Timeline& timeline_;
   timeline::Query query_;
   bool is_confirmed_ = false;  // by a read round
   bool has_asked_store_ = false;
+  bool is_first_page_ = false;
+  bool is_partial_ = false;
   uint64_t caller_namespace_ = 0;
   Timeline::RequestId own_request_ = 0;
   Timeline::RequestId peers_request_ = 0;

@@ -10,6 +10,7 @@
 
 #include "base/random.h"
 #include "cli/bench/bench.h"
+#include "client/session_description.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
@@ -117,7 +118,7 @@ class QueueLoad final : public BenchLoad {
           request.set_session(workers_[index].session);
           request.mutable_open()->set_secret(std::string(16, 's'));
           request.mutable_open()->set_ttl_ms(to_milliseconds(2min + context_.options().run_duration));
-          request.mutable_open()->set_description("conclave bench queue");
+          request.mutable_open()->set_description(client::describe_own_session("conclave bench queue"));
           send(index, request);
         },
         std::move(ready));

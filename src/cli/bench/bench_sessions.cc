@@ -11,6 +11,7 @@
 #include "base/random.h"
 #include "base/reasons.h"
 #include "cli/bench/bench.h"
+#include "client/session_description.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/session.pb.h"
 
@@ -61,7 +62,7 @@ class SessionLockLoad final : public BenchLoad {
           open.set_session(client.session);
           open.set_secret(std::string(16, 's'));
           open.set_ttl_ms(to_milliseconds(2min + context_.options().run_duration));
-          open.set_description("conclave bench locks");
+          open.set_description(client::describe_own_session("conclave bench locks"));
           send(client);
         },
         std::move(ready));

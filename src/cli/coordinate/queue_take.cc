@@ -16,6 +16,7 @@
 #include "base/reasons.h"
 #include "cli/coordinate/queue_verbs.h"
 #include "cli/output/json.h"
+#include "client/session_description.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/queue.pb.h"
 #include "conclave/v1/session.pb.h"
@@ -112,7 +113,7 @@ Outcome<v1::TasksTaken> open_and_take(const Arguments& arguments, Endpoints& end
   open.set_session(receipt.session);
   open.set_secret(receipt.secret);
   open.set_ttl_ms(milliseconds_of(arguments.hold).count());
-  open.set_description(fmt::format("conclave queue take, pid {}", ::getpid()));
+  open.set_description(client::describe_own_session("conclave queue take"));
   RETURN_IF_ERROR(endpoints.write<v1::SessionResponse>("/conclave.v1.Sessions/Open", open));
   v1::TakeRequest request;
   *request.mutable_identity() = identity_of(receipt, 1);

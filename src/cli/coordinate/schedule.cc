@@ -17,6 +17,7 @@
 #include "diagnosis/schedule_problems.h"
 #include "text/durations.h"
 
+#include "calendar/time_zone.h"
 #include "text/quoting.h"
 
 namespace conclave::cli {
@@ -44,6 +45,8 @@ Outcome<v1::ScheduleSettings> settings_of(const Arguments& arguments) {
 }
 
 void print_next_runs(const Arguments& arguments, const v1::ScheduleChanged& changed) {
+  if (const std::string warning = calendar::warning_about_zone(arguments.settings.time_zone()); !warning.empty())
+    print_progress("warning: " + warning);
   if (arguments.json) return fmt::print("{}\n", json_message(changed));
   const v1::ScheduleDescription& schedule = changed.schedule();
   std::vector<std::string> runs;
@@ -55,6 +58,14 @@ void print_next_runs(const Arguments& arguments, const v1::ScheduleChanged& chan
     if (problem.finding().severity() == diagnosis::kWarning)
       print_progress(fmt::format("{}. {}", problem.finding().text(), problem.finding().what_to_do()));
   }
+}
+
+// An older server ignores the setting that it does not know.
+Outcome<> check_start_limit(const Arguments& arguments, const v1::ScheduleChanged& changed) {
+  if (arguments.settings.start_within_ms() == 0 || changed.schedule().settings().has_start_within_ms()) return {};
+  return std::unexpected(Failure{
+      kNegativeResult, "NOT_YET: the server is too old for --start-within, and has stored the schedule without it",
+      "Upgrade all servers of the cluster.", reason::kNotYet});
 }
 
 Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
@@ -70,6 +81,7 @@ Outcome<> create(const Arguments& arguments, Endpoints& cluster) {
     }
     return std::unexpected(changed.error());
   }
+  RETURN_IF_ERROR(check_start_limit(arguments, *changed));
   print_next_runs(arguments, *changed);
   return {};
 }
@@ -81,6 +93,7 @@ Outcome<v1::ScheduleChanged> update(const Arguments& arguments, Endpoints& clust
 
 Outcome<> update_and_print(const Arguments& arguments, Endpoints& cluster, const v1::UpdateSchedule& request) {
   ASSIGN_OR_RETURN(const v1::ScheduleChanged changed, update(arguments, cluster, request));
+  RETURN_IF_ERROR(check_start_limit(arguments, changed));
   print_next_runs(arguments, changed);
   return {};
 }
@@ -131,6 +144,14 @@ Outcome<> erase(const Arguments& arguments, Endpoints& cluster) {
   return {};
 }
 
+uint64_t parse_time_limit(const char* flag, const std::string& typed) {
+  const Result<Duration> limit = parse_duration(typed);
+  if (!limit) throw UsageError(flag, limit.error().message);
+  if (*limit != Duration::zero() && *limit < std::chrono::seconds(1))
+    throw UsageError(flag, "must be at least 1s, or none");
+  return static_cast<uint64_t>(to_milliseconds(*limit));
+}
+
 void add_settings_flags(const Command& verb, Arguments& arguments) {
   v1::ScheduleSettings& settings = arguments.settings;
   verb.add_string_list("EXPRESSION", arguments.expression,
@@ -141,15 +162,15 @@ void add_settings_flags(const Command& verb, Arguments& arguments) {
                   [&settings](const std::string& typed) { settings.set_value(typed); });
   verb.add_parsed("--time-zone", "ZONE", "the zone of the expression, such as Europe/Berlin (default UTC)",
                   [&settings](const std::string& typed) { settings.set_time_zone(typed); });
-  verb.add_parsed("--late-max", "DURATION", "skip a run that would be later than this (default: no limit)",
-                  [&settings](const std::string& typed) {
-                    const Result<Duration> late = parse_duration(typed);
-                    if (!late) throw UsageError("--late-max", late.error().message);
-                    if (*late != Duration::zero() && *late < std::chrono::seconds(1))
-                      throw UsageError("--late-max", "must be at least 1s, or none");
-                    settings.set_late_max_ms(static_cast<uint64_t>(to_milliseconds(*late)));
-                  });
+  verb.add_parsed(
+      "--late-max", "DURATION", "skip a run whose task would be put later than this (default: no limit)",
+      [&settings](const std::string& typed) { settings.set_late_max_ms(parse_time_limit("--late-max", typed)); });
   verb.allow_none("--late-max");
+  verb.add_parsed("--start-within", "DURATION", "drop a run that no worker has started by then (default: no limit)",
+                  [&settings](const std::string& typed) {
+                    settings.set_start_within_ms(parse_time_limit("--start-within", typed));
+                  });
+  verb.allow_none("--start-within");
   verb.add_parsed("--overlap", "RULE", "skip or allow a run while the one before is not finished (default skip)",
                   [&settings](const std::string& typed) { settings.set_allow_overlap(typed == "allow"); });
   verb.allow_only("--overlap", {"skip", "allow"});

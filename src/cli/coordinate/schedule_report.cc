@@ -1,14 +1,17 @@
 #include "cli/coordinate/schedule_report.h"
 
 #include <algorithm>
+#include <cctype>
 #include <utility>
 
 #include <fmt/format.h>
 
+#include "calendar/time_zone.h"
 #include "cli/output/json.h"
 #include "client/work/newer_calls.h"
 #include "diagnosis/schedule_problems.h"
 #include "text/durations.h"
+#include "text/quoting.h"
 
 namespace conclave::cli {
 namespace {
@@ -31,7 +34,21 @@ std::string state_of(const v1::ScheduleDescription& schedule) {
   if (schedule.is_closed()) return "closed";
   if (schedule.has_ahead_until()) return "ahead";
   if (schedule.obstacle() != v1::SkippedRuns::NONE || !schedule.fault().empty()) return "blocked";
-  return schedule.has_overdue_since() ? "overdue" : "active";
+  if (schedule.has_overdue_since()) return "overdue";
+  if (diagnosis::keeps_failing(schedule)) return "failing";
+  return diagnosis::keeps_skipping(schedule) ? "skipping" : "active";
+}
+
+std::string outcome_of(const v1::LastRun& run) {
+  std::string word = run.state() == v1::LastRun::NONE ? "" : v1::LastRun::State_Name(run.state());
+  for (char& each : word) each = static_cast<char>(std::tolower(static_cast<unsigned char>(each)));
+  return word;
+}
+
+Field time_limit_field(std::string name, uint64_t ms) {
+  const std::chrono::milliseconds limit(ms);
+  return {
+      .name = std::move(name), .text = ms == 0 ? "" : format_duration_flag(limit), .json = json_number(limit.count())};
 }
 
 Row schedule_row(const v1::ScheduleDescription& schedule) {
@@ -46,21 +63,24 @@ Row schedule_row(const v1::ScheduleDescription& schedule) {
           run_field("next", schedule.next().empty() ? v1::ScheduleTime() : schedule.next(0)),
           run_count_field("runs", schedule.runs()),
           run_count_field("skipped", skipped),
-          text_field("state", state_of(schedule))};
+          text_field("state", state_of(schedule)),
+          text_field("last_run", outcome_of(schedule.last_run()))};
 }
 
 Listing schedule_details(const v1::ScheduleDescription& schedule) {
   const v1::ScheduleSettings& settings = schedule.settings();
-  const std::chrono::milliseconds late_max(settings.late_max_ms());
   const Row more{text_field("time_zone", settings.time_zone()),
-                 {.name = "late_max_ms",
-                  .text = late_max.count() == 0 ? "" : format_duration_flag(late_max),
-                  .json = json_number(late_max.count())},
+                 time_limit_field("late_max_ms", settings.late_max_ms()),
+                 time_limit_field("start_within_ms", settings.start_within_ms()),
                  bool_field("allow_overlap", settings.allow_overlap()),
                  text_field("creator", schedule.creator()),
                  value_field("value", settings.value(), schedule.values_hidden()),
                  text_field("last_task", schedule.last_task()),
                  bool_field("unfinished", schedule.is_unfinished()),
+                 only_in_json(text_field("last_error", schedule.last_run().error())),
+                 only_in_json(text_field("blocking_task", schedule.blocking_task())),
+                 only_in_json(run_count_field("failed_in_a_row", schedule.failed_in_a_row())),
+                 only_in_json(run_count_field("skipped_in_a_row", schedule.skipped_in_a_row())),
                  only_in_json(run_count_field("manual_runs", schedule.manual_runs()))};
   Section next{.name = "next_runs"};
   for (const v1::ScheduleTime& time : schedule.next())
@@ -77,6 +97,10 @@ Listing schedule_details(const v1::ScheduleDescription& schedule) {
                   .sections = {{.name = "details", .rows = {more}}, std::move(next), std::move(skipped)},
                   .values = std::vector{settings.value()},
                   .are_values_hidden = schedule.values_hidden()};
+  if (!schedule.last_run().error().empty())
+    listing.remarks.push_back("the last run has failed: " + escape_controls(schedule.last_run().error()));
+  if (std::string warning = calendar::warning_about_zone(settings.time_zone()); !warning.empty())
+    listing.remarks.push_back(std::move(warning));
   for (const diagnosis::Problem& problem : diagnosis::schedule_problems(schedule))
     listing.remarks.push_back(fmt::format("{}. {}", problem.finding().text(), problem.finding().what_to_do()));
   return listing;

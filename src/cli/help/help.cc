@@ -55,8 +55,12 @@ int print_help(const CommandHelp& top, const Arguments& arguments) {
 
 int print_version(const std::string& output) {
   if (output == "value") return print(fmt::format("{}\n", server::build_version()));
-  if (output != "json") return print(fmt::format("conclave {}\n", server::build_description()));
-  return print(Json::object({{"version", server::build_version()}, {"commit", server::build_commit()}}).text() + '\n');
+  if (output != "json") return print(server::version_line() + '\n');
+  return print(Json::object({{"version", server::build_version()},
+                             {"commit", server::build_commit()},
+                             {"time_zone_rules", server::build_time_zone_rules()}})
+                   .text() +
+               '\n');
 }
 
 }  // namespace

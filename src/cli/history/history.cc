@@ -116,9 +116,12 @@ class HistoryReader {
     if (page.more()) print_progress(fmt::format("these are only the last {}; --limit 0 shows all", count));
     if (!arguments_.json) {
       print_progress("the history reaches back to " + time_with_zone(page.reaches_back_ms(), now_ms()));
+      if (lacks_schedules(page))
+        print_progress("it may lack what schedules did before " + time_with_zone(page.schedules_since_ms(), now_ms()) +
+                       ", because they are recorded from feature level 9 on");
     }
     if (count > 0) return {};
-    return failed(kNegativeResult, arguments_.json ? "" : describe_no_match());
+    return failed(kNegativeResult, arguments_.json ? "" : describe_no_match(page));
   }
 
   // Prints each change once, until it is stopped. After an outage it continues where it was.
@@ -192,11 +195,23 @@ class HistoryReader {
     print_progress(describe_gap(gap, now_ms()));
   }
 
-  [[nodiscard]] std::string describe_no_match() const {
+  [[nodiscard]] bool lacks_schedules(const v1::TimelinePage& page) const {
+    return page.schedules_since_ms() > std::max(query_.since_ms(), page.reaches_back_ms());
+  }
+
+  [[nodiscard]] std::string describe_no_match(const v1::TimelinePage& page) const {
     if (!printed_gaps_.empty()) return "nothing matches, but the history has gaps";
     if (query_.name().ends_with(".dead") || query_.name().contains(".dead/") || query_.prefix().contains(".dead")) {
       return "nothing matches; a dead task is recorded under the name of its own queue, without .dead";
     }
+    if (page.partial()) return "nothing matches among the records that you may see";
+    if (!page.has_schedules_since_ms()) return "nothing matches, but the server does not say what it has left out";
+    if (lacks_schedules(page)) return "nothing matches, but the records of a schedule may be missing";
+    if ((arguments_.since && query_.since_ms() < page.reaches_back_ms()) ||
+        (arguments_.until && query_.until_ms() < page.reaches_back_ms()))
+      return "nothing matches, but the history does not reach back that far";
+    if (!query_.holder().empty())
+      return "nothing matches, but a holder is known only by what its client has told, which may lack the host";
     return "nothing matches, and the history of that time is complete; it does not record plain keys";
   }
 
@@ -237,13 +252,14 @@ void add_history(const Command& top) {
       "history", "show who held a lock, term or item, and what became of a task; exit code 1 if nothing matches");
   add_connection_flags(command, arguments->common);
   command.add_string("NAME", "TEXT", arguments->name,
-                     "a lock, election, group, pool or queue, or GROUP/MEMBER, POOL/ITEM or QUEUE/TASK");
+                     "a lock, election, group, pool, queue or schedule, or GROUP/MEMBER, POOL/ITEM or QUEUE/TASK");
   command.add_string("--prefix", "TEXT", arguments->prefix, "only names that begin with this");
   command.add_string("--holder", "TEXT", arguments->holder,
                      "only holders whose host, program, worker, user or note contains this, or a session's id");
   command.add_number("--token", arguments->token, {1, INT64_MAX}, "only the grant with this token");
-  command.add_string("--kind", "KIND", arguments->kind,
-                     "only lock, term, member, item or task; or cluster, for leaders, servers, settings and users");
+  command.add_string(
+      "--kind", "KIND", arguments->kind,
+      "only lock, term, member, item, task or schedule; or cluster, for leaders, servers, settings and users");
   const auto add_time = [&](const std::string& flag, bool sets_since, bool sets_until, const std::string& text) {
     command.add_parsed(flag, "TIME", text, [=](const std::string& typed) {
       const Result<TypedTime> time = parse_time(typed, env::PosixClock().wall_milliseconds());

@@ -154,6 +154,7 @@ std::string history_table(std::vector<TimelineRecord> records, const std::string
                    {"NAME", [=](const TimelineRecord& each) { return is_one_name ? "" : describe_name(each); }},
                    {"TOKEN", token},
                    {"HOLDER", describe_holder},
+                   {"TASK", [](const TimelineRecord& each) { return each.task(); }},
                    {"WAITED", describe_wait},
                    {has_grants ? "ENDED" : "WHAT", describe_end}});
 }
@@ -167,8 +168,8 @@ std::string history_line(const TimelineRecord& record, int64_t now_ms) {
     parts.push_back(record.kind() == "task" ? fmt::format("attempt {}", record.attempt())
                                             : fmt::format("token {}", record.token()));
   }
-  parts.insert(parts.end(),
-               {describe_holder(record), describe_run(record), record.has_ended() ? describe_end(record) : "began"});
+  parts.insert(parts.end(), {record.task(), describe_holder(record), describe_run(record),
+                             record.has_ended() ? describe_end(record) : "began"});
   std::erase(parts, "");
   return escape_controls(fmt::format("{}", fmt::join(parts, "  ")));
 }
@@ -209,6 +210,7 @@ Json history_json(const TimelineRecord& record) {
       {"worker", &record.worker()},
       {"user", &record.user()},
       {"note", &record.note()},
+      {"task", &record.task()},
       {"cause", &record.cause()},
       {"by", &record.by()},
       {"detail", &record.detail()}};

@@ -5,15 +5,18 @@
 #include <cctype>
 #include <chrono>
 #include <cstdlib>
-#include <ctime>
 #include <filesystem>
 #include <fstream>
 #include <optional>
 #include <set>
 #include <sstream>
+#include <vector>
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
+#include "calendar/zone_files.h"
+#include "cli/history/local_zone.h"
 #include "text/durations.h"
 
 namespace conclave::cli {
@@ -22,21 +25,15 @@ namespace {
 constexpr int64_t kDayMs = 86'400'000;
 constexpr int64_t kTimeMsMax = 253'402'214'400'000;  // the end of the year 9999
 
-std::tm local_fields(int64_t ms) {
-  ::tzset();
-  const std::time_t seconds = std::clamp<int64_t>(ms, 0, kTimeMsMax) / 1000;
-  std::tm fields{};
-  ::localtime_r(&seconds, &fields);
-  return fields;
-}
-
 int64_t local_offset_ms(int64_t ms) {
-  return int64_t{local_fields(ms).tm_gmtoff} * 1000;
+  return read_zone(compiled_local_zone(), ms).offset_ms;
 }
 
-std::string format_fields(const char* format, const std::tm& fields) {
-  std::array<char, 64> text{};
-  return {text.data(), std::strftime(text.data(), text.size(), format, &fields)};
+// Returns a text such as 2027-01-31T03:00:00.
+std::string format_to_second(int64_t ms) {
+  std::string text = calendar::format_utc(ms / 1000);
+  text.pop_back();
+  return text;
 }
 
 std::string in_lower_case(std::string_view text) {
@@ -71,9 +68,7 @@ class TimeScanner {
 };
 
 bool is_zone_file(std::string_view name) {
-  const char* const folder = std::getenv("TZDIR");  // NOLINT(concurrency-mt-unsafe): nothing changes the environment
-  std::ifstream file(std::filesystem::path(folder != nullptr && *folder != '\0' ? folder : "/usr/share/zoneinfo") /
-                     name);
+  std::ifstream file(machine_zones_folder() / name);
   std::array<char, 4> magic{};
   return file.read(magic.data(), magic.size()) && std::string_view(magic.data(), magic.size()) == "TZif";
 }
@@ -105,7 +100,7 @@ bool is_posix_rule(std::string_view rule) {
 }
 
 // Rewrites a date with a month's name, such as "tue, 29 dec 2026 20:35:16 +0000" or "tue dec 29 20:35:16 utc 2026", to
-// begin with 2026-12-29. Any other text is returned unchanged.
+// begin with 2026-12-29, and likewise "tue 2026-12-29". Any other text is returned unchanged.
 std::string with_numeric_date(const std::string& text) {
   constexpr std::array<std::string_view, 12> kMonths = {"jan", "feb", "mar", "apr", "may", "jun",
                                                         "jul", "aug", "sep", "oct", "nov", "dec"};
@@ -128,7 +123,22 @@ std::string with_numeric_date(const std::string& text) {
       time += " " + word;
     }
   }
-  return month == 0 ? text : fmt::format("{}-{}-{}{}", year, month, day, time);
+  if (month != 0) return fmt::format("{}-{}-{}{}", year, month, day, time);
+  // A weekday is dropped only before a date, since "mon 03:00" must not be taken for today.
+  TimeScanner rest(time);
+  return year.empty() && day.empty() && rest.take(" ") && rest.number(4, 4) && rest.take("-") ? time : text;
+}
+
+// Rewrites the times in the names of backups and of debug bundles, 20270131t030000z and 20270131-030000, which are in
+// UTC.
+std::string with_separators(const std::string& text) {
+  TimeScanner rest(text);
+  const std::optional<int64_t> date = rest.number(8, 8);
+  const bool is_of_backup = rest.take("t");
+  const std::optional<int64_t> time = is_of_backup || rest.take("-") ? rest.number(6, 6) : std::nullopt;
+  if (!date || !time) return text;
+  return fmt::format("{:04}-{}-{} {}:{:02}:{:02}{}{}", *date / 10'000, *date / 100 % 100, *date % 100, *time / 10'000,
+                     *time / 100 % 100, *time % 100, is_of_backup ? "" : "z", rest.rest());
 }
 
 // Returns the days since 1970.
@@ -186,19 +196,57 @@ std::optional<int64_t> parse_offset(std::string_view zone) {
   return (is_west ? -1 : 1) * (*hours * 60 + *minutes) * 60'000;
 }
 
-// Returns the instants at which local clocks show `shown_ms`: one, or none or two around a change of the clocks.
-std::set<int64_t> instants_showing(int64_t shown_ms, std::string_view zone) {
+// Returns the instants at which the zone's clocks show `shown_ms`: one, or none or two around a change of the clocks.
+std::set<int64_t> instants_showing(const std::optional<calendar::TimeZone>& zone, int64_t shown_ms,
+                                   std::string_view abbreviation) {
   std::set<int64_t> instants;
   for (const int64_t near : {shown_ms - kDayMs, shown_ms + kDayMs}) {
-    const int64_t instant = shown_ms - local_offset_ms(near);
-    if (instant + local_offset_ms(instant) != shown_ms) continue;
-    if (zone.empty() || in_lower_case(local_zone_at(instant)) == zone) instants.insert(instant);
+    const int64_t instant = shown_ms - read_zone(zone, near).offset_ms;
+    const ZoneReading reading = read_zone(zone, instant);
+    if (instant + reading.offset_ms != shown_ms) continue;
+    if (abbreviation.empty() || in_lower_case(reading.abbreviation) == abbreviation) instants.insert(instant);
   }
   return instants;
 }
 
+// Names without a slash, such as CET, are read as abbreviations.
+std::optional<calendar::TimeZone> zone_named(std::string_view lower) {
+  for (const calendar::ZoneFile& file : calendar::zone_files()) {
+    if (!lower.contains('/') || in_lower_case(file.name) != lower) continue;
+    if (const Result<calendar::TimeZone> zone = calendar::TimeZone::named(file.name)) return *zone;
+  }
+  return std::nullopt;
+}
+
+// Returns the offset of all zones that have the abbreviation around that time.
+Result<int64_t> offset_of_abbreviation(std::string_view typed, std::string_view abbreviation, int64_t around_ms) {
+  std::set<int64_t> offsets;
+  for (const calendar::ZoneFile& file : calendar::zone_files()) {
+    const Result<calendar::TimeZone> zone = calendar::TimeZone::named(file.name);
+    // Both seasons count, or PST would mean Manila in summer.
+    for (int64_t quarter = -2; zone && quarter <= 2; ++quarter) {
+      const ZoneReading reading = read_zone(*zone, around_ms + quarter * 91 * kDayMs);
+      if (in_lower_case(reading.abbreviation) == abbreviation) offsets.insert(reading.offset_ms);
+    }
+  }
+  if (offsets.size() == 1) return *offsets.begin();
+  if (offsets.empty()) {
+    return fail(
+        ErrorCode::kInvalidArgument,
+        "'{}' does not end with a known zone: write UTC, an offset such as +02:00, or a name such as Europe/Berlin",
+        typed);
+  }
+  std::vector<std::string> texts;
+  texts.reserve(offsets.size());
+  for (const int64_t ms : offsets)
+    texts.push_back(
+        fmt::format("{}{:02}:{:02}", ms < 0 ? '-' : '+', std::abs(ms) / 3'600'000, std::abs(ms) / 60'000 % 60));
+  return fail(ErrorCode::kInvalidArgument, "the zone of '{}' is ambiguous: write {}, or a name such as Europe/Berlin",
+              typed, fmt::join(texts, " or "));
+}
+
 int64_t start_of_local_day(int64_t day) {
-  const std::set<int64_t> midnights = instants_showing(day * kDayMs, {});
+  const std::set<int64_t> midnights = instants_showing(compiled_local_zone(), day * kDayMs, {});
   // Some zones skip midnight.
   return midnights.empty() ? day * kDayMs - local_offset_ms((day - 1) * kDayMs) : *midnights.begin();
 }
@@ -226,20 +274,39 @@ Result<TypedTime> parse_day_and_time(std::string_view typed, TimeScanner text, i
   const std::optional<TypedTime> time = take_time_of_day(text);
   if (!time) return not_a_time(typed);
   text.skip_spaces();
-  const std::string_view zone = text.rest();
-  const std::optional<int64_t> offset_ms = parse_offset(zone);
-  const int64_t present_offset_ms = offset_ms.value_or(local_offset_ms(now_ms));
-  int64_t shown_ms = day_at(present_offset_ms) * kDayMs + time->first_ms;
-  if (!date && !is_relative && shown_ms > now_ms + present_offset_ms) shown_ms -= kDayMs;
-  const std::set<int64_t> instants = offset_ms ? std::set{shown_ms - *offset_ms} : instants_showing(shown_ms, zone);
-  if (instants.size() == 1) return TypedTime{*instants.begin(), *instants.begin() + time->last_ms - time->first_ms};
+  const auto shown_at = [&, first_ms = time->first_ms](int64_t present_offset_ms) {
+    const int64_t shown_ms = day_at(present_offset_ms) * kDayMs + first_ms;
+    return !date && !is_relative && shown_ms > now_ms + present_offset_ms ? shown_ms - kDayMs : shown_ms;
+  };
+  const auto from = [length_ms = time->last_ms - time->first_ms](int64_t ms) { return TypedTime{ms, ms + length_ms}; };
+  if (const std::optional<int64_t> offset_ms = parse_offset(text.rest()))
+    return from(shown_at(*offset_ms) - *offset_ms);
+  const std::optional<calendar::TimeZone> named = zone_named(text.rest());
+  const std::optional<calendar::TimeZone> zone = named ? named : compiled_local_zone();
+  const std::string_view abbreviation = named ? "" : text.rest();
+  const int64_t shown_ms = shown_at(read_zone(zone, now_ms).offset_ms);
+  const std::set<int64_t> instants = instants_showing(zone, shown_ms, abbreviation);
+  if (instants.size() == 1) return from(*instants.begin());
   if (instants.size() == 2) {
     return fail(ErrorCode::kInvalidArgument, "'{}' came twice, because the clocks were changed: add {} or {}", typed,
-                local_zone_at(*instants.begin()), local_zone_at(*instants.rbegin()));
+                read_zone(zone, *instants.begin()).abbreviation, read_zone(zone, *instants.rbegin()).abbreviation);
   }
-  if (zone.empty()) return fail(ErrorCode::kInvalidArgument, "the clocks skipped '{}' in this zone", typed);
-  return fail(ErrorCode::kInvalidArgument,
-              "'{}' does not end with the local zone: write UTC or an offset such as +02:00, or set TZ", typed);
+  if (abbreviation.empty()) return fail(ErrorCode::kInvalidArgument, "the clocks skipped '{}' in this zone", typed);
+  ASSIGN_OR_RETURN(const int64_t offset_ms, offset_of_abbreviation(typed, abbreviation, shown_ms));
+  return from(shown_at(offset_ms) - offset_ms);
+}
+
+// History prints an uncertain time as 03:00:01..03:00:09, and a zone after that is meant for both ends.
+Result<TypedTime> parse_span(std::string_view typed, const std::string& first, const std::string& last,
+                             int64_t now_ms) {
+  const auto zone_in = [](const std::string& end) {
+    return end.substr(std::min(end.find(' ', end.find(':')), end.size()));
+  };
+  const std::string with_zone = zone_in(first).empty() ? first + zone_in(last) : first;
+  ASSIGN_OR_RETURN(const TypedTime from, parse_day_and_time(typed, TimeScanner(with_zone), now_ms));
+  ASSIGN_OR_RETURN(const TypedTime to, parse_day_and_time(typed, TimeScanner(last), now_ms));
+  if (to.last_ms < from.first_ms) return not_a_time(typed);
+  return TypedTime{from.first_ms, to.last_ms};
 }
 
 }  // namespace
@@ -251,18 +318,28 @@ Result<void> check_local_zone() {
   const std::string lower = in_lower_case(zone);
   // For these, UTC is the right fallback on a machine without zone files.
   const std::set<std::string_view> always_known = {"", "utc", "gmt", "etc/utc", "/etc/localtime"};
-  if (always_known.contains(lower) || is_zone_file(zone) || is_posix_rule(lower)) return {};
-  return fail(ErrorCode::kInvalidArgument,
-              "TZ names the zone '{}', which this machine does not know: check the spelling, or install tzdata", zone);
+  if (always_known.contains(lower) || compiled_local_zone() || is_zone_file(zone) || is_posix_rule(lower)) return {};
+  return fail(ErrorCode::kInvalidArgument, "TZ names the zone '{}', which is not known: check the spelling", zone);
 }
 
 Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
   if (const Result<void> zone = check_local_zone(); !zone) return std::unexpected(zone.error());
-  std::string lower = with_numeric_date(in_lower_case(typed));
+  // A schedule's run can have a note, as in "03:00 CEST (02:30 does not exist)".
+  const size_t note = typed.find(" (");
+  const bool has_note = typed.ends_with(" does not exist)") || typed.ends_with(" runs once)");
+  std::string lower = with_separators(with_numeric_date(in_lower_case(has_note ? typed.substr(0, note) : typed)));
   lower.erase(lower.find_last_not_of(' ') + 1);
   TimeScanner text(lower);
   text.skip_spaces();
   if (text.rest() == "now") return TypedTime{now_ms, now_ms};
+  if (const size_t dots = text.rest().find(".."); dots != std::string_view::npos)
+    return parse_span(typed, std::string(text.rest().substr(0, dots)), std::string(text.rest().substr(dots + 2)),
+                      now_ms);
+  // The fields of JSON that end with _ms have 13 digits.
+  if (TimeScanner digits = text; digits.rest().size() == (digits.rest().starts_with('@') ? 14U : 13U)) {
+    digits.take("@");
+    if (const std::optional<int64_t> ms = digits.number(13, 13)) return TypedTime{*ms, *ms};
+  }
   if (text.take("@")) {
     const std::optional<int64_t> seconds = text.number(1, 11);
     if (!seconds || !text.rest().empty()) return not_a_time(typed);
@@ -278,23 +355,23 @@ Result<TypedTime> parse_time(std::string_view typed, int64_t now_ms) {
 }
 
 std::string format_local_time(int64_t ms, int64_t now_ms) {
-  const std::tm then = local_fields(ms);
-  const std::tm now = local_fields(now_ms);
-  const bool is_today = then.tm_year == now.tm_year && then.tm_yday == now.tm_yday;
-  return format_fields(is_today ? "%T" : "%F %T", then) +
-         (then.tm_gmtoff == now.tm_gmtoff ? "" : " " + local_zone_at(ms));
+  constexpr size_t kDateBytes = 10;
+  ms = std::clamp<int64_t>(ms, 0, kTimeMsMax);
+  const int64_t offset_ms = local_offset_ms(ms);
+  const int64_t present_offset_ms = local_offset_ms(now_ms);
+  const bool is_today = (ms + offset_ms) / kDayMs == (now_ms + present_offset_ms) / kDayMs;
+  std::string text = format_to_second(ms + offset_ms);
+  text.at(kDateBytes) = ' ';
+  return text.substr(is_today ? kDateBytes + 1 : 0) + (offset_ms == present_offset_ms ? "" : " " + local_zone_at(ms));
 }
 
 std::string local_zone_at(int64_t ms) {
-  return format_fields("%Z", local_fields(ms));
+  return read_zone(compiled_local_zone(), ms).abbreviation;
 }
 
 std::string format_utc_time(int64_t ms) {
   ms = std::clamp<int64_t>(ms, 0, kTimeMsMax);
-  const std::time_t seconds = ms / 1000;
-  std::tm fields{};
-  ::gmtime_r(&seconds, &fields);
-  return fmt::format("{}.{:03}Z", format_fields("%FT%T", fields), ms % 1000);
+  return fmt::format("{}.{:03}Z", format_to_second(ms), ms % 1000);
 }
 
 }  // namespace conclave::cli

@@ -66,6 +66,19 @@ TEST_F(TypedTimes, MayBeTheOutputOfDate) {
     EXPECT_TRUE(read(typed).contains("is not a time")) << typed;
 }
 
+TEST_F(TypedTimes, MayBeAnyThatWePrint) {
+  set_zone("America/Chicago");
+  for (const char* typed :
+       {"Sun 2026-03-29 03:00 CEST", "Sun 2026-03-29 03:00 CEST (02:30 does not exist)", "Sun 2026-03-29 06:45 +0545",
+        "Sat 2026-03-28 22:00 -03", "2026-03-29 10:00 Asia/Tokyo", "2026-03-28 20:00"}) {
+    EXPECT_EQ(read(typed), "2026-03-29T01:00:00.000Z +60000") << typed;
+  }
+  for (const char* typed : {"20260129T010000Z", "20260129-010000", "2026-01-29T01:00:00Z", "2026-01-28 19:00:00 CST"})
+    EXPECT_EQ(read(typed), "2026-01-29T01:00:00.000Z +1000") << typed;
+  EXPECT_EQ(read("03:00:01..03:00:09 UTC"), "2026-10-25T03:00:01.000Z +9000");
+  EXPECT_EQ(read("1792929600250"), "2026-10-25T12:00:00.250Z +1");
+}
+
 TEST_F(TypedTimes, NeedAKnownZone) {
   for (const char* zone : {"", "UTC", ":Etc/UTC", "UTC0", "CET-1CEST", "<+0530>-5:30", "EST5EDT4,M3.2.0,M11.1.0"}) {
     set_zone(zone);
@@ -80,8 +93,11 @@ TEST_F(TypedTimes, NeedAKnownZone) {
 TEST_F(TypedTimes, AreNeverGuessed) {
   EXPECT_EQ(read("02:30"), "'02:30' came twice, because the clocks were changed: add CEST or CET");
   EXPECT_EQ(read("2026-03-29 02:30"), "the clocks skipped '2026-03-29 02:30' in this zone");
-  EXPECT_TRUE(read("03:00 PST").contains("does not end with the local zone"));
-  for (const char* typed : {"", "3", "24:00", "3:0", "13pm", "2026-02-30", "10/25", "@", "soon"}) {
+  for (const char* typed : {"03:00 PST", "03:00 CST", "2026-07-01 03:00 IST"})
+    EXPECT_TRUE(read(typed).contains("is ambiguous")) << read(typed);
+  EXPECT_TRUE(read("03:00 XYZ").contains("does not end with a known zone"));
+  for (const char* typed :
+       {"", "3", "24:00", "3:0", "13pm", "2026-02-30", "10/25", "@", "soon", "mon 03:00", "..", "04:00..03:00"}) {
     EXPECT_TRUE(read(typed).contains("is not a time")) << typed << ": " << read(typed);
   }
 }

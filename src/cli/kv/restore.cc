@@ -127,7 +127,8 @@ Outcome<> restore_keys(const KvRestoreArguments& arguments) {
   if (saved->keys.empty()) {
     return failed(kNegativeResult,
                   fmt::format("the backup has no key {}that begins with '{}'",
-                              saved->leased_keys > 0 ? "without a lease " : "", arguments.choices.prefix));
+                              saved->leased_keys > 0 ? "without a lease " : "", arguments.choices.prefix),
+                  note_on_schedules(*saved));
   }
   RestoreCalls calls(std::move(endpoints));
   Outcome<RestorePlan> planned = plan_restore(calls, *saved, arguments.choices);

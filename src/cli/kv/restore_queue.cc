@@ -10,6 +10,7 @@
 #include <fmt/format.h>
 
 #include "base/reasons.h"
+#include "client/session_description.h"
 #include "conclave/reasons.h"
 #include "conclave/v1/session.pb.h"
 
@@ -311,7 +312,7 @@ Outcome<> QueueRestore::open_session() {
   request.set_session(static_cast<int64_t>(random_word() >> 1 | 1));
   request.set_secret(fmt::format("{:016x}{:016x}", random_word(), random_word()));
   request.set_ttl_ms(kRestoreSessionTtlMs);
-  request.set_description("conclave kv restore");
+  request.set_description(client::describe_own_session("conclave kv restore"));
   RETURN_IF_ERROR(calls_.call<v1::SessionResponse>("/conclave.v1.Sessions/Open", request));
   session_.set_session(request.session());
   session_.set_secret(request.secret());

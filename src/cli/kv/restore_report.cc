@@ -107,6 +107,7 @@ std::string restore_notes(const server::SavedKeys& saved, const RestorePlan& pla
     text += fmt::format("Not in the backup, and left: {}.\n", format_count(plan.keys_only_in_cluster, "key"));
   if (saved.leased_keys > 0)
     text += fmt::format("On a lease in the backup, and never restored: {}.\n", format_count(saved.leased_keys, "key"));
+  if (!saved.schedules.empty()) text += note_on_schedules(saved) + '\n';
   if (!saved.dead_letter_prefix.empty())
     text += fmt::format("The queue's dead letters have a prefix of their own: {}\n",
                         printable_key(saved.dead_letter_prefix));
@@ -128,6 +129,14 @@ std::string restore_notes(const server::SavedKeys& saved, const RestorePlan& pla
 }
 
 }  // namespace
+
+std::string note_on_schedules(const server::SavedKeys& saved) {
+  if (saved.schedules.empty()) return {};
+  return fmt::format(
+      "Schedules are neither restored nor changed. The backup has '{}'{}; `conclave schedule create` makes one again.",
+      printable_key(*saved.schedules.begin()),
+      saved.schedules.size() > 1 ? fmt::format(" and {} more", saved.schedules.size() - 1) : "");
+}
 
 std::string restore_preview(const server::SavedKeys& saved, const RestorePlan& plan) {
   Table table({fmt::format("AT REVISION {}", saved.revision), ">ADD", ">OVERWRITE", ">SAME", ">LEAVE"});
@@ -182,6 +191,7 @@ Json restore_json(const server::SavedKeys& saved, const RestorePlan& plan, bool 
                        {"leave", json_number(left)},
                        {"only_in_cluster", json_number(plan.keys_only_in_cluster)},
                        {"leased_in_backup", json_number(saved.leased_keys)},
+                       {"schedules_in_backup", json_array(saved.schedules)},
                        {"paused_queues", json_array(queues_to_pause(plan))},
                        {"closed_namespaces", json_array(plan.closed_namespaces)},
                        {"missing_pools", json_array(plan.missing_pools)},

@@ -14,4 +14,7 @@ namespace conclave::cli {
 // Unlike the preview, it lists every key that is not the same.
 [[nodiscard]] Json restore_json(const server::SavedKeys& saved, const RestorePlan& plan, bool is_applied);
 
+// Returns an empty string if the backup has no schedule with the prefix.
+[[nodiscard]] std::string note_on_schedules(const server::SavedKeys& saved);
+
 }  // namespace conclave::cli

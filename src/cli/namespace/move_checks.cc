@@ -9,6 +9,7 @@
 #include "cli/namespace/survey.h"
 #include "conclave/v1/move.pb.h"
 #include "conclave/v1/pool.pb.h"
+#include "conclave/v1/schedule.pb.h"
 #include "text/short_duration.h"
 #include "text/sizes.h"
 
@@ -57,11 +58,36 @@ Outcome<> check_room(ImportConnection& destination, const Space& space, const st
       "Raise it there with `conclave setting quota SIZE`.");
 }
 
+// From level 9 on, each run of a schedule leaves a progress that a cluster below that level cannot read.
+Outcome<> check_schedules_fit(ImportConnection& source, const ImportConnection& destination, const Space& space,
+                              uint64_t level_there) {
+  constexpr uint64_t kRunsFeatureLevel = 9;
+  if (level_there >= kRunsFeatureLevel) return {};
+  ASSIGN_OR_RETURN(const auto settings,
+                   source.call<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings", v1::GetSettingsRequest()));
+  v1::ListSchedules request;
+  request.set_prefix(space.prefix().substr(0, space.prefix().size() - 1));
+  for (bool has_more = settings.feature_level() >= kRunsFeatureLevel; has_more;) {
+    ASSIGN_OR_RETURN(const auto page, source.call<v1::ScheduleList>("/conclave.v1.Schedules/List", request));
+    for (const v1::ScheduleDescription& schedule : page.schedules()) {
+      if (!(schedule.name() + '/').starts_with(space.prefix())) continue;
+      return failed(
+          kNegativeResult,
+          fmt::format("{}: NOT_YET: the schedule {} needs feature level 9", destination.name(), schedule.name()),
+          "Upgrade all servers of the destination first.");
+    }
+    request.set_after(page.last());
+    has_more = page.more();
+  }
+  return {};
+}
+
 // The destination would refuse the weights and the pace only after the namespace has been closed.
 Outcome<> check_feature_level(ImportConnection& source, ImportConnection& destination, const Space& space) {
   constexpr uint64_t kWeightsFeatureLevel = 9;
   ASSIGN_OR_RETURN(const auto settings, destination.call<v1::SettingsResponse>("/conclave.v1.Cluster/GetSettings",
                                                                                v1::GetSettingsRequest()));
+  RETURN_IF_ERROR(check_schedules_fit(source, destination, space, settings.feature_level()));
   v1::ListPools request;
   for (bool has_more = settings.feature_level() < kWeightsFeatureLevel; has_more;) {
     ASSIGN_OR_RETURN(const auto page, source.call<v1::PoolList>("/conclave.v1.Pools/List", request));

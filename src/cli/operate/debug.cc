@@ -72,7 +72,7 @@ class Bundle {
 
   Outcome<> collect() {
     ASSIGN_OR_RETURN(const v1::StatusResponse view, cluster_view(cluster_));
-    add("version.txt", "conclave " + server::build_description() + '\n');
+    add("version.txt", server::version_line() + '\n');
     add("status.json", json_message(view) + '\n');
     collect_servers(view);
     collect_diagnosis();

@@ -13,6 +13,7 @@
 #include "cli/kv/kv_usage.h"
 #include "cli/namespace/survey.h"
 #include "cli/operate/backup_ages.h"
+#include "cli/operate/zone_rules.h"
 #include "cli/output/json.h"
 #include "diagnosis/examination.h"
 #include "diagnosis/namespace_problems.h"
@@ -161,6 +162,10 @@ class Doctor {
     add_part("pools", report.pools);
     add_part("queues", report.queues);
     if (report.schedules.checked > 0 || report.schedules.has_failed) add_part("schedules", report.schedules);
+    if (report.schedules.checked == 0) return;
+    const Outcome<diagnosis::Problems> zones = outdated_zone_problems(cluster_, diagnosis_.view);
+    add(zones ? *zones
+              : diagnosis::Problems{diagnosis::not_checked("time zones", zones.error().message, zones.error().hint)});
   }
   // A server that does not know the call is in a cluster that cannot have schedules.
   static bool lacks_schedules(const diagnosis::Examination::Call& call, const Answer& answer) {

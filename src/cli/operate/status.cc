@@ -3,6 +3,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -144,11 +145,13 @@ std::string certificate_expiry_text(const v1::ServerStatus& server, int64_t now)
 std::string view_text(const v1::StatusResponse& view, int64_t now) {
   Table table({"SERVER", "ROLE", "HEARD", ">BEHIND", ">DISK", "BUILD", "CERTIFICATE", "CLIENTS"});
   std::map<std::string, std::vector<std::string>> zones;
+  std::set<std::string> time_zone_rules;
   for (const v1::ServerStatus& server : view.servers()) {
     const v1::ServerCondition& condition = server.condition();
     const std::string disk = !server.has_condition() ? "-"
                              : condition.disk_full() ? "full"
                                                      : fmt::format("{:.1f} ms", condition.disk_us() / 1000.0);
+    if (!condition.time_zone_rules().empty()) time_zone_rules.insert(condition.time_zone_rules());
     if (!server.zone().empty()) zones[server.zone()].push_back(server.name());
     std::vector<std::string> clients;
     for (const std::string& url : server.client_urls()) clients.push_back(url.substr(url.find("//") + 2));
@@ -170,6 +173,7 @@ std::string view_text(const v1::StatusResponse& view, int64_t now) {
     text += fmt::format("cluster {}\n", view.cluster_id());
     if (!view.cluster_name().empty())
       text += fmt::format("pin clients with CONCLAVE_CLUSTER_ID={}\n", view.cluster_name());
+    if (!time_zone_rules.empty()) text += fmt::format("time zone rules {}\n", fmt::join(time_zone_rules, " and "));
     text += fmt::format(
         "{}: {} of {} {}\n", view.has_quorum() ? "quorum" : "NO QUORUM", alive, format_count(view.voters(), "member"),
         view.has_quorum() ? "up; tolerates " + format_count(view.failures_tolerated(), "more failure") : "in reach");

@@ -12,6 +12,7 @@
 #include "client/core/limits.h"
 #include "client/core/refusals.h"
 #include "client/periodic/period_record.h"
+#include "client/session_description.h"
 #include "conclave/client.h"
 
 namespace conclave::client {
@@ -66,7 +67,7 @@ std::expected<void, Error> enqueue_once(Client& client, const std::string& lock,
     return std::unexpected(declared.error());
   // If this process dies with the lock, the others should still be in time for the period.
   const auto ttl = std::clamp<std::chrono::milliseconds>((record.end() - record.start()) / 2, 2s, 10s);
-  auto session = client.open_session({.ttl = ttl, .description = "enqueues a periodic task"});
+  auto session = client.open_session({.ttl = ttl, .description = describe_own_session("enqueues a periodic task")});
   if (!session) return std::unexpected(session.error());
   const auto hold = session->lock(lock, {.cancel = stop});
   if (!hold) return std::unexpected(hold.error());

@@ -9,6 +9,7 @@
 #include "client/names.h"
 #include "client/session/session_handle.h"
 #include "client/session/session_manager.h"
+#include "client/session_description.h"
 #include "client/work/newer_calls.h"
 #include "conclave/client.h"
 #include "conclave/v1/queue.pb.h"
@@ -110,9 +111,8 @@ std::expected<std::vector<Enqueued>, Error> Client::enqueue(const std::string& q
   if (tasks.empty()) return out;
   name_unnamed(tasks);
   if (auto sendable = check_sendable(queue, tasks); !sendable) return std::unexpected(sendable.error());
-  std::string description = fmt::format("puts {}/{}", queue, tasks.front().name).substr(0, 256);
-  while (!is_utf8(description)) description.pop_back();
-  const auto session = open_session({.ttl = kEnqueueSessionTtl, .description = std::move(description)});
+  const std::string description = fmt::format("puts {}/{}", queue, tasks.front().name);
+  const auto session = open_session({.ttl = kEnqueueSessionTtl, .description = describe_own_session(description)});
   if (!session) return std::unexpected(session.error());
   const auto ended = io_->post_and_wait<OperationEnded>([id = session->handle_->id,
                                                          request = enqueue_request(queue, tasks, options)](

@@ -9,6 +9,7 @@
 
 #include "client/core/refusals.h"
 #include "client/session/session_handle.h"
+#include "client/session_description.h"
 #include "conclave/client.h"
 #include "env/posix/random.h"
 
@@ -112,7 +113,8 @@ void WorkingSession::open() {
   // An application that has not yet heard of its losses should get no new work.
   callbacks_.wait_until_idle();
   next_open_at_ = BootClock::now() + kRetryDelay;
-  auto opened = Client::open_session(io_, {.ttl = options_.ttl, .description = options_.description.substr(0, 256)});
+  auto opened =
+      Client::open_session(io_, {.ttl = options_.ttl, .description = describe_own_session(options_.description)});
   if (!opened) {
     if (is_starting() || is_permanent(opened.error())) {
       return stop_with_error(std::move(opened).error());

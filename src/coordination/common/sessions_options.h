@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstddef>
+#include <string_view>
 
 namespace conclave::coordination {
 
@@ -23,6 +24,8 @@ struct SessionsOptions {
   size_t pool_keys_per_turn = 256;
   // A lagging server redirects sessions at this rate, because each one costs the receiving server an attachment.
   size_t redirects_per_second = 2000;
+  // Names the zone whose rules the leader uses for a schedule's zone. The simulator gives its servers different ones.
+  std::string_view (*rules_of_zone)(std::string_view zone) = [](std::string_view zone) { return zone; };
 };
 
 }  // namespace conclave::coordination

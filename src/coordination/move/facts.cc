@@ -6,6 +6,7 @@
 
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/schedule/firing.h"
 #include "coordination/schedule/schedule_records.h"
 #include "coordination/timer/timers.h"
 #include "coordination/work/balance_records.h"
@@ -107,6 +108,10 @@ std::string_view add_moved_schedule(const keyspace::View& state, uint64_t featur
   StoredSchedule schedule;
   if (!decode(moved.definition(), schedule.definition) || !decode(moved.progress(), schedule.progress))
     return "a schedule cannot be decoded";
+  if (feature_level < kRunsFeatureLevel &&
+      (needs_runs_level(schedule.definition) || schedule.progress.tracking != RunTracking() ||
+       schedule.progress.skipped.at(v1::SkippedRuns::NOT_STARTED) != 0))
+    return "the source's schedules need feature level 9";
   // The source may be of a release that does not check this, or own a side prefix that is somebody else's here.
   if (state.namespaces().of_name(schedule.definition.queue) != state.namespaces().of_name(fact.name()))
     return "a schedule's queue is outside the namespace: abort the move, and change or delete that schedule";

@@ -8,6 +8,7 @@
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
 #include "coordination/queue/queues.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -17,6 +18,9 @@ namespace {
 constexpr size_t kDeadLetterEventCost = keyspace::kQueuedRevisionEventsMax / 4;
 // If a whole fleet fails, each retry would otherwise be offered to every consumer in search of a better one.
 constexpr size_t kBetterConsumersSoughtMax = 64;
+// The end of a run releases the next at once. This is for the rare causes: the clocks, a new setting or a failed
+// command.
+constexpr Duration kHeldRunsReviewInterval = std::chrono::milliseconds(500);
 
 }  // namespace
 
@@ -30,6 +34,7 @@ struct Queues::Command {
   std::set<LeaseId> guarded_consumers;                // the consumers whose records are already guarded
   std::set<std::string> dead_letters;                 // the keys that the command writes in dead-letter queues
   std::map<const Queue*, uint32_t> shortest_streaks;  // of each queue's consumers, once that was needed
+  RunChanges runs{view, feature_level};
 };
 
 void Queues::set_leader_term(Term term) {
@@ -45,8 +50,8 @@ void Queues::set_leader_term(Term term) {
 Instant Queues::next_deadline() const {
   if (!may_propose()) return pacer_.next_deadline();
   const Consumers::Deadlines& takes = consumers_.take_deadlines();
-  return std::min(takes.empty() ? kNever : takes.begin()->first,
-                  rate_deadlines_.empty() ? kNever : rate_deadlines_.begin()->first);
+  return std::min({release_runs_at_, takes.empty() ? kNever : takes.begin()->first,
+                   rate_deadlines_.empty() ? kNever : rate_deadlines_.begin()->first});
 }
 
 std::optional<Queues::Decision> Queues::next_proposal(Instant now, const keyspace::View& view, uint64_t feature_level) {
@@ -78,6 +83,7 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   while (!rate_deadlines_.empty() && rate_deadlines_.begin()->first <= now) {
     queues_to_plan_.insert(std::move(rate_deadlines_.extract(rate_deadlines_.begin()).value().second));
   }
+  if (release_runs_at_ <= now) release_runs({});
   if (!has_decisions()) return std::nullopt;
   Command command{.now = now, .view = view, .feature_level = feature_level, .events_left = pacer_.batch_size()};
   // An earlier command with an unknown outcome may still be applied. This guard lets only one of the two take effect.
@@ -91,6 +97,7 @@ std::optional<std::string> Queues::build_assignments(Instant now, const keyspace
   queues_behind_suspects_.clear();
   assign_in_turns(command);
   if (!record_streaks(command) && in_flight_changes_.empty()) return std::nullopt;
+  command.runs.add_to(command.builder);
   return command.builder.build();
 }
 
@@ -135,6 +142,7 @@ void Queues::clean_up_owners(Command& out) {
     if (!owner || !queues_.contains(queue)) continue;
     // A later task of the same name is younger than the token too, so the task needs no guard.
     out.builder.if_create_revision(key, owner->create).erase(key);
+    out.runs.on_deleted_under_worker({.queue = queue, .task = name});
     in_flight_changes_.push_back({.queue = std::move(queue), .task = std::move(name), .to = {}});
   }
 }
@@ -232,9 +240,32 @@ bool Queues::assign_next(const std::string& name, Command& out) {
     if (!has_ordinary) break;
   }
   if (best.task == nullptr) return false;
+  if (!admit_run(best, out)) return true;
   if (best.is_probe) best.queue->second.failures.on_probe(out.now, best_lease);
   assign(best, best_lease, out);
   return true;
+}
+
+bool Queues::admit_run(const Choice& choice, Command& out) {
+  auto& [name, queue] = *choice.queue;
+  const std::string& task = choice.task->name;
+  if (run_prefix_in(task).empty() || out.runs.may_start({.queue = name, .task = task}, agreed_time_(out.now)))
+    return true;
+  held_runs_.emplace(task, name);
+  queue.waiting.hold_line_of(task, true);
+  release_runs_at_ = std::min(release_runs_at_, out.now + kHeldRunsReviewInterval);
+  return false;
+}
+
+void Queues::release_runs(ByteView prefix) {
+  auto at = held_runs_.lower_bound({std::string(prefix), {}});
+  for (; at != held_runs_.end() && at->first.starts_with(prefix); at = held_runs_.erase(at)) {
+    const auto found = queues_.find(at->second);
+    if (found == queues_.end()) continue;
+    found->second.waiting.hold_line_of(at->first, false);
+    queues_to_plan_.insert(found->first);
+  }
+  if (held_runs_.empty()) release_runs_at_ = kNever;
 }
 
 void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
@@ -267,6 +298,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     if (company == 1 && record.attempts >= attempts_max_of(queue.settings) &&
         add_dead_letter(out.view, out.feature_level, name, *found, record.error, out.builder)) {
       REACHED(queue_task_buried);
+      out.runs.on_end({.queue = name, .task = task.name}, v1::LastRun::DEAD);
       out.dead_letters.insert(item_key(dead_letter_queue_name(name), task.name));
       in_flight_changes_.push_back({.queue = name, .task = task.name, .to = {}});
       queue.waiting.remove(task);
@@ -282,6 +314,7 @@ void Queues::assign(const Choice& choice, LeaseId lease, Command& out) {
     if (consumer.record.once) out.builder.erase_record(record);
   }
   out.builder.put(key, consumer.record.worker, lease);
+  out.runs.on_start({.queue = name, .task = task.name});
   in_flight_changes_.push_back(
       {.queue = name, .task = task.name, .to = lease, .runs_among_max = runs_among_max, .is_counted = true});
   queue.waiting.on_started(task.name, out.view.revision().next());

@@ -4,11 +4,12 @@
 #include <utility>
 
 #include "coordination/common/garbage.h"
+#include "coordination/schedule/schedule_records.h"
 
 namespace conclave::coordination {
 
 std::string_view Backlog::line_key_of(std::string_view task) const {
-  return running_per_key_max_ > 0 ? task.substr(0, task.find(':')) : std::string_view();
+  return running_per_key_max_ > 0 ? task.substr(0, task.find(':')) : run_prefix_in(task);
 }
 
 const Backlog::Task* Backlog::first_of(const Line& line, Kind kind) {
@@ -61,20 +62,27 @@ void Backlog::add(const Task& task, Kind kind, uint32_t runs_among_max) {
   const auto at = find_or_add_line(line_key_of(task.name));
   Line& line = at->second;
   line.retrying.erase(task);
-  size_ -= line.waiting.size();
   // The task is usually the newest, so it needs no search, and the end is a good insertion hint.
   const bool is_newest = !line.waiting.empty() && std::get<Kind>(*line.waiting.rbegin()) == Kind::kFresh &&
                          std::get<Task>(*line.waiting.rbegin()) < task;
   if (const auto known = is_newest ? line.waiting.end() : find_in(line, task); known != line.waiting.end())
-    line.waiting.erase(known);
+    erase_waiting(line, known);
   line.waiting.emplace_hint(line.waiting.end(), kind, task);
-  size_ += line.waiting.size();
+  ++size_;
+  ++ready_counts_[task.ready_at];
   if (runs_among_max > 0) {
     suspects_[task] = runs_among_max;
   } else {
     suspects_.erase(task);
   }
   refile(at);
+}
+
+void Backlog::erase_waiting(Line& line, Waiting::const_iterator task) {
+  const auto count = ready_counts_.find(std::get<Task>(*task).ready_at);
+  if (--count->second == 0) ready_counts_.erase(count);
+  line.waiting.erase(task);
+  --size_;
 }
 
 void Backlog::add_retrying(const Task& task) {
@@ -91,8 +99,7 @@ void Backlog::remove(const Task& task) {
   Line& line = at->second;
   if (const auto known = find_in(line, task); known != line.waiting.end()) {
     suspects_.erase(task);
-    line.waiting.erase(known);
-    --size_;
+    erase_waiting(line, known);
   } else if (line.retrying.erase(task) == 0) {
     return;
   }
@@ -118,6 +125,13 @@ void Backlog::on_stopped(std::string_view task) {
   refile(at);
 }
 
+void Backlog::hold_line_of(std::string_view task, bool is_held) {
+  const auto at = lines_.find(line_key_of(task));
+  if (at == lines_.end()) return;
+  at->second.is_held = is_held;
+  refile(at);
+}
+
 Backlog::Offers Backlog::offers_of(const Line& line) const {
   std::array<const Task*, kKindCount> firsts{};
   const Task* oldest = nullptr;
@@ -125,15 +139,15 @@ Backlog::Offers Backlog::offers_of(const Line& line) const {
     firsts[kind] = first_of(line, static_cast<Kind>(kind));
     if (firsts[kind] != nullptr && (oldest == nullptr || *firsts[kind] < *oldest)) oldest = firsts[kind];
   }
-  if (oldest == nullptr) return {};
-  Offers offers{.head = oldest->created};
+  if (oldest == nullptr || line.is_held) return {};
+  Offers offers{};
   if (running_per_key_max_ > 0 && line.running >= running_per_key_max_) return offers;
   const bool may_start = line.retrying.empty() || *oldest < *line.retrying.begin();
   for (size_t kind = 0; kind < kKindCount && may_start; ++kind) {
     const Task* const first = firsts[kind];
     if (first == nullptr || (running_per_key_max_ == 1 && first != oldest)) continue;
-    offers.turns[kind] = {.revision = std::max(first->created, line.last_start),
-                          .start_number = first->created > line.last_start ? 0 : line.last_start_number};
+    offers[kind] = {.revision = std::max(first->created, line.last_start),
+                    .start_number = first->created > line.last_start ? 0 : line.last_start_number};
   }
   return offers;
 }
@@ -141,13 +155,8 @@ Backlog::Offers Backlog::offers_of(const Line& line) const {
 void Backlog::refile(Lines::iterator at) {
   Line& line = at->second;
   const Offers offers = offers_of(line);
-  if (offers.head != line.head) {
-    if (line.head != Revision()) heads_.erase(heads_.find(line.head));
-    if (offers.head != Revision()) heads_.insert(offers.head);
-    line.head = offers.head;
-  }
   for (size_t kind = 0; kind < kKindCount; ++kind) {
-    const Turn turn = offers.turns[kind];
+    const Turn turn = offers[kind];
     const Turn was = std::exchange(line.turns[kind], turn);
     if (turn == was) continue;
     if (was != Turn()) turns_[kind].erase({was, at->first});
@@ -160,7 +169,7 @@ bool erase_some(Backlog& backlog, size_t& count) {
   for (Backlog::Turns& turns : backlog.turns_) {
     if (!erase_some(turns, count)) return false;
   }
-  if (!erase_some(backlog.heads_, count) || !erase_some(backlog.suspects_, count)) return false;
+  if (!erase_some(backlog.ready_counts_, count) || !erase_some(backlog.suspects_, count)) return false;
   while (!backlog.lines_.empty()) {
     Backlog::Line& line = backlog.lines_.begin()->second;
     if (!erase_some(line.waiting, count) || !erase_some(line.retrying, count) || count == 0) return false;

@@ -1,7 +1,7 @@
 // Orders the waiting tasks of one queue. Each operation takes logarithmic time, however the tasks are spread over keys.
 //
 // Tasks wait in *lines*, oldest first. With a limit per key, each key has a line, and the lines that are below the
-// limit take turns. Without one, there is a single line.
+// limit take turns. Without one, there is a line for the runs of each schedule, and one for all other tasks.
 //
 // Not every worker may take every *kind* of task, and a task that waits for the right worker must block no other. So a
 // line offers the oldest task of each kind, unless a limit of 1 per key demands the order of the whole line.
@@ -20,6 +20,7 @@
 #include <tuple>
 #include <vector>
 
+#include "base/time.h"
 #include "base/types.h"
 
 namespace conclave::coordination {
@@ -31,7 +32,11 @@ class Backlog {
   struct Task {
     Revision created;
     std::string name;
-    friend auto operator<=>(const Task&, const Task&) = default;
+    Instant ready_at{};  // since when it could start; no part of its identity
+    friend std::strong_ordering operator<=>(const Task& a, const Task& b) {
+      return std::tie(a.created, a.name) <=> std::tie(b.created, b.name);
+    }
+    friend bool operator==(const Task& a, const Task& b) { return a.created == b.created && a.name == b.name; }
   };
 
   enum class Kind : uint8_t {
@@ -56,6 +61,8 @@ class Backlog {
   // These count a running task against its key. Starting one at `revision` ends the key's turn.
   void on_started(std::string_view task, Revision revision);
   void on_stopped(std::string_view task);
+  // A line that is held offers no task. It is for a schedule whose next run may not start yet.
+  void hold_line_of(std::string_view task, bool is_held);
 
   struct Next {
     const Task* task = nullptr;  // null if no such task may start; valid until the next change
@@ -67,7 +74,8 @@ class Backlog {
   [[nodiscard]] uint32_t runs_among_max_of(const Task& task) const;
 
   [[nodiscard]] size_t size() const { return size_; }
-  [[nodiscard]] Revision oldest() const { return heads_.empty() ? Revision() : *heads_.begin(); }
+  // Returns the earliest `ready_at` of the waiting tasks, or kNever.
+  [[nodiscard]] Instant waiting_since() const { return ready_counts_.empty() ? kNever : ready_counts_.begin()->first; }
 
   // ---- For tests (queue_state_check.cc) ----
   // `running` has a name for each call of on_started() that on_stopped() has not undone.
@@ -91,35 +99,32 @@ class Backlog {
   };
   using Turns = std::map<std::pair<Turn, std::string_view>, const Line*>;  // by turn and key
   using Waiting = std::set<std::tuple<Kind, Task>, std::less<>>;
+  using Offers = std::array<Turn, kKindCount>;
   struct Line {
     Waiting waiting;
     std::set<Task> retrying;
     uint32_t running = 0;
     Revision last_start;
     uint64_t last_start_number = 0;
-    // These say how the line is filed in heads_ and in the turns of each kind.
-    Revision head;
-    std::array<Turn, kKindCount> turns{};
+    bool is_held = false;
+    Offers turns{};  // how the line is filed in the turns of each kind
   };
   using Lines = std::map<std::string, Line, std::less<>>;
-  struct Offers {
-    Revision head;
-    std::array<Turn, kKindCount> turns{};
-  };
 
   [[nodiscard]] static const Task* first_of(const Line& line, Kind kind);
   [[nodiscard]] static Waiting::const_iterator find_in(const Line& line, const Task& task);
   [[nodiscard]] std::string_view line_key_of(std::string_view task) const;
   [[nodiscard]] Lines::iterator find_or_add_line(std::string_view key);
   [[nodiscard]] Offers offers_of(const Line& line) const;
+  void erase_waiting(Line& line, Waiting::const_iterator task);
   // Files the line again after a change, or erases it if it is empty.
   void refile(Lines::iterator at);
 
   uint32_t running_per_key_max_;
   Lines lines_;
   std::array<Turns, kKindCount> turns_;
-  std::multiset<Revision> heads_;      // the create revision of each line's first waiting task
-  std::map<Task, uint32_t> suspects_;  // with their runs_among_max
+  std::map<Instant, size_t> ready_counts_;  // the waiting tasks, by their ready_at
+  std::map<Task, uint32_t> suspects_;       // with their runs_among_max
   size_t size_ = 0;
   uint64_t start_count_ = 0;
 };

@@ -8,6 +8,7 @@
 #include "coordination/common/timer_record.h"
 #include "coordination/queue/queue_commands.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 #include "coordination/work/queue_refusals.h"
@@ -44,6 +45,12 @@ struct TaskReference {
 TaskReference task_reference_of(const v1::SessionRequest& request) {
   if (request.has_done()) return {request.done().queue(), request.done().task(), request.done().token()};
   return {request.failed().queue(), request.failed().task(), request.failed().token()};
+}
+
+void add_end_of_run(const SessionsBackend& backend, const TaskName& name, v1::LastRun::State end,
+                    CommandBuilder& command) {
+  RunChanges runs(backend.view(), backend.feature_level());
+  if (runs.on_end(name, end)) runs.add_to(command);
 }
 
 }  // namespace
@@ -207,6 +214,7 @@ void EndTaskOperation::add_completion(const TaskName& name, const keyspace::KeyV
                                       CommandBuilder& command) const {
   const keyspace::View& view = backend_.view();
   command.erase(task.key);
+  add_end_of_run(backend_, name, v1::LastRun::DONE, command);
   const std::string mark_key = unique_mark_key(name);
   const keyspace::Record* const mark = view.system_record(mark_key);
   if (mark != nullptr) command.erase_record(mark_key);
@@ -231,7 +239,8 @@ void EndTaskOperation::add_failure(const v1::Failed& failed, const keyspace::Key
   const TaskRecord record{.attempts = task_record(view, name.queue, task).attempts + (is_counted ? 1 : 0),
                           .error = failed.error()};
   const bool is_last = is_counted && (failed.do_not_retry() || record.attempts >= attempts_max_of(settings));
-  if (is_last && add_dead_letter(view, level, name.queue, task, failed.error(), command)) return;
+  if (is_last && add_dead_letter(view, level, name.queue, task, failed.error(), command))
+    return add_end_of_run(backend_, name, v1::LastRun::DEAD, command);
 
   const uint64_t seed = keyspace::hash_bytes(task.key, static_cast<uint64_t>(failed.token()));
   uint64_t delay_ms =

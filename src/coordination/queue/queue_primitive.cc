@@ -18,7 +18,11 @@ QueuePrimitive::QueuePrimitive(const SessionParts& parts, SessionItems& items)
       backend_(parts.backend),
       registry_(parts.registry),
       operations_(parts.operations),
-      queues_(permission_check_of(backend_)),
+      queues_(permission_check_of(backend_),
+              [this](Instant now) {
+                const int64_t wall_ms = backend_.wall_milliseconds();
+                return backend_.is_near_majority(now, wall_ms) ? std::optional(wall_ms / 1000) : std::nullopt;
+              }),
       review_(kConsumerRecordPrefix,
               [this](Instant now, const keyspace::View& view, ByteView key) { queues_.on_record(now, view, key); }) {
   parts.operations.add(v1::SessionRequest::kConsume, std::make_unique<ConsumeOperation>(parts.backend, items));
@@ -128,9 +132,11 @@ void QueuePrimitive::add_metrics(const keyspace::Store& store, Instant now, std:
   add("paused", "Whether a queue is paused.", [&](const std::string& queue, const Summary& standing) {
     out += fmt::format("conclave_queue_paused{{queue=\"{}\"}} {}\n", queue, standing.is_paused ? 1 : 0);
   });
-  add("oldest_seconds", "How long the oldest task has waited.", [&](const std::string& queue, const Summary& standing) {
-    out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue, seconds_since(standing.oldest));
-  });
+  add("oldest_seconds", "How long the oldest task has waited since it could start.",
+      [&](const std::string& queue, const Summary& standing) {
+        out += fmt::format("conclave_queue_oldest_seconds{{queue=\"{}\"}} {:.1f}\n", queue,
+                           std::chrono::duration<double>(standing.longest_wait(now)).count());
+      });
   add("longest_run_seconds", "How long the longest-running task has run.",
       [&](const std::string& queue, const Summary& standing) {
         out += fmt::format("conclave_queue_longest_run_seconds{{queue=\"{}\"}} {:.1f}\n", queue,

@@ -7,10 +7,9 @@
 
 #include "base/bytes.h"
 #include "conclave/v1/queue.pb.h"
+#include "coordination/work/queue_records.h"
 
 namespace conclave::coordination {
-
-inline constexpr std::string_view kNoQueueSettings = "{}";
 
 // Returns what is wrong with the settings, or an empty string.
 [[nodiscard]] std::string_view validate_settings(const v1::QueueSettings& settings);

@@ -96,9 +96,11 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
   size_t delayed = 0;
   size_t retrying = 0;
   size_t losses = 0;
+  size_t ready_later = 0;
   check.for_each_key(item_key(entry.first, {}), [&](ByteView name, const keyspace::KeyValue& key) {
     if (!is_direct_task_name(name) || key.lease.is_set() || view.get(ownership_key(entry.first, name))) return;
     const Task task{.created = key.create, .name = std::string(name)};
+    ready_later += queue.ready_later.count(name);
     const auto loss = queue.losses.find(name);
     if (loss != queue.losses.end() && key.mod <= loss->second.token && loss->second.tasks > 0) ++losses;
     if (is_delayed(view, entry.first, key)) {
@@ -121,6 +123,7 @@ void Queues::check_other_tasks(StateCheck& check, const QueueMap::value_type& en
   check.expect_count("waiting tasks", queue.waiting.size(), waiting);
   check.expect_count("delayed tasks", queue.delayed.size(), delayed);
   check.expect_count("retrying tasks", queue.waiting.retrying_count(), retrying);
+  check.expect_count("tasks that became ready after their put", queue.ready_later.size(), ready_later);
   check.expect_count("lost tasks", queue.losses.size(), losses);
 }
 
@@ -149,7 +152,7 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
   if (running_per_key_max_ > 0) {
     for (const std::string_view task : running) ++running_by_key[line_key_of(task)];
   }
-  std::multiset<Revision> heads;
+  std::map<Instant, size_t> ready_counts;
   size_t waiting = 0;
   size_t turns = 0;
   for (const auto& [key, line] : lines_) {
@@ -157,9 +160,8 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
     check.expect(line.running == (counted ? counted.mapped() : 0), "line '{}' miscounts its running tasks", key);
     check.expect(!line.waiting.empty() || !line.retrying.empty() || line.running > 0, "line '{}' is left over", key);
     waiting += line.waiting.size();
-    const Offers offers = offers_of(line);
-    if (offers.head != Revision()) heads.insert(offers.head);
-    check.expect(line.head == offers.head && line.turns == offers.turns, "line '{}' is filed wrongly", key);
+    for (const auto& [kind, task] : line.waiting) ++ready_counts[task.ready_at];
+    check.expect(line.turns == offers_of(line), "line '{}' is filed wrongly", key);
     for (size_t kind = 0; kind < kKindCount; ++kind) {
       if (line.turns[kind] == Turn()) continue;
       ++turns;
@@ -175,7 +177,7 @@ void Backlog::check_state(StateCheck& check, const std::vector<std::string_view>
   size_t filed_turns = 0;
   for (const Turns& of_kind : turns_) filed_turns += of_kind.size();
   check.expect_count("turns", filed_turns, turns);
-  check.expect(heads == heads_, "the oldest tasks of the lines are wrong");
+  check.expect(ready_counts == ready_counts_, "the ages of the tasks are wrong");
 }
 
 // ---- Consumers ----

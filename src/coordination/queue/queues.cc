@@ -6,6 +6,7 @@
 #include "coordination/common/recipe.h"
 #include "coordination/queue/blame.h"
 #include "coordination/queue/queue_settings.h"
+#include "coordination/schedule/schedule_records.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -13,7 +14,10 @@ namespace conclave::coordination {
 // ---- Following the state ----
 
 void Queues::begin_rebuild() {
-  for (auto& entry : queues_) discard_tasks(entry);
+  for (auto& entry : queues_) {
+    discard_tasks(entry);
+    garbage_.take(entry.second.ready_later);
+  }
   queues_.clear();
   consumers_.clear();
   pending_changes_.clear();
@@ -41,6 +45,9 @@ void Queues::on_event(Instant now, const keyspace::Version& event, bool expired)
   const bool is_owner = key.starts_with(kOwnershipKeyPrefix);
   const std::optional<PoolItemName> name = parse_item_key(is_owner ? key.substr(kOwnershipKeyPrefix.size()) : key);
   if (!name) return;
+  if (!held_runs_.empty() && event.is_tombstone()) {
+    if (const ByteView prefix = run_prefix_in(name->item); !prefix.empty()) release_runs(prefix);
+  }
   if (!is_owner && !event.is_tombstone() && name->pool.ends_with(keyspace::kDeadSide)) note_dead_letter(*name);
   const auto found = queues_.find(name->pool);
   if (found == queues_.end() || !is_item_name(name->item)) return;
@@ -141,6 +148,7 @@ void Queues::after_entry(const keyspace::View& view, size_t keys_max) {
 }
 
 void Queues::work(Instant now, const keyspace::View& view, size_t keys_max) {
+  changed_at_ = now;
   garbage_.free_some(keys_max);
   keys_max -= process_changes(view, keys_max);
   if (keys_max == 0) return;
@@ -191,6 +199,7 @@ void Queues::forget_queue(ByteView name) {
   Queue& queue = found->second;
   while (!queue.running.empty()) remove_running_task(queue, queue.running.begin());
   discard_tasks(*found);
+  garbage_.take(queue.ready_later);
   // Only a leader drains these two, so a follower would keep the names for ever.
   std::erase_if(owners_to_clean_up_, [&](const auto& owner) { return owner.first == name; });
   queues_to_plan_.erase(found->first);
@@ -232,6 +241,7 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
   const std::optional<keyspace::KeyValue> key = view.get(item_key(changed.queue, name));
   const std::optional<keyspace::KeyValue> task = is_task(key) ? key : std::nullopt;
   const std::optional<keyspace::KeyValue> owner = view.get(ownership_key(changed.queue, name));
+  const bool was_running = task && !owner && queue.running.contains(name);
   refresh_owner(view, *found, name, task, owner);
   queues_to_plan_.insert(found->first);
 
@@ -241,22 +251,28 @@ void Queues::refresh_task(const keyspace::View& view, const PendingChange& chang
     queue.losses.erase(loss);
     loss = queue.losses.end();
   }
-  const Task listed{.created = key ? key->create : Revision(), .name = name};
+  Task listed{.created = key ? key->create : Revision(), .name = name};
   if (changed.created != Revision() && changed.created != listed.created) {
     queue.waiting.remove({.created = changed.created, .name = name});
+    queue.ready_later.erase(name);
   }
   if (!task || owner) {
+    queue.ready_later.erase(name);
     queue.delayed.erase(name);
     if (key) queue.waiting.remove(listed);
   } else if (is_delayed(view, changed.queue, *task)) {
     queue.delayed.insert(name);
+    queue.ready_later.erase(name);
     if (queue.waiting.running_per_key_max() == 1 && find_task_record(view, changed.queue, *task)) {
       queue.waiting.add_retrying(listed);
     } else {
       queue.waiting.remove(listed);
     }
   } else {
-    queue.delayed.erase(name);
+    if (queue.delayed.erase(name) > 0 || was_running) queue.ready_later[name] = changed_at_;
+    const auto later = queue.ready_later.find(name);
+    listed.ready_at =
+        later != queue.ready_later.end() ? later->second : changed_at_ - age_of(changed_at_, task->create);
     TaskRecord record = task_record(view, changed.queue, *task);
     if (loss != queue.losses.end()) record = record_after_loss(std::move(record), loss->second.tasks);
     queue.waiting.add(listed, kind_of_task(record, attempts_max_of(queue.settings)), enforced_runs_among_max(record));
@@ -390,7 +406,7 @@ std::optional<Queues::Summary> Queues::summary(const std::string& queue) const {
               .workers = consumers_.all_for(queue).size(),
               .workers_without_permission = consumers_.count_forbidden_for(queue),
               .is_paused = known.settings.paused(),
-              .oldest = known.waiting.oldest()};
+              .waiting_since = known.waiting.waiting_since()};
   if (!known.running_by_token.empty()) {
     out.longest_running_token = known.running_by_token.begin()->first;
     out.longest_running_task = known.running_by_token.begin()->second;

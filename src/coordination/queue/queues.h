@@ -41,13 +41,20 @@ class StateCheck;
 
 class Queues {
  public:
-  explicit Queues(WorkerPermissionCheck may_work = allow_all_workers) : may_work_(std::move(may_work)) {}
+  // Returns the Unix seconds, if a majority's clocks agree with them. Only the runs of schedules need that.
+  using AgreedTime = std::function<std::optional<int64_t>(Instant now)>;
+
+  Queues(WorkerPermissionCheck may_work, AgreedTime agreed_time)
+      : may_work_(std::move(may_work)), agreed_time_(std::move(agreed_time)) {}
 
   // ---- The index ----
   // Clears the index. work() then reloads it in batches, and entries may be applied between batches.
   void begin_rebuild();
   [[nodiscard]] bool needs_events() const { return !queues_.empty(); }
-  void record_revision_time(Instant now, Revision revision) { revision_times_.record_revision(now, revision); }
+  void record_revision_time(Instant now, Revision revision) {
+    changed_at_ = now;
+    revision_times_.record_revision(now, revision);
+  }
   // Queues the task that the event changed. `expired` is true if the event's entry expired or killed sessions.
   void on_event(Instant now, const keyspace::Version& event, bool expired);
   void on_record(Instant now, const keyspace::View& view, ByteView key);
@@ -85,9 +92,12 @@ class Queues {
     size_t workers = 0;
     size_t workers_without_permission = 0;
     bool is_paused = false;
-    Revision oldest;                   // the create revision of the oldest waiting task; zero if none waits
+    Instant waiting_since = kNever;    // the earliest time at which a waiting task could have started
     std::string longest_running_task;  // the name of the longest-running task; empty if none runs
     Revision longest_running_token{};  // the revision at which the longest-running task was assigned
+    [[nodiscard]] Duration longest_wait(Instant now) const {
+      return now > waiting_since ? now - waiting_since : Duration();
+    }
   };
   // Returns nullopt if the queue does not exist or is still being loaded.
   [[nodiscard]] std::optional<Summary> summary(const std::string& queue) const;
@@ -120,6 +130,8 @@ class Queues {
     v1::QueueSettings settings;
     Backlog waiting;
     std::set<std::string, std::less<>> delayed;
+    // The waiting tasks that became ready after their put, at the end of a delay or of an attempt.
+    std::map<std::string, Instant, std::less<>> ready_later;
     RunningTasks running;
     TasksByToken running_by_token;
     std::map<std::string, Loss, std::less<>> losses;
@@ -188,9 +200,13 @@ class Queues {
   [[nodiscard]] ConsumerFailures::Trust trust_in(LeaseId lease, const QueueMap::value_type& entry, Command& out);
   [[nodiscard]] Choice choose_for_set_aside(Instant now, LeaseId lease, QueueMap::value_type& entry);
   [[nodiscard]] Choice choose_task(LeaseId lease, Command& out);
-  // Assigns one task. Returns false if the queue has none that an available consumer can start.
+  // Assigns one task, or holds its line. Returns false if the queue has none that an available consumer can start.
   [[nodiscard]] bool assign_next(const std::string& name, Command& out);
   void assign(const Choice& choice, LeaseId lease, Command& out);
+  // Returns false, and holds the task's line, if it is a run that its schedule does not allow to start.
+  [[nodiscard]] bool admit_run(const Choice& choice, Command& out);
+  // Lets the held runs whose names have this prefix be considered again.
+  void release_runs(ByteView prefix);
 
   // ---- queue_state_check.cc ----
   [[nodiscard]] bool is_in_flight(ByteView queue, ByteView task) const;
@@ -205,9 +221,13 @@ class Queues {
   std::map<LeaseId, std::vector<Loss*>> losses_in_entry_;
   std::set<std::pair<std::string, std::string>> owners_to_clean_up_;  // ownership keys whose task was deleted
   RevisionTimes revision_times_;
+  Instant changed_at_{};  // of the last entry or slice of work
   Garbage garbage_;
 
   WorkerPermissionCheck may_work_;
+  AgreedTime agreed_time_;
+  std::set<std::pair<std::string, std::string>> held_runs_;  // a task of each held line, and its queue
+  Instant release_runs_at_ = kNever;
   Term leader_term_;
   // A command's events must fit into the watchers' queues (keyspace/common/limits.h).
   DecisionPacer pacer_{keyspace::kQueuedRevisionEventsMax};

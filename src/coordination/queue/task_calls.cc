@@ -15,6 +15,7 @@
 #include "coordination/queue/queue_call.h"
 #include "coordination/queue/queue_calls.h"
 #include "coordination/queue/queue_commands.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/timer/timers.h"
 
 namespace conclave::coordination {
@@ -65,10 +66,16 @@ void hide_values(v1::TaskDescription& task) {
 }
 
 // A task that an operator deletes is not done, so its name is free again. The leader erases its other records.
-void add_task_deletion(const keyspace::View& view, ByteView queue, const keyspace::KeyValue& task,
-                       CommandBuilder& command) {
+void add_task_deletion(const keyspace::View& view, uint64_t feature_level, ByteView queue,
+                       const keyspace::KeyValue& task, CommandBuilder& command) {
   command.if_attached_to_lease(task.key, {}).erase(task.key);
-  add_unique_mark_erasure(view, {.queue = queue, .task = task_name_of(queue, task)}, command);
+  const TaskName name{.queue = queue, .task = task_name_of(queue, task)};
+  add_unique_mark_erasure(view, name, command);
+  // Only a schedule's last run changes its progress here, so a command that deletes many tasks writes that once.
+  RunChanges runs(view, feature_level);
+  if (!runs.on_end(name, v1::LastRun::CANCELLED)) return;
+  // With this guard the command still counts as a release, which no quota or rate stops.
+  runs.add_to(command.if_create_revision(task.key, task.create));
 }
 
 class ListTasksCall final : public QueueCall<v1::ListTasks> {
@@ -181,7 +188,7 @@ class CancelTaskCall final : public TaskCall<v1::CancelTask> {
     const std::string owner = ownership_key(queue, request().task());
     CommandBuilder command;
     command.if_mod_revision(task.key, task.mod).if_create_revision(owner, Revision(description.token()));
-    add_task_deletion(view(), queue, task, command);
+    add_task_deletion(view(), host().feature_level(), queue, task, command);
     write_command(command.build());
   }
   void done() override { answer(cancelled_.SerializeAsString()); }
@@ -234,7 +241,7 @@ class PurgeQueueCall final : public QueueCall<v1::PurgeQueue> {
                                      batch_.set_running(batch_.running() + 1);
                                    } else {
                                      batch_.set_tasks(batch_.tasks() + 1);
-                                     add_task_deletion(state, queue(), task, command);
+                                     add_task_deletion(state, host().feature_level(), queue(), task, command);
                                    }
                                    return true;
                                  });

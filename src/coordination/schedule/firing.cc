@@ -6,7 +6,6 @@
 #include "base/mark.h"
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
-#include "coordination/queue/queue_settings.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
 
@@ -20,6 +19,8 @@ void begin_anew(int64_t changed, int64_t now, ScheduleProgress& progress) {
   if (std::exchange(progress.is_reset, false) && progress.settled_until > now + kAheadSecondsMax) {
     REACHED(schedule_reset);
     progress.settled_until = changed;
+    progress.tracking.settled_local = 0;
+    progress.tracking.unstarted_from = 0;
     if (progress.last_run > changed) progress.last_run = 0;
     if (progress.last_skipped > changed) progress.last_skipped = 0;
   }
@@ -32,18 +33,31 @@ int64_t schedule_time_of(int64_t wall_ms) {
   return std::clamp<int64_t>(wall_ms / 1000, 0, calendar::kEndOfTime);
 }
 
+bool needs_runs_level(const ScheduleDefinition& definition) {
+  const auto recurrence = calendar::Recurrence::parse(definition.expression, calendar::kUtc);
+  return definition.start_within_ms != 0 || (recurrence && recurrence->has_last_day());
+}
+
+int64_t settled_under(const calendar::Recurrence& recurrence, const ScheduleProgress& progress) {
+  if (progress.tracking.settled_local == 0 || !recurrence.is_fixed_time()) return progress.settled_until;
+  return std::max(progress.settled_until, recurrence.zone().occurrence_of(progress.tracking.settled_local).first);
+}
+
 void count_skipped(SkipCause cause, uint64_t count, int64_t last, ScheduleProgress& progress) {
   if (count == 0) return;
   progress.skipped.at(cause) += count;
   progress.last_skipped = last;
   progress.last_skip_cause = cause;
+  // Each run that is put ends a series of skips, so dropped ones would never make a series of those.
+  (cause == v1::SkippedRuns::NOT_STARTED ? progress.tracking.failed_in_a_row : progress.tracking.skipped_in_a_row) +=
+      count;
 }
 
 Settlement settle(const calendar::Recurrence& recurrence, uint64_t late_max_ms, int64_t changed_ms, int64_t now_ms,
                   ScheduleProgress& progress) {
   const int64_t now = schedule_time_of(now_ms);
   begin_anew(schedule_time_of(changed_ms), now, progress);
-  const std::optional<int64_t> first = recurrence.next_after(progress.settled_until);
+  const std::optional<int64_t> first = recurrence.next_after(settled_under(recurrence, progress));
   if (!first || *first > now) {
     progress.is_restored = false;
     return {};
@@ -51,6 +65,8 @@ Settlement settle(const calendar::Recurrence& recurrence, uint64_t late_max_ms, 
   const calendar::Recurrence::Tally due = recurrence.tally(*first - 1, std::min(now, *first + kSettledSecondsMax));
   Settlement settlement{.days = (due.last - *first) / calendar::kSecondsPerDay};
   progress.settled_until = due.last;
+  if (recurrence.is_fixed_time())
+    progress.tracking.settled_local = schedule_time_of(1000 * recurrence.zone().local_time_at(due.last));
   const bool is_up_to_date = recurrence.next_after(due.last).value_or(INT64_MAX) > now;
   if (progress.is_restored || !is_up_to_date) {
     count_skipped(progress.is_restored ? v1::SkippedRuns::RESTORE : v1::SkippedRuns::MISSED, due.count, due.last,
@@ -107,10 +123,12 @@ void add_scheduled_task(const ScheduleDefinition& definition, const std::string&
                         CommandBuilder& command) {
   command.if_create_revision(key, Revision()).put(key, definition.value, {});
   progress.last_task = key;
+  progress.tracking.last_end = v1::LastRun::DONE;
 }
 
-void add_schedule_progress(ByteView name, LogIndex written_at, const ScheduleProgress& progress,
+void add_schedule_progress(uint64_t feature_level, ByteView name, LogIndex written_at, ScheduleProgress progress,
                            CommandBuilder& command) {
+  if (feature_level < kRunsFeatureLevel) progress.tracking = {};
   const std::string key = schedule_record_key(name);
   command.if_record_written_at(key, written_at);
   command.put_record(key, encode(progress), {});

@@ -10,6 +10,7 @@
 #include "coordination/common/namespace_room.h"
 #include "coordination/common/recipe.h"
 #include "coordination/schedule/firing.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/schedule/schedule_description.h"
 #include "coordination/work/pool_records.h"
 #include "coordination/work/queue_records.h"
@@ -23,6 +24,9 @@ using keyspace::GrpcCode;
 constexpr Refusal kSchedulesNotEnabled{GrpcCode::kFailedPrecondition, "NOT_YET",
                                        "schedules need feature level 8: upgrade all servers and, if the level is "
                                        "held, run `conclave setting feature-level raise`"};
+constexpr Refusal kRunsNotEnabled{GrpcCode::kFailedPrecondition, "NOT_YET",
+                                  "L and a limit on the start of a run need feature level 9: upgrade all servers and, "
+                                  "if the level is held, run `conclave setting feature-level raise`"};
 constexpr Refusal kTooManySchedules{GrpcCode::kResourceExhausted, "TOO_MANY_SCHEDULES",
                                     "the namespace has reached its limit of schedules: remove unused ones with "
                                     "`conclave schedule delete`"};
@@ -41,6 +45,7 @@ void merge_settings(const v1::ScheduleSettings& settings, ScheduleDefinition& de
   if (settings.has_queue()) definition.queue = settings.queue();
   if (settings.has_value()) definition.value = settings.value();
   if (settings.has_late_max_ms()) definition.late_max_ms = settings.late_max_ms();
+  if (settings.has_start_within_ms()) definition.start_within_ms = settings.start_within_ms();
   if (settings.has_allow_overlap()) definition.allows_overlap = settings.allow_overlap();
   if (settings.has_paused()) definition.is_paused = settings.paused();
 }
@@ -52,6 +57,9 @@ std::string fault_of_definition(const ScheduleDefinition& definition, int64_t no
   if (definition.value.size() > kTaskBytesMax) return "a task's value has at most 64 KiB";
   if (definition.late_max_ms != 0 && (definition.late_max_ms < kLateMsMin || definition.late_max_ms > kLateMsMax))
     return "the longest lateness (late_max_ms) is from one second to a year, or 0 for no limit";
+  if (definition.start_within_ms != 0 &&
+      (definition.start_within_ms < kLateMsMin || definition.start_within_ms > kLateMsMax))
+    return "the time for a run to start (start_within_ms) is from one second to a year, or 0 for no limit";
   const auto recurrence = calendar::Recurrence::parse(definition.expression, definition.time_zone);
   if (!recurrence) return recurrence.error().message;
   if (recurrence->next_after(now)) return {};
@@ -74,13 +82,12 @@ std::string words_of_expression(std::string_view expression) {
 // Returns the first instant that the progress has not settled, or INT64_MAX if there is none.
 int64_t next_unsettled(const ScheduleDefinition& definition, const ScheduleProgress& progress) {
   const auto recurrence = calendar::Recurrence::parse(definition.expression, definition.time_zone);
-  return recurrence ? recurrence->next_after(progress.settled_until).value_or(INT64_MAX) : INT64_MAX;
+  return recurrence ? recurrence->next_after(settled_under(*recurrence, progress)).value_or(INT64_MAX) : INT64_MAX;
 }
 
 // Returns the key of a task that a deleted schedule of this name has left in the queue, or an empty string.
 std::string task_left_behind(const keyspace::View& view, const std::string& name, const std::string& queue) {
-  const std::string task = scheduled_task_name(name, 0);
-  const std::string prefix = item_key(queue, task.substr(0, task.find(':') + 1));
+  const std::string prefix = item_key(queue, run_prefix_of(name));
   std::string found;
   view.scan(keyspace::KeyRange::of(prefix, claim_prefix_end(prefix)), 1, [&found](const keyspace::KeyValue& key) {
     found = key.key;
@@ -95,6 +102,7 @@ std::string_view first_difference(const ScheduleDefinition& a, const ScheduleDef
   if (a.queue != b.queue) return "another queue";
   if (a.value != b.value) return "another value";
   if (a.late_max_ms != b.late_max_ms) return "another limit on lateness";
+  if (a.start_within_ms != b.start_within_ms) return "another limit on the start of a run";
   return a.allows_overlap != b.allows_overlap ? "another rule for overlapping runs" : "";
 }
 
@@ -128,6 +136,8 @@ class ScheduleCall : public ReadModifyWriteCall {
     v1::ScheduleDescription out = describe_schedule(host().backend(), name(), stored, next_runs);
     out.set_values_hidden(!host().check_caller().may_read_below(name()));
     if (!out.values_hidden()) out.mutable_settings()->set_value(stored.definition.value);
+    if (!stored.progress.last_task.empty() && host().check_caller().may_read_below(name_of(stored.progress.last_task)))
+      out.mutable_last_run()->set_error(error_of_last_run(view(), stored.progress));
     return out;
   }
 
@@ -166,6 +176,8 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
   }
   [[nodiscard]] bool check_definition(const ScheduleDefinition& definition) {
     const std::string fault = fault_of_definition(definition, this->wall_seconds());
+    if (fault.empty() && this->host().feature_level() < kRunsFeatureLevel && needs_runs_level(definition))
+      return this->refuse(kRunsNotEnabled);
     return this->check(fault.empty(), fault) && this->check_caller_may_put(definition.queue);
   }
   void store(const std::optional<StoredSchedule>& before, StoredSchedule wanted) {
@@ -174,6 +186,7 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
     const bool changes_times = before && (definition.expression != before->definition.expression ||
                                           definition.time_zone != before->definition.time_zone);
     if (changes_times && waits_for_due_run(*before)) return;
+    if (before) adapt_tracking(*before, wanted);
     if (changes_times) count_overtaken_run(*before, wanted);
     // An instant that was not due under the old rule must not be made up, but one that was is still owed.
     const bool adds_past_instants = changes_times && next_unsettled(definition, wanted.progress) <
@@ -191,11 +204,18 @@ class ScheduleChangeCall : public ScheduleCall<Request> {
       add_schedule_queue(this->view(), definition.queue, command);
     }
     command.put(schedule_key(this->name()), encode(definition), {});
-    add_schedule_progress(this->name(), wanted.written_at, wanted.progress, command);
+    add_schedule_progress(this->host().feature_level(), this->name(), wanted.written_at, wanted.progress, command);
     this->write_command(command.build());
   }
 
  private:
+  void adapt_tracking(const StoredSchedule& before, StoredSchedule& wanted) {
+    RunTracking& tracking = wanted.progress.tracking;
+    const bool changes_queue = wanted.definition.queue != before.definition.queue;
+    if (changes_queue) remember_earlier_queues(this->view(), this->name(), before, wanted);
+    if (changes_queue || wanted.definition.start_within_ms == 0) tracking.unstarted_from = 0;
+    if (wanted.definition.time_zone != before.definition.time_zone) tracking.settled_local = 0;
+  }
   // A change must not overtake a run that is due under the old rule, since that would neither fire nor be counted.
   [[nodiscard]] bool waits_for_due_run(const StoredSchedule& before) {
     if (before.definition.is_paused || before.progress.waits_for_leader()) return false;
@@ -263,7 +283,8 @@ class CreateScheduleCall final : public ScheduleChangeCall<v1::CreateSchedule> {
       refuse(kTooManySchedules);
     } else if (!difference.empty() && !request().replace()) {
       refuse({GrpcCode::kFailedPrecondition, "SCHEDULE_DIFFERS",
-              fmt::format("the schedule {} exists, and has {}", name(), difference)});
+              fmt::format("the schedule {} exists, and has {}: to change it, create it with the option `replace`",
+                          name(), difference)});
     } else {
       store(stored, std::move(wanted));
     }
@@ -308,7 +329,7 @@ class RunScheduleCall final : public ScheduleCall<v1::RunSchedule> {
     CommandBuilder command;
     add_schedule_queue(view(), definition.queue, command);
     add_scheduled_task(definition, item_key(run_.queue(), run_.task()), progress, command);
-    add_schedule_progress(name(), written_at, progress, command);
+    add_schedule_progress(host().feature_level(), name(), written_at, progress, command);
     write_command(command.build());
   }
   void done() override { answer(run_.SerializeAsString()); }

@@ -10,9 +10,10 @@
 
 namespace conclave::coordination {
 
-// The description has no value.
+// The description has no value and no error.
 [[nodiscard]] v1::ScheduleDescription describe_schedule(const SessionsBackend& backend, const std::string& name,
                                                         const StoredSchedule& schedule, size_t next_runs);
+[[nodiscard]] std::string error_of_last_run(const keyspace::View& view, const ScheduleProgress& progress);
 // Returns whether ListSchedules.only_troubled lists it.
 [[nodiscard]] bool is_troubled(const v1::ScheduleDescription& schedule);
 

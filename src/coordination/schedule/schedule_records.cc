@@ -1,5 +1,6 @@
 #include "coordination/schedule/schedule_records.h"
 
+#include <algorithm>
 #include <utility>
 #include <vector>
 
@@ -12,11 +13,44 @@ namespace conclave::coordination {
 namespace {
 
 constexpr uint8_t kFormatVersion = 1;
+// It adds the fields of kRunsFeatureLevel, and is written only if one of them is set.
+constexpr uint8_t kTrackingVersion = 2;
+constexpr size_t kFirstSkipCauseCount = v1::SkippedRuns::NOT_STARTED;
+static_assert(kSkipCauseCount == kFirstSkipCauseCount + 1);
+constexpr size_t kInstantBytes = 20;
+constexpr std::string_view kManualMark = "-manual-";
 
 int64_t read_schedule_time(ByteReader& reader) {
   const uint64_t time = reader.varint();
   if (time > calendar::kEndOfTime) reader.reject();
   return static_cast<int64_t>(time);
+}
+
+bool has_tracking(const ScheduleProgress& progress) {
+  return progress.tracking != RunTracking() || progress.skipped.back() != 0;
+}
+
+void write_tracking(const RunTracking& tracking, ByteWriter& writer) {
+  writer.varint(static_cast<uint64_t>(tracking.settled_local));
+  writer.varint(static_cast<uint64_t>(tracking.unstarted_from));
+  writer.varint(static_cast<uint64_t>(tracking.last_end));
+  writer.varint(tracking.failed_in_a_row);
+  writer.varint(tracking.skipped_in_a_row);
+  writer.varint(tracking.earlier_queues.size());
+  for (const std::string& queue : tracking.earlier_queues) writer.sized(queue);
+}
+
+bool read_tracking(ByteReader& reader, RunTracking& out) {
+  out.settled_local = read_schedule_time(reader);
+  out.unstarted_from = read_schedule_time(reader);
+  const uint64_t last_end = reader.varint();
+  out.failed_in_a_row = reader.varint();
+  out.skipped_in_a_row = reader.varint();
+  const uint64_t queues = reader.varint();
+  if (last_end > v1::LastRun::DROPPED || queues > kEarlierQueuesMax) return false;
+  out.last_end = static_cast<v1::LastRun::State>(last_end);
+  while (out.earlier_queues.size() < queues) out.earlier_queues.emplace_back(reader.sized());
+  return true;
 }
 
 }  // namespace
@@ -35,7 +69,7 @@ std::string_view validate_schedule_name(ByteView name) {
 }
 
 // A task's name cannot have a slash, and its part before the first colon is its key in the queue.
-std::string scheduled_task_name(ByteView schedule, int64_t instant) {
+std::string run_prefix_of(ByteView schedule) {
   std::string name;
   for (const char c : schedule) {
     if (c == '.' || c == ':' || c == '%') {
@@ -44,13 +78,44 @@ std::string scheduled_task_name(ByteView schedule, int64_t instant) {
       name += c == '/' ? '.' : c;
     }
   }
-  return name + ':' + calendar::format_utc(instant);
+  return name + ':';
+}
+
+std::string scheduled_task_name(ByteView schedule, int64_t instant) {
+  return run_prefix_of(schedule) + calendar::format_utc(instant);
+}
+
+ByteView run_prefix_in(ByteView task) {
+  const size_t colon = task.find(':');
+  if (colon == ByteView::npos || task.size() <= colon + kInstantBytes || task[colon + kInstantBytes] != 'Z') return {};
+  const ByteView rest = task.substr(colon + 1 + kInstantBytes);
+  return task[colon + kInstantBytes - 3] == ':' && (rest.empty() || rest.starts_with(kManualMark))
+             ? task.substr(0, colon + 1)
+             : ByteView();
+}
+
+std::optional<RunName> parse_run_name(ByteView task) {
+  const ByteView prefix = run_prefix_in(task);
+  if (prefix.empty()) return std::nullopt;
+  const std::optional<int64_t> instant = calendar::parse_utc(task.substr(prefix.size(), kInstantBytes));
+  if (!instant) return std::nullopt;
+  RunName run{.instant = *instant, .is_manual = task.size() > prefix.size() + kInstantBytes};
+  for (size_t at = 0; at + 1 < prefix.size(); ++at) {
+    if (prefix[at] == '%') {
+      const ByteView code = prefix.substr(at, 3);
+      run.schedule += code == "%2E" ? '.' : code == "%3A" ? ':' : '%';
+      at += 2;
+    } else {
+      run.schedule += prefix[at] == '.' ? '/' : prefix[at];
+    }
+  }
+  return run_prefix_of(run.schedule) == prefix ? std::optional(std::move(run)) : std::nullopt;
 }
 
 std::string encode(const ScheduleDefinition& definition) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kFormatVersion);
+  writer.fixed(definition.start_within_ms != 0 ? kTrackingVersion : kFormatVersion);
   writer.varint((definition.allows_overlap ? 1U : 0U) | (definition.is_paused ? 2U : 0U));
   writer.sized(definition.expression);
   writer.sized(definition.time_zone);
@@ -58,6 +123,7 @@ std::string encode(const ScheduleDefinition& definition) {
   writer.varint(definition.late_max_ms);
   writer.sized(definition.creator);
   writer.sized(definition.value);
+  if (definition.start_within_ms != 0) writer.varint(definition.start_within_ms);
   return out;
 }
 
@@ -73,14 +139,16 @@ bool decode(ByteView bytes, ScheduleDefinition& out) {
   out.late_max_ms = reader.varint();
   out.creator = reader.sized();
   out.value = reader.sized();
-  return reader.finished() && version == kFormatVersion && flags <= 3 && !validate_pool_name(out.queue) &&
-         out.late_max_ms <= kLateMsMax && out.value.size() <= kTaskBytesMax;
+  out.start_within_ms = version == kTrackingVersion ? reader.varint() : 0;
+  return reader.finished() && version == (out.start_within_ms != 0 ? kTrackingVersion : kFormatVersion) && flags <= 3 &&
+         !validate_pool_name(out.queue) && std::max(out.late_max_ms, out.start_within_ms) <= kLateMsMax &&
+         out.value.size() <= kTaskBytesMax;
 }
 
 std::string encode(const ScheduleProgress& progress) {
   std::string out;
   ByteWriter writer(out);
-  writer.fixed(kFormatVersion);
+  writer.fixed(has_tracking(progress) ? kTrackingVersion : kFormatVersion);
   writer.varint((progress.begins_anew ? 1U : 0U) | (progress.is_restored ? 2U : 0U) | (progress.is_reset ? 4U : 0U));
   writer.varint(static_cast<uint64_t>(progress.settled_until));
   writer.varint(static_cast<uint64_t>(progress.last_run));
@@ -89,7 +157,10 @@ std::string encode(const ScheduleProgress& progress) {
   writer.varint(progress.manual_runs);
   writer.varint(static_cast<uint64_t>(progress.last_skipped));
   writer.varint(static_cast<uint64_t>(progress.last_skip_cause));
-  for (size_t cause = 1; cause < kSkipCauseCount; ++cause) writer.varint(progress.skipped.at(cause));
+  for (size_t cause = 1; cause < kFirstSkipCauseCount; ++cause) writer.varint(progress.skipped.at(cause));
+  if (!has_tracking(progress)) return out;
+  writer.varint(progress.skipped.back());
+  write_tracking(progress.tracking, writer);
   return out;
 }
 
@@ -107,8 +178,12 @@ bool decode(ByteView bytes, ScheduleProgress& out) {
   const uint64_t last_cause = reader.varint();
   if (last_cause >= kSkipCauseCount) return false;
   out.last_skip_cause = static_cast<SkipCause>(last_cause);
-  for (size_t cause = 1; cause < kSkipCauseCount; ++cause) out.skipped.at(cause) = reader.varint();
-  return reader.finished() && version == kFormatVersion && flags <= 7;
+  for (size_t cause = 1; cause < kFirstSkipCauseCount; ++cause) out.skipped.at(cause) = reader.varint();
+  if (version == kTrackingVersion) {
+    out.skipped.back() = reader.varint();
+    if (!read_tracking(reader, out.tracking)) return false;
+  }
+  return reader.finished() && version == (has_tracking(out) ? kTrackingVersion : kFormatVersion) && flags <= 7;
 }
 
 std::optional<StoredSchedule> find_schedule(const keyspace::View& view, ByteView name) {

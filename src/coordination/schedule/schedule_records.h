@@ -13,6 +13,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/bytes.h"
 #include "base/types.h"
@@ -28,6 +29,9 @@ inline constexpr uint64_t kLateMsMin = 1000;
 inline constexpr uint64_t kLateMsMax = uint64_t{366} * 24 * 3600 * 1000;
 // Right clocks never differ by this much, so a run that is dated further ahead was fired by wrong ones.
 inline constexpr int64_t kAheadSecondsMax = 60;
+// From this level on, L is allowed, and the fields that are marked below are stored.
+inline constexpr uint64_t kRunsFeatureLevel = 9;
+inline constexpr size_t kEarlierQueuesMax = 8;
 
 using SkipCause = v1::SkippedRuns::Cause;
 inline constexpr size_t kSkipCauseCount = v1::SkippedRuns::Cause_ARRAYSIZE;
@@ -42,7 +46,23 @@ struct ScheduleDefinition {
   bool is_paused = false;
   // A name and not an id, because it must mean the same user after a move to another cluster.
   std::string creator;
+  uint64_t start_within_ms = 0;  // needs kRunsFeatureLevel; zero means no limit
   friend bool operator==(const ScheduleDefinition&, const ScheduleDefinition&) = default;
+};
+
+// The part of the progress that needs kRunsFeatureLevel.
+struct RunTracking {
+  // What the zone's clocks showed at the last fixed time that was settled. A leader with other rules goes on from
+  // there.
+  int64_t settled_local = 0;
+  // The regular runs from this instant to the last have never started, and must do so in time. Zero if there are none.
+  int64_t unstarted_from = 0;
+  // What the absence of the last task means. It is DONE unless something else is noted, so a success needs no write.
+  v1::LastRun::State last_end = v1::LastRun::NONE;
+  uint64_t failed_in_a_row = 0;
+  uint64_t skipped_in_a_row = 0;
+  std::vector<std::string> earlier_queues;  // those that still had runs when the schedule last got another
+  friend bool operator==(const RunTracking&, const RunTracking&) = default;
 };
 
 // The times are Unix seconds, and zero means never.
@@ -61,6 +81,7 @@ struct ScheduleProgress {
   int64_t last_skipped = 0;
   SkipCause last_skip_cause = v1::SkippedRuns::NONE;
   std::array<uint64_t, kSkipCauseCount> skipped{};  // by cause
+  RunTracking tracking;
 
   [[nodiscard]] bool waits_for_leader() const { return begins_anew || is_restored || is_reset; }
   friend bool operator==(const ScheduleProgress&, const ScheduleProgress&) = default;
@@ -72,6 +93,16 @@ struct ScheduleProgress {
 [[nodiscard]] std::string_view validate_schedule_name(ByteView name);
 // Returns the name of the task for that instant. Different schedules never share one.
 [[nodiscard]] std::string scheduled_task_name(ByteView schedule, int64_t instant);
+// Returns what all the schedule's tasks begin with, which ends with a colon.
+[[nodiscard]] std::string run_prefix_of(ByteView schedule);
+// Returns that prefix if the task's name looks like a run's at a glance, and otherwise an empty string.
+[[nodiscard]] ByteView run_prefix_in(ByteView task);
+struct RunName {
+  std::string schedule;
+  int64_t instant = 0;
+  bool is_manual = false;
+};
+[[nodiscard]] std::optional<RunName> parse_run_name(ByteView task);
 
 [[nodiscard]] std::string encode(const ScheduleDefinition& definition);
 // It checks the limits and the queue's name, but neither the expression nor the zone.

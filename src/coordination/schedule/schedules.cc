@@ -7,8 +7,10 @@
 #include <fmt/format.h>
 
 #include "base/mark.h"
+#include "base/metric_label.h"
 #include "coordination/common/state_check.h"
 #include "coordination/schedule/firing.h"
+#include "coordination/schedule/runs.h"
 #include "coordination/work/pool_records.h"
 
 namespace conclave::coordination {
@@ -72,13 +74,21 @@ void Schedules::work(Instant now) {
   if (next_name_to_reassign_) reassign_some();
 }
 
+Result<calendar::Recurrence> Schedules::recurrence_of(const ScheduleDefinition& definition) const {
+  return calendar::Recurrence::parse(definition.expression, options_.rules_of_zone(definition.time_zone));
+}
+
 std::optional<std::chrono::seconds> Schedules::due_time_of(ByteView name) const {
   const std::optional<StoredSchedule> schedule = find_schedule(backend_.view(), name);
-  if (!schedule || schedule->definition.is_paused) return std::nullopt;
-  const auto recurrence = calendar::Recurrence::parse(schedule->definition.expression, schedule->definition.time_zone);
+  if (!schedule) return std::nullopt;
+  const auto& [definition, progress, written_at] = *schedule;
+  const auto recurrence = recurrence_of(definition);
   if (!recurrence) return std::nullopt;
-  const std::optional<int64_t> due =
-      schedule->progress.waits_for_leader() ? 0 : recurrence->next_after(schedule->progress.settled_until);
+  std::optional<int64_t> due;
+  if (!definition.is_paused)
+    due = progress.waits_for_leader() ? 0 : recurrence->next_after(settled_under(*recurrence, progress));
+  if (const int64_t unstarted = progress.tracking.unstarted_from; unstarted != 0)
+    due = std::min(due.value_or(INT64_MAX), start_deadline_of(definition, unstarted));
   return due ? std::optional(std::chrono::seconds(*due)) : std::nullopt;
 }
 
@@ -92,6 +102,10 @@ void Schedules::refresh(Instant now, ByteView name) {
   const std::optional<StoredSchedule> schedule = find_schedule(backend_.view(), name);
   entry->second = {
       .due = due_time_of(name), .changed_at = now, .queue = schedule ? schedule->definition.queue : entry->first};
+  if (schedule && !schedule->definition.is_paused) {
+    entry->second.failed_in_a_row = schedule->progress.tracking.failed_in_a_row;
+    entry->second.skipped_in_a_row = schedule->progress.tracking.skipped_in_a_row;
+  }
   join_line(*entry);
 }
 
@@ -223,9 +237,7 @@ std::optional<Proposal> Schedules::proposal_for(keyspace::NamespaceId owner, Ins
 void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
   auto& [name, known] = entry;
   std::optional<StoredSchedule> schedule = find_schedule(backend_.view(), name);
-  const auto recurrence =
-      schedule ? calendar::Recurrence::parse(schedule->definition.expression, schedule->definition.time_zone)
-               : fail(ErrorCode::kNotFound, "");
+  const auto recurrence = schedule ? recurrence_of(schedule->definition) : fail(ErrorCode::kNotFound, "");
   // The index follows a change of a namespace only in slices, and a move deletes the definition before the progress.
   if (!schedule || !recurrence || is_in_closed_namespace(backend_.view(), name)) {
     leave_line(entry);
@@ -241,9 +253,14 @@ void Schedules::add_step(Entries::value_type& entry, Batch& batch) {
   const auto skipped_before = progress.skipped;
   // The server that took the request may have a wrong clock, so the leader dates the change itself.
   const int64_t changed_ms = batch.wall_ms - to_milliseconds(batch.now - known.changed_at);
-  const Settlement settled = settle(*recurrence, schedule->definition.late_max_ms, changed_ms, batch.wall_ms, progress);
+  // A run that is due follows in the next command, where the dropped one no longer stands in its way.
+  const bool drops =
+      drop_unstarted_run(backend_.view(), name, schedule_time_of(batch.wall_ms), *schedule, batch.command);
+  const Settlement settled = drops || definition.is_paused
+                                 ? Settlement()
+                                 : settle(*recurrence, definition.late_max_ms, changed_ms, batch.wall_ms, progress);
   if (settled.due) add_run(name, *settled.due, *schedule, batch);
-  add_schedule_progress(name, schedule->written_at, progress, batch.command);
+  add_schedule_progress(backend_.feature_level(), name, schedule->written_at, progress, batch.command);
   ++batch.steps;
   batch.bytes += 2 * name.size() + 3 * progress.last_task.size();
   batch.days += settled.days;
@@ -266,6 +283,9 @@ void Schedules::add_run(const std::string& name, int64_t instant, StoredSchedule
   REACHED(schedule_fired);
   add_scheduled_task(definition, key, progress, batch.command);
   progress.last_run = instant;
+  progress.tracking.skipped_in_a_row = 0;
+  if (definition.start_within_ms != 0 && progress.tracking.unstarted_from == 0)
+    progress.tracking.unstarted_from = instant;
   ++progress.runs;
   ++batch.counts.runs;
   batch.bytes += definition.value.size();
@@ -287,6 +307,19 @@ void Schedules::add_metrics(const keyspace::Store& /*store*/, Instant /*now*/, s
     out += fmt::format("conclave_schedule_skipped_runs_total{{cause=\"{}\"}} {}\n",
                        v1::SkippedRuns::Cause_Name(static_cast<SkipCause>(cause)), counts_.skipped.at(cause));
   }
+  if (!is_leader_) return;
+  // There can be very many schedules, so the healthy ones have no series.
+  const auto add_series = [&](std::string_view metric, std::string_view help, uint64_t Entry::* count) {
+    out += fmt::format("# HELP {0} {1}\n# TYPE {0} gauge\n", metric, help);
+    for (const auto& [name, known] : entries_) {
+      if (known.*count > 0 && !known.is_closed)
+        out += fmt::format("{}{{schedule=\"{}\"}} {}\n", metric, escape_label(name), known.*count);
+    }
+  };
+  add_series("conclave_schedule_failed_in_a_row",
+             "Runs of a schedule that have died or were dropped since one was done.", &Entry::failed_in_a_row);
+  add_series("conclave_schedule_skipped_in_a_row", "Runs that a schedule has skipped since it put one.",
+             &Entry::skipped_in_a_row);
 }
 
 void Schedules::check_state(StateCheck& check) const {

@@ -15,6 +15,7 @@
 #include <set>
 #include <string>
 
+#include "calendar/recurrence.h"
 #include "coordination/common/decision_pacer.h"
 #include "coordination/common/garbage.h"
 #include "coordination/common/namespace_turns.h"
@@ -50,6 +51,9 @@ class Schedules final : public Primitive {
     std::string queue;
     keyspace::NamespaceId owner;  // of the queue
     bool is_closed = false;
+    // These two are for the metrics, and zero during a pause.
+    uint64_t failed_in_a_row = 0;
+    uint64_t skipped_in_a_row = 0;
   };
   using Entries = std::map<std::string, Entry, std::less<>>;
   struct Counts {
@@ -58,6 +62,7 @@ class Schedules final : public Primitive {
   };
   struct Batch;
 
+  [[nodiscard]] Result<calendar::Recurrence> recurrence_of(const ScheduleDefinition& definition) const;
   [[nodiscard]] std::optional<std::chrono::seconds> due_time_of(ByteView name) const;
   void refresh(Instant now, ByteView name);
   void leave_line(const Entries::value_type& entry);
@@ -72,7 +77,7 @@ class Schedules final : public Primitive {
   const SessionsOptions& options_;
   SessionsBackend& backend_;
   Entries entries_;
-  Lines lines_;  // without those that are paused, or whose namespace is closed
+  Lines lines_;  // without those that have nothing to do, or whose namespace is closed
   Garbage garbage_;
   std::optional<std::string> next_key_to_load_;
   std::optional<std::string> next_name_to_reassign_;

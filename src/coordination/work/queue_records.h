@@ -50,6 +50,7 @@ inline constexpr std::string_view kTaskTimerPrefix = "timer/task/";
 inline constexpr std::string_view kUniqueMarkPrefix = "unique/";
 inline constexpr std::string_view kDoneTimerPrefix = "timer/done/";
 inline constexpr std::string_view kQueueSequencerRecordKey = "handed-out";
+inline constexpr std::string_view kNoQueueSettings = "{}";
 
 [[nodiscard]] std::string queue_key(ByteView queue);
 [[nodiscard]] bool is_queue(const keyspace::View& view, ByteView name);

@@ -98,6 +98,7 @@ class Diagnosis {
     check_memory();
     check_wall_clocks();
     check_builds();
+    check_time_zone_rules();
     if (inputs_.pinned_feature_level) {
       add_finding(kNote, "feature_level_held",
                   fmt::format("the feature level is held at {}, so a rollback to the previous build is possible",
@@ -470,6 +471,22 @@ class Diagnosis {
                     inputs_.is_clock_outvoted ? ", so no schedule fires" : "", fmt::join(parts, ", ")),
         "Set the wrong clocks, and keep them right with NTP. Schedules fire while a majority agrees within 5 s. "
         "Locks and leases do not depend on it.");
+  }
+
+  void check_time_zone_rules() {
+    std::map<std::string, std::vector<std::string>> editions;
+    for (const v1::ServerStatus& server : view_.servers()) {
+      const std::string& edition = server.condition().time_zone_rules();
+      if (!edition.empty()) editions[edition].push_back(server.name());
+    }
+    if (editions.size() < 2) return;
+    std::vector<std::string> parts;
+    parts.reserve(editions.size());
+    for (const auto& [edition, names] : editions)
+      parts.push_back(fmt::format("{} on {}", edition, fmt::join(names, ", ")));
+    add_finding(kNote, "time_zone_rules_differ",
+                fmt::format("the servers have different time zone rules: {}", fmt::join(parts, "; ")),
+                "Schedules follow the leader's. Give all servers the build with the newest.");
   }
 
   void check_builds() {

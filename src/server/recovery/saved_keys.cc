@@ -116,6 +116,10 @@ Result<SavedKeys> read_saved_keys(const std::string& path, std::string_view pref
   for_each_key_with_prefix(view, coordination::kPoolKeyPrefix, [&](const keyspace::KeyValue& key) {
     saved.pools.emplace(key.key.substr(coordination::kPoolKeyPrefix.size()));
   });
+  for_each_key_with_prefix(view, keyspace::kSchedulesKind, [&](const keyspace::KeyValue& key) {
+    const std::string name(key.key.substr(keyspace::kSchedulesKind.size()));
+    if ((name + '/').starts_with(prefix)) saved.schedules.insert(name);
+  });
   for_each_key_with_prefix(view, prefix, [&](const keyspace::KeyValue& key) {
     if (key.key.starts_with(coordination::kReservedKeyPrefix)) return;
     if (key.lease.is_set()) {

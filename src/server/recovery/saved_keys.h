@@ -34,6 +34,7 @@ struct SavedKeys {
   int64_t revision = 0;
   std::vector<SavedKey> keys;  // sorted, and without those that are leased or reserved
   size_t leased_keys = 0;
+  std::set<std::string> schedules;  // those whose names have the prefix
   // If the prefix is exactly that of a queue with dead letters, this is theirs, which lies outside it.
   std::string dead_letter_prefix;
   // These two are not limited to the prefix. A queue that is not declared counts if one of its tasks has a record.

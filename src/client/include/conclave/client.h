@@ -194,9 +194,16 @@ class [[nodiscard]] Client {
   [[nodiscard]] std::expected<bool, Error> create_schedule(const std::string& name, const std::string& expression,
                                                            const std::string& queue,
                                                            const ScheduleOptions& options = {});
-  // These two fail with kRejected (NO_SCHEDULE).
+  // Returns those that the caller may see, by name. They have no values, and one next run each.
+  [[nodiscard]] std::expected<std::vector<ScheduleDescription>, Error> list_schedules(const std::string& prefix = {});
+  // The rest fail with kRejected (NO_SCHEDULE).
   [[nodiscard]] std::expected<ScheduleDescription, Error> describe_schedule(const std::string& name);
   [[nodiscard]] std::expected<void, Error> delete_schedule(const std::string& name);
+  // The runs of a pause are not made up.
+  [[nodiscard]] std::expected<void, Error> pause_schedule(const std::string& name);
+  [[nodiscard]] std::expected<void, Error> resume_schedule(const std::string& name);
+  // Puts a task now, and returns its name. Fails with kRejected (IN_USE) if it would overlap the run before.
+  [[nodiscard]] std::expected<std::string, Error> run_schedule(const std::string& name);
 
   // ---- For operators ----
   // These calls block for up to request_timeout, so they must not run in a callback. Their reads are

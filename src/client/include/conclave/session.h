@@ -19,7 +19,7 @@ enum class State : uint8_t {
 struct SessionOptions {
   // The session's claims are released this long after the process dies. The range is 1 s to 30 days.
   std::chrono::milliseconds ttl{10'000};
-  // Identifies the session to operators, in at most 256 bytes.
+  // Identifies the session to operators, in at most 256 bytes. The default is the host and the process id.
   std::string description{};
   // A session that stays in jeopardy for this long is treated as expired.
   std::chrono::milliseconds jeopardy_max{45'000};
