@@ -1,5 +1,6 @@
-"""Declaring, describing and deleting schedules."""
+"""Declaring, describing, listing, pausing, running and deleting schedules."""
 import datetime
+import socket
 import zoneinfo
 
 from scenario import Scenario, wait_until
@@ -32,6 +33,31 @@ class Schedules(Scenario):
         self.assertEqual(driver.answer_to("delete_schedule")["event"], "schedule")
         for command in ("describe_schedule", "delete_schedule"):
             self.assertEqual(driver.answer_to(command)["reason"], "NO_SCHEDULE")
+
+    def test_a_schedule_is_listed_paused_run_and_resumed(self):
+        driver = self.driver()
+        for command in ("pause_schedule", "resume_schedule", "run_schedule"):
+            self.assertEqual(driver.answer_to(command)["reason"], "NO_SCHEDULE")
+        self.assertEqual(driver.answer_to("list_schedules")["found"], [])
+        self.assertIs(self.declare(driver, expression="0 0 L 2 *", queue="by-hand", start_within_ms=90_000), True)
+        for name in (f"{self.name}/second", f"other-{self.name}"):
+            self.ask("schedule/create", name=name, settings={"expression": "@yearly", "queue": "by-hand", "paused": True})
+        driver.answer_to("pause_schedule")
+        self.assertIs(driver.answer_to("describe_schedule")["paused"], True)
+        self.assertRegex(driver.answer_to("run_schedule")["task"], f"^{self.name}:.*Z-manual-1$")
+        self.assertEqual(driver.answer_to("run_schedule")["reason"], "IN_USE")
+        self.assertEqual(driver.answer_to("list_schedules")["found"], [f"{self.name} 90000 WAITING", f"{self.name}/second 0 "])
+        driver.answer_to("resume_schedule")
+        self.assertIs(driver.answer_to("describe_schedule")["paused"], False)
+
+    def test_the_history_finds_a_named_worker_by_its_host(self):
+        driver = self.driver()
+        self.declare(driver, expression="0 0 29 2 *", queue="by-host", value="done")
+        driver.answer_to("run_schedule")
+        driver.do("work", name="by-host", worker="named")
+        task = driver.expect("ended")["name"]
+        records = self.ask("timeline/query", name=task, holder=socket.gethostname())["records"]
+        self.assertIn("named", [record.get("worker") for record in records])
 
     def test_a_bad_schedule_is_rejected(self):
         driver = self.driver()

@@ -196,12 +196,7 @@ class Driver {
     }
     if (what == "enqueue" && command.contains("many")) enqueue_many(name, command);
     if (what == "enqueue" && !command.contains("many")) done = enqueue(name, command);
-    if (what == "create_schedule") done = create_schedule(name, command);
-    if (what == "describe_schedule") done = transform(client_.describe_schedule(name), tell_schedule);
-    if (what == "delete_schedule") {
-      done = client_.delete_schedule(name);
-      if (done) tell("schedule", name);
-    }
+    if (what.contains("_schedule")) done = call_about_schedule(what, name, command);
     if (what == "put")
       done = transform(client_.kv().put(name, command.value("value", "")), [&](int64_t) { tell("stored", name); });
     if (!done && done.error().kind != ErrorKind::kCancelled) tell_failure(name, done.error());
@@ -553,12 +548,35 @@ class Driver {
                      });
   }
 
+  std::expected<void, Error> call_about_schedule(const std::string& what, const std::string& name,
+                                                 const json& command) {
+    if (what == "create_schedule") return create_schedule(name, command);
+    if (what == "describe_schedule") return transform(client_.describe_schedule(name), tell_schedule);
+    if (what == "run_schedule")
+      return transform(client_.run_schedule(name),
+                       [&](const std::string& task) { tell("schedule", name, {{"task", task}}); });
+    if (what == "list_schedules") {
+      return transform(client_.list_schedules(name), [&](const std::vector<ScheduleDescription>& all) {
+        json found = json::array();
+        for (const ScheduleDescription& each : all)
+          found.push_back(each.name + ' ' + std::to_string(each.start_within.count()) + ' ' + each.last_state);
+        tell("schedule", name, {{"found", found}});
+      });
+    }
+    auto done = what == "pause_schedule"    ? client_.pause_schedule(name)
+                : what == "resume_schedule" ? client_.resume_schedule(name)
+                                            : client_.delete_schedule(name);
+    if (done) tell("schedule", name);
+    return done;
+  }
+
   std::expected<void, Error> create_schedule(const std::string& name, const json& command) {
     const ScheduleOptions options{.time_zone = command.value("time_zone", "UTC"),
                                   .value = command.value("value", ""),
                                   .late_max = milliseconds(command.value("late_max_ms", 0)),
                                   .allow_overlap = command.value("allow_overlap", false),
-                                  .replace = command.value("replace", false)};
+                                  .replace = command.value("replace", false),
+                                  .start_within = milliseconds(command.value("start_within_ms", 0))};
     return transform(client_.create_schedule(name, command.at("expression"), command.at("queue"), options),
                      [&](bool is_new) { tell("schedule", name, {{"is_new", is_new}}); });
   }

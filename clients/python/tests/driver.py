@@ -334,7 +334,8 @@ class Commands:
     async def enqueue(self, name, _, task, value="", if_absent=False):
         tell("enqueued", name, result=(await result_of(self.client.enqueue(name, value, name=task, if_absent=if_absent))).result)
 
-    async def create_schedule(self, name, _, late_max_ms=0, **settings):
+    async def create_schedule(self, name, _, late_max_ms=0, start_within_ms=0, **settings):
+        settings["start_within"] = start_within_ms / 1000
         tell("schedule", name, is_new=await result_of(self.client.create_schedule(name, late_max=late_max_ms / 1000, **settings)))
 
     async def describe_schedule(self, name, _):
@@ -343,6 +344,21 @@ class Commands:
         tell("schedule", name, **{field: getattr(schedule, field) for field in plain}, value=schedule.value.decode(),
              late_max_ms=round(schedule.late_max * 1000), next=[int(run.timestamp()) for run in schedule.next],
              last=int(schedule.last.timestamp()) if schedule.last else 0)
+
+    async def list_schedules(self, name, _):
+        found = await result_of(self.client.list_schedules(name))
+        tell("schedule", name, found=[f"{each.name} {round(each.start_within * 1000)} {each.last_state or ''}" for each in found])
+
+    async def pause_schedule(self, name, _):
+        await result_of(self.client.pause_schedule(name))
+        tell("schedule", name)
+
+    async def resume_schedule(self, name, _):
+        await result_of(self.client.resume_schedule(name))
+        tell("schedule", name)
+
+    async def run_schedule(self, name, _):
+        tell("schedule", name, task=await result_of(self.client.run_schedule(name)))
 
     async def delete_schedule(self, name, _):
         await result_of(self.client.delete_schedule(name))

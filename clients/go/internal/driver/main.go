@@ -38,6 +38,7 @@ type command struct {
 	Expression, Queue                          string
 	TimeZone                                   string `json:"time_zone"`
 	LateMaxMs                                  int    `json:"late_max_ms"`
+	StartWithinMs                              int    `json:"start_within_ms"`
 	AllowOverlap                               bool   `json:"allow_overlap"`
 	Replace                                    bool
 	isUnlocked                                 func() bool
@@ -57,7 +58,8 @@ var (
 	commands = map[string]func(context.Context, command) error{"lock": lock, "elect": elect, "leader": leader, "join": join,
 		"watch": watch, "serve": serve, "work": work, "enqueue": enqueue, "put": put,
 		"get_prefix": getPrefix, "delete_prefix": deletePrefix, "watch_keys": watchKeys, "observe": observe,
-		"create_schedule": createSchedule, "describe_schedule": describeSchedule, "delete_schedule": deleteSchedule}
+		"create_schedule": createSchedule, "describe_schedule": describeSchedule, "delete_schedule": deleteSchedule,
+		"list_schedules": listSchedules, "pause_schedule": pauseSchedule, "resume_schedule": resumeSchedule, "run_schedule": runSchedule}
 )
 
 func must[T any](value T, err error) T {

@@ -303,6 +303,10 @@ class Client:
     delete_queue = _as_method(_administration.delete_queue)
     create_schedule = _as_method(_schedules.create_schedule)
     describe_schedule = _as_method(_schedules.describe_schedule)
+    list_schedules = _as_method(_schedules.list_schedules)
+    pause_schedule = _as_method(_schedules.pause_schedule)
+    resume_schedule = _as_method(_schedules.resume_schedule)
+    run_schedule = _as_method(_schedules.run_schedule)
     delete_schedule = _as_method(_schedules.delete_schedule)
 
     def get(self, key: Key, *, guard: Guard | None = None) -> KeyValue | None:

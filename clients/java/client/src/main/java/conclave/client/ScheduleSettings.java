@@ -62,7 +62,7 @@ public final class ScheduleSettings {
     return Bytes.in(fields, "value");
   }
 
-  /** Has a run skipped that would be later than this. Zero means no limit. */
+  /** Has a run skipped that would be put later than this. Zero means no limit. */
   public ScheduleSettings lateMax(Duration value) {
     return with("late_max_ms", Checks.millis("lateMax", value, Limits.LATE_MAX));
   }
@@ -70,6 +70,16 @@ public final class ScheduleSettings {
   /** Returns how late a run may be, or zero for no limit. */
   public Duration lateMax() {
     return Administration.duration(fields, "late_max_ms");
+  }
+
+  /** Has a run dropped that no worker has started this long after it was due. Zero means no limit. */
+  public ScheduleSettings startWithin(Duration value) {
+    return with("start_within_ms", Checks.millis("startWithin", value, Limits.LATE_MAX));
+  }
+
+  /** Returns how long a run may wait for its first start, or zero for no limit. */
+  public Duration startWithin() {
+    return Administration.duration(fields, "start_within_ms");
   }
 
   /** Sets whether a task is put even while that of the run before is in the queue. */

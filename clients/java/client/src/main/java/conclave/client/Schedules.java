@@ -23,6 +23,14 @@ public final class Schedules {
   public record Description(String name, ScheduleSettings settings, boolean paused, List<Instant> next, Optional<Instant> last, long runs,
       Map<String, Long> skipped) {}
 
+  /**
+   * A schedule with the state of its last run.
+   *
+   * @param description all else about it
+   * @param lastState such as RUNNING, DONE or DEAD; empty if no run is known
+   */
+  public record Details(Description description, Optional<String> lastState) {}
+
   private final Administration calls;
 
   Schedules(Engine engine) {
@@ -41,16 +49,33 @@ public final class Schedules {
 
   /** Describes a schedule. It is rejected with NO_SCHEDULE if there is none. */
   public Description describe(String name) {
-    Message schedule = calls.call("schedule/describe", Message.of("name", Checks.name(name)));
-    Message stored = schedule.message("settings");
-    // The pause stays out of the settings, so that declaring them again neither pauses nor resumes.
-    ScheduleSettings settings = ScheduleSettings.of(stored.text("expression"), stored.text("queue")).timeZone(stored.text("time_zone"))
-        .value(Bytes.in(stored, "value")).lateMax(Administration.duration(stored, "late_max_ms"))
-        .allowOverlap(stored.flag("allow_overlap"));
-    return new Description(name, settings, stored.flag("paused"), schedule.messages("next").stream().map(Schedules::instantOf).toList(),
-        schedule.has("last") ? Optional.of(instantOf(schedule.message("last"))) : Optional.empty(), schedule.number("runs"),
-        schedule.messages("skipped").stream()
-            .collect(Collectors.toUnmodifiableMap(each -> each.text("cause"), each -> each.number("count"))));
+    return details(name).description();
+  }
+
+  /** Like {@link #describe}, but tells more. */
+  public Details details(String name) {
+    return detailsOf(calls.call("schedule/describe", Message.of("name", Checks.name(name))));
+  }
+
+  /** Returns those that have the prefix and that the caller may see, by name. They have no values, and one next run each. */
+  public List<Details> list(String prefix) {
+    Message request = Message.of("prefix", prefix.isEmpty() ? prefix : Checks.name(prefix));
+    return calls.list("schedule/list", request, "schedules", "name", Integer.MAX_VALUE).stream().map(Schedules::detailsOf).toList();
+  }
+
+  /** Has the schedule put no more tasks. */
+  public void pause(String name) {
+    setPaused(name, true);
+  }
+
+  /** Ends a pause, whose runs are not made up. */
+  public void resume(String name) {
+    setPaused(name, false);
+  }
+
+  /** Puts a task now, and returns its name. It is rejected with IN_USE if that would overlap the run before. */
+  public String run(String name) {
+    return calls.callOnce("schedule/run", Message.of("name", Checks.name(name))).text("task");
   }
 
   /** Deletes a schedule. The tasks that it has put stay in their queue. */
@@ -60,7 +85,32 @@ public final class Schedules {
 
   private boolean declare(String name, ScheduleSettings settings, boolean replace) {
     Message request = Message.of("name", Checks.name(name), "settings", settings.fields, "replace", replace);
-    return !calls.callIdempotent("schedule/create", request).flag("existed");
+    Message created = calls.callIdempotent("schedule/create", request);
+    if (!settings.startWithin().isZero() && !created.message("schedule").message("settings").has("start_within_ms")) {
+      throw new RejectedException("NOT_YET", "the server is too old for startWithin, and has stored the schedule without it");
+    }
+    return !created.flag("existed");
+  }
+
+  private void setPaused(String name, boolean paused) {
+    calls.callIdempotent("schedule/update", Message.of("name", Checks.name(name), "settings", Message.of("paused", paused)));
+  }
+
+  private static Details detailsOf(Message schedule) {
+    return new Details(descriptionOf(schedule), Administration.optional(schedule.message("last_run"), "state"));
+  }
+
+  private static Description descriptionOf(Message schedule) {
+    String name = schedule.text("name");
+    Message stored = schedule.message("settings");
+    // The pause stays out of the settings, so that declaring them again neither pauses nor resumes.
+    ScheduleSettings settings = ScheduleSettings.of(stored.text("expression"), stored.text("queue")).timeZone(stored.text("time_zone"))
+        .value(Bytes.in(stored, "value")).lateMax(Administration.duration(stored, "late_max_ms"))
+        .allowOverlap(stored.flag("allow_overlap")).startWithin(Administration.duration(stored, "start_within_ms"));
+    return new Description(name, settings, stored.flag("paused"), schedule.messages("next").stream().map(Schedules::instantOf).toList(),
+        schedule.has("last") ? Optional.of(instantOf(schedule.message("last"))) : Optional.empty(), schedule.number("runs"),
+        schedule.messages("skipped").stream()
+            .collect(Collectors.toUnmodifiableMap(each -> each.text("cause"), each -> each.number("count"))));
   }
 
   private static Instant instantOf(Message time) {

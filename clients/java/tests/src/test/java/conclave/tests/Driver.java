@@ -157,10 +157,11 @@ final class Driver {
       }
       case "create_schedule" -> createSchedule(command, name);
       case "describe_schedule" -> describeSchedule(name);
-      case "delete_schedule" -> {
-        client.schedules().delete(name);
-        tell("schedule", name);
-      }
+      case "list_schedules" -> listSchedules(name);
+      case "run_schedule" -> tell("schedule", name, "task", client.schedules().run(name));
+      case "pause_schedule" -> changeSchedule(name, () -> client.schedules().pause(name));
+      case "resume_schedule" -> changeSchedule(name, () -> client.schedules().resume(name));
+      case "delete_schedule" -> changeSchedule(name, () -> client.schedules().delete(name));
       case "put" -> {
         put(name, value, command.number("timeout_ms"));
       }
@@ -171,9 +172,19 @@ final class Driver {
   private void createSchedule(Message command, String name) {
     ScheduleSettings settings = ScheduleSettings.of(command.text("expression"), command.text("queue")).value(command.text("value", ""))
         .timeZone(command.text("time_zone", "UTC")).lateMax(Duration.ofMillis(command.number("late_max_ms")))
-        .allowOverlap(command.flag("allow_overlap"));
+        .allowOverlap(command.flag("allow_overlap")).startWithin(Duration.ofMillis(command.number("start_within_ms")));
     Schedules schedules = client.schedules();
     tell("schedule", name, "is_new", command.flag("replace") ? schedules.replace(name, settings) : schedules.create(name, settings));
+  }
+
+  private void changeSchedule(String name, Runnable change) {
+    change.run();
+    tell("schedule", name);
+  }
+
+  private void listSchedules(String prefix) {
+    tell("schedule", prefix, "found", client.schedules().list(prefix).stream().map(each -> each.description().name() + " "
+        + each.description().settings().startWithin().toMillis() + " " + each.lastState().orElse("")).toList());
   }
 
   private void describeSchedule(String name) {
