@@ -40,10 +40,10 @@ conclave_library(conclave_sim_node
   BATCHED)
 
 conclave_library(conclave_sim_schedules
-  SOURCES schedules/check.cc schedules/suite.cc
-  DEPENDS conclave_sim_node
+  SOURCES schedules/check.cc schedules/runs_check.cc schedules/suite.cc schedules/worker.cc
+  DEPENDS conclave_sim_node conclave_sim_timeline
   BATCHED)
-conclave_library(conclave_sim_timeline SOURCES timeline/check.cc timeline/suite.cc DEPENDS conclave_sim_node BATCHED)
+conclave_library(conclave_sim_timeline SOURCES timeline/check.cc timeline/reader.cc timeline/suite.cc DEPENDS conclave_sim_node BATCHED)
 
 # Which cluster a directory belongs to, under an operator who makes mistakes.
 conclave_library(conclave_sim_formation

@@ -191,6 +191,8 @@ void NodeServer::start_replica(node::RecoveredReplica found) {
                               .peer_urls = {"http://" + peer_address_of(node_)},
                               .seed = options.raft.seed};
   service.sessions = knobs_.sessions;
+  if (const auto& rules = knobs_.time_zone_rules; !rules.empty())
+    service.sessions.rules_of_zone = rules[node_ % rules.size()];
   service.placement.leader_priority = node_ == knobs_.preferred_leader ? 1 : 0;
   if (!knobs_.zones.empty()) service.placement.zone = knobs_.zones[node_];
   service.fair_window = knobs_.fair_window;

@@ -30,6 +30,7 @@ struct NodeKnobs {
   node::ReplicaOptions replica;  // identity and seed are set for each start
   node::StorageOptions storage;
   coordination::SessionsOptions sessions;
+  std::vector<decltype(sessions.rules_of_zone)> time_zone_rules;  // which the machines take in turn, or empty
   node::WriteWindow::Options fair_window = api::ServiceOptions().fair_window;
   uint64_t clients = 8;
   uint64_t lease_clients = 4;

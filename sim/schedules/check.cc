@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.h"
+#include "sim/raft/membership_changes.h"
 
 namespace conclave::sim {
 namespace {
@@ -14,22 +15,21 @@ namespace {
 // The leader may be ahead by the tolerance, and trusts a reading for five seconds after that clock was set back.
 constexpr int64_t kEarlySecondsMax = 20;
 
-// `text` is like 2026-01-01T00:00:07Z.
+const PeriodicExpression& periodic(const std::string& expression) {
+  const auto* const found =
+      std::ranges::find_if(kPeriodicExpressions, [&](const auto& each) { return each.text == expression; });
+  ASSERT(found != std::end(kPeriodicExpressions));
+  return *found;
+}
+
+}  // namespace
+
 int64_t instant_in_task_name(const std::string& text) {
   const auto number = [&text](size_t at, size_t size) { return std::stoi(text.substr(at, size)); };
   const std::chrono::sys_days day = std::chrono::year(number(0, 4)) / number(5, 2) / number(8, 2);
   return int64_t{86'400} * day.time_since_epoch().count() + int64_t{3600} * number(11, 2) +
          int64_t{60} * number(14, 2) + number(17, 2);
 }
-
-int64_t period_of(const std::string& expression) {
-  const auto* const found =
-      std::ranges::find_if(kPeriodicExpressions, [&](const auto& each) { return each.text == expression; });
-  ASSERT(found != std::end(kPeriodicExpressions));
-  return found->seconds;
-}
-
-}  // namespace
 
 SchedulesCheck::SchedulesCheck(World& world, NodeCheck& check, bool is_fault_free, RunResult& result)
     : world_(world),
@@ -54,6 +54,7 @@ uint64_t SchedulesCheck::runs_of(const std::string& name) const {
 
 void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
   is_leaders_command_ = command.header.term != Term();
+  if (is_leaders_command_) proposer_ = machine_of(command.header.origin);
   for (const NodeCheck::RecordChange& record : command.records) {
     if (!record.key.starts_with(coordination::kScheduleRecordPrefix)) continue;
     const std::string name = record.key.substr(coordination::kScheduleRecordPrefix.size());
@@ -66,7 +67,7 @@ void SchedulesCheck::on_command(const NodeCheck::AppliedCommand& command) {
     ASSERT(decode(record.value, after));
     if (is_leaders_command_ && schedule.progress.is_reset && after.settled_until < schedule.progress.settled_until) {
       ++result_.counts["schedules reset"];
-      schedule.last_fired = 0;
+      schedule.last_fired = schedule.last_fired_local = 0;
     }
   }
 }
@@ -76,13 +77,15 @@ void SchedulesCheck::on_event(int64_t /*revision*/, const NodeCheck::Event& even
     Schedule& schedule = schedules_[event.key.substr(coordination::kScheduleKeyPrefix.size())];
     ASSERT(decode(event.value, schedule.definition));
   }
-  if (!event.key.starts_with(kScheduledQueue)) return;
+  if (!event.key.starts_with(fmt::format("{}/", kScheduledQueue))) return;
   if (!event.is_put) {
     tasks_.erase(event.key);
     return;
   }
   const size_t colon = event.key.find(':');
   const std::string name = event.key.substr(0, colon).substr(kScheduledQueue.size() + 1);
+  // An operator has retried a dead run. It may be put beside any other, and RunsCheck sees that it waits its turn.
+  if (!is_leaders_command_ && !written_.contains(name)) return;
   Schedule& schedule = schedules_[name];
   if (!schedule.definition.allows_overlap && tasks_.contains(schedule.last_task))
     check_.report_violation(fmt::format("{} was put beside {}", event.key, schedule.last_task));
@@ -91,12 +94,23 @@ void SchedulesCheck::on_event(int64_t /*revision*/, const NodeCheck::Event& even
   if (!event.key.contains("manual")) check_run(name, instant_in_task_name(event.key.substr(colon + 1)), schedule);
 }
 
+int64_t SchedulesCheck::offset_for_proposer(const Schedule& schedule) const {
+  if (schedule.definition.time_zone != kDisputedZone) return 0;
+  return is_fault_free_ || proposer_ % 2 == 0 ? 3600 : 7200;
+}
+
 void SchedulesCheck::check_run(const std::string& name, int64_t instant, Schedule& schedule) {
   const auto report = [&](const std::string& what) {
     check_.report_violation(fmt::format("the schedule {} fired {} {}", name, instant, what));
   };
   if (instant <= schedule.last_fired) report(fmt::format("again, after it had fired {}", schedule.last_fired));
-  if (instant % period_of(schedule.definition.expression) != 0) report("although that is none of its instants");
+  if (instant % periodic(schedule.definition.expression).seconds != 0) report("although that is none of its instants");
+  if (periodic(schedule.definition.expression).is_fixed_time) {
+    const int64_t local = instant + offset_for_proposer(schedule);
+    if (local <= std::exchange(schedule.last_fired_local, local))
+      report("for a local time that had passed by other rules");
+    ++result_.counts["runs at fixed times"];
+  }
   if (schedule.definition.is_paused) report("while it was paused");
   read_clocks();
   const auto has_come_near = [instant](int64_t highest) { return highest + kEarlySecondsMax >= instant; };
@@ -123,7 +137,8 @@ void SchedulesCheck::check_accounts(const std::string& name, const Schedule& sch
   uint64_t skipped = 0;
   for (size_t cause = 0; cause < coordination::kSkipCauseCount; ++cause) {
     const uint64_t count = after.skipped.at(cause) - before.skipped.at(cause);
-    if (count == 0) continue;
+    // A dropped run has fired, and RunsCheck counts it.
+    if (count == 0 || cause == v1::SkippedRuns::NOT_STARTED) continue;
     skipped += count;
     const std::string why = v1::SkippedRuns::Cause_Name(static_cast<coordination::SkipCause>(cause));
     ++result_.counts["skips: " + why];
@@ -134,8 +149,12 @@ void SchedulesCheck::check_accounts(const std::string& name, const Schedule& sch
     check_.report_violation(fmt::format("the schedule {} counted other runs than it fired", name));
   // The instants before a change or a reset are not owed.
   if (before.begins_anew || after.settled_until < before.settled_until) return;
-  const int64_t period = period_of(schedule.definition.expression);
-  const int64_t passed = after.settled_until / period - before.settled_until / period;
+  const int64_t period = periodic(schedule.definition.expression).seconds;
+  int64_t from = before.settled_until;
+  // Nor are those whose local times a leader with other rules has settled.
+  if (periodic(schedule.definition.expression).is_fixed_time && after.settled_until > from)
+    from = std::max(from, before.tracking.settled_local - offset_for_proposer(schedule));
+  const int64_t passed = after.settled_until / period - from / period;
   if (std::cmp_not_equal(passed, schedule.runs_in_command + skipped)) {
     check_.report_violation(fmt::format("the schedule {} passed {} instants, of which {} fired and {} were counted",
                                         name, passed, schedule.runs_in_command, skipped));

@@ -8,6 +8,9 @@
 #include "sim/node/node_cluster.h"
 #include "sim/node/node_suite.h"
 #include "sim/schedules/check.h"
+#include "sim/schedules/runs_check.h"
+#include "sim/schedules/worker.h"
+#include "sim/timeline/reader.h"
 
 namespace conclave::sim {
 namespace {
@@ -19,7 +22,7 @@ constexpr size_t kScheduleCount = 6;
 // The first of kPeriodicExpressions are due within seconds.
 constexpr size_t kShortPeriodCount = 3;
 
-// Changes the schedules, finishes their tasks, and sets the wall clocks.
+// Changes the schedules, finishes and retries their tasks, and sets the wall clocks.
 class ScheduleOperator {
  public:
   ScheduleOperator(World& world, NodeCluster& cluster, bool is_fault_free, RunResult& result)
@@ -28,11 +31,14 @@ class ScheduleOperator {
         is_fault_free_(is_fault_free),
         result_(result),
         random_(world.decisions().generator("schedules.operator")),
-        check_(world, cluster.check(), is_fault_free, result) {}
+        check_(world, cluster.check(), is_fault_free, result),
+        worker_(world, cluster) {}
 
   void start() {
     repeat(milliseconds(150), &ScheduleOperator::change_a_schedule);
-    repeat(milliseconds(1500), &ScheduleOperator::finish_tasks);
+    repeat(seconds(4), &ScheduleOperator::finish_tasks);
+    repeat(seconds(1), &ScheduleOperator::send_worker);
+    repeat(seconds(5), &ScheduleOperator::retry_tasks);
     if (!is_fault_free_) repeat(seconds(3), &ScheduleOperator::set_clocks);
     watch_clocks();
   }
@@ -81,10 +87,11 @@ class ScheduleOperator {
     request.set_replace(replaces);
     v1::ScheduleSettings& settings = *request.mutable_settings();
     settings.set_expression(kPeriodicExpressions[expression].text);
-    settings.set_time_zone(number % 2 == 0 ? "UTC" : "Europe/Berlin");
+    settings.set_time_zone(std::string(number % 2 == 0 ? "UTC" : kDisputedZone));
     settings.set_queue(std::string(kScheduledQueue));
     settings.set_allow_overlap(number % 3 != 0);
-    settings.set_late_max_ms(number % 2 == 0 ? 0 : 1000);
+    settings.set_late_max_ms(number == 1 || number == 3 ? 1000 : 0);
+    settings.set_start_within_ms(number < 2 ? 1000 + 2000 * number : 0);
     if (replaces) settings.set_paused(false);
     call("/conclave.v1.Schedules/Create", request);
   }
@@ -118,6 +125,12 @@ class ScheduleOperator {
     call_by_name<v1::DeleteSchedule>("Delete", number);
   }
 
+  void send_worker() { worker_.visit(); }
+  void retry_tasks() {
+    v1::RetryTasks request;
+    request.set_queue(std::string(kScheduledQueue));
+    call("/conclave.v1.Queues/Retry", request);
+  }
   void finish_tasks() {
     etcdserverpb::DeleteRangeRequest request;
     request.set_key(fmt::format("{}/", kScheduledQueue));
@@ -150,6 +163,7 @@ class ScheduleOperator {
   RunResult& result_;
   Random random_;
   SchedulesCheck check_;
+  VisitingWorker worker_;
   bool is_healed_ = false;
   std::array<uint64_t, kScheduleCount> runs_when_healed_{};
 };
@@ -158,10 +172,25 @@ NodeKnobs draw_schedule_knobs(const SwarmParameters& parameters, bool is_fault_f
   NodeKnobs knobs = is_fault_free ? NodeKnobs() : draw_node_knobs(parameters);
   knobs.is_spare.assign(parameters.nodes, false);
   knobs.upgrade_at_boot = 1;
+  knobs.timeline_bytes = 16 << 20;
+  knobs.timeline_pending_bytes = 1 << 20;
+  if (!is_fault_free) {
+    knobs.time_zone_rules = {knobs.sessions.rules_of_zone,
+                             [](std::string_view zone) { return zone == kDisputedZone ? "Etc/GMT-2" : zone; }};
+  }
   knobs.replica.raft.uncommitted_bytes_max = std::max<size_t>(knobs.replica.raft.uncommitted_bytes_max, 8192);
   knobs.replica.snapshot_threshold_bytes = 4096;
   knobs.storage.segment_bytes = std::min<uint64_t>(knobs.storage.segment_bytes, uint64_t{1} << 20);
   return knobs;
+}
+
+std::string check_timelines(World& world, NodeCluster& cluster, const RunsCheck& runs) {
+  for (size_t node = 0; node < world.size(); ++node) {
+    const auto timeline = cluster.service(node) == nullptr ? std::nullopt : read_timeline(world, cluster, node);
+    if (const std::string wrong = timeline ? runs.compare_with(*timeline) : ""; !wrong.empty())
+      return fmt::format("server {}: {}", node + 1, wrong);
+  }
+  return cluster.check().violation();
 }
 
 RunResult run_schedules(RunContext& context) {
@@ -177,6 +206,7 @@ RunResult run_schedules(RunContext& context) {
   World world(parameters, *context.decisions);
   NodeCluster cluster(world, draw_schedule_knobs(parameters, is_fault_free), false, result);
   ScheduleOperator schedules(world, cluster, is_fault_free, result);
+  RunsCheck runs(world, cluster.check(), is_fault_free, result);
   Nemesis nemesis(world);
   cluster.install();
   schedules.start();
@@ -193,6 +223,10 @@ RunResult run_schedules(RunContext& context) {
   run_two_phases(world, nemesis, phases, result);
   result.time_under_load = std::min(result.simulated_time, context.time);
   cluster.count(result);
+  if (result.verdict == Verdict::kOk && !cluster.check().has_silent_loss()) {
+    result.message = check_timelines(world, cluster, runs);
+    if (!result.message.empty()) result.verdict = Verdict::kSafety;
+  }
   return result;
 }
 
@@ -202,8 +236,17 @@ void add_schedules_suite() {
   Suite suite{.name = "schedules",
               .description = "schedules under crashes, partitions and jumping clocks",
               .run = &run_schedules};
-  suite.expected_counts = {"runs fired",     "schedules reset", "skips: MISSED",
-                           "skips: OVERLAP", "skips: TOO_LATE", "snapshots installed"};
+  suite.expected_counts = {"runs fired",
+                           "schedules reset",
+                           "skips: MISSED",
+                           "skips: OVERLAP",
+                           "skips: TOO_LATE",
+                           "snapshots installed",
+                           "runs at fixed times",
+                           "runs started",
+                           "runs dropped",
+                           "dead runs retried",
+                           "records of schedules checked"};
   suite.coverage_mark_files = {"src/coordination/schedule/", "src/node/health/wall_clocks"};
   suite.default_last_seed = 100;
   add_suite(std::move(suite));
