@@ -64,8 +64,8 @@ export function since(aged) {
 export function time(unixMs) {
 	const date = new Date(toNumber(unixMs));
 	const clock = date.toTimeString().slice(0, 8);
-	const day = date.toDateString();
-	return day === new Date().toDateString() ? clock : `${day.slice(4, 10)} ${clock}`;
+	const day = new Date(date.getTime() - 60000 * date.getTimezoneOffset()).toISOString().slice(0, 10);
+	return date.toDateString() === new Date().toDateString() ? clock : `${day} ${clock}`;
 }
 
 /** @param {Amount} bytes */

@@ -119,7 +119,7 @@ async function keyDetail(name, format) {
 }
 
 /** @param {string} bytes @param {string} [format] */
-function formatValue(bytes, format) {
+export function formatValue(bytes, format) {
 	const text = format === 'hex' ? undefined : decodeUtf8(bytes)?.slice(0, SHOWN_BYTES_MAX);
 	const start = bytes.slice(0, SHOWN_BYTES_MAX);
 	if (format === 'text') return text ?? escapeBytes(start);

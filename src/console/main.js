@@ -83,6 +83,7 @@ function showPage(view, freshness) {
 			h('p.source',
 				settings.mode === 'read-only' && h('span.badge', 'read-only'),
 				settings.server && muted(`server ${settings.server}`),
+				muted(`times in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`),
 				freshness)),
 		h('div.content', { key: title }, view.content),
 	]);

@@ -1,20 +1,21 @@
 // Queues: their settings, and which tasks are waiting, running or dead.
 import { mayChange } from './access.js';
 import { actionButton } from './actions.js';
-import { addressWith } from './address.js';
 import { ApiError, read } from './api.js';
-import { command, count, duration, exactDuration, sum, toNumber } from './format.js';
+import { h } from './dom.js';
+import { command, count, duration, exactDuration, size, sum, toNumber } from './format.js';
+import { formatValue } from './keys.js';
 import { listPanel, listSection } from './listing.js';
 import { readList, readNames } from './lists.js';
 import { cancel, purge, retry, setPaused } from './queue_actions.js';
-import { breakable } from './table.js';
 import { timelinePanel } from './timeline.js';
 import {
-	answered, detailPanel, facts, figures, link, listAndDetail, mark, muted, nameColumn, quietZero, sessionLink, subheading,
-	troubleSection, warnUnlessZero,
+	answered, detailPanel, empty, facts, figures, listAndDetail, mark, muted, nameColumn, panel, quietZero, sessionLink, subheading,
+	taskLink, troubleSection, warnUnlessZero,
 } from './widgets.js';
 
 const TOTALLED_STATES = /** @type {const} */ (['waiting', 'running', 'dead']);
+const NOT_FOUND = 5;
 const DEFAULT_ATTEMPTS = 10;
 const DEFAULT_BACKOFF_MS = 1000;
 const DEFAULT_BACKOFF_MAX_MS = 600000;
@@ -43,14 +44,19 @@ export async function queuesPage(query) {
 	const lists = listAndDetail(list, detail, 'wide-detail');
 	// The open task comes first, because its queue may fill several screens.
 	const content = name && open
-		? [await timelinePanel(`Task ${open}`, { name: `${name}/${open}`, kind: 'task' }), lists]
-		: [lists, name && await timelinePanel('History', { name, kind: 'task' }, (task) => taskLink(task.slice(name.length + 1)))];
+		? [await taskPanel(name, open), await timelinePanel('Attempts', { name: `${name}/${open}`, kind: 'task' }), lists]
+		: [lists, name && await timelinePanel('History', { name, kind: 'task' }, taskLink)];
 	return { command: command('queues', name), content };
 }
 
-/** @param {string} task */
-function taskLink(task) {
-	return link(addressWith({ open: task, before: '' }), breakable(task));
+/** @param {string} queue @param {string} name */
+async function taskPanel(queue, name) {
+	const found = await read('/v1/queue/task', { queue, task: name });
+	const isGone = found instanceof ApiError && found.code === NOT_FOUND;
+	return panel(`Task ${name}`, null, isGone ? empty(`It is no longer in ${queue}.`) : answered(found, (task) => [
+		facts({ State: taskState(task), 'Last error': task.error, Value: task.values_hidden ? '(hidden)' : size(task.payload_bytes) }),
+		task.payload && h('pre', formatValue(atob(task.payload))),
+	]));
 }
 
 /** @param {Queue} queue */
@@ -111,13 +117,14 @@ function settingsOf({ settings = {} }) {
 	}, 'dl.facts.settings');
 }
 
-/** @param {Queue} queue @param {Task} task */
-function taskState(queue, task) {
+/** @param {Task} task @param {Queue} [queue] */
+function taskState(task, queue) {
 	if (task.state === 'RUNNING') {
 		return mark('good', ['running on ', sessionLink(task.session, task.worker), ` for ${duration(task.for_ms)}`]);
 	}
 	const due = duration(task.due_in_ms);
 	if (task.state === 'LATER') return task.attempts ? mark('warning', `retrying in ${due}`) : mark('note', `due in ${due}`);
+	if (!queue) return task.state?.toLowerCase() ?? 'waiting';
 	if (queue.settings?.paused) return mark('note', 'waiting (paused)');
 	return queue.workers ? mark('note', 'waiting') : mark('warning', 'waiting (no workers)');
 }
@@ -137,8 +144,8 @@ function taskListing(queue, areDead) {
 		prefix: areDead ? 'dead' : 'task',
 		words: ({ task, worker, error }) => [task, worker, error],
 		columns: [
-			['Task', ({ task }) => taskLink(task), 'name', ({ task }) => task],
-			['State', (task) => !areDead && taskState(queue, task), 'text', ({ state }) => state ?? 'WAITING'],
+			['Task', ({ task }) => taskLink(`${queue.name}/${task}`), 'name', ({ task }) => task],
+			['State', (task) => !areDead && taskState(task, queue), 'text', ({ state }) => state ?? 'WAITING'],
 			['Last error', ({ error, values_hidden: isHidden, attempts }) => (isHidden && (areDead || attempts) ? muted('(hidden)') : error),
 				'wrap', ({ error }) => error ?? ''],
 			['Failures', (task) => !areDead && quietZero(task.attempts), 'number', (task) => toNumber(task.attempts)],

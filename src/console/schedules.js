@@ -4,12 +4,13 @@ import { act, actionButton, ask } from './actions.js';
 import { addressOf } from './address.js';
 import { ApiError, call, read } from './api.js';
 import { h } from './dom.js';
-import { command, count, exactDuration, sum, toNumber } from './format.js';
+import { command, count, exactDuration, sum, time, toNumber } from './format.js';
 import { listPanel } from './listing.js';
 import { readNames } from './lists.js';
 import { table } from './table.js';
+import { timelinePanel } from './timeline.js';
 import {
-	answered, detailPanel, facts, link, listAndDetail, mark, muted, nameColumn, quietZero, subheading, valuePreview,
+	answered, detailPanel, facts, link, listAndDetail, mark, muted, nameColumn, quietZero, subheading, taskLink, valuePreview,
 } from './widgets.js';
 
 /** @type {Record<string, string>} */
@@ -22,6 +23,7 @@ const CAUSES = {
 	NO_SPACE: 'the quota is used up',
 	QUEUE_FULL: 'the queue is full',
 	NO_QUEUE: 'the queue cannot be declared',
+	NOT_STARTED: 'no worker started it in time',
 };
 
 /** @type {Column<Schedule>[]} */
@@ -29,6 +31,7 @@ const COLUMNS = [
 	['State', stateOf, 'short'],
 	['Next run', ({ next }) => runTime(next?.[0]), 'text', ({ next }) => toNumber(next?.[0]?.time_ms)],
 	['Last run', ({ last }) => runTime(last), 'text', ({ last }) => toNumber(last?.time_ms)],
+	['Outcome', outcomeOf, 'short'],
 	['Expression', ({ settings }) => h('code', settings.expression)],
 	['Skipped', (schedule) => quietZero(skippedBy(schedule)), 'number', skippedBy],
 ];
@@ -38,7 +41,8 @@ export async function schedulesPage({ name, after }) {
 	const [schedules, detail] = await Promise.all([readNames('schedules', { after }), name && scheduleDetail(name)]);
 	const columns = [nameColumn(), ...(name ? COLUMNS.slice(0, 1) : COLUMNS)];
 	const list = listPanel('All schedules', schedules, { noun: 'schedule', key: 'name', columns });
-	return { command: command('schedules', name), content: listAndDetail(list, detail, 'wide-detail') };
+	const runs = name && await timelinePanel('Runs and changes', { name, kind: 'schedule' });
+	return { command: command('schedules', name), content: [listAndDetail(list, detail, 'wide-detail'), runs] };
 }
 
 /** @param {Schedule} schedule */
@@ -46,9 +50,14 @@ function skippedBy({ skipped = [] }) {
 	return sum(skipped, (each) => each.count);
 }
 
-/** A run is shown in the schedule's zone, and not in the browser's. @param {ScheduleTime} [time] */
-function runTime(time) {
-	return time ? [time.local, time.note && muted(` (${time.note})`)] : muted('–');
+/** @param {ScheduleTime} [run] */
+function runTime(run) {
+	return run ? h('span', { title: run.local }, time(run.time_ms), run.note && muted(` (${run.note})`)) : muted('–');
+}
+
+/** @param {Schedule} schedule */
+function outcomeOf({ last_task: task, last_run: run }) {
+	return task && taskLink(task, run?.state?.toLowerCase());
 }
 
 /** @param {Schedule} schedule */
@@ -57,6 +66,8 @@ function stateOf(schedule) {
 	if (schedule.is_closed) return mark('note', 'closed');
 	if (schedule.ahead_until) return mark('warning', 'ahead');
 	if (schedule.obstacle || schedule.fault) return mark('warning', 'blocked');
+	if (toNumber(schedule.failed_in_a_row) >= 2) return mark('warning', 'failing');
+	if (toNumber(schedule.skipped_in_a_row) >= 3) return mark('warning', 'skipping');
 	return schedule.overdue_since ? mark('warning', 'overdue') : 'active';
 }
 
@@ -65,6 +76,8 @@ async function scheduleDetail(name) {
 	const schedule = await read('/v1/schedule/describe', { name, next_runs: 5 });
 	if (schedule instanceof ApiError) return detailPanel(name, answered(schedule, () => null));
 	const { settings, obstacle } = schedule;
+	/** @param {Amount} ms */
+	const timeLimit = (ms) => (toNumber(ms) ? exactDuration(ms) : muted('no limit'));
 	return detailPanel(name,
 		subheading('Settings', mayChange(name) && [
 			actionButton(settings.paused ? 'Resume' : 'Pause', name, () => setPaused(name, !settings.paused)),
@@ -73,15 +86,18 @@ async function scheduleDetail(name) {
 		facts({
 			State: stateOf(schedule),
 			Problem: schedule.fault ?? (obstacle && (CAUSES[obstacle] ?? obstacle)),
+			'Waits for': schedule.blocking_task && taskLink(schedule.blocking_task),
 			Expression: h('code', settings.expression),
 			'Time zone': settings.time_zone,
 			Queue: link(addressOf('queues', { name: settings.queue }), settings.queue),
 			Value: valuePreview(settings.value, schedule.values_hidden),
-			'Latest start': toNumber(settings.late_max_ms) ? `${exactDuration(settings.late_max_ms)} late` : muted('no limit'),
+			'Put within': timeLimit(settings.late_max_ms),
+			'Start within': timeLimit(settings.start_within_ms),
 			Overlap: settings.allow_overlap ? 'allowed' : 'skipped',
 			Creator: schedule.creator,
 			Runs: count(schedule.runs),
 			'Last run': runTime(schedule.last),
+			Outcome: outcomeOf(schedule),
 			'Last skipped': schedule.last_skipped && runTime(schedule.last_skipped),
 		}),
 		table(schedule.next, 'time_ms', [['Next runs', runTime]]),

@@ -1,17 +1,32 @@
-// Finds things of every kind by any part of their name, and sessions by any part of their id or description.
+// Finds things of every kind by any part of their name, sessions also by their description, and tasks by their whole name.
 import { maySee, readableRanges } from './access.js';
 import { addressOf } from './address.js';
-import { unlessRefused } from './api.js';
+import { readRarely, unlessRefused } from './api.js';
 import { toBytes } from './bytes.js';
 import { h } from './dom.js';
 import { count, hex } from './format.js';
 import { listing } from './listing.js';
 import { readList, readNames } from './lists.js';
 import { rowsMax } from './pace.js';
+import { inScope } from './scope.js';
 import { breakable } from './table.js';
-import { link, mark, panel } from './widgets.js';
+import { link, mark, panel, taskLink } from './widgets.js';
 
 const KINDS = /** @type {const} */ (['lock', 'election', 'group', 'pool', 'queue', 'schedule']);
+const ASKED_QUEUES_MAX = 20;
+
+/** The history covers all queues, but a task can outlast it. @param {string} text TASK or QUEUE/TASK */
+async function findTasks(text) {
+	const task = text.replace(/.*\//s, '');
+	const queues = (unlessRefused(await readNames('queues'))?.rows ?? [])
+		.filter((queue) => (queue.waiting || queue.later || queue.dead || queue.running) && `${queue.name}/${task}`.endsWith(text));
+	const live = await Promise.all(queues.slice(0, ASKED_QUEUES_MAX).map(async ({ name }) =>
+		(unlessRefused(await readRarely('/v1/queue/task', { queue: name, task })) ? `${name}/${task}` : [])));
+	const past = unlessRefused(await readRarely('/v1/timeline/query', task === text ? { task } : { name: text, task }));
+	const names = new Set([...live.flat(), ...(past?.records ?? []).map(({ name }) => name)]);
+	const isWhole = past && !past.cursor && !(past.gaps && queues.length > ASKED_QUEUES_MAX);
+	return { rows: inScope([...names].map((name) => ({ kind: 'task', name }))), isWhole };
+}
 
 /** Returns all that can be found, and the kinds whose lists are cut or refused. */
 async function readEverything() {
@@ -32,8 +47,10 @@ async function readEverything() {
 export async function searchPage({ text = '' }, before) {
 	const { rows, incomplete } = await readEverything();
 	const exact = rows.filter(({ name }) => name === text);
+	const tasks = /[^/]$/.test(text) ? await findTasks(text) : { rows: [], isWhole: true };
+	rows.push(...tasks.rows);
 	const isNew = before?.page !== 'search' || before.query.text !== text;
-	if (isNew && exact.length === 1) location.replace(addressOf(`${exact[0].kind}s`, { name: text }));
+	if (isNew && exact.length === 1 && !tasks.rows.length) location.replace(addressOf(`${exact[0].kind}s`, { name: text }));
 	const direct = [
 		...(maySee(`${text}/`)
 			? [link(addressOf('locks', { name: text }), 'a lock'), link(addressOf('elections', { name: text }), 'an election')]
@@ -49,11 +66,13 @@ export async function searchPage({ text = '' }, before) {
 			sort: 'kind',
 			words: ({ name, description }) => [name, description],
 			columns: [
-				['Name', ({ kind, name }) => link(addressOf(`${kind}s`, { name }), breakable(name)), 'name', ({ name }) => name],
+				['Name', ({ kind, name }) => (kind === 'task' ? taskLink(name, name) : link(addressOf(`${kind}s`, { name }), breakable(name))),
+					'name', ({ name }) => name],
 				['Kind', 'kind', 'short'],
 				['Description', 'description'],
 			],
 		}),
+		!tasks.isWhole && h('p.footnote', 'Not all tasks were searched. Try QUEUE/TASK.'),
 		direct.length > 0 && h('p.footnote', 'Free locks, elections without candidates and keys are not listed. Open it as ',
 			direct.map((target, index) => [index > 0 && ' or ', target]), '.'));
 	return { content };

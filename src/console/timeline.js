@@ -1,15 +1,15 @@
-// The past of a lock, an election, a pool, a queue or a task, from the servers' timeline.
+// The past of a lock, an election, a pool, a queue, a schedule or a task, from the servers' timeline.
 import { addressWith, currentAddress } from './address.js';
 import { readRarely } from './api.js';
 import { h } from './dom.js';
 import { command, duration, hex, time, toNumber } from './format.js';
 import { breakable } from './table.js';
-import { answered, commands, empty, link, mark, muted, panel } from './widgets.js';
+import { answered, commands, empty, link, mark, muted, panel, taskLink } from './widgets.js';
 
 const RECORDS_MAX = 20;
 const BAR_WIDTH = 1000;
 const BAR_WIDTH_MIN = 4;
-const UNWANTED_ENDS = ['expired', 'killed', 'broken', 'failed', 'dead', 'unknown'];
+const UNWANTED_ENDS = ['expired', 'killed', 'broken', 'failed', 'dead', 'skipped', 'unknown'];
 
 /** @type {Record<string, string>} */
 const ENDS = {
@@ -35,11 +35,11 @@ export async function timelinePanel(title, filter, showName = breakable) {
 	const { before } = currentAddress().query;
 	const answer = await readRarely('/v1/timeline/query', { ...filter, limit: RECORDS_MAX, cursor: before });
 	const line = filter.name ? command('history', filter.name) : command('history --prefix', filter.prefix);
-	return panel(title, commands(line), answered(answer, ({ records = [], gaps = [], reaches_back_ms: reach, cursor }) => [
-		records.length ? timeline(records, (name) => name !== filter.name && showName(name)) : empty('Nothing was recorded.'),
+	return panel(title, commands(line), answered(answer, ({ records = [], gaps = [], reaches_back_ms: reach, cursor, ...page }) => [
+		records.length ? timeline(records, (name) => name !== filter.name && showName(name)) : empty('No records found.'),
 		h('div.footnote',
 			gaps.map((gap) => h('p', mark('warning', describeGap(gap)))),
-			h('p', `The history reaches back to ${time(reach)}. Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}. `,
+			h('p', `The history reaches back to ${time(Math.max(toNumber(reach), toNumber(page.schedules_since_ms)))}. `,
 				before && [link(addressWith({ before: '' }), 'Newest'), ' '], cursor && link(addressWith({ before: cursor }), 'Earlier'))),
 	]));
 }
@@ -61,7 +61,8 @@ function briefly(ms) {
 }
 
 /** @param {TimelineRecord} record */
-function holder({ began, session, description, worker, user, note }) {
+function holder({ began, session, description, worker, user, note, task }) {
+	if (task) return taskLink(task);
 	const names = [worker !== hex(session) && worker, description].filter(Boolean).join(' on ');
 	return [names || (began && `lease ${hex(session)}`), user && ` as ${user}`, note && muted(` (${note})`)];
 }
@@ -90,7 +91,8 @@ function timeline(records, showName) {
 	const last = Math.max(first + 1, ...records.map(({ ended }) => toNumber(ended?.latest_ms ?? Date.now())));
 	/** @param {Amount} ms */
 	const x = (ms) => Math.round((BAR_WIDTH - BAR_WIDTH_MIN) * (toNumber(ms) - first) / (last - first));
-	return h('ol.timeline', records.toSorted((a, b) => startOf(b) - startOf(a)).map((record) => {
+	const axis = h('p.axis', [first, (first + last) / 2, last].map((ms) => h('span', time(ms))));
+	return [axis, h('ol.timeline', records.toSorted((a, b) => startOf(b) - startOf(a)).map((record) => {
 		const { began, ended, name, token, index, cause = '' } = record;
 		const from = x(startOf(record));
 		const to = Math.max(from, x(ended?.latest_ms ?? last)) + BAR_WIDTH_MIN;
@@ -100,5 +102,5 @@ function timeline(records, showName) {
 			h('p.outcome', outcome(record), ' ', particulars(record)),
 			h('svg', { viewBox: `0 0 ${BAR_WIDTH} 1`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
 				h(UNWANTED_ENDS.includes(cause) ? 'path.unwanted' : 'path', { d: `M${from} 0H${to}V1H${from}Z` })));
-	}));
+	}))];
 }

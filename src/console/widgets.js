@@ -59,6 +59,12 @@ export function sessionLink(id, description) {
 	return h('a.quiet', { href: addressOf('sessions', { name: hex(id) }) }, description || `session ${hex(id)}`);
 }
 
+/** @param {string} key QUEUE/TASK @param {Content} [text] */
+export function taskLink(key, text) {
+	const [name, open] = key.split(/\/(?=[^/]*$)/);
+	return link(addressOf('queues', { name, open }), text ?? breakable(open));
+}
+
 /** @param {string} title @param {Content} tools @param {Content[]} content */
 export function panel(title, tools, ...content) {
 	return h('section.panel', { key: title }, h('header', h('h2', title), h('div.tools', tools)), content);

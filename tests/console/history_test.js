@@ -42,7 +42,9 @@ pageTest('a lock shows who held it and why that ended', async (page) => {
   await open(page, address('locks', { name: NAME }));
   await expectEntries(page, [['second', 'still held'], [`host ${MARKUP} (${MARKUP})`, `broken by a client of n1: ${MARKUP}`]]);
   await expectText(panel(page, 'History'), `token ${token}`);
-  await expectText(panel(page, 'History'), /reaches back to \d.*Times are in \w+/);
+  await expectText(panel(page, 'History'), /reaches back to \d/);
+  await expectText(page, /times in \w+/);
+  await expectText(panel(page, 'History').locator('.axis'), /(\d\d:\d\d:\d\d.*){3}/);
   assert.equal(await page.locator('.timeline path.unwanted').count(), 1);
   await expectAccessible(page);
 });
@@ -84,8 +86,37 @@ pageTest('a task opens with its attempts, also when it is gone', async (page) =>
   await open(page, '#/queues?name=mail');
   await page.reload();
   await page.locator('.timeline').getByRole('link', { name: MARKUP }).first().click();
-  await expectText(panel(page, `Task ${MARKUP}`), 'attempt 2');
+  await expectText(panel(page, 'Attempts'), 'attempt 2');
   await expectEntries(page, [[`host ${MARKUP}`, 'done'], [`host ${MARKUP}`, `failed: ${MARKUP}`], [`host ${MARKUP}`, 'put']]);
+  await expectAccessible(page);
+});
+
+pageTest('the name of a task leads to its error, whether it waits, is dead or is done', async (page) => {
+  const [task, value, error] = ['task', 'value', 'error'].map((word) => word + MARKUP);
+  for (const queue of ['waits', 'died', 'finished']) {
+    await cluster.call('/v1/queue/create', { name: queue, settings: { attempts: queue === 'died' ? 1 : 5 } });
+    await session.call('/v1/queue/enqueue', { enqueue: { queue, task, payload: btoa(value) } });
+    await session.failNextTask(queue, error, 0);
+  }
+  const { tasks: [taken] } = await session.call('/v1/queue/take', { take: { queues: ['finished'] } });
+  await session.call('/v1/queue/done', { done: { queue: 'finished', task, token: taken.task.token } });
+  const find = async (text, queue) => {
+    await page.getByRole('searchbox').click();
+    await page.keyboard.type(`${text}\n`);
+    await page.getByRole('link', { name: `${queue}/${task}` }).click();
+  };
+  await open(page, '#/locks');
+  for (const [queue, state] of [['waits', 'waiting'], ['died', 'dead'], ['finished']]) {
+    await find(task, queue);
+    await expectText(panel(page, 'Attempts'), error);
+    if (state) await expectFacts(panel(page, `Task ${task}`), { State: state, 'Last error': error });
+    assert.deepEqual(await page.locator('pre').allTextContents(), state ? [value] : []);
+    assert.equal(await page.locator('#page img').count(), 0);
+  }
+  // A task that has outlasted its history is found too.
+  await page.route('**/v1/timeline/query', (route) => route.fulfill({ json: {} }));
+  await find(`died/${task}`, 'died');
+  await expectText(panel(page, `Task ${task}`), error);
   await expectAccessible(page);
 });
 

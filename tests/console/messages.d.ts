@@ -39,10 +39,12 @@ interface TimelineTime { earliest_ms?: string; latest_ms?: string }
 interface TimelineRecord extends Named {
   kind: string; token?: string; session?: string; description?: string; worker?: string; user?: string; note?: string;
   attempt?: number; waited_ms?: string; began?: TimelineTime; ended?: TimelineTime; cause?: string; by?: string; detail?: string;
-  index: string;
+  index: string; task?: string;
 }
 interface TimelineGap { from_ms?: string; to_ms?: string; why: string }
-interface TimelinePage { records?: TimelineRecord[]; gaps?: TimelineGap[]; reaches_back_ms?: string; cursor?: string }
+interface TimelinePage {
+  records?: TimelineRecord[]; gaps?: TimelineGap[]; reaches_back_ms?: string; cursor?: string; schedules_since_ms?: string;
+}
 
 interface Rights {
   root?: boolean; permissions?: { role?: string; key?: string; range_end?: string; read?: boolean; write?: boolean }[];
@@ -90,7 +92,7 @@ interface Item extends Aged {
 
 interface Task {
   task: string; state?: 'RUNNING' | 'LATER' | 'DEAD' | 'DONE'; worker?: string; session?: string; for_ms?: string; attempts?: number;
-  error?: string; due_in_ms?: string; values_hidden?: boolean;
+  error?: string; due_in_ms?: string; values_hidden?: boolean; payload?: string; payload_bytes?: string;
 }
 interface TaskList extends Paged { tasks?: Task[] }
 interface Queue extends Named {
@@ -106,10 +108,12 @@ interface ScheduleTime { time_ms: string; local: string; note?: string }
 interface Schedule extends Named {
   settings: {
     expression: string; time_zone: string; queue: string; value?: string; late_max_ms?: string; allow_overlap?: boolean; paused?: boolean;
+    start_within_ms?: string;
   };
   creator?: string; next?: ScheduleTime[]; last?: ScheduleTime; runs?: string; skipped?: { cause: string; count: string }[];
   last_skipped?: ScheduleTime; obstacle?: string; ahead_until?: ScheduleTime; overdue_since?: ScheduleTime; fault?: string;
-  is_closed?: boolean; values_hidden?: boolean;
+  is_closed?: boolean; values_hidden?: boolean; last_task?: string; last_run?: { state?: string }; blocking_task?: string;
+  failed_in_a_row?: string; skipped_in_a_row?: string;
 }
 interface ScheduleList extends Paged { schedules?: Schedule[] }
 

@@ -55,6 +55,29 @@ async function addLargeData(cluster) {
   await cluster.call('/v1/queue/update', { name: 'shop/exports-0', settings: { paused: true, attempts: 5, starts_per_second: 0.5 } });
 }
 
+async function shootSchedules(page, cluster, scene) {
+  const name = 'billing/nightly';
+  const value = btoa('{"job":"close-books","ledgers":["eu","us"]}');
+  const settings = { expression: '30 2 * * *', time_zone: 'Europe/Berlin', queue: 'billing/jobs', value, start_within_ms: 3_600_000 };
+  await cluster.call('/v1/queue/create', { name: settings.queue, settings: { attempts: 2 } });
+  await cluster.call('/v1/schedule/create', { name, settings });
+  await cluster.call('/v1/schedule/create', { name: 'search/refresh', settings: { expression: '@every 2s', queue: 'search/jobs' } });
+  let task;
+  for (let run = 0; run < 2; ++run) {
+    ({ task } = await cluster.call('/v1/schedule/run', { name }));
+    for (const error of ['connection to ledger-db timed out', 'the ledger eu does not balance']) {
+      await scene.billing.failNextTask(settings.queue, error, 2000);
+    }
+  }
+  await shootAll(page, {
+    'schedule': `#/schedules?name=${name}`,
+    'task': `#/queues?name=${settings.queue}&open=${task}`,
+    'task-search': `#/search?text=${task}`,
+    'stuck-schedule': '#/schedules?name=search/refresh',
+    'schedules-list': '#/schedules',
+  });
+}
+
 async function shootPages(page, scene) {
   await fakeHistory(page);
   await shootAll(page, {
@@ -109,6 +132,7 @@ try {
   await cluster.createNamespace('payments', { written_bytes_per_second: 2 << 20 });
   const scene = await makeScene(cluster);
   await inTab((page) => shootReadme(page, cluster, scene), { colorScheme: 'dark' });
+  await inTab((page) => shootSchedules(page, cluster, scene));
   await cluster.addReplica('far');
   await addLargeData(cluster);
   await cluster.call('/v1/namespace/update', { name: 'shop', limits: { stored_bytes: 1 << 20 } });
