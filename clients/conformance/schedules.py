@@ -50,14 +50,14 @@ class Schedules(Scenario):
         driver.answer_to("resume_schedule")
         self.assertIs(driver.answer_to("describe_schedule")["paused"], False)
 
-    def test_the_history_finds_a_named_worker_by_its_host(self):
+    def test_the_history_has_the_host_of_a_worker(self):
         driver = self.driver()
         self.declare(driver, expression="0 0 29 2 *", queue="by-host", value="done")
         driver.answer_to("run_schedule")
-        driver.do("work", name="by-host", worker="named")
+        driver.do("work", name="by-host")
         task = driver.expect("ended")["name"]
         records = self.ask("timeline/query", name=task, holder=socket.gethostname())["records"]
-        self.assertIn("named", [record.get("worker") for record in records])
+        self.assertEqual(records[0]["description"].split()[0], socket.gethostname())
 
     def test_a_bad_schedule_is_rejected(self):
         driver = self.driver()

@@ -128,7 +128,7 @@ async function load() {
 		const isOtherPage = before && before.page !== page;
 		if (isOtherPage || (query.open && query.open !== before?.query.open)) scrollTo(0, 0);
 		if (before && (isOtherPage || before.query.name !== query.name) && document.activeElement !== searchField) {
-			(detail ?? (selectedLink?.isConnected ? selectedLink : byId('title'))).focus();
+			(detail ?? (selectedLink?.isConnected ? selectedLink : byId('title'))).focus({ preventScroll: Boolean(query.open) });
 		} else if (hadFocus && document.activeElement === document.body) {
 			(detail ?? byId('title')).focus({ preventScroll: true });
 		}

@@ -22,7 +22,7 @@ async function findTasks(text) {
 		.filter((queue) => (queue.waiting || queue.later || queue.dead || queue.running) && `${queue.name}/${task}`.endsWith(text));
 	const live = await Promise.all(queues.slice(0, ASKED_QUEUES_MAX).map(async ({ name }) =>
 		(unlessRefused(await readRarely('/v1/queue/task', { queue: name, task })) ? `${name}/${task}` : [])));
-	const past = unlessRefused(await readRarely('/v1/timeline/query', task === text ? { task } : { name: text, task }));
+	const past = unlessRefused(await readRarely('/v1/timeline/query', { task, name: task !== text && maySee(`${text}/`) ? text : '' }));
 	const names = new Set([...live.flat(), ...(past?.records ?? []).map(({ name }) => name)]);
 	const isWhole = past && !past.cursor && !(past.gaps && queues.length > ASKED_QUEUES_MAX);
 	return { rows: inScope([...names].map((name) => ({ kind: 'task', name }))), isWhole };

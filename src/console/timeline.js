@@ -70,7 +70,8 @@ function holder({ began, session, description, worker, user, note, task }) {
 /** @param {TimelineRecord} record */
 function outcome({ kind, cause, by, detail }) {
 	if (!cause) return mark('good', kind === 'task' ? 'running' : 'still held');
-	return mark(UNWANTED_ENDS.includes(cause) ? 'warning' : 'note', [ENDS[cause] ?? cause, by && ` by ${by}`, detail && `: ${detail}`]);
+	const text = cause === 'skipped' ? detail?.replace(/\S+Z/, (utc) => time(Date.parse(utc))) : detail;
+	return mark(UNWANTED_ENDS.includes(cause) ? 'warning' : 'note', [ENDS[cause] ?? cause, by && ` by ${by}`, text && `: ${text}`]);
 }
 
 /** @param {TimelineRecord} record */

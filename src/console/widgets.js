@@ -62,7 +62,8 @@ export function sessionLink(id, description) {
 /** @param {string} key QUEUE/TASK @param {Content} [text] */
 export function taskLink(key, text) {
 	const [name, open] = key.split(/\/(?=[^/]*$)/);
-	return link(addressOf('queues', { name, open }), text ?? breakable(open));
+	const { page, query } = currentAddress();
+	return link(addressOf('queues', { ...(page === 'queues' && query), name, open, before: '' }), text ?? breakable(open));
 }
 
 /** @param {string} title @param {Content} tools @param {Content[]} content */

@@ -25,7 +25,7 @@ class Runs(shell.Shell):
         self.conclave("queue", "create", "q", "--attempts", "1")
 
     def take(self, queue: str = "q") -> str:
-        return str(self.conclave("queue", "take", queue, "--ttl", "10m").splitlines()[0])
+        return str(self.conclave("queue", "take", queue, "--for", "10m").splitlines()[0])
 
     def let_a_run_die(self, name: str = "s", error: str = "broken") -> None:
         self.conclave("schedule", "run", name)
@@ -60,9 +60,9 @@ class Runs(shell.Shell):
         self.let_a_run_die()
         self.assertEqual(self.state(), ("active", "dead"))
         self.let_a_run_die(error="a\x1b[2J\x9b2J\u202eb")
-        for command in ("schedules", "history"):
-            self.assertIn(r"a\x1b[2J\xc2\x9b2J\xe2\x80\xaeb", self.conclave(command, "s"))
-        self.conclave("queue", "purge", "q", "--dead", "--yes")
+        for shown in (self.refusal("schedules", "s", code=0), self.conclave("history", "s")):
+            self.assertIn(r"a\x1b[2J\xc2\x9b2J\xe2\x80\xaeb", shown)
+        self.conclave("queue", "purge", "q", "--dead")
         self.assertEqual(self.state(), ("failing", "dead"))
         self.assertIn('conclave_schedule_failed_in_a_row{schedule="s"} 2', fetch(self.endpoint, "/metrics")[1])
         self.conclave("queue", "cancel", "q", self.conclave("schedule", "run", "s").strip())
@@ -146,8 +146,8 @@ class Runs(shell.Shell):
             self.conclave("schedule", "create", name, RARELY, "--queue", "q")
         self.conclave("kv", "put", "a/key", "x")
         self.conclave("snapshot", "save", "saved")
-        self.assertIn("neither restored nor changed. The backup has 'a/s';", self.conclave("kv", "restore", "saved", "--prefix", "a/"))
-        self.assertIn("The backup has 'b/s';", self.refusal("kv", "restore", "saved", "--prefix", "b/", code=FALSE))
+        self.assertIn("neither restored nor changed. The backup has 'a/s';", self.conclave("kv", "restore", "saved", "a/"))
+        self.assertIn("The backup has 'b/s';", self.refusal("kv", "restore", "saved", "b/", code=FALSE))
 
 
 if __name__ == "__main__":

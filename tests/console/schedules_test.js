@@ -21,7 +21,7 @@ test('a schedule shows its runs in the zone of the page, and is run and paused',
   assert.equal(await page.getByTitle('-02-29 04:30 +0545').count(), 1);
   await expectAccessible(page);
   await page.getByRole('link', { name: NAME }).click();
-  await expectFacts(page, { State: 'active', 'Time zone': 'Asia/Kathmandu', Queue: 'jobs', Value: '<b>books</b>' });
+  await expectFacts(page, { State: 'active', Expression: '30 4 29 2 * in Asia/Kathmandu', Queue: 'jobs', Value: '<b>books</b>' });
   await expectAccessible(page);
   await page.getByRole('button', { name: `Run now: ${NAME}` }).click();
   await page.getByRole('button', { name: 'Run', exact: true }).click();
@@ -38,7 +38,7 @@ test('skipped runs are shown with their cause', () => withTab(browser, cluster.o
   await expectText(page.locator('section.detail'), 'the run before was not finished');
   await expectFacts(page, { Runs: '1' });
   await expectFacts(page, { State: 'skipping', Outcome: 'waiting' });
-  await expectText(panel(page, 'Runs and changes'), /skipped: the run of .*OVERLAP/);
+  await expectText(panel(page, 'Runs and changes'), /skipped: the run of [\d :-]+, .*OVERLAP/);
   await page.locator('section.detail').getByRole('link', { name: /^tick:/ }).click();
   await expectText(panel(page, 'Attempts'), 'put by the leader');
 }));

@@ -9,10 +9,9 @@ import json
 import sys
 from typing import Any
 
-from backups import Problem, expect
+from backups import Problem, expect, main
 from upgrade import MixedCluster, build_of
 
-from harness import ROOT
 from harness.wait import wait_until
 
 RELEASE = "d2c842d4"
@@ -20,7 +19,8 @@ LAST_DAY = ("schedule", "create", "monthly", "0 0 L * *", "--queue", "other")
 START_LIMIT = ("schedule", "set", "tick", "--start-within", "1s")
 
 
-def run(old: str, new: str) -> None:
+def run(options: argparse.Namespace) -> None:
+    old, new = str(options.before or build_of(RELEASE)), options.conclave
     with MixedCluster("conclave", 3, old) as cluster:
         first, second, last = cluster.servers
 
@@ -61,27 +61,14 @@ def run(old: str, new: str) -> None:
         wait_until("feature level 9", lambda: int(ask("settings")["feature_level"]) >= 9)
         expect(new, first, *LAST_DAY)
         expect(new, first, *START_LIMIT)
-        expect(new, first, "queue", "purge", "q", "--yes")
+        expect(new, first, "queue", "purge", "q")
         wait_until("runs are dropped", lambda: ask("schedules", "tick")["state"] == "failing")
         expect(old, first, "schedules", "tick")
         expect(old, first, "history", "tick", says="NOT_STARTED")
         expect(new, first, "history", "deleted-long-ago", code=1, says="the records of a schedule may be missing")
         expect_whole_history()
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--conclave", default=str(ROOT / "build/release/conclave"), help="this build")
-    parser.add_argument("--before", help=f"a binary of {RELEASE}; by default it is built")
-    options = parser.parse_args()
-    try:
-        run(str(options.before or build_of(RELEASE)), options.conclave)
-    except Problem as problem:
-        print(problem)
-        return 1
     print("upgrade: schedules have a past from feature level 9 on, and the history of version 0.3 is whole")
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(run, __doc__, RELEASE))
