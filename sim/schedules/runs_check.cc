@@ -50,6 +50,7 @@ void RunsCheck::on_command_end() {
   for (const NodeCheck::RecordChange& record : command_.records) {
     if (const auto name = rest_after(coordination::kScheduleRecordPrefix, record.key); name && record.is_put)
       on_progress(*name, record.value);
+    if (!record.is_put) on_record_erased(record.key);
     is_assignment = is_assignment || record.key == coordination::kQueueSequencerRecordKey;
   }
   for (const NodeCheck::Event& event : events_) {
@@ -94,6 +95,14 @@ void RunsCheck::on_progress(const std::string& name, const std::string& value) {
   }
 }
 
+// An operator's retry of a run that has failed, but is not dead, erases only its failures.
+void RunsCheck::on_record_erased(const std::string& key) {
+  if (!events_.empty() || command_.header.term != Term()) return;
+  const auto task = rest_after(coordination::task_record_key(kScheduledQueue, ""), key);
+  if (task && tasks_.contains(*task) && schedules_.contains(schedule_of_task(*task)))
+    expect_record(schedule_of_task(*task), "retried " + key_of_run(*task));
+}
+
 void RunsCheck::on_start(const std::string& task) {
   const std::string name = schedule_of_task(task);
   const auto other = running_.lower_bound(name + ':');
@@ -110,6 +119,11 @@ void RunsCheck::on_start(const std::string& task) {
 }
 
 void RunsCheck::on_task(const std::string& task, bool is_put) {
+  if (is_put) {
+    tasks_.insert(task);
+  } else {
+    tasks_.erase(task);
+  }
   const std::string name = schedule_of_task(task);
   const auto found = schedules_.find(name);
   if (found == schedules_.end()) return;

@@ -44,6 +44,7 @@ class RunsCheck final : public NodeCheck::Observer {
   void on_command_end() override;
   void on_definition(const std::string& name, const NodeCheck::Event& event);
   void on_progress(const std::string& name, const std::string& value);
+  void on_record_erased(const std::string& key);
   void on_start(const std::string& task);
   void on_task(const std::string& task, bool is_put);
   void check_failure(const Schedule& schedule, const std::string& task, v1::LastRun::State end);
@@ -58,6 +59,7 @@ class RunsCheck final : public NodeCheck::Observer {
   std::vector<NodeCheck::Event> events_;  // of that command
   std::map<std::string, Schedule> schedules_;
   std::set<std::string> running_;
+  std::set<std::string> tasks_;
   std::set<std::pair<uint64_t, std::string>> records_;  // each with its entry
 };
 
