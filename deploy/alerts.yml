@@ -217,6 +217,24 @@ groups:
           summary: "The worker {{ $labels.worker }} of the queue {{ $labels.queue }} has failed {{ $value }} attempts in a row."
           runbook_url: docs/operate/monitoring.md#conclavequeueworkersetaside
 
+      - alert: ConclaveScheduleFailing
+        expr: max by (namespace, job, schedule) (conclave_schedule_failed_in_a_row{job=~"conclave.*"}) >= 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last {{ $value }} runs of the schedule {{ $labels.schedule }} have died or were dropped."
+          runbook_url: docs/operate/monitoring.md#conclaveschedulefailing
+
+      # A frequent schedule skips a few runs whenever one takes longer than usual.
+      - alert: ConclaveScheduleSkipping
+        expr: max by (namespace, job, schedule) (conclave_schedule_skipped_in_a_row{job=~"conclave.*"}) >= 3
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The schedule {{ $labels.schedule }} has skipped {{ $value }} runs in a row."
+          runbook_url: docs/operate/monitoring.md#conclavescheduleskipping
+
       - alert: ConclaveNamespaceNearQuota
         expr: >-
           max by (namespace, job, name) (conclave_namespace_stored_bytes{job=~"conclave.*"})

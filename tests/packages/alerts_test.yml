@@ -409,3 +409,26 @@ tests:
             exp_annotations:
               summary: "The namespace payments keeps running into its limit sessions."
               runbook_url: docs/operate/monitoring.md#conclavenamespacerefused
+
+  - name: a schedule keeps failing or skipping
+    interval: 1m
+    input_series:
+      - {series: 'conclave_schedule_failed_in_a_row{job="conclave", instance="a", schedule="nightly"}', values: "1x4 2x20"}
+      - {series: 'conclave_schedule_skipped_in_a_row{job="conclave", instance="a", schedule="hourly"}', values: "2x4 3x20"}
+    alert_rule_test:
+      - {alertname: ConclaveScheduleFailing, eval_time: 4m, exp_alerts: []}
+      - alertname: ConclaveScheduleFailing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, schedule: nightly}
+            exp_annotations:
+              summary: The last 2 runs of the schedule nightly have died or were dropped.
+              runbook_url: docs/operate/monitoring.md#conclaveschedulefailing
+      - {alertname: ConclaveScheduleSkipping, eval_time: 19m, exp_alerts: []}
+      - alertname: ConclaveScheduleSkipping
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: conclave, schedule: hourly}
+            exp_annotations:
+              summary: The schedule hourly has skipped 3 runs in a row.
+              runbook_url: docs/operate/monitoring.md#conclavescheduleskipping

@@ -132,9 +132,10 @@ class Metrics(packaged.Case):
             # Only metrics with a selector are found below, and one without would mix clusters anyway.
             self.assertNotRegex(SELECTOR.sub("", expression), r"\b(conclave|etcd|grpc_server|process)_|\bup\b")
         selectors = {selector for expression in expressions for selector in SELECTOR.findall(expression)}
-        # Only a worker in trouble has these series.
+        # Only a worker or a schedule in trouble has these series.
         of_workers = {selector for selector in selectors if "_worker_" in selector}
-        self.wait_for_results([*selectors - of_workers, *PANEL_QUERIES, "conclave_build_info"])
+        of_schedules = {selector for selector in selectors if "_in_a_row" in selector}
+        self.wait_for_results([*selectors - of_workers - of_schedules, *PANEL_QUERIES, "conclave_build_info"])
         print(f"{len({each.split('{')[0] for each in selectors})} metrics, {len(DASHBOARD['panels'])} panels, {len(RULES)} alerts")
 
         # The pool has no workers. Nothing else is wrong yet, though a busy machine may have a slow disk.
@@ -143,6 +144,10 @@ class Metrics(packaged.Case):
         # A task that really fails ten times takes minutes to get there.
         self.conclave("queue", "put", "emails.dead", "second")
         self.wait_for_results(['ALERTS{alertname="ConclaveQueueDeadTasks", queue="emails"}'])
+        self.conclave("schedule", "create", "dropped", "@every 1s", "--queue", "idle", "--start-within", "1s")
+        self.conclave("schedule", "create", "stuck", "@every 1s", "--queue", "idle")
+        self.wait_for_results([*of_schedules, 'ALERTS{alertname="ConclaveScheduleFailing", schedule="dropped"}',
+                               'ALERTS{alertname="ConclaveScheduleSkipping", schedule="stuck"}'])
         self.start_bad_workers()
         self.wait_for_results([*of_workers, 'ALERTS{alertname="ConclavePoolWorkerSetAside", pool="shards", worker="bad"}',
                                'ALERTS{alertname="ConclavePoolWorkerKeepsItems", pool="stuck", worker="deaf"}',
