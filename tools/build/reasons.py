@@ -65,11 +65,13 @@ class Limit:
 class Table:
     def __init__(self, root: pathlib.Path) -> None:
         data: dict[str, Any] = tomllib.loads((root / TABLE).read_text())
-        require(set(data) == {"classes", "limits", *GROUPS}, f"the top of the table has only classes, limits, {', '.join(GROUPS)}")
+        require(set(data) == {"classes", "limits", "transport", *GROUPS},
+                f"the top of the table has only classes, limits, transport, {', '.join(GROUPS)}")
         self.classes: dict[str, str] = data["classes"]
         self.reasons: list[Reason] = [row_of(Reason, name, fields, group=group, section=section) for group in GROUPS
                                       for section, rows in data[group].items() for name, fields in rows.items()]
         self.limits: list[Limit] = [row_of(Limit, name, fields) for name, fields in data["limits"].items()]
+        self.transport: list[Limit] = [row_of(Limit, name, fields) for name, fields in data["transport"].items()]
         found = re.findall(r'X\((k\w+), k(\w+),[\s\\]*"([^"]+)"', (root / KEYSPACE_ERRORS).read_text())
         self.errors = {identifier: (code, text) for identifier, code, text in found}
         server = "".join(path.read_text() for folder in SERVER_FOLDERS for path in sorted((root / folder).rglob("*"))
@@ -99,7 +101,7 @@ class Table:
                 require(f'"{message}' in server, f"{name}: no message of the server begins with '{message}' any more")
 
     def _check_limits(self, server: str) -> None:
-        for limit in self.limits:
+        for limit in self.limits + self.transport:
             require(bool(limit.value) != bool(limit.ms), f"{limit.name} needs either a value or ms")
             if limit.server:
                 values = {value_of(text) for text in re.findall(rf"constexpr \w+ {limit.server} = ([^;]+);", server)}
@@ -213,10 +215,11 @@ def cpp_files(table: Table) -> dict[str, str]:
             [f"    case keyspace::ErrorId::{error}: return reason::k{camel(reason.name)};"
              for reason in table.reasons for error in reason.errors], "    default: return {};", "  }", "}"),
         "src/client/core/limits.h": cpp_header(
-            "// The limits that the library checks before it sends a request.", ["#include <chrono>\n#include <cstdint>"],
+            "// The limits that the library checks, and the numbers of its transport.", ["#include <chrono>\n#include <cstdint>"],
             "conclave::client::limits",
             [f"inline constexpr std::chrono::milliseconds k{camel(limit.name)}{{{limit.ms}}};  // {limit.of}" if limit.ms else
-             f"inline constexpr uint32_t k{camel(limit.name)} = {limit.value};  // {limit.of}" for limit in table.limits])}
+             f"inline constexpr uint32_t k{camel(limit.name)} = {limit.value};  // {limit.of}"
+             for limit in table.limits + table.transport])}
 
 
 def python_files(table: Table) -> dict[str, str]:
@@ -230,8 +233,8 @@ def python_files(table: Table) -> dict[str, str]:
             "def of_text(text: str) -> str:", '    """Returns the reason of an error that came without one, or an empty string."""',
             '    return next((reason for beginning, reason in _TEXTS if text.startswith(beginning)), "")'),
         "clients/python/src/conclave/_limits.py": lines(
-            f"# {NOTICE}", '"""The limits that the library checks before it sends a request. Times are in seconds."""', "",
-            [f"{limit.name.upper()} = {limit.value or limit.ms / 1000:_.10g}  # {limit.of}" for limit in table.limits])}
+            f"# {NOTICE}", '"""The limits that the library checks, and the numbers of its transport. Times are in seconds."""', "",
+            [f"{limit.name.upper()} = {limit.value or limit.ms / 1000:_.10g}  # {limit.of}" for limit in table.limits + table.transport])}
 
 
 def go_files(table: Table) -> dict[str, str]:
@@ -249,10 +252,10 @@ def go_files(table: Table) -> dict[str, str]:
             "\tfor _, each := range texts {", "\t\tif strings.HasPrefix(text, each[0]) {", "\t\t\treturn each[1]", "\t\t}", "\t}",
             '\treturn ""', "}"),
         "clients/go/internal/limits/limits.go": lines(
-            f"// {NOTICE}", "", "// Package limits has the limits that the library checks before it sends a request.", "package limits",
-            "", 'import "time"',
-            [f"\n// {go_name(limit)} limits {limit.of}.\nconst {go_name(limit)} = {limit.value or f'{limit.ms} * time.Millisecond'}"
-             for limit in table.limits])}
+            f"// {NOTICE}", "", "// Package limits has the limits that the library checks, and the numbers of its transport.",
+            "package limits", "", 'import "time"',
+            [f"\n// {go_name(limit)} {verb} {limit.of}.\nconst {go_name(limit)} = {limit.value or f'{limit.ms} * time.Millisecond'}"
+             for verb, limits in (("limits", table.limits), ("is", table.transport)) for limit in limits])}
 
 
 def java_files(table: Table) -> dict[str, str]:
@@ -269,10 +272,13 @@ def java_files(table: Table) -> dict[str, str]:
             "  public static String ofText(String text) {", "    for (String[] each : TEXTS) {", "      if (text.startsWith(each[0])) {",
             "        return each[1];", "      }", "    }", '    return "";', "  }"),
         f"{JAVA}/Limits.java": java_class(
-            "Limits", "The limits that the library checks before it sends a request.", ["java.time.Duration"],
+            "Limits", "The limits that the library checks, and the numbers of its transport.", ["java.time.Duration"],
             [f"  public static final Duration {limit.name.upper()} = Duration.of{limit.time()[1]}({limit.time()[0]}); // {limit.of}"
              if limit.ms else f"  public static final int {limit.name.upper()} = {limit.value}; // {limit.of}"
-             for limit in table.limits])}
+             for limit in table.limits],
+            "", "  // The transport counts time in seconds.",
+            [f"  /** This is {limit.of}. */\n  public static final {'double' if limit.ms else 'int'} {limit.name.upper()} = "
+             f"{limit.value or limit.ms / 1000};" for limit in table.transport])}
 
 
 def manual(table: Table) -> str:

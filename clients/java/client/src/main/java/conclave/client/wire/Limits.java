@@ -3,7 +3,7 @@ package conclave.client.wire;
 
 import java.time.Duration;
 
-/** The limits that the library checks before it sends a request. */
+/** The limits that the library checks, and the numbers of its transport. */
 public final class Limits {
   public static final int NAME_BYTES_MAX = 512; // the bytes of a name
   public static final int NOTE_BYTES_MAX = 256; // the bytes of a claim's note
@@ -28,6 +28,60 @@ public final class Limits {
   public static final Duration TASK_DELAY_MAX = Duration.ofDays(30); // a task's delay, and the other times of a queue
   public static final Duration LATE_MAX = Duration.ofDays(366); // the limit on how late a schedule's run may be
   public static final int TASK_ERROR_BYTES_MAX = 256; // the bytes of a task's error text
+
+  // The transport counts time in seconds.
+  /** This is the longest silence of a session's server, however long the TTL is. */
+  public static final double ATTEMPT_TIMEOUT_MAX = 5.0;
+  /** This is the longest silence of an event stream, which has a heartbeat every 10 s. */
+  public static final double EVENT_SILENCE_MAX = 25.0;
+  /** This is the silence after which other servers are asked whether they have replaced this one. */
+  public static final double SUSPECT_AFTER = 0.2;
+  /** This is the shortest time between two such questions. */
+  public static final double INQUIRY_INTERVAL_MIN = 0.1;
+  /** This is the time for silent endpoints to name their cluster, once one has. */
+  public static final double SURVEY_SILENCE_MAX = 0.5;
+  /** This is that time if most endpoints have named one live cluster. */
+  public static final double SURVEY_SILENCE_BESIDE_MAJORITY = 0.2;
+  /** This is the shortest time between two surveys of the endpoints. */
+  public static final double SURVEY_INTERVAL_MIN = 0.2;
+  /** This is the time for which an endpoint is skipped that a survey found silent or without a quorum. */
+  public static final double SKIP_FOR = 1.0;
+  /** This is the time without an answer after which a read precedes a write. */
+  public static final double PROBE_AFTER = 1.0;
+  /** This is the time to connect to an address, if its name has a further one. */
+  public static final double ADDRESS_PATIENCE = 0.5;
+  /** This is the time for which an idle connection is kept, well before a server would close it. */
+  public static final double IDLE_MAX = 30.0;
+  /** This is the number of connections that a call tries to find its session's server behind a balancer. */
+  public static final int CONNECTION_TRIES = 32;
+  /** This is the number of connections for one sort of calls. */
+  public static final int LANE_CONNECTIONS = 2;
+  /** This is that number while calls go singly. */
+  public static final int LANE_CONNECTIONS_WITHOUT_BATCHES = 16;
+  /** This is the most calls in a batch. */
+  public static final int BATCH_CALLS_MAX = 256;
+  /** This is the most bytes in a batch. */
+  public static final int BATCH_BYTES_MAX = 262144;
+  /** This is the time for which calls go singly after a batch was turned down. */
+  public static final double SINGLY_FOR = 600.0;
+  /** This is the size above which a request travels apart from small ones, and gets time by its size. */
+  public static final int SMALL_BYTES_MAX = 16384;
+  /** This is the number of bytes for which such a request gets one more second. */
+  public static final int UPLOAD_RATE_MIN = 32768;
+  /** This is the number of keys in the first page of a prefix, in JSON. */
+  public static final int FIRST_PAGE_KEYS = 64;
+  /** This is the most keys in a page. */
+  public static final int PAGE_KEYS_MAX = 2000;
+  /** This is the size that pages grow towards. */
+  public static final int PAGE_BYTES = 1048576;
+  /** This is the number of times that a prefix is begun, if its revision is lost between two pages. */
+  public static final int PREFIX_READS_MAX = 4;
+  /** This is the number of unanswered gRPC streams after which a client falls back to JSON. */
+  public static final int STREAM_TRIES = 2;
+  /** This is that number for streams that are cut or refused. */
+  public static final int STREAM_CUTS = 6;
+  /** This is the fewest renewals that overtake a release before its session is given up. */
+  public static final int STUCK_RELEASE_RENEWALS = 4;
 
   private Limits() {}
 }
